@@ -19,7 +19,7 @@ import (
 
 // apply starts the workers of all stored pods, without waiting for their sources.
 func (e StateRecovered) apply(m *Manager) {
-	m.node.labelNamespaces(e.Namespaces)
+	m.node.edit(func(s *nodeState) { s.declaredLabels = e.Namespaces })
 	m.suspensions.recover(e)
 	if e.DrainedSince != "" {
 		Drain{e.DrainedSince}.apply(m)
@@ -27,30 +27,36 @@ func (e StateRecovered) apply(m *Manager) {
 	if err := errors.Join(m.sidecars.recover(e.SidecarSets), m.workloads.recover(e.Workloads)); err != nil {
 		m.emit(StateLoadFailed{err})
 	}
+	// Of two pods with one name, the first becomes active: the one that is not deleted, or else the newer one.
 	pods := slices.SortedFunc(slices.Values(e.Pods), func(a, b pod.Instance) int {
 		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), compareDeletion(a, b),
 			b.Pod.CreationTimestamp.Compare(a.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID))
 	})
 	for _, in := range pods {
-		podEntry := m.pods.entry(pod.ScopedKey(in.Pod))
-		if podEntry.active != nil {
-			// Of two pods with one name, the deleted or else the older one terminates.
-			m.emit(m.startWorker(Start{Instance: in, Checkpointed: true}, asTerminating).delete("")...)
-			continue
-		}
-		if in.Record.Deletion() == nil {
-			podEntry.desired, in.Record.SandboxBlocked = in.Submitted, true
-			m.pods.sandboxBlocked[in.Pod.UID] = in
-			in.Record = m.workloads.recoverFailedJob(in, m.now)
-			in.Sidecars = sidecarset.DeriveResourcesAndEnv(in.Submitted, in.Sidecars, m.sidecars.revisions) // older checkpoints lack these
-		}
-		if c := m.startWorker(Start{Instance: in, Checkpointed: true}, asActive); !c.deleting {
-			m.emit(m.queue.recoverResize(c, in.Record)...)
-			m.pending.resizes = m.pending.resizes || c.needsResize()
-		}
+		m.recoverPod(in)
 	}
-	m.pods.reindexAll()
 	m.warnOfViolations(m.pods.live())
+}
+
+// recoverPod starts the worker of a stored pod. The pod counts as desired until its source has synced.
+func (m *Manager) recoverPod(in pod.Instance) {
+	e := m.pods.entry(pod.ScopedKey(in.Pod))
+	if e.active != nil {
+		duplicate := m.startWorker(Start{Instance: in, Checkpointed: true}, asTerminating)
+		m.emit(duplicate.delete("")...)
+		return
+	}
+	if in.Record.Deletion() == nil {
+		e.setDesired(in.Submitted)
+		in.Record.SandboxBlocked = true
+		m.pods.sandboxBlocked[in.Pod.UID] = in
+		in.Record = m.workloads.recoverFailedJob(in, m.now)
+		in.Sidecars = sidecarset.DeriveResourcesAndEnv(in.Submitted, in.Sidecars, m.sidecars.revisions) // older checkpoints lack these
+	}
+	instance := m.startWorker(Start{Instance: in, Checkpointed: true}, asActive)
+	if !instance.deleting {
+		m.emit(m.queue.recoverResize(instance, in.Record)...)
+	}
 }
 
 // compareDeletion sorts deleted pods last.
@@ -69,23 +75,23 @@ func (e RuntimePodsListed) apply(m *Manager) {
 	for _, uid := range slices.Sorted(maps.Keys(e.Pods)) {
 		o := e.Pods[uid]
 		RuntimeStatusChanged{uid, o}.apply(m)
-		if c := m.pods.instances[uid]; c != nil && c.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
-			m.emit(ClaimPorts{c.pod}) // the agent may have crashed before it checkpointed the pod's start
+		instance := m.pods.instances[uid]
+		if instance != nil && instance.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
+			m.emit(ClaimPorts{instance.pod}) // the agent may have crashed before it checkpointed the pod's start
 		}
 	}
-	m.pods.runtimeListed, m.pods.removedBeforeListing = true, nil
+	m.pods.markRuntimeListed()
 	m.correctCheckpoints(e.Pods)
 	for _, key := range sortedKeys(m.pods.entries) {
-		m.reconcileEntry(key, m.pods.entries[key])
+		m.reconcileEntry(m.pods.entries[key])
 	}
 	m.deleteOrphans()
-	m.pending.admission, m.pending.rollout = true, true
 }
 
 // adopt makes an orphan the active pod of its name if it has the desired spec or UID, and deletes all other orphans
 // with that name. It reports whether there were any.
-func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
-	uids := m.pods.orphansOf(key)
+func (m *Manager) adopt(e *entry) bool {
+	uids := m.pods.orphansOf(e.key)
 	if len(uids) == 0 {
 		return false
 	}
@@ -98,13 +104,13 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 			m.deleteOrphan(other)
 		}
 	}
-	if e.desired.UID != "" && e.desired.UID != uid { // a different pod, which must terminate first
+	if declaresOtherUID(e.desired, uid) { // a different pod, which must terminate first
 		m.deleteOrphan(uid)
 		return true
 	}
 	o := m.pods.takeOrphan(uid)
 	identity, _ := o.Identity()
-	if e.desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.desired)) {
+	if e.desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.desired)) { // the manifest has changed
 		p := reconstruct(uid, o)
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)
 		// Store the deletion with the pod, so that a restarted agent does not mistake it for the desired pod.
@@ -116,11 +122,10 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	m.emit(effects...)
 	p := specdiff.Apply(nil, injected, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.startActivePod(pod.Instance{Submitted: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
-	c.resize.desired = pod.WithResources(c.pod, p)
-	m.pending.resizes = m.pending.resizes || c.needsResize()
-	m.emit(ClaimPorts{c.pod})
-	m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
+	instance := m.startActivePod(pod.Instance{Submitted: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
+	instance.edit(func(s *instanceState) { s.resize.desired = pod.WithResources(s.pod, p) })
+	m.emit(ClaimPorts{instance.pod})
+	m.emit(podEvent(instance.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
 	return true
 }
 
@@ -130,9 +135,10 @@ func (m *Manager) deleteOrphans() {
 		return
 	}
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
-		id, ok := m.pods.orphans[uid].Identity()
+		id, identified := m.pods.orphans[uid].Identity()
 		p := identityPod(id)
-		if m.sources.isSourceSynced(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.declares(p))) {
+		adoptable := identified && m.pods.adoptable(pod.ScopedKey(p), m.sources.declares(p))
+		if !adoptable && m.sources.isSourceSynced(p) {
 			m.deleteOrphan(uid)
 		}
 	}

@@ -55,7 +55,7 @@ func (n *benchNode) handle(e Event) {
 			case SaveSidecarSets:
 				queue = slices.Insert(queue, 1, Event(SidecarSetsSaved{}))
 			case SaveWorkloads:
-				queue = slices.Insert(queue, 1, Event(WorkloadsSaved{SaveWorkloads: effect}))
+				queue = slices.Insert(queue, 1, Event(WorkloadsSaved{}))
 			case Start:
 				queue = append(queue, n.readyReport(effect.Pod))
 			case UpdateWorker:

@@ -16,36 +16,47 @@ import (
 // queued for an update. published is the result of all Publish and PublishPod effects. It is meant for tests.
 func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 	for key, e := range m.pods.entries {
-		if what := m.staleField(key, e); what != "" {
-			return fmt.Errorf("pod %s: stale %s", key, what)
+		if !m.pods.isIndexed(e) {
+			return fmt.Errorf("pod %s: stale index", key)
 		}
-		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.isBarePod() || found && p != e.progress(m.node.ConfigHash)) {
-			return fmt.Errorf("pod %s: stale progress %+v", key, p)
+		if !m.pods.toReconcile.Has(key) && !m.hasDeclaredVersion(e) {
+			return fmt.Errorf("pod %s: stale desired pod", key)
+		}
+		progress, found := published[key]
+		if m.pods.toPublish.Has(key) {
+			continue
+		}
+		if found != e.isBarePod() || found && progress != e.progress(m.node.ConfigHash) {
+			return fmt.Errorf("pod %s: stale progress %+v", key, progress)
 		}
 	}
 	for key := range published {
-		if m.pods.entries[key] == nil && !m.pods.toPublish[key] {
+		if m.pods.entries[key] == nil && !m.pods.toPublish.Has(key) {
 			return fmt.Errorf("pod %s: published after its removal", key)
 		}
 	}
 	return errors.Join(m.workloads.checkCaches(), m.sidecars.checkCaches(m.now))
 }
 
-func (m *Manager) staleField(key pod.ObjectKey, e *entry) string {
-	switch {
-	case e.indexed.owner != e.owner() || e.indexed.pod != e.activePod() || m.pods.pendingWork[key] != e.hasPendingWork():
-		return "index"
-	case m.pods.toReconcile[key]:
-	case e.desired != nil && m.sources.noLongerDeclares(e.desired):
-		return "desired pod"
-	default:
-		for _, set := range m.sources.latest {
-			if pods := set.pods[key]; len(pods) > 0 && (e.desired == nil || pod.Source(e.desired) == set.Source && e.desired != pods[0]) {
-				return "desired version"
-			}
+func (t *podTable) isIndexed(e *entry) bool {
+	return e.indexed.owner == e.owner() && e.indexed.pod == e.activePod() && t.pendingWork.Has(e.key) == e.hasPendingWork()
+}
+
+// hasDeclaredVersion reports whether the desired pod of an entry agrees with the sources.
+func (m *Manager) hasDeclaredVersion(e *entry) bool {
+	if e.desired != nil && m.sources.noLongerDeclares(e.desired) {
+		return false
+	}
+	for _, snapshot := range m.sources.latest {
+		declared := snapshot.pods[e.key]
+		if len(declared) == 0 {
+			continue
+		}
+		if e.desired == nil || pod.Source(e.desired) == snapshot.Source && e.desired != declared[0] {
+			return false
 		}
 	}
-	return ""
+	return true
 }
 
 func (w *workloads) checkCaches() error {
@@ -54,7 +65,7 @@ func (w *workloads) checkCaches() error {
 		switch {
 		case p.object != w.sources.workload(key) || p.podNameSuffix != suffixes[key]:
 			return fmt.Errorf("%s: stale manifest or suffix", key)
-		case !w.pods.toPlan[key] && !maps.Equal(w.ownedPods[key], w.currentOwnedPods(key)):
+		case !w.pods.changedOwners.Has(key) && !maps.Equal(w.ownedPods[key], w.currentOwnedPods(key)):
 			return fmt.Errorf("%s: stale members", key)
 		}
 	}
@@ -62,12 +73,12 @@ func (w *workloads) checkCaches() error {
 }
 
 func (s *sidecars) checkCaches(now pod.Timestamp) error {
-	s.invalidateChanged()
+	s.discardOutdated()
 	for name, completed := range s.completed {
-		d := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
-		if !isRolloutComplete(d) || d.Progress != completed.Progress ||
-			!reflect.DeepEqual(d.Status, completed.Status) || !reflect.DeepEqual(d.PodStatuses, completed.PodStatuses) {
-			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, completed.Decision, d)
+		fresh := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
+		sameStatus := reflect.DeepEqual(fresh.Status, completed.Status) && reflect.DeepEqual(fresh.PodStatuses, completed.PodStatuses)
+		if !isRolloutComplete(fresh) || fresh.Progress != completed.Progress || !sameStatus {
+			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, completed.Decision, fresh)
 		}
 	}
 	return nil

@@ -17,21 +17,21 @@ import (
 )
 
 // statusUpdate returns the parts of the pod's status that its worker does not know.
-func (c *podInstance) statusUpdate() StatusUpdate {
-	var d pod.StatusOverlay
-	if c.needsResize() {
-		d.Resized = c.resize.desired
+func (i *podInstance) statusUpdate() StatusUpdate {
+	var overlay pod.StatusOverlay
+	if i.needsResize() {
+		overlay.Resized = i.resize.desired
 	}
-	if len(c.sidecars) > 0 {
-		d.Conditions = append([]corev1.PodCondition{upgradableCondition(c.sidecars)}, outdatedConditions(c.sidecars)...)
+	if len(i.sidecars) > 0 {
+		overlay.Conditions = append([]corev1.PodCondition{upgradableCondition(i.sidecars)}, outdatedConditions(i.sidecars)...)
 	}
-	if why := c.update.blockedBy; why != nil {
-		d.Conditions = append(d.Conditions, corev1.PodCondition{
+	if why := i.update.blockedBy; why != nil {
+		overlay.Conditions = append(overlay.Conditions, corev1.PodCondition{
 			Type: pod.ConditionUpdatePending, Status: corev1.ConditionTrue, Reason: why.Reason, Message: why.Message,
-			LastTransitionTime: c.update.since,
+			LastTransitionTime: i.update.since,
 		})
 	}
-	return StatusUpdate{c.pod.UID, d}
+	return StatusUpdate{i.pod.UID, overlay}
 }
 
 // upgradableCondition returns the condition SidecarSetUpgradable of a pod.
@@ -42,7 +42,8 @@ func upgradableCondition(injections pod.Sidecars) corev1.PodCondition {
 	for name, inj := range injections {
 		upgradableSets[name] = len(inj.ImmutableChanges) == 0
 		if !upgradableSets[name] {
-			cond.Status, cond.Reason = corev1.ConditionFalse, "UpdateImmutableField"
+			cond.Status = corev1.ConditionFalse
+			cond.Reason = "UpdateImmutableField"
 		}
 	}
 	for inj := range maps.Values(injections) {

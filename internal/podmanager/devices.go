@@ -18,13 +18,11 @@ type DevicesChanged struct {
 
 func (e DevicesChanged) apply(m *Manager) {
 	if !maps.Equal(m.node.devices, e.Resources) {
-		m.node.devices = e.Resources
-		m.workloads.invalidateAll() // whether a surge pod fits may have changed
-		m.retryRejected()
+		m.node.edit(func(s *nodeState) { s.devices = e.Resources })
 	}
-	for _, c := range m.pods.live() {
-		if slices.ContainsFunc(c.report.Waits, awaitsDevices) {
-			m.emit(UpdateWorker{UID: c.pod.UID, Retry: true})
+	for _, instance := range m.pods.live() {
+		if slices.ContainsFunc(instance.report.Waits, awaitsDevices) {
+			m.emit(UpdateWorker{UID: instance.pod.UID, Retry: true})
 		}
 	}
 }
@@ -48,7 +46,9 @@ func extendedResources(p *corev1.Pod) (names []corev1.ResourceName) {
 // that an administrator added to the Node, which have no plug-in.
 func (n *node) checkPlugins(p *corev1.Pod) *rejection {
 	for _, name := range extendedResources(p) {
-		if r, known := n.devices[name]; !r.Ready && (known || !pod.FromCluster(p)) {
+		device, known := n.devices[name]
+		needsPlugin := known || !pod.FromCluster(p)
+		if needsPlugin && !device.Ready {
 			return newRejection(pod.ReasonNoDevicePlugin,
 				fmt.Sprintf("cannot start Pod %s: waiting for the device plug-in of %s to register", pod.KeyOf(p), name))
 		}

@@ -1,10 +1,28 @@
-// Package podmanager decides which pods a node runs. [Manager.Handle] takes an event, such as a source update
-// or a worker's report, and returns the effects to apply in order. Package agent applies them to the node,
-// and the simulator to a model. The whole folder is pure: no goroutine, clock, I/O or logger.
+// Package podmanager decides which pods a node runs. It combines what a cluster divides among the workload controllers,
+// the SidecarSet controller and the kubelet's admission. [Manager.Handle] takes an event, such as a source update or a
+// worker's report, and returns the effects to apply in order. Package executor applies them, in the agent and in the
+// simulator. The whole folder is pure: no goroutine, clock, I/O or logger.
+//
+// # The path of a pod
+//
+//  1. A source delivers a snapshot of its manifests (sources.go), and the workloads in it generate pods (workloads.go).
+//  2. Each pod name has an entry with the desired pod and the instances that exist (podtable.go). Reconciling an entry
+//     queues, adopts, updates or deletes its pod (desired.go).
+//  3. A queued pod gets its sidecars (sidecars_inject.go) and starts when the node admits it (queue.go).
+//  4. A running pod is updated in place or replaced (update.go), but only once its successor can start (successor.go,
+//     startcheck.go). SidecarSets roll out in the same way (sidecars_rollout.go).
+//
+// # How changes propagate
+//
+// Event handlers only modify data. Pods, the node and suspensions change only through their edit methods, which a test
+// enforces. These update the index of pods (podindex.go) and record the kind of change. One table maps each kind to the
+// steps that must run again (agenda.go), as a controller's event handlers fill its work queue.
+//
+// # Packages
 //
 //   - admission decides which pods and resizes the node accepts.
 //   - containerstate decides whether a container runs its current spec, and whether it crashes in a loop.
-//   - minready decides when a pod has stayed ready for long enough to verify its revision.
-//   - sidecarset injects sidecars and rolls them out.
-//   - workload expands Deployments, Jobs and the other workloads into pods.
+//   - minready decides when a pod has stayed ready for long enough to count as available.
+//   - sidecarset injects sidecars and decides the steps of their rollouts.
+//   - workload expands Deployments, Jobs and the other workloads into pods, and decides the steps of their rollouts.
 package podmanager

@@ -34,7 +34,7 @@ type (
 		PendingResize *pod.PendingResize
 		// Stop stops the pod permanently.
 		Stop *pod.StopRequest
-		// Suspend stops the pod's containers until an update sets Resume.
+		// Suspend stops the pod's containers until an update has Resume.
 		Suspend *pod.SuspendRequest
 		Resume  bool
 		// Retry ends the worker's back-off, because an object or a device that the pod needs has changed.

@@ -38,15 +38,18 @@ type (
 	ConfigChanged struct{ Config }
 	// SourceUpdated carries the latest snapshot of a source.
 	SourceUpdated struct {
+		// Set is the snapshot.
 		Set objects.Set
 		// Changed lists the objects that differ from the previous snapshot. A ServiceAccount changes with its pull secrets.
 		Changed []objects.Ref
-		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may set.
+		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may write.
 		PriorityClasses []*schedulingv1.PriorityClass
 		Whitelist       *corev1.ConfigMap
 		// Namespaces are the labels of the Namespace manifests of all sources.
 		Namespaces sidecarset.Namespaces
 	}
+	// ObjectsChanged reports that objects changed without a source update, for example that a claim was bound.
+	ObjectsChanged struct{ Changed []objects.Ref }
 	// RuntimePodsListed carries the result of the initial relist.
 	RuntimePodsListed struct{ Pods map[types.UID]pod.Observation }
 	// RuntimeStatusChanged is the runtime's view of a pod that changed.
@@ -95,20 +98,23 @@ type (
 		// Token identifies the request.
 		Token string
 	}
+	// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.
+	RestartSidecarSet struct{ Name, Token string }
+	// ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
+	ForgetJob struct{ Key apps.Key }
+	// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
+	DeletePod struct{ Key types.NamespacedName }
 	// WorkloadsSaved is the result of SaveWorkloads.
-	WorkloadsSaved struct {
-		SaveWorkloads
-		Err error
-	}
+	WorkloadsSaved struct{ Err error }
 	// SidecarSetsSaved is the result of SaveSidecarSets.
 	SidecarSetsSaved struct{ Err error }
-	// Tick is sent when WakeAt is reached. DiskErr is set while the state file rejects writes.
+	// Tick is sent when WakeAt is reached. DiskErr is not nil while the state file rejects writes.
 	Tick struct{ DiskErr error }
 )
 
 // SavedSidecarSets is the stored state of the SidecarSets.
 type SavedSidecarSets struct {
-	// Desired holds the sets that sources delivered.
+	// Desired holds the SidecarSets that sources delivered.
 	Desired []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
@@ -141,36 +147,17 @@ type Eviction struct {
 }
 
 func (e ConfigChanged) apply(m *Manager) {
-	m.node.Config = e.Config
-	m.node.labelNamespaces(m.node.declaredLabels)
+	m.node.edit(func(s *nodeState) { s.Config = e.Config })
 	m.warnOfViolations(m.pods.live())
-	m.workloads.invalidateAll() // decisions may depend on the node's labels
-	m.retryRejected()
 }
 
-func (e PressureChanged) apply(m *Manager) {
-	m.node.pressures = e.Pressures
-	m.retryRejected()
-}
+func (e PressureChanged) apply(m *Manager) { m.node.setPressures(e.Pressures) }
 
-// retryRejected retries everything that the node rejected before it changed.
-func (m *Manager) retryRejected() {
-	m.sidecars.unblock()
-	m.pending.admission, m.pending.rollout = true, true // namespace labels may have changed
-}
-
-func (e ImagesPulled) apply(m *Manager) {
-	m.node.images = e.States
-	clear(m.sidecars.completed)
-	m.pending.rollout = true
-}
-
-// ObjectsChanged reports that objects changed without a source update, for example that a claim was bound.
-type ObjectsChanged struct{ Changed []objects.Ref }
+func (e ImagesPulled) apply(m *Manager) { m.node.setImages(e.States) }
 
 func (e ObjectsChanged) apply(m *Manager) {
+	m.pods.objectsChanged(e.Changed)
 	m.retryDependents(e.Changed)
-	m.pending.rollout = m.pending.rollout || m.pods.hasPostponedUpdate()
 }
 
 func (e RuntimeStatusChanged) apply(m *Manager) {
@@ -179,78 +166,50 @@ func (e RuntimeStatusChanged) apply(m *Manager) {
 }
 
 func (e Stop) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.stop(m.pods.keyForName(e.Key), e.Stopped))
+	m.emit(m.suspensions.stop(m.pods.keyForName(e.Key), e.Stopped)...)
 }
 
 func (e Resume) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.resume(m.pods.keyForName(e.Key)))
+	m.emit(m.suspensions.resume(m.pods.keyForName(e.Key))...)
 }
 
 func (e Evict) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.evict(m.pods.keyForUID(e.Key, e.UID), e.Eviction))
+	m.emit(m.suspensions.evict(m.pods.keyForUID(e.Key, e.UID), e.Eviction)...)
 }
 
 func (e ResumeEvicted) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.resumeEvicted(m.pods.keyForName(e.Key)))
+	m.emit(m.suspensions.resumeEvicted(m.pods.keyForName(e.Key))...)
 }
 
-func (e Drain) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
-}
-func (Undrain) apply(m *Manager) { m.suspensionChanged(m.suspensions.resumeNode(ReasonDrained)) }
-func (e Shutdown) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
-}
-
-func (ShutdownCancelled) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.resumeNode(ReasonShutdown))
-}
 func (e VolumesEmptied) apply(m *Manager) { m.emit(m.suspensions.markEmptied(e)...) }
 
-// suspensionChanged emits the effects and repeats admission, because suspensions also apply to queued pods.
-func (m *Manager) suspensionChanged(effects []Effect) {
-	m.emit(effects...)
-	m.pending.admission = true
-}
+func (e Drain) apply(m *Manager) { m.emit(m.suspensions.suspendNode(e.suspension(), m.now)...) }
 
-func (e SidecarSetsSaved) apply(m *Manager) {
-	m.sidecars.finishSave(e.Err)
-	m.pending.admission, m.pending.rollout = true, e.Err == nil
-}
+func (Undrain) apply(m *Manager) { m.emit(m.suspensions.resumeNode(ReasonDrained)...) }
 
-func (e WorkloadsSaved) apply(m *Manager) { m.workloads.finishSave(e, m.now) }
+func (e Shutdown) apply(m *Manager) { m.emit(m.suspensions.suspendNode(e.suspension(), m.now)...) }
+
+func (ShutdownCancelled) apply(m *Manager) { m.emit(m.suspensions.resumeNode(ReasonShutdown)...) }
+
+func (e SidecarSetsSaved) apply(m *Manager) { m.sidecars.finishSave(e.Err) }
+
+func (e WorkloadsSaved) apply(m *Manager) { m.workloads.finishSave(e.Err, m.now) }
 
 func (e RestartWorkload) apply(m *Manager) {
 	m.workloads.restart(e.Key, e.Token)
 	m.syncDesiredPods()
 }
 
-// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.
-type RestartSidecarSet struct{ Name, Token string }
-
-func (e RestartSidecarSet) apply(m *Manager) {
-	m.sidecars.restart(e.Name, e.Token, m.now)
-	m.pending.rollout = true
-}
-
-// ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
-type ForgetJob struct{ Key apps.Key }
+func (e RestartSidecarSet) apply(m *Manager) { m.sidecars.restart(e.Name, e.Token, m.now) }
 
 func (e ForgetJob) apply(m *Manager) {
 	m.workloads.forget(e.Key)
 	m.emit(m.workloads.save()...)
 }
 
-// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
-type DeletePod struct{ Key types.NamespacedName }
-
 func (e DeletePod) apply(m *Manager) {
-	key := m.pods.keyForName(e.Key)
-	podEntry := m.pods.entry(key)
-	if podEntry.desired != nil { // a cached decision would request the same version again
-		m.workloads.invalidateOwner(podEntry.desired)
-	}
-	podEntry.desired = nil
-	m.reconcileEntry(key, podEntry)
+	podEntry := m.pods.entry(m.pods.keyForName(e.Key))
+	podEntry.setDesired(nil)
+	m.reconcileEntry(podEntry)
 	m.syncDesiredPods()
 }

@@ -57,15 +57,19 @@ func testNode(t *testing.T) *node {
 	t.Helper()
 	securityChecker, err := admission.NewSecurityChecker()
 	require.NoError(t, err)
-	return &node{Settings: Settings{NodeName: "node", SecurityChecker: securityChecker}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
+	return &node{
+		agenda:    &agenda{},
+		Settings:  Settings{NodeName: "node", SecurityChecker: securityChecker},
+		nodeState: nodeState{Config: Config{Allocatable: cpus("2"), MaxPods: 10}},
+	}
 }
 
 // tableOf returns a table, after the initial relist, in which the pods are desired and running.
 func tableOf(pods ...*corev1.Pod) *podTable {
-	table := newPodTable()
+	table := newPodTable(&agenda{})
 	table.runtimeListed = true
 	for _, p := range pods {
-		table.entry(pod.ScopedKey(p)).desired = p
+		table.entry(pod.ScopedKey(p)).setDesired(p)
 		table.add(pod.Instance{Submitted: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 	}
 	return table

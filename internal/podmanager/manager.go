@@ -23,9 +23,9 @@ type Settings struct {
 	SecurityChecker *admission.SecurityChecker
 	// ConfigHash reads the latest ConfigMaps and Secrets.
 	ConfigHash pod.ConfigHashFunc
-	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
+	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
-	// AccountSecrets, if set, returns the pull secrets that a pod inherits from its ServiceAccount.
+	// AccountSecrets, if not nil, returns the pull secrets that a pod inherits from its ServiceAccount.
 	AccountSecrets func(*corev1.Pod) []pod.ObjectKey
 }
 
@@ -45,6 +45,7 @@ type Config struct {
 // return. It belongs to one goroutine.
 type Manager struct {
 	// A component depends only on those above it.
+	agenda        *agenda        // the steps that are due
 	node          *node          // the node's capacity and policies
 	sources       *sources       // declared objects
 	pods          *podTable      // desired, running and orphaned pods
@@ -55,21 +56,20 @@ type Manager struct {
 	updatePlanner *updatePlanner // plans and checks the updates of running pods
 	problems      problems
 
-	now       pod.Timestamp // time of the current event
-	effects   []Effect      // effects of the current event
-	pending   pendingSteps
 	lastCheck pod.Timestamp // time of the last periodic check
-}
 
-// pendingSteps marks the steps that must run again.
-type pendingSteps struct {
-	admission, resizes, save, publish bool // before Handle returns
-	rollout                           bool // on the next Tick
+	// These belong to the current event.
+	now              pod.Timestamp
+	effects          []Effect
+	sidecarDecisions map[string]sidecarset.Decision // by SidecarSet, if the event ran a rollout step
 }
 
 // New returns the Manager of a node. Its first events must be ConfigChanged and StateRecovered.
 func New(settings Settings) *Manager {
-	m := &Manager{node: &node{Settings: settings}, sources: newSources(settings.Sources), pods: newPodTable(), problems: problems{}}
+	m := &Manager{agenda: &agenda{}, problems: problems{}}
+	m.node = &node{Settings: settings, agenda: m.agenda}
+	m.sources = newSources(m.agenda, settings.Sources)
+	m.pods = newPodTable(m.agenda)
 	m.suspensions = newSuspensions(m.pods)
 	m.sidecars = newSidecars(m.node, m.sources, m.pods)
 	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
@@ -82,26 +82,49 @@ func New(settings Settings) *Manager {
 // must pass that result before any other event.
 func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 	m.now = now
+
+	// Step 1: apply the event. Its changes put the later steps on the agenda.
 	e.apply(m)
-	effects, advanced := m.suspensions.advance(now)
-	m.emit(effects...)
-	m.pending.admission = m.pending.admission || advanced
-	if m.pending.save || m.sidecars.saveErr == nil { // a failed save waits for the periodic check
-		m.pending.save = false
-		if save := m.sidecars.save(); save != nil { // first, because other effects may use the new revisions
-			m.effects = slices.Insert(m.effects, 0, Effect(*save))
-		}
+
+	// Step 2: let a drain or shutdown proceed to its next priority group.
+	m.emit(m.suspensions.advance(now)...)
+
+	// Step 3: save new SidecarSet revisions. The save becomes the first effect, because the others may use them.
+	if save := m.sidecars.save(); save != nil {
+		m.effects = slices.Insert(m.effects, 0, Effect(*save))
 	}
-	if m.pending.admission && m.sidecars.saving == nil { // otherwise SidecarSetsSaved triggers it
+	awaitsSave := m.sidecars.stored.isSaving()
+
+	// Step 4: assign the node's resources. New pods wait for the save, which decides whether they can get sidecars.
+	if !awaitsSave && m.agenda.take(stepAdmit) {
 		m.admit()
 	}
-	if m.pending.resizes {
+	if m.agenda.isDue(stepResize) {
 		m.admitResizes()
 	}
-	m.publish(e)
-	out := m.effects
+
+	// Step 5: publish the status, but not before admission has run.
+	m.schedulePublish(e)
+	if !awaitsSave && m.agenda.take(stepPublish) {
+		m.emit(Publish{m.status()})
+	}
+
+	// Step 6: decide whether the next Tick must advance the rollouts.
+	m.scheduleRollout()
+
+	effects := m.effects
 	m.effects = nil
-	return out
+	m.sidecarDecisions = nil
+	return effects
+}
+
+// scheduleRollout resolves the conditional requests for a rollout step, which spare a node without rollouts that work.
+func (m *Manager) scheduleRollout() {
+	forPostponed := m.agenda.take(stepRollOutIfPostponed) && m.pods.hasPostponedUpdate()
+	forSidecarSets := m.agenda.take(stepRollOutIfSidecarSets) && len(m.sidecars.histories) > 0
+	if forPostponed || forSidecarSets {
+		m.agenda.schedule(stepRollOut)
+	}
 }
 
 // checkPeriod is the interval of the periodic check, which repeats decisions without a triggering event.
@@ -109,28 +132,27 @@ const checkPeriod = 10 * time.Second
 
 // WakeAt returns the deadline for the next Tick.
 func (m *Manager) WakeAt() pod.Timestamp {
-	if m.pending.rollout {
+	if m.agenda.isDue(stepRollOut) {
 		return m.now
 	}
-	return pod.Earliest(pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.nextDeadline()),
-		pod.Earliest(m.sidecars.wakeAt, m.workloads.wakeAt))
+	at := m.lastCheck.Add(checkPeriod)
+	at = pod.Earliest(at, m.suspensions.nextDeadline())
+	at = pod.Earliest(at, m.sidecars.wakeAt)
+	return pod.Earliest(at, m.workloads.wakeAt)
 }
 
 func (e Tick) apply(m *Manager) {
-	if m.workloads.needsPlan(m.now, m.pending.rollout) {
+	if m.workloads.needsPlan(m.now, m.agenda.isDue(stepRollOut)) {
 		m.syncDesiredPods()
 	}
-	if m.pending.rollout || m.sidecars.wakeAt.Reached(m.now) {
+	if m.agenda.isDue(stepRollOut) || m.sidecars.wakeAt.Reached(m.now) {
 		m.rollOut(e.DiskErr)
 	}
-	if m.lastCheck.Add(checkPeriod).Until(m.now) > 0 {
-		return
+	if m.lastCheck.Add(checkPeriod).Reached(m.now) {
+		m.lastCheck = m.now
+		m.deleteOrphans()
+		m.agenda.record(checkPeriodElapsed)
 	}
-	m.lastCheck = m.now
-	m.deleteOrphans()
-	clear(m.sidecars.injectable)
-	m.pending.rollout = m.pending.rollout || m.pods.hasPostponedUpdate()
-	m.pending.admission, m.pending.resizes, m.pending.save = true, true, true
 }
 
 func (m *Manager) emit(effects ...Effect) { m.effects = append(m.effects, effects...) }

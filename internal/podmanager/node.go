@@ -30,24 +30,45 @@ const (
 // node holds the latest facts about the node and applies its policies to single pods.
 type node struct {
 	Settings
-	Config
-	clusterNode     *corev1.Node // the cluster's Node object, or nil
-	priorityClasses []*schedulingv1.PriorityClass
-	pressures       []eviction.Pressure
-	images          map[string]pod.ImageState
-	devices         map[corev1.ResourceName]pod.DeviceResource
+	nodeState
 
-	// Namespaces combines the labels of Namespace manifests, declaredLabels, with the configured ones.
-	Namespaces, declaredLabels sidecarset.Namespaces
+	agenda *agenda
+	// namespaces combines the declared labels with the configured ones. Other goroutines may read its value.
+	namespaces sidecarset.Namespaces
+	pressures  []eviction.Pressure
+	// images has the states of the images that are pulled ahead of updates.
+	images map[string]pod.ImageState
+	// clusterNode is the cluster's Node object, or nil. It arrives with a source update, which repeats admission.
+	clusterNode *corev1.Node
 }
 
-// labelNamespaces replaces Namespaces. It never modifies the old value, which other goroutines may read.
-func (n *node) labelNamespaces(declared sidecarset.Namespaces) {
-	n.declaredLabels, n.Namespaces = declared, sidecarset.Namespaces{}
-	maps.Copy(n.Namespaces, declared)
+// nodeState can affect the decision on any pod. It changes only through [node.edit].
+type nodeState struct {
+	Config
+	priorityClasses []*schedulingv1.PriorityClass
+	devices         map[corev1.ResourceName]pod.DeviceResource
+	declaredLabels  sidecarset.Namespaces // from Namespace manifests
+}
+
+// edit is the only way to modify the node's state.
+func (n *node) edit(modify func(*nodeState)) {
+	modify(&n.nodeState)
+	n.namespaces = sidecarset.Namespaces{}
+	maps.Copy(n.namespaces, n.declaredLabels)
 	for name, configured := range n.NamespaceLabels {
-		n.Namespaces[name] = labels.Merge(declared[name], configured)
+		n.namespaces[name] = labels.Merge(n.declaredLabels[name], configured)
 	}
+	n.agenda.record(nodeChanged)
+}
+
+func (n *node) setPressures(pressures []eviction.Pressure) {
+	n.pressures = pressures
+	n.agenda.record(pressureChanged)
+}
+
+func (n *node) setImages(states map[string]pod.ImageState) {
+	n.images = states
+	n.agenda.record(imagesChanged)
 }
 
 // rejection is the reason why a pod cannot start now.
@@ -114,7 +135,8 @@ func (n *node) checkClusterPod(p *corev1.Pod, admittedPods []admission.AdmittedP
 
 // runtimeClass returns the name of the pod's local RuntimeClass, if any, and whether the node has it.
 func (n *node) runtimeClass(p *corev1.Pod) (name string, known bool) {
-	if p.Spec.RuntimeClassName == nil || *p.Spec.RuntimeClassName == "" || pod.FromCluster(p) { // the cluster resolves its own classes
+	hasClass := p.Spec.RuntimeClassName != nil && *p.Spec.RuntimeClassName != ""
+	if !hasClass || pod.FromCluster(p) { // the cluster resolves its own classes
 		return "", true
 	}
 	_, known = n.RuntimeClasses[*p.Spec.RuntimeClassName]
@@ -142,7 +164,7 @@ func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
 
 // resolveClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
 func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Rejection) {
-	if !pod.FromCluster(p) { // the API server sets the priority of its pods
+	if !pod.FromCluster(p) { // the API server resolves the priority of its pods
 		p, refusal = admission.ResolvePriority(p, n.priorityClasses)
 	}
 	if name, _ := n.runtimeClass(p); len(n.RuntimeClasses[name]) > 0 {
@@ -152,7 +174,7 @@ func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.
 	return p, refusal
 }
 
-// bind returns the pod with spec.nodeName set to this node.
+// bind returns the pod with this node in spec.nodeName.
 func (n *node) bind(p *corev1.Pod) *corev1.Pod {
 	if p.Spec.NodeName == n.NodeName {
 		return p
@@ -163,19 +185,19 @@ func (n *node) bind(p *corev1.Pod) *corev1.Pod {
 }
 
 // warnings returns events for fields that have no effect here and for Pod Security warnings.
-func (n *node) warnings(c *podInstance) (out []Effect) {
-	if pod.FromCluster(c.pod) { // the control plane acts on those fields
-		if c.desired.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
-			out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect",
+func (n *node) warnings(instance *podInstance) (out []Effect) {
+	if pod.FromCluster(instance.pod) { // the control plane acts on those fields
+		if instance.desired.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
+			out = append(out, podEvent(instance.pod, corev1.EventTypeNormal, "WithoutEffect",
 				"Annotation "+pod.StoppedAnnotation+" has no effect on cluster pods"))
 		}
 		return out
 	}
-	for _, message := range apis.NoEffectMessages(c.desired) {
-		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", message))
+	for _, message := range apis.NoEffectMessages(instance.desired) {
+		out = append(out, podEvent(instance.pod, corev1.EventTypeNormal, "WithoutEffect", message))
 	}
-	if warning := n.SecurityChecker.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
-		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity, warning))
+	if warning := n.SecurityChecker.Warns(instance.desired, n.policyFor(instance.pod)); warning != "" {
+		out = append(out, podEvent(instance.pod, corev1.EventTypeWarning, reasonPodSecurity, warning))
 	}
 	return out
 }

@@ -1,7 +1,11 @@
 package podmanager
 
 import (
+	"maps"
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -10,17 +14,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// podIndex lets an event visit only the pods that it concerns. Code that changes an entry or its active instance must
-// call [podTable.reindex] afterwards. The simulator verifies that with [Manager.CheckCaches].
-type podIndex struct {
-	byOwner            map[apps.Key]nameSet
-	byReferencedObject map[objects.Ref]nameSet // active instances, by the objects and the ServiceAccount that they reference
-	// pendingWork has the entries that wait for admission, an update or a resize.
-	pendingWork nameSet
+type podKeys = sets.Set[pod.ObjectKey]
 
-	// These queues collect changes until their consumer takes them.
-	toReconcile, toPublish, toRollOut nameSet
-	toPlan                            map[apps.Key]bool
+// podIndex lets an event visit only the pods that it concerns. [entry.edit] and [podInstance.edit] keep it current.
+type podIndex struct {
+	byOwner            map[apps.Key]podKeys
+	byReferencedObject map[objects.Ref]podKeys // active instances, by the objects and the ServiceAccount that they reference
+	// pendingWork has the entries that wait for admission, an update or a resize.
+	pendingWork podKeys
+
+	// These work queues collect the changed pods, each for one consumer.
+	toReconcile, toPublish, toRollOut podKeys
+	// changedOwners are the workloads with a changed pod, and ownersOfDroppedPods those with a pod that is no longer
+	// desired.
+	changedOwners, ownersOfDroppedPods sets.Set[apps.Key]
 }
 
 // indexKeys holds the values under which an entry is currently indexed.
@@ -30,123 +37,143 @@ type indexKeys struct {
 	refs  []objects.Ref // of pod
 }
 
-type nameSet map[pod.ObjectKey]bool
-
-// take empties the set and returns its sorted names.
-func (s *nameSet) take() []pod.ObjectKey {
-	keys := sortedKeys(*s)
-	*s = nameSet{} // a cleared map keeps its size, and is slow to iterate
-	return keys
-}
-
 func newPodIndex() podIndex {
 	return podIndex{
-		byOwner: map[apps.Key]nameSet{}, byReferencedObject: map[objects.Ref]nameSet{}, pendingWork: nameSet{},
-		toReconcile: nameSet{}, toPublish: nameSet{}, toRollOut: nameSet{}, toPlan: map[apps.Key]bool{},
+		byOwner:             map[apps.Key]podKeys{},
+		byReferencedObject:  map[objects.Ref]podKeys{},
+		pendingWork:         podKeys{},
+		toReconcile:         podKeys{},
+		toPublish:           podKeys{},
+		toRollOut:           podKeys{},
+		changedOwners:       sets.New[apps.Key](),
+		ownersOfDroppedPods: sets.New[apps.Key](),
 	}
 }
 
-// reindex records that a pod's entry has changed.
+// edit is the only way to modify an entry.
+func (e *entry) edit(modify func(*entryState)) {
+	before := e.desired
+	modify(&e.entryState)
+	if before != nil && e.desired == nil {
+		if owner, owned := apps.OwnerOf(before); owned {
+			e.table.ownersOfDroppedPods.Insert(owner)
+		}
+	}
+	e.table.reindex(e.key)
+}
+
+// edit is the only way to modify an instance. Like an informer's update handler, it compares the old and the new
+// state to find out which steps must run again.
+func (i *podInstance) edit(modify func(*instanceState)) {
+	before := *i
+	modify(&i.instanceState)
+	i.table.reindex(i.key)
+
+	agenda := i.table.agenda
+	if i.isStopped() && !before.isStopped() {
+		agenda.record(podStopped)
+	}
+	if i.resize.desired != before.resize.desired && i.needsResize() {
+		agenda.record(resizeRequested)
+	}
+	if i.update.blockedBy != before.update.blockedBy && i.isPostponed() {
+		agenda.record(updatePostponed)
+	}
+	if i.progressedSince(&before) {
+		agenda.record(podProgressed)
+		if i.hasOwner() || i.isPostponed() {
+			agenda.record(awaitedPodChanged)
+		}
+	}
+}
+
+// reindex updates the index for a changed entry, and adds the entry to all work queues.
 func (t *podTable) reindex(key pod.ObjectKey) {
 	e := t.entries[key]
 	if e == nil {
 		return
 	}
-	t.toReconcile[key], t.toPublish[key], t.toRollOut[key] = true, true, true
+	t.toReconcile.Insert(key)
+	t.toPublish.Insert(key)
+	t.toRollOut.Insert(key)
 	if e.hasPendingWork() {
-		t.pendingWork[key] = true
+		t.pendingWork.Insert(key)
 	} else {
-		delete(t.pendingWork, key)
+		t.pendingWork.Delete(key)
 	}
-	if before := e.indexed.owner; before != (apps.Key{}) {
-		t.toPlan[before] = true
-		removeName(t.byOwner, before, key)
+	t.reindexOwner(e)
+	t.reindexReferences(e)
+}
+
+func (t *podTable) reindexOwner(e *entry) {
+	before := e.indexed.owner
+	after := e.owner()
+	e.indexed.owner = after
+	if before != after && before != (apps.Key{}) {
+		t.changedOwners.Insert(before)
+		removeFromIndex(t.byOwner, before, e.key)
 	}
-	if e.indexed.owner = e.owner(); e.indexed.owner != (apps.Key{}) {
-		t.toPlan[e.indexed.owner] = true
-		addName(t.byOwner, e.indexed.owner, key)
+	if after != (apps.Key{}) {
+		t.changedOwners.Insert(after)
+		addToIndex(t.byOwner, after, e.key)
 	}
-	if p := e.activePod(); p != e.indexed.pod {
-		for _, ref := range e.indexed.refs {
-			removeName(t.byReferencedObject, ref, key)
-		}
-		e.indexed.pod, e.indexed.refs = p, referencesOf(p)
-		for _, ref := range e.indexed.refs {
-			addName(t.byReferencedObject, ref, key)
+}
+
+func (t *podTable) reindexReferences(e *entry) {
+	p := e.activePod()
+	if p == e.indexed.pod {
+		return
+	}
+	for _, ref := range e.indexed.refs {
+		removeFromIndex(t.byReferencedObject, ref, e.key)
+	}
+	e.indexed.pod = p
+	e.indexed.refs = referencesOf(p)
+	for _, ref := range e.indexed.refs {
+		addToIndex(t.byReferencedObject, ref, e.key)
+	}
+}
+
+// objectsChanged treats the pods that reference changed objects as changed, because their containers may have to restart.
+func (t *podTable) objectsChanged(changed []objects.Ref) {
+	for _, ref := range changed {
+		t.agenda.record(objectsChanged)
+		for key := range t.byReferencedObject[ref] {
+			t.reindex(key)
 		}
 	}
 }
 
-func (t *podTable) reindexAll() {
-	for key := range t.entries {
-		t.reindex(key)
-	}
-}
-
-func addName[K comparable](index map[K]nameSet, at K, key pod.ObjectKey) {
+func addToIndex[K comparable](index map[K]podKeys, at K, key pod.ObjectKey) {
 	if index[at] == nil {
-		index[at] = nameSet{}
+		index[at] = podKeys{}
 	}
-	index[at][key] = true
+	index[at].Insert(key)
 }
 
-func removeName[K comparable](index map[K]nameSet, at K, key pod.ObjectKey) {
-	if delete(index[at], key); len(index[at]) == 0 {
+func removeFromIndex[K comparable](index map[K]podKeys, at K, key pod.ObjectKey) {
+	index[at].Delete(key)
+	if len(index[at]) == 0 {
 		delete(index, at)
 	}
+}
+
+// takeAll empties a work queue and returns its items.
+func takeAll[T comparable](queue *sets.Set[T]) sets.Set[T] {
+	items := *queue
+	*queue = sets.New[T]() // a cleared map keeps its size, and is slow to iterate
+	return items
+}
+
+// sortedKeys makes the order of effects independent of map iteration, so that a simulation can be replayed.
+func sortedKeys[V any](of map[pod.ObjectKey]V) []pod.ObjectKey {
+	return slices.SortedFunc(maps.Keys(of), pod.ObjectKey.Compare)
 }
 
 func referencesOf(p *corev1.Pod) []objects.Ref {
 	if p == nil {
 		return nil
 	}
-	return append(objects.ReferencesOf(p), objects.Ref{Kind: apis.KindServiceAccount, NamespacedName: rbac.AccountOf(p.Namespace, &p.Spec)})
-}
-
-func (e *entry) activePod() *corev1.Pod {
-	if e.active == nil {
-		return nil
-	}
-	return e.active.pod
-}
-
-// lastDesired returns the desired pod, or else the version that the active instance has. It may be nil.
-func (e *entry) lastDesired() *corev1.Pod {
-	if e.desired == nil && e.active != nil {
-		return e.active.desired
-	}
-	return e.desired
-}
-
-// owner returns the local workload that the entry belongs to, or the zero key.
-func (e *entry) owner() apps.Key {
-	if p := e.lastDesired(); p != nil && !pod.FromCluster(p) {
-		if owner, owned := apps.OwnerOf(p); owned {
-			return owner
-		}
-	}
-	return apps.Key{}
-}
-
-func (e *entry) hasPendingWork() bool {
-	c := e.active
-	if c == nil {
-		return e.desired != nil
-	}
-	return !c.deleting && (c.releasesResources || c.update.blockedBy != nil || len(c.update.images) > 0 || c.needsResize())
-}
-
-// liveByKeys returns the active, non-deleting instances for the given keys, in the same order.
-func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*podInstance) {
-	for _, key := range keys {
-		if c := t.activeInstance(key); c != nil && !c.deleting {
-			out = append(out, c)
-		}
-	}
-	return out
-}
-
-// liveWithPendingWork returns the live instances that wait for admission, an update or a resize, sorted by name.
-func (t *podTable) liveWithPendingWork() []*podInstance {
-	return t.liveByKeys(sortedKeys(t.pendingWork))
+	account := objects.Ref{Kind: apis.KindServiceAccount, NamespacedName: rbac.AccountOf(p.Namespace, &p.Spec)}
+	return append(objects.ReferencesOf(p), account)
 }

@@ -19,31 +19,31 @@ func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
 	allocations := func(n int) float64 {
 		settings, uids := testNode(t).Settings, 0
 		settings.Sources, settings.NewUID = []string{objects.FileSource}, func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) }
-		m, set := New(settings), objects.Set{Source: objects.FileSource}
+		m, snapshot := New(settings), objects.Set{Source: objects.FileSource}
 		for i := range n {
 			p := testPod(fmt.Sprint("pod", i))
-			set.Pods = append(set.Pods, p)
-			set.Workloads = append(set.Workloads, apis.DefaultWorkload(&appsv1.Deployment{
+			snapshot.Pods = append(snapshot.Pods, p)
+			snapshot.Workloads = append(snapshot.Workloads, apis.DefaultWorkload(&appsv1.Deployment{
 				ObjectMeta: p.ObjectMeta, Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}},
 			}))
 		}
 		handle := func(events ...Event) {
 			for _, e := range events {
 				for _, effect := range m.Handle(t0, e) {
-					if save, is := effect.(SaveWorkloads); is {
-						m.Handle(t0, WorkloadsSaved{SaveWorkloads: save})
+					if _, is := effect.(SaveWorkloads); is {
+						m.Handle(t0, WorkloadsSaved{})
 					}
 				}
 			}
 		}
-		handle(ConfigChanged{Config{Allocatable: cpus("1000"), MaxPods: 1000}}, StateRecovered{}, RuntimePodsListed{}, SourceUpdated{Set: set}, Tick{})
+		handle(ConfigChanged{Config{Allocatable: cpus("1000"), MaxPods: 1000}}, StateRecovered{}, RuntimePodsListed{}, SourceUpdated{Set: snapshot}, Tick{})
 		require.Len(t, m.pods.instances, 2*n)
 		step := ""
 		return testing.AllocsPerRun(5, func() {
 			step += "x"
-			set.Pods = slices.Clone(set.Pods)
-			set.Pods[0] = testPod("pod0", func(p *corev1.Pod) { p.Labels["step"] = step })
-			handle(SourceUpdated{Set: set, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
+			snapshot.Pods = slices.Clone(snapshot.Pods)
+			snapshot.Pods[0] = testPod("pod0", func(p *corev1.Pod) { p.Labels["step"] = step })
+			handle(SourceUpdated{Set: snapshot, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
 			require.Equal(t, step, m.pods.activeInstance(podKey("pod0")).pod.Labels["step"])
 		})
 	}

@@ -94,7 +94,7 @@ func TestDeletionGraceOnlyShrinks(t *testing.T) {
 		"unset":   {nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := &podInstance{pod: testPod("web")}
+			c := tableOf(testPod("web")).instances["web"]
 			require.Equal(t, "terminate", summary(c.deleteWithin(new(int64(10)))))
 			require.Equal(t, tt.effects, summary(c.deleteWithin(tt.grace)))
 		})

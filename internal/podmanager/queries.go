@@ -57,11 +57,11 @@ func (m *Manager) Suspended(reason string) bool {
 }
 
 // SourceSnapshots returns the latest snapshot of each source, and whether the initial relist has completed.
-func (m *Manager) SourceSnapshots() (sets []objects.Set, listed bool) {
-	for _, d := range m.sources.sorted() {
-		sets = append(sets, d.Set)
+func (m *Manager) SourceSnapshots() (snapshots []objects.Set, listed bool) {
+	for _, snapshot := range m.sources.sorted() {
+		snapshots = append(snapshots, snapshot.Set)
 	}
-	return sets, m.pods.runtimeListed
+	return snapshots, m.pods.runtimeListed
 }
 
 // Workload returns a declared workload, or nil.
@@ -81,12 +81,13 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 	}
 	owner, owned := apps.OwnerOf(found.Desired)
 	run, ofJob := m.workloads.states[owner].Runs[found.Desired.Labels[batchv1.JobNameLabel]]
+	resultStored := run.Result != nil && !m.workloads.stored.failed
 	switch {
 	case !owned:
 		return false, nil
 	case m.sources.workload(owner) == nil:
 		return true, fmt.Errorf("the manifest of %s is not loaded, so the pod would not be recreated", owner)
-	case ofJob && found.Terminated && (run.Result == nil || m.workloads.saveFailed):
+	case ofJob && found.Terminated && !resultStored:
 		return true, fmt.Errorf("%s needs the result of this pod until it has finished", owner)
 	}
 	return true, nil
@@ -98,9 +99,9 @@ func (m *Manager) Evictable() []*corev1.Pod {
 		return nil
 	}
 	var out []*corev1.Pod
-	for _, c := range m.pods.live() {
-		if c.evictable() {
-			out = append(out, c.pod)
+	for _, instance := range m.pods.live() {
+		if instance.evictable() {
+			out = append(out, instance.pod)
 		}
 	}
 	return out
@@ -108,8 +109,8 @@ func (m *Manager) Evictable() []*corev1.Pod {
 
 // MayEvict reports whether a pod is still evictable.
 func (m *Manager) MayEvict(p *corev1.Pod) bool {
-	c := m.pods.instances[p.UID]
-	return c != nil && m.pods.entries[c.key].active == c && c.evictable()
+	instance := m.pods.instances[p.UID]
+	return instance != nil && m.pods.entries[instance.key].active == instance && instance.evictable()
 }
 
 // AllStopped reports whether all of the pods have stopped.
@@ -136,7 +137,8 @@ func (m *Manager) NextEvictedToResume(
 	var waiting []eviction.Evicted
 	for _, key := range sortedKeys(m.suspensions.evicted) {
 		e := m.pods.entries[key]
-		if key.Cluster || e == nil || e.desired == nil || !e.isStopped() { // an evicted cluster pod fails
+		resumable := e != nil && e.desired != nil && e.isStopped()
+		if !resumable || key.Cluster { // an evicted cluster pod fails
 			continue
 		}
 		why := m.suspensions.evicted[key]
@@ -152,8 +154,8 @@ func (m *Manager) NextEvictedToResume(
 	}
 	key = pod.KeyOf(next.Pod)
 	why = m.suspensions.evicted[pod.ScopedKey(next.Pod)]
-	if c := m.pods.activeInstance(pod.ScopedKey(next.Pod)); c != nil && c.pod.UID == why.UID {
-		current = c.pod
+	if instance := m.pods.activeInstance(pod.ScopedKey(next.Pod)); instance != nil && instance.pod.UID == why.UID {
+		current = instance.pod
 	}
 	return key, why, current, true
 }
@@ -162,13 +164,14 @@ func (m *Manager) NextEvictedToResume(
 func (m *Manager) EvictedPodsWithVolumes(s eviction.Signal) []*corev1.Pod {
 	var out []*corev1.Pod
 	for _, key := range sortedKeys(m.suspensions.evicted) {
-		e, why := m.pods.entries[key], m.suspensions.evicted[key]
-		if e == nil || e.active == nil || e.active.pod.UID != why.UID || why.Emptied ||
-			why.Signal.Condition() != s.Condition() || !e.isStopped() {
+		why := m.suspensions.evicted[key]
+		if why.Emptied || why.Signal.Condition() != s.Condition() {
 			continue
 		}
-		if len(eviction.ReclaimableVolumes(e.active.pod, s)) > 0 {
-			out = append(out, e.active.pod)
+		instance := m.pods.activeInstance(key)
+		stoppedByEviction := instance != nil && instance.pod.UID == why.UID && instance.isStopped()
+		if stoppedByEviction && len(eviction.ReclaimableVolumes(instance.pod, s)) > 0 {
+			out = append(out, instance.pod)
 		}
 	}
 	return out

@@ -2,7 +2,6 @@ package podmanager
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -34,14 +33,15 @@ type queueEntry struct {
 	uid         types.UID // of that event's pod; a cluster can replace a waiting pod
 }
 
-func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
-	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[pod.ObjectKey]*queueEntry{}}
+func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, injector *sidecars) *queue {
+	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: injector, waiting: map[pod.ObjectKey]*queueEntry{}}
 }
 
 func (q *queue) add(key pod.ObjectKey) {
 	if q.waiting[key] == nil {
 		q.waiting[key] = &queueEntry{round: q.round}
 	}
+	q.pods.agenda.record(podQueued)
 }
 
 func (q *queue) remove(key pod.ObjectKey) { delete(q.waiting, key) }
@@ -53,33 +53,43 @@ func (q *queue) prioritizeReplacement(key pod.ObjectKey) {
 	}
 }
 
+// rank orders the candidates of one priority. Pods that had resources before come first.
+type rank int
+
+const (
+	rankReplacement rank = iota
+	rankSuspended
+	rankNew
+)
+
 // candidate is a pod that awaits admission.
 type candidate struct {
 	key       pod.ObjectKey
 	suspended *podInstance // nil for a new pod
 	priority  int32
-	rank      int // within a priority: replacements, then suspended pods, then new pods
+	rank      rank
 	round     int
 }
 
 // nextRound drops obsolete queue entries and returns the candidates in admission order.
 func (q *queue) nextRound() (out []candidate) {
 	q.round++
-	for key, w := range q.waiting {
+	for key, waiting := range q.waiting {
 		e := q.pods.entries[key]
-		if e == nil || e.desired == nil || e.active != nil || !e.isStopped() {
+		if e == nil || !e.needsInstance() {
 			delete(q.waiting, key)
 			continue
 		}
-		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.desired)), rank: 2, round: w.round}
-		if w.replacement {
-			c.rank, w.replacement = 0, false
+		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.desired)), rank: rankNew, round: waiting.round}
+		if waiting.replacement {
+			c.rank = rankReplacement
+			waiting.replacement = false
 		}
 		out = append(out, c)
 	}
-	for _, c := range q.pods.liveWithPendingWork() {
-		if c.releasesResources && q.pods.entries[c.key].desired != nil {
-			out = append(out, candidate{key: c.key, suspended: c, priority: pod.Priority(c.pod), rank: 1})
+	for _, instance := range q.pods.liveWithPendingWork() {
+		if instance.releasesResources && q.pods.entries[instance.key].desired != nil {
+			out = append(out, candidate{key: instance.key, suspended: instance, priority: pod.Priority(instance.pod), rank: rankSuspended})
 		}
 	}
 	slices.SortFunc(out, func(a, b candidate) int {
@@ -119,28 +129,30 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 }
 
 // readmit resumes a pod that released its resources, if they are free. Other admission rules do not apply again.
-func (q *queue) readmit(c *podInstance, admittedPods []admission.AdmittedPod) (admitted *pod.Instance, out []Effect) {
-	why := q.suspensions.reason(q.pods.entries[c.key].desired, c)
-	switch {
-	case why != nil && why.Reason == ReasonStopped:
+func (q *queue) readmit(instance *podInstance, admittedPods []admission.AdmittedPod) (admitted *pod.Instance, out []Effect) {
+	otherSuspension := q.suspensions.reason(q.pods.entries[instance.key].desired, instance)
+	if otherSuspension != nil && otherSuspension.Reason == ReasonStopped {
 		return nil, nil
-	case !c.isStopped():
-		if c.suspended == nil || c.suspended.Reason == ReasonPreempting { // a preempted cluster pod fails without a suspension
+	}
+	if !instance.isStopped() {
+		// A preemption runs to its end. A preempted cluster pod fails without a suspension.
+		if instance.suspended == nil || instance.isSuspendedFor(ReasonPreempting) {
 			return nil, nil
 		}
-		c.releasesResources = false // it still holds its resources
-		return nil, c.setSuspended(why)
+		instance.edit(func(s *instanceState) { s.releasesResources = false }) // it still holds them
+		return nil, instance.setSuspended(otherSuspension)
 	}
-	r := admission.Admit(q.node.forAdmission(c.pod), admittedPods, c.pod)
-	if r == nil || !r.MayFitLater {
-		c.releasesResources = false
-		return new(c.checkpoint()), c.setSuspended(why)
+	refusal := admission.Admit(q.node.forAdmission(instance.pod), admittedPods, instance.pod)
+	if refusal == nil || !refusal.MayFitLater {
+		instance.edit(func(s *instanceState) { s.releasesResources = false })
+		return new(instance.checkpoint()), instance.setSuspended(otherSuspension)
 	}
-	if why == nil {
-		out = q.preempt(admittedPods, c.pod)
+	if otherSuspension == nil {
+		out = q.preempt(admittedPods, instance.pod)
 	}
-	if c.suspended != nil && c.suspended.Reason != r.Reason { // the amounts in a message change whenever other pods do
-		out = append(out, c.setSuspended(&pod.SuspendRequest{Reason: r.Reason, Message: r.Message})...)
+	// Only a new reason is reported, because the amounts in the message change whenever other pods do.
+	if instance.suspended != nil && instance.suspended.Reason != refusal.Reason {
+		out = append(out, instance.setSuspended(&pod.SuspendRequest{Reason: refusal.Reason, Message: refusal.Message})...)
 	}
 	return nil, out
 }
@@ -163,14 +175,13 @@ func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.P
 			continue
 		}
 		admittedPods[i].Terminating = true
-		c := q.pods.instances[admittedPods[i].UID]
-		c.releasesResources = true
-		out = append(out, c.setSuspended(&pod.SuspendRequest{
+		victim := q.pods.instances[admittedPods[i].UID]
+		victim.edit(func(s *instanceState) { s.releasesResources = true })
+		out = append(out, victim.setSuspended(&pod.SuspendRequest{
 			Reason: ReasonPreempting, Disrupts: true,
 			Message: "Preempted to free resources for the critical Pod " + pod.KeyOf(critical).String() +
 				"; the pod resumes when both fit",
 		})...)
-		q.pods.reindex(c.key)
 	}
 	return out
 }
@@ -184,13 +195,13 @@ func (q *queue) rejectOrKeepPending(e *entry, p *corev1.Pod, why *rejection, adm
 	}
 	if why.mayFitLater {
 		out = q.preempt(admittedPods, p)
-		remaining := slices.DeleteFunc(slices.Clone(admittedPods), func(h admission.AdmittedPod) bool { return h.Terminating })
+		remaining := slices.DeleteFunc(slices.Clone(admittedPods), func(other admission.AdmittedPod) bool { return other.Terminating })
 		if admission.Admit(q.node.forAdmission(p), remaining, p) == nil {
 			return append(out, q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
-	q.remove(pod.ScopedKey(e.desired))
-	e.rejectedUID = e.desired.UID
+	q.remove(e.key)
+	e.edit(func(s *entryState) { s.rejectedUID = s.desired.UID })
 	why.Message = "Pod was rejected: " + why.Message
 	event := podEvent(e.desired, corev1.EventTypeWarning, why.Reason, why.Message)
 	return append(out, CountRejection{why.Reason}, Reject{e.desired, why.Wait}, event)
@@ -199,8 +210,9 @@ func (q *queue) rejectOrKeepPending(e *entry, p *corev1.Pod, why *rejection, adm
 // keepPending publishes a pod as pending, and records an event when the cause changes.
 func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
-	if w := q.waiting[pod.ScopedKey(p)]; w.reported != cause || w.uid != p.UID {
-		w.reported, w.uid = cause, p.UID
+	if waiting := q.waiting[pod.ScopedKey(p)]; waiting.reported != cause || waiting.uid != p.UID {
+		waiting.reported = cause
+		waiting.uid = p.UID
 		if kind == corev1.EventTypeWarning {
 			out = append(out, CountRejection{why.Reason})
 		}
@@ -222,75 +234,11 @@ func (q *queue) awaitsOldPods(p *corev1.Pod) bool {
 	if !workload.UsesRecreateStrategy(q.sources.ownerOf(p)) {
 		return false
 	}
-	for _, c := range q.pods.instances {
-		stopping := c.deleting || c.update.blockedBy != nil
-		if stopping && !c.isStopped() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
+	for _, other := range q.pods.instances {
+		mustStop := (other.deleting || other.isPostponed()) && !other.isStopped()
+		if mustStop && sameOwner(other.desired, p) && workload.RevisionOf(other.desired) != workload.RevisionOf(p) {
 			return true
 		}
 	}
 	return false
-}
-
-// surgeCheck adapts cannotSurge to [workload.Input].
-func (q *queue) surgeCheck(now pod.Timestamp) func(*corev1.Pod, int) string {
-	return func(surge *corev1.Pod, replicas int) string { return q.cannotSurge(surge, replicas, now) }
-}
-
-// cannotSurge returns why a surge pod, with its sidecars, cannot run beside the replicas of its workload, or "".
-func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) string {
-	if e := q.pods.entries[pod.ScopedKey(surge)]; e != nil && e.desired != nil && !sameOwner(e.desired, surge) {
-		return "another pod is named " + surge.Name
-	}
-	injected, rejected := q.check(surge, nil, now)
-	if why := exclusiveResourceReason(&injected.Pod.Spec); why != "" || rejected != nil {
-		return why // a pod that an empty node rejects would fail in place too
-	}
-	// The pod must fit now, and when all replicas have its requests.
-	var before, after []admission.AdmittedPod
-	for _, h := range q.pods.admittedPods() {
-		if !h.Terminating && h.Key != pod.KeyOf(surge) {
-			before = append(before, h)
-			if !q.pods.isSibling(h, surge) {
-				after = append(after, h)
-			}
-		}
-	}
-	after = append(after, slices.Repeat([]admission.AdmittedPod{admission.NewAdmittedPod(apis.Default(injected.Pod), false)}, replicas)...)
-	for _, admittedPods := range [][]admission.AdmittedPod{before, after} {
-		if _, why := q.check(surge, admittedPods, now); why != nil {
-			return fmt.Sprintf("an additional pod does not fit on the node (%s)", why.Reason)
-		}
-	}
-	return ""
-}
-
-// exclusiveResourceReason returns why two copies of a pod cannot run side by side, or "".
-func exclusiveResourceReason(spec *corev1.PodSpec) string {
-	if spec.HostNetwork {
-		return "the pod uses the host network"
-	}
-	written := map[string]bool{}
-	containers := slices.Concat(spec.InitContainers, spec.Containers)
-	for i := range containers {
-		for _, port := range containers[i].Ports {
-			if port.HostPort != 0 {
-				return fmt.Sprintf("the pod uses host port %d", port.HostPort)
-			}
-		}
-		for _, mount := range containers[i].VolumeMounts {
-			written[mount.Name] = written[mount.Name] || !mount.ReadOnly
-		}
-	}
-	for i := range spec.Volumes {
-		switch v := &spec.Volumes[i]; {
-		case !written[v.Name]:
-		case v.HostPath != nil:
-			return fmt.Sprintf("volume %s is a writable hostPath", v.Name)
-		case v.PersistentVolumeClaim != nil && !v.PersistentVolumeClaim.ReadOnly:
-			return fmt.Sprintf("volume %s is a writable claim", v.Name)
-		case v.NFS != nil && !v.NFS.ReadOnly:
-			return fmt.Sprintf("volume %s is a writable NFS export", v.Name)
-		}
-	}
-	return ""
 }

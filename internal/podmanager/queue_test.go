@@ -11,13 +11,13 @@ import (
 
 func queueWithRunning(t *testing.T, running ...*corev1.Pod) *queue {
 	t.Helper()
-	n, from, pods := testNode(t), newSources(nil), tableOf(running...)
+	n, from, pods := testNode(t), newSources(&agenda{}, nil), tableOf(running...)
 	return newQueue(n, from, pods, newSuspensions(pods), newSidecars(n, from, pods))
 }
 
 func enqueue(q *queue, pods ...*corev1.Pod) {
 	for _, p := range pods {
-		q.pods.entry(pod.ScopedKey(p)).desired = p
+		q.pods.entry(pod.ScopedKey(p)).setDesired(p)
 		q.add(pod.ScopedKey(p))
 	}
 }
@@ -93,7 +93,6 @@ func TestQueueDecidesOnResize(t *testing.T) {
 			q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("500m")))
 			c := q.pods.instances["web"]
 			c.applyPodUpdate(testPod("web", withCPU(tt.desired)), t0)
-			q.pods.reindex(c.key)
 			require.Equal(t, tt.effects, summary(q.admitResizes()))
 			require.Equal(t, tt.allocated, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
 			require.Empty(t, q.admitResizes(), "effects are not repeated")

@@ -15,6 +15,6 @@ func TestCorruptStateDoesNotBlockRecovery(t *testing.T) {
 	}
 	m := New(Settings{})
 	require.ErrorContains(t, m.workloads.recover(saved), "Job/default/j39")
-	require.Len(t, m.workloads.saved, 20)
+	require.Len(t, m.workloads.stored.saved, 20)
 	require.ErrorContains(t, m.sidecars.recover(SavedSidecarSets{Revisions: map[string][]byte{"r": []byte("{}")}}), "it has no spec")
 }

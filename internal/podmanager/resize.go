@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
 
-// resize holds the desired resources. The allocated ones are in instance.pod, the actuated ones in the worker's
+// resize holds the desired resources. The allocated ones are in instanceState.pod, the actuated ones in the worker's
 // checkpoint.
 type resize struct {
 	desired *corev1.Pod // the pod with the requested resources
@@ -18,26 +18,29 @@ type resize struct {
 }
 
 // needsResize reports whether the desired resources differ from the allocated ones.
-func (c *podInstance) needsResize() bool {
-	return !c.deleting && !pod.SameResources(c.resize.desired, c.pod)
+func (i *podInstance) needsResize() bool {
+	return !i.deleting && !pod.SameResources(i.resize.desired, i.pod)
 }
 
 // resizeUpdate returns the effect that gives the worker the allocated resources and the state of the resize.
-func (c *podInstance) resizeUpdate() UpdateWorker {
-	return UpdateWorker{UID: c.pod.UID, Pod: c.pod, Resize: true, PendingResize: c.resize.pending}
+func (i *podInstance) resizeUpdate() UpdateWorker {
+	return UpdateWorker{UID: i.pod.UID, Pod: i.pod, Resize: true, PendingResize: i.resize.pending}
 }
 
 // recoverResize restores the resize request of a stored pod.
-func (q *queue) recoverResize(c *podInstance, rec pod.Record) []Effect {
-	if p := rec.PendingResize; p != nil {
-		c.resize.pending, c.resize.since = p, p.Since
+func (q *queue) recoverResize(instance *podInstance, rec pod.Record) []Effect {
+	if pending := rec.PendingResize; pending != nil {
+		instance.edit(func(s *instanceState) {
+			s.resize.pending = pending
+			s.resize.since = pending.Since
+		})
 	}
-	desired, err := q.sidecars.renderUpdate(c, c.desired, c.sidecars)
+	desired, err := q.sidecars.renderUpdate(instance, instance.desired, instance.sidecars)
 	if err != nil {
-		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
+		return []Effect{podEvent(instance.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
-	if !pod.SameResources(desired, c.pod) {
-		c.resize.desired = desired
+	if !pod.SameResources(desired, instance.pod) {
+		instance.edit(func(s *instanceState) { s.resize.desired = desired })
 	}
 	return nil
 }
@@ -45,44 +48,48 @@ func (q *queue) recoverResize(c *podInstance, rec pod.Record) []Effect {
 // admitResizes decides all pending resizes. It is cheap enough to run whenever a pod changes or terminates.
 func (q *queue) admitResizes() (out []Effect) {
 	var requests []admission.Resize
-	for _, c := range q.pods.liveWithPendingWork() {
-		if !c.needsResize() {
+	for _, instance := range q.pods.liveWithPendingWork() {
+		if !instance.needsResize() {
 			continue
 		}
-		request := admission.NewResize(c.pod, c.resize.desired, c.resize.since)
-		if c.holdsResources() {
+		request := admission.NewResize(instance.pod, instance.resize.desired, instance.resize.since)
+		if instance.holdsResources() {
 			requests = append(requests, request)
 			continue
 		}
-		// The pod holds no resources, and needs admission to resume.
+		// The pod holds no resources, so it only has to fit on an empty node. It needs admission to resume.
 		results := admission.AdmitResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})
-		out = append(out, q.applyResizeResult(results[0])...)
+		out = append(out, instance.applyResizeResult(results[0])...)
 	}
 	if len(requests) == 0 {
 		return out
 	}
-	for _, v := range admission.AdmitResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
-		out = append(out, q.applyResizeResult(v)...)
+	for _, result := range admission.AdmitResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
+		out = append(out, q.pods.instances[result.UID].applyResizeResult(result)...)
 	}
 	return out
 }
 
-// applyResizeResult applies the decision on a resize.
-func (q *queue) applyResizeResult(v admission.ResizeResult) (out []Effect) {
-	c := q.pods.instances[v.UID]
-	old := c.resize.pending
-	switch {
-	case v.Reason == "":
-		c.pod, c.resize.pending = c.resize.desired, nil
-		q.pods.reindex(c.key)
-		return []Effect{Save{c.checkpoint()}, c.resizeUpdate(), c.statusUpdate()}
-	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
-		return nil
-	case old == nil || old.Reason != v.Reason:
-		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "Resize"+v.Reason, v.Message+"; the pod keeps its current resources"))
+// applyResizeResult applies the decision on a resize. A repeated refusal has no effects.
+func (i *podInstance) applyResizeResult(result admission.ResizeResult) (out []Effect) {
+	if result.Reason == "" {
+		i.edit(func(s *instanceState) {
+			s.pod = s.resize.desired
+			s.resize.pending = nil
+		})
+		return []Effect{Save{i.checkpoint()}, i.resizeUpdate(), i.statusUpdate()}
 	}
-	c.resize.pending = &pod.PendingResize{Reason: v.Reason, Message: v.Message, Since: c.resize.since, Generation: c.desired.Generation}
-	return append(out, c.resizeUpdate(), c.statusUpdate())
+	old := i.resize.pending
+	pending := &pod.PendingResize{Reason: result.Reason, Message: result.Message, Since: i.resize.since, Generation: i.desired.Generation}
+	switch {
+	case old == nil || old.Reason != pending.Reason:
+		message := result.Message + "; the pod keeps its current resources"
+		out = append(out, podEvent(i.pod, corev1.EventTypeWarning, "Resize"+result.Reason, message))
+	case old.Message == pending.Message && old.Generation == pending.Generation:
+		return nil
+	}
+	i.edit(func(s *instanceState) { s.resize.pending = pending })
+	return append(out, i.resizeUpdate(), i.statusUpdate())
 }
 
 // withAllocatedResources returns an adopted pod with the resources that its containers were created with, where it requests
@@ -93,10 +100,11 @@ func withAllocatedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 		observed, _ := o.Latest(c.Name)
 		original, known := pod.DecodeResources(observed.Made) // the resources at creation
 		want := pod.ResourcesOf(&c.Resources)
-		if !known || want.CPURequest <= original.CPURequest && want.MemoryRequest <= original.MemoryRequest {
+		requestsMore := want.CPURequest > original.CPURequest || want.MemoryRequest > original.MemoryRequest
+		if !known || !requestsMore {
 			continue
 		}
-		set := func(list corev1.ResourceList, milliCPU, memory int64) {
+		restore := func(list corev1.ResourceList, milliCPU, memory int64) {
 			if !list.Cpu().IsZero() {
 				list[corev1.ResourceCPU] = *resource.NewMilliQuantity(milliCPU, resource.DecimalSI)
 			}
@@ -104,8 +112,8 @@ func withAllocatedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 				list[corev1.ResourceMemory] = *resource.NewQuantity(memory, resource.BinarySI)
 			}
 		}
-		set(c.Resources.Requests, original.CPURequest, original.MemoryRequest)
-		set(c.Resources.Limits, original.CPULimit, original.MemoryLimit)
+		restore(c.Resources.Requests, original.CPURequest, original.MemoryRequest)
+		restore(c.Resources.Limits, original.CPULimit, original.MemoryLimit)
 	}
 	if specdiff.ValidateUpdate(out, p) != nil {
 		return p // no resize changes the QoS class

@@ -20,7 +20,6 @@ func TestRevertWithdrawsPendingResize(t *testing.T) {
 	q := queueWithRunning(t, testPod("web"))
 	instance := q.pods.instances["web"]
 	instance.applyPodUpdate(testPod("web", withCPU("3")), t0)
-	q.pods.reindex(instance.key)
 	require.Contains(t, summary(q.admitResizes()), "ResizeInfeasible")
 	effects := instance.applyPodUpdate(testPod("web"), t0)
 	require.Contains(t, effects, UpdateWorker{UID: "web", Pod: instance.pod, Resize: true})

@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
@@ -16,7 +15,7 @@ const reasonPodSecurity = "PodSecurity"
 func (n *node) policyFor(p *corev1.Pod) admission.Policy {
 	policy := n.Security
 	if !pod.FromCluster(p) {
-		policy.NamespaceLabels = n.Namespaces[p.Namespace]
+		policy.NamespaceLabels = n.namespaces[p.Namespace]
 	}
 	return policy
 }
@@ -27,11 +26,14 @@ func (n *node) namespaceViolation(p *corev1.Pod) string {
 
 // checkInPlaceUpdate applies the labels of the Namespace to an in-place update that Kubernetes would evaluate in full: a new
 // image, or a revision that recreates containers.
-func (n *node) checkInPlaceUpdate(e *entry, u *updatePlan) *rejection {
-	if u.class == specdiff.Replace || !u.disrupts() && pod.SameImages(e.active.desired, e.desired) {
+func (n *node) checkInPlaceUpdate(e *entry, update *updatePlan) *rejection {
+	if update.replaces() {
+		return nil // admission checks the replacement
+	}
+	if !update.disrupts() && pod.SameImages(e.active.desired, e.desired) {
 		return nil
 	}
-	if violation := n.namespaceViolation(cmp.Or(u.next, e.desired)); violation != "" {
+	if violation := n.namespaceViolation(cmp.Or(update.next, e.desired)); violation != "" {
 		return newRejection(reasonPodSecurity, "its next version "+violation)
 	}
 	return nil
@@ -39,12 +41,12 @@ func (n *node) checkInPlaceUpdate(e *entry, u *updatePlan) *rejection {
 
 // warnOfViolations records an event, once, for each of the pods that its Namespace would now refuse.
 func (m *Manager) warnOfViolations(pods []*podInstance) {
-	for _, c := range pods {
-		violation := m.node.namespaceViolation(c.pod)
-		if violation != "" && violation != c.podSecurityViolation && !c.terminated() {
-			m.emit(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,
+	for _, instance := range pods {
+		violation := m.node.namespaceViolation(instance.pod)
+		if violation != "" && violation != instance.podSecurityViolation && !instance.terminated() {
+			m.emit(podEvent(instance.pod, corev1.EventTypeWarning, reasonPodSecurity,
 				"The pod keeps running, but must be corrected before it can be replaced: it "+violation))
 		}
-		c.podSecurityViolation = violation
+		instance.podSecurityViolation = violation
 	}
 }

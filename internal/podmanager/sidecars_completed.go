@@ -4,34 +4,44 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// completedRollout is a SidecarSet whose rollout is complete. Planning visits every pod, so it is skipped until the sets, the
-// node or one of the set's pods change.
+// completedRollout is the last decision of a SidecarSet whose rollout is complete. A decision visits every pod of the node,
+// so without it, a change to any pod would cost as much as all pods of all sets.
 type completedRollout struct {
 	sidecarset.Decision
-	pods nameSet
+	pods podKeys         // those that the set affected
 	view *SidecarSetView // nil until it is published
 }
 
 func isRolloutComplete(d sidecarset.Decision) bool {
-	return d.Progress.State == sidecarset.StateUpdated && d.Status.UpdatedPods >= d.Status.MatchedPods &&
-		!d.UsedHotUpgradeVersion && len(d.PodUpdates)+len(d.PodsToRefresh) == 0 && d.WakeAt.IsZero()
+	allUpdated := d.Progress.State == sidecarset.StateUpdated && d.Status.UpdatedPods >= d.Status.MatchedPods
+	acts := d.UsedHotUpgradeVersion || len(d.PodUpdates) > 0
+	waits := len(d.PodsToRefresh) > 0 || !d.WakeAt.IsZero()
+	return allUpdated && !acts && !waits
 }
 
-func (s *sidecars) cacheCompletedRollout(name string, d sidecarset.Decision) {
-	completed := &completedRollout{Decision: d, pods: nameSet{}}
+func (s *sidecars) rememberCompletedRollout(name string, d sidecarset.Decision) {
+	completed := &completedRollout{Decision: d, pods: podKeys{}}
 	for key, e := range s.pods.entries {
 		if s.affectsPod(name, e) {
-			completed.pods[key] = true
+			completed.pods.Insert(key)
 		}
 	}
 	s.completed[name] = completed
 }
 
-// invalidateChanged drops the cached decisions of the sets whose pods have changed.
-func (s *sidecars) invalidateChanged() {
-	for _, key := range s.pods.toRollOut.take() {
+// discardOutdated discards the completed rollouts and the failed updates whose inputs have changed. No other code does.
+func (s *sidecars) discardOutdated() {
+	if s.agenda.take(stepUnblockSidecars) {
+		s.unblock()
+	}
+	if s.agenda.take(stepPlanAllSidecarSets) {
+		clear(s.completed)
+	}
+	for key := range takeAll(&s.pods.toRollOut) {
+		e := s.pods.entries[key]
 		for name, completed := range s.completed {
-			if e := s.pods.entries[key]; completed.pods[key] || e != nil && s.affectsPod(name, e) {
+			affectedNow := e != nil && s.affectsPod(name, e)
+			if affectedNow || completed.pods.Has(key) {
 				delete(s.completed, name)
 			}
 		}
@@ -41,10 +51,10 @@ func (s *sidecars) invalidateChanged() {
 // affectsPod reports whether an active set is injected into a pod or matches it.
 func (s *sidecars) affectsPod(name string, e *entry) bool {
 	set := s.find(name)
-	if c := e.active; c != nil {
-		if _, has := c.sidecars[name]; has || sidecarset.Matches(set, c.desired, s.node.Namespaces) {
+	if instance := e.active; instance != nil {
+		if _, injected := instance.sidecars[name]; injected || sidecarset.Matches(set, instance.desired, s.node.namespaces) {
 			return true
 		}
 	}
-	return e.desired != nil && sidecarset.Matches(set, e.desired, s.node.Namespaces)
+	return e.desired != nil && sidecarset.Matches(set, e.desired, s.node.namespaces)
 }

@@ -15,9 +15,9 @@ import (
 const sidecarSetProblemsKey = "SidecarSets"
 
 // RejectedSidecarSets returns why valid SidecarSets in a source snapshot are not active as declared.
-func (m *Manager) RejectedSidecarSets(delivered objects.Set) (messages []string) {
+func (m *Manager) RejectedSidecarSets(snapshot objects.Set) (messages []string) {
 	for p := range m.problems[sidecarSetProblemsKey] {
-		if slices.ContainsFunc(delivered.SidecarSets, func(s *kruise.SidecarSet) bool {
+		if slices.ContainsFunc(snapshot.SidecarSets, func(s *kruise.SidecarSet) bool {
 			return s.Annotations[pod.OriginAnnotation] == p.Origin
 		}) {
 			messages = append(messages, p.Message)
@@ -45,30 +45,31 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 	return true, nil
 }
 
-// views returns the status of the active sets, which is unknown until the initial relist.
-func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
-	if s.invalidateChanged(); !s.pods.runtimeListed {
+// views returns the status of the active sets, which is unknown until the initial relist. decisions has the results of
+// a rollout step in the same event, if there was one.
+func (s *sidecars) views(decisions map[string]sidecarset.Decision, now pod.Timestamp) (out []SidecarSetView) {
+	s.discardOutdated()
+	if !s.pods.runtimeListed {
 		return nil
 	}
 	for _, set := range s.active {
-		completed := s.completed[set.Name]
-		if completed == nil {
-			out = append(out, s.view(set, now))
+		if completed := s.completed[set.Name]; completed != nil {
+			if completed.view == nil {
+				completed.view = new(s.view(set, completed.Decision, now))
+			}
+			out = append(out, *completed.view)
 			continue
 		}
-		if completed.view == nil {
-			completed.view = new(s.view(set, now))
+		decision, decided := decisions[set.Name]
+		if !decided {
+			decision = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
 		}
-		out = append(out, *completed.view)
+		out = append(out, s.view(set, decision, now))
 	}
 	return out
 }
 
-func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetView {
-	d, cached := s.decisions[set.Name]
-	if !cached {
-		d = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
-	}
+func (s *sidecars) view(set *kruise.SidecarSet, d sidecarset.Decision, now pod.Timestamp) SidecarSetView {
 	if d.Progress.State == sidecarset.StateUpdated || !s.blockedSince[d.Status.LatestRevision].IsZero() {
 		d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
 	}
@@ -84,7 +85,7 @@ func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetVie
 func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Progress {
 	for _, key := range sortedKeys(s.pods.entries) {
 		e := s.pods.entries[key]
-		if e.desired == nil || s.injectable[e.desired] || !sidecarset.Matches(set, e.desired, s.node.Namespaces) {
+		if e.desired == nil {
 			continue
 		}
 		if e.active != nil {
@@ -93,13 +94,15 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 				continue
 			}
 		}
+		if !sidecarset.Matches(set, e.desired, s.node.namespaces) {
+			continue
+		}
 		all, err := s.chooseRevisions(e.desired, now)
 		injection, willHave := all[set.Name]
 		if err != nil || !willHave {
 			continue // a missing pinned revision is reported separately
 		}
 		if _, err := s.inject(e.desired, all); err == nil {
-			s.injectable[e.desired] = true
 			continue
 		}
 		if _, err := s.inject(e.desired, pod.Sidecars{set.Name: injection}); err != nil { // otherwise another set is the cause

@@ -22,7 +22,7 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 		Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
 		Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}}},
 	}})
-	s := newSidecars(testNode(t), newSources(nil), tableOf(running...))
+	s := newSidecars(testNode(t), newSources(&agenda{}, nil), tableOf(running...))
 	s.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}})
 	_, refused := s.syncSets(nil, t0)
 	require.Empty(t, refused)
@@ -64,6 +64,8 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 	require.False(t, ready)
 	require.Equal(t, t0.Add(rolloutRetry), s.wakeAt)
 
+	require.Nil(t, s.save(), "a failed save waits for the periodic check")
+	s.agenda.record(checkPeriodElapsed)
 	require.Equal(t, first, s.save())
 	s.finishSave(nil)
 	names, ready := s.beginRollout(nil, t0)

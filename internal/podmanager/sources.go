@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -16,62 +17,84 @@ import (
 
 // sources holds the latest snapshot of each source.
 type sources struct {
+	agenda *agenda
 	names  []string // of all configured sources
 	latest map[string]*sourceSnapshot
 
-	// These collect changed declarations until the desired pods are updated.
-	changedPods      nameSet
-	changedWorkloads []apps.Key
+	// These work queues collect changed declarations until the desired pods are updated.
+	changedPods      podKeys
+	changedWorkloads sets.Set[apps.Key]
+	changedObjects   sets.Set[objects.Ref]
 }
 
 type sourceSnapshot struct {
 	objects.Set
-	// pods has the declared pods and those that the set's workloads generated. On a name conflict, the first pod wins.
+	// pods has the declared pods and those that the source's workloads generated. On a name conflict, the first pod wins.
 	pods      map[pod.ObjectKey][]*corev1.Pod
 	workloads map[apps.Key]apps.Object
 }
 
-func newSources(names []string) *sources {
-	return &sources{names: names, latest: map[string]*sourceSnapshot{}, changedPods: nameSet{}}
+func newSources(a *agenda, names []string) *sources {
+	return &sources{
+		agenda:           a,
+		names:            names,
+		latest:           map[string]*sourceSnapshot{},
+		changedPods:      podKeys{},
+		changedWorkloads: sets.New[apps.Key](),
+		changedObjects:   sets.New[objects.Ref](),
+	}
 }
 
-// put replaces the snapshot of a source, and returns the previous one.
-func (s *sources) put(set objects.Set) (before objects.Set) {
-	d := s.latest[set.Source]
-	if d == nil {
-		d = &sourceSnapshot{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
-		s.latest[set.Source] = d
+// put replaces the snapshot of a source, and returns the previous one. changedObjects are the other objects in which
+// they differ, such as ConfigMaps.
+func (s *sources) put(next objects.Set, changedObjects ...objects.Ref) (before objects.Set) {
+	snapshot := s.latest[next.Source]
+	firstSync := snapshot == nil
+	if firstSync {
+		snapshot = &sourceSnapshot{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
+		s.latest[next.Source] = snapshot
 	}
-	before, d.Set = d.Set, set
-	s.replacePods(d, before.Pods, set.Pods)
-	removed, added := objects.Diff(before.Workloads, set.Workloads)
+	before = snapshot.Set
+	snapshot.Set = next
+
+	s.replacePods(snapshot, before.Pods, next.Pods)
+	removed, added := objects.Diff(before.Workloads, next.Workloads)
 	for _, o := range removed {
-		delete(d.workloads, apps.KeyOf(o))
-		s.changedWorkloads = append(s.changedWorkloads, apps.KeyOf(o))
+		delete(snapshot.workloads, apps.KeyOf(o))
+		s.changedWorkloads.Insert(apps.KeyOf(o))
 	}
 	for _, o := range added {
-		d.workloads[apps.KeyOf(o)] = o
-		s.changedWorkloads = append(s.changedWorkloads, apps.KeyOf(o))
+		snapshot.workloads[apps.KeyOf(o)] = o
+		s.changedWorkloads.Insert(apps.KeyOf(o))
+	}
+	s.changedObjects.Insert(changedObjects...)
+
+	s.agenda.record(sourceUpdated)
+	// These decide whether a pod that is absent from the snapshot counts as deleted.
+	if firstSync || !slices.Equal(before.IncompleteOrigins, next.IncompleteOrigins) {
+		s.agenda.record(sourceCoverageChanged)
 	}
 	return before
 }
 
 // replacePods replaces some of the pods of a snapshot. A bare pod takes precedence over a workload's pod of the same name.
-func (s *sources) replacePods(d *sourceSnapshot, before, after []*corev1.Pod) {
+func (s *sources) replacePods(snapshot *sourceSnapshot, before, after []*corev1.Pod) {
 	removed, added := objects.Diff(before, after)
 	for _, p := range removed {
 		key := pod.ScopedKey(p)
-		if d.pods[key] = slices.DeleteFunc(d.pods[key], func(other *corev1.Pod) bool { return other == p }); len(d.pods[key]) == 0 {
-			delete(d.pods, key)
+		snapshot.pods[key] = slices.DeleteFunc(snapshot.pods[key], func(other *corev1.Pod) bool { return other == p })
+		if len(snapshot.pods[key]) == 0 {
+			delete(snapshot.pods, key)
 		}
-		s.changedPods[key] = true
+		s.changedPods.Insert(key)
 	}
 	for _, p := range added {
 		key := pod.ScopedKey(p)
-		d.pods[key], s.changedPods[key] = append(d.pods[key], p), true
-		slices.SortFunc(d.pods[key], func(a, b *corev1.Pod) int {
+		snapshot.pods[key] = append(snapshot.pods[key], p)
+		slices.SortFunc(snapshot.pods[key], func(a, b *corev1.Pod) int {
 			return cmp.Compare(a.Annotations[apps.Annotation], b.Annotations[apps.Annotation])
 		})
+		s.changedPods.Insert(key)
 	}
 }
 
@@ -113,8 +136,11 @@ func (s *sources) allSynced() bool { return len(s.latest) >= len(s.names) }
 
 // declares reports whether the pod's source declares it, or may do so in an unreadable manifest (INV-25).
 func (s *sources) declares(p *corev1.Pod) bool {
-	set := s.latest[pod.Source(p)]
-	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.IncompleteOrigins, pod.Origin(p)))
+	snapshot := s.latest[pod.Source(p)]
+	if snapshot == nil {
+		return false
+	}
+	return len(snapshot.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(snapshot.IncompleteOrigins, pod.Origin(p))
 }
 
 // isSourceSynced reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.
@@ -129,10 +155,10 @@ func (s *sources) isSourceSynced(p *corev1.Pod) bool {
 func (s *sources) noLongerDeclares(p *corev1.Pod) bool { return s.isSourceSynced(p) && !s.declares(p) }
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
-// sources can be unreachable for days, so their stored sets apply instead.
+// sources can be unreachable for days, so their stored SidecarSets apply instead.
 func (s *sources) sidecarSetsKnown() bool { return !s.awaitsFirstSync(objects.FileSource) }
 
-// deletionGrace returns the grace period that the source sets for deleting current, or nil. desired may be nil.
+// deletionGrace returns the grace period that the source specifies for deleting current, or nil. desired may be nil.
 func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
 	switch {
 	case desired != nil && desired.UID == current.UID:
@@ -145,17 +171,17 @@ func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
 
 // workload returns a declared workload, or nil.
 func (s *sources) workload(key apps.Key) apps.Object {
-	if set := s.sourceOf(key); set != nil {
-		return set.workloads[key]
+	if snapshot := s.sourceOf(key); snapshot != nil {
+		return snapshot.workloads[key]
 	}
 	return nil
 }
 
 // sourceOf returns the first source by name that has a workload, or nil.
 func (s *sources) sourceOf(key apps.Key) (first *sourceSnapshot) {
-	for _, set := range s.latest {
-		if set.workloads[key] != nil && (first == nil || set.Source < first.Source) {
-			first = set
+	for _, snapshot := range s.latest {
+		if snapshot.workloads[key] != nil && (first == nil || snapshot.Source < first.Source) {
+			first = snapshot
 		}
 	}
 	return first
@@ -173,24 +199,24 @@ func (s *sources) ownerOf(p *corev1.Pod) apps.Object {
 type problems map[string]map[objects.Problem]bool
 
 // report replaces the problems of a topic and returns an effect for each new one.
-func (ps problems) report(topic string, current []objects.Problem) (out []Effect) {
+func (p problems) report(topic string, current []objects.Problem) (out []Effect) {
 	known := map[objects.Problem]bool{}
-	for _, p := range current {
-		if !known[p] && !ps[topic][p] {
-			out = append(out, Problem{p})
+	for _, problem := range current {
+		if !known[problem] && !p[topic][problem] {
+			out = append(out, Problem{problem})
 		}
-		known[p] = true
+		known[problem] = true
 	}
-	ps[topic] = known
+	p[topic] = known
 	return out
 }
 
 // sorted returns the problems of all topics, except informational ones.
-func (ps problems) sorted() (out []objects.Problem) {
-	for _, current := range ps {
-		for p := range current {
-			if !p.IsInformational() {
-				out = append(out, p)
+func (p problems) sorted() (out []objects.Problem) {
+	for _, current := range p {
+		for problem := range current {
+			if !problem.IsInformational() {
+				out = append(out, problem)
 			}
 		}
 	}

@@ -12,23 +12,23 @@ import (
 func TestSourcesDecideWhetherPodIsDesired(t *testing.T) {
 	web := testPod("web")
 	for name, tt := range map[string]struct {
-		set             objects.Set
+		snapshot        objects.Set
 		generated       []*corev1.Pod
 		synced, desired bool
 		duplicates      int
 	}{
-		"unknown until its source has synced":             {set: objects.Set{Source: "http"}},
-		"not desired if absent":                           {set: objects.Set{Source: objects.FileSource}, synced: true},
-		"desired if declared":                             {set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, synced: true, desired: true},
-		"desired if its file is unreadable":               {set: objects.Set{Source: objects.FileSource, IncompleteOrigins: []string{"web.yaml"}}, synced: true, desired: true},
-		"desired if generated, with a duplicate reported": {set: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, synced: true, desired: true, duplicates: 1},
+		"unknown until its source has synced":             {snapshot: objects.Set{Source: "http"}},
+		"not desired if absent":                           {snapshot: objects.Set{Source: objects.FileSource}, synced: true},
+		"desired if declared":                             {snapshot: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, synced: true, desired: true},
+		"desired if its file is unreadable":               {snapshot: objects.Set{Source: objects.FileSource, IncompleteOrigins: []string{"web.yaml"}}, synced: true, desired: true},
+		"desired if generated, with a duplicate reported": {snapshot: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, synced: true, desired: true, duplicates: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := New(Settings{Sources: []string{objects.FileSource, "http"}})
 			s := m.sources
-			s.put(tt.set)
-			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)
-			require.Len(t, m.setDesired(s.latest[tt.set.Source], podKey("web")), tt.duplicates)
+			s.put(tt.snapshot)
+			s.replacePods(s.latest[tt.snapshot.Source], nil, tt.generated)
+			require.Len(t, m.applyDeclaration(s.latest[tt.snapshot.Source], podKey("web")), tt.duplicates)
 			require.Equal(t, tt.synced, s.isSourceSynced(web))
 			require.Equal(t, tt.desired, s.declares(web))
 			require.False(t, s.isSourceSynced(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")

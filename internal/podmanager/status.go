@@ -57,12 +57,12 @@ type SidecarSetView struct {
 	Revisions sidecarset.History
 }
 
-// Object returns the set as an API server would serve it, with its hashes and status.
-func (s SidecarSetView) Object() *kruise.SidecarSet {
-	out := *s.Set
-	out.Status = s.Status
+// Object returns the SidecarSet as an API server would serve it, with its hashes and status.
+func (v SidecarSetView) Object() *kruise.SidecarSet {
+	out := *v.Set
+	out.Status = v.Status
 	out.Annotations = apps.Merge(out.Annotations, map[string]string{
-		sidecarset.AnnotationHash: sidecarset.Hash(s.Set), sidecarset.AnnotationHashWithoutImage: sidecarset.HashWithoutImage(s.Set),
+		sidecarset.AnnotationHash: sidecarset.Hash(v.Set), sidecarset.AnnotationHashWithoutImage: sidecarset.HashWithoutImage(v.Set),
 	})
 	return &out
 }
@@ -79,9 +79,9 @@ type PodProgress struct {
 	removed bool // only in a Publish effect
 }
 
-// publish emits the status if the event may have changed it. The effects of a source update or a command include the
-// new status, so a client that waits for the sync loop to handle its change never reads an older status.
-func (m *Manager) publish(event Event) {
+// schedulePublish decides what an event publishes. The effects of a source update or a command include the new status,
+// so a client that waits for the sync loop to handle its change never reads an older status.
+func (m *Manager) schedulePublish(event Event) {
 	switch e := event.(type) {
 	case WorkerReported:
 		key := pod.ScopedKey(e.Pod)
@@ -91,57 +91,50 @@ func (m *Manager) publish(event Event) {
 	case Tick, RuntimeStatusChanged, WorkerFinished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
 		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
 	default:
-		m.pending.publish = true
-		clear(m.sidecars.decisions)
-		clear(m.sidecars.injectable)
-		if _, is := e.(SourceUpdated); !is { // a source update invalidates only the affected SidecarSets
-			clear(m.sidecars.completed)
-		}
-	}
-	if m.pending.publish && m.sidecars.saving == nil { // otherwise admission runs first, on SidecarSetsSaved
-		m.pending.publish = false
-		m.emit(Publish{m.status()})
+		m.agenda.schedule(stepPublish)
 	}
 }
 
+// status returns the status to publish. BarePods has only the pods that changed since the last call.
 func (m *Manager) status() Status {
 	out := Status{
-		Initialized: m.pods.runtimeListed && m.sources.sidecarSetsKnown(), AllSourcesSynced: m.sources.allSynced(),
-		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
-		Workloads: m.workloads.currentProgress(),
-		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
+		Initialized:      m.pods.runtimeListed && m.sources.sidecarSetsKnown(),
+		AllSourcesSynced: m.sources.allSynced(),
+		Workloads:        m.workloads.currentProgress(),
+		SidecarSets:      m.sidecars.views(m.sidecarDecisions, m.now),
+		BarePods:         map[pod.ObjectKey]PodProgress{},
+		DesiredPods:      map[string]int{},
+		Namespaces:       m.node.namespaces,
+		Problems:         m.problems.sorted(),
 	}
-	for _, key := range m.pods.toPublish.take() {
+	for key := range takeAll(&m.pods.toPublish) {
 		if e := m.pods.entries[key]; e != nil && e.isBarePod() {
 			out.BarePods[key] = e.progress(m.node.ConfigHash)
 		} else {
 			out.BarePods[key] = PodProgress{removed: true}
 		}
 	}
-	for source, d := range m.sources.latest {
-		out.DesiredPods[source] = len(d.pods)
+	for source, snapshot := range m.sources.latest {
+		out.DesiredPods[source] = len(snapshot.pods)
 	}
 	return out
 }
 
-// isBarePod reports whether the entry has a desired pod that belongs to no workload.
-func (e *entry) isBarePod() bool {
-	if e.desired == nil {
-		return false
-	}
-	_, owned := apps.OwnerOf(e.desired)
-	return !owned
-}
-
+// progress returns the published state of a bare pod.
 func (e *entry) progress(configHash pod.ConfigHashFunc) PodProgress {
 	out := PodProgress{Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
-	if c := e.active; c != nil && !c.deleting && c.update.blockedBy == nil && c.report.Status != nil {
-		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
-		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.isUpToDate(c.desired) && !c.hasStaleConfig(configHash)
-		out.Outdated = c.terminated() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
-			lastExit := c.report.Record.Container(spec.Name).Exit
-			return lastExit != nil && lastExit.Hash != "" && !pod.SameHash(lastExit.Hash, pod.ContainerHash(&spec))
-		})
+	instance := e.active
+	hasNewestVersion := instance != nil && !instance.deleting && !instance.isPostponed()
+	if !hasNewestVersion || instance.report.Status == nil {
+		return out
 	}
+	out.Phase = instance.report.Status.Phase
+	out.Stopped = instance.isSuspendedFor(ReasonStopped)
+	out.Ready = podutil.IsPodReadyConditionTrue(*instance.report.Status) &&
+		instance.isUpToDate(instance.desired) && !instance.hasStaleConfig(configHash)
+	out.Outdated = instance.terminated() && slices.ContainsFunc(instance.pod.Spec.Containers, func(spec corev1.Container) bool {
+		lastExit := instance.report.Record.Container(spec.Name).Exit
+		return lastExit != nil && lastExit.Hash != "" && !pod.SameHash(lastExit.Hash, pod.ContainerHash(&spec))
+	})
 	return out
 }

@@ -21,12 +21,12 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 		return nil
 	}
 	for _, uid := range slices.Sorted(maps.Keys(t.sandboxBlocked)) {
-		c := t.instances[uid]
-		if c != nil && t.hasOtherInstance(c, from.isSourceSynced(c.desired)) {
+		instance := t.instances[uid]
+		if instance != nil && t.hasOtherInstance(instance, from.isSourceSynced(instance.desired)) {
 			continue
 		}
 		delete(t.sandboxBlocked, uid)
-		if c != nil {
+		if instance != nil {
 			out = append(out, UpdateWorker{UID: uid, AllowSandbox: true})
 		}
 	}
@@ -35,53 +35,64 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 
 // hasOtherInstance reports whether another instance of a pod is running. Until its source has synced, any unknown pod
 // may be its replacement under a new name.
-func (t *podTable) hasOtherInstance(c *podInstance, sourceSynced bool) bool {
+func (t *podTable) hasOtherInstance(instance *podInstance, sourceSynced bool) bool {
 	for _, o := range t.orphans {
-		if id, known := o.Identity(); o.Live() && (!sourceSynced || known && pod.ScopedKey(identityPod(id)) == c.key) {
+		mayBeSamePod := !sourceSynced || hasName(o, instance.key)
+		if mayBeSamePod && o.Live() {
 			return true
 		}
 	}
-	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *podInstance) bool { return !other.isStopped() })
+	return slices.ContainsFunc(t.entries[instance.key].terminating, func(other *podInstance) bool { return !other.isStopped() })
 }
 
 // correctCheckpoints updates the pod checkpoints that the initial relist shows to be outdated.
 func (m *Manager) correctCheckpoints(listing map[types.UID]pod.Observation) {
-	corrected := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
 	for key, e := range m.pods.entries {
-		if e.active == nil && e.desired != nil && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
-			e.desired = nil // its revision was chosen without knowing the running pods
+		awaitsStart := e.active == nil && e.desired != nil
+		if awaitsStart && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
+			e.setDesired(nil) // its revision was chosen without knowing the running pods
 		}
 	}
-	for _, c := range m.pods.live() {
-		if !c.key.Cluster && m.correctCheckpoint(c, listing) {
-			corrected = true
+	// Workloads must then decide again before any pod is adopted or started.
+	replan := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
+	for _, instance := range m.pods.live() {
+		if !instance.key.Cluster && m.correctCheckpoint(instance, listing) {
+			replan = true
 		}
 	}
-	m.pods.reindexAll()
-	if corrected {
-		m.workloads.invalidateAll()
+	if replan {
+		m.agenda.record(storedStateOutdated)
 		m.syncDesiredPods()
 	}
 }
 
 // correctCheckpoint updates a pod that was replaced or updated in place after its last checkpoint, and reports whether it
 // did.
-func (m *Manager) correctCheckpoint(c *podInstance, listing map[types.UID]pod.Observation) bool {
-	e, stored := m.pods.entries[c.key], m.pods.sandboxBlocked[c.pod.UID]
+func (m *Manager) correctCheckpoint(instance *podInstance, listing map[types.UID]pod.Observation) bool {
+	e := m.pods.entries[instance.key]
 	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
-	if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
-		e.desired = nil
-		m.workloads.forgetRollout(c.desired)
-		m.emit(m.suspensions.forgetEviction(c.key)...)
-		m.emit(c.delete("Replaced")...)
+	wasReplaced := !runs(instance.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(instance.key), runs)
+	if wasReplaced { // the running pod is adopted instead
+		e.setDesired(nil)
+		m.workloads.forgetRollout(instance.desired)
+		m.emit(m.suspensions.forgetEviction(instance.key)...)
+		m.emit(instance.delete("Replaced")...)
 		return true
 	}
-	updated := withLaterImages(stored, listing[c.pod.UID])
-	if updated == nil || !pod.SameImages(c.desired, stored.Submitted) || m.updateTo(c, updated, c.sidecars) != nil {
+
+	stored := m.pods.sandboxBlocked[instance.pod.UID]
+	updated := withLaterImages(stored, listing[instance.pod.UID])
+	if updated == nil {
 		return false
 	}
-	if c.hasOwner() || !m.sources.isSourceSynced(updated) {
-		e.desired = updated
+	if !pod.SameImages(instance.desired, stored.Submitted) {
+		return false // a source has already delivered other images, which take precedence
+	}
+	if err := m.updateTo(instance, updated, instance.sidecars); err != nil {
+		return false
+	}
+	if instance.hasOwner() || !m.sources.isSourceSynced(updated) {
+		e.setDesired(updated)
 	}
 	return true
 }
@@ -92,10 +103,13 @@ func withLaterImages(stored pod.Instance, o pod.Observation) (out *corev1.Pod) {
 	for c := range pod.Containers(&stored.Submitted.Spec) {
 		observed, found := o.Latest(c.Name)
 		applied, kind := pod.Find(&stored.Pod.Spec, c.Name)
-		if !found || applied == nil || kind == pod.KindInit || pod.Injected(applied) || observed.State == pod.StateCreated {
+		started := found && observed.State != pod.StateCreated
+		swappable := applied != nil && kind != pod.KindInit && !pod.Injected(applied)
+		if !started || !swappable {
 			continue
 		}
-		if observed.Attempt >= stored.Record.Container(c.Name).Attempts && !pod.SameHash(observed.Hash, pod.ContainerHash(applied)) {
+		afterCheckpoint := observed.Attempt >= stored.Record.Container(c.Name).Attempts
+		if afterCheckpoint && !pod.SameHash(observed.Hash, pod.ContainerHash(applied)) {
 			out = cmp.Or(out, stored.Submitted.DeepCopy())
 			later, _ := pod.Find(&out.Spec, c.Name)
 			later.Image = observed.Image

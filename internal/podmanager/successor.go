@@ -35,68 +35,80 @@ type updatePlan struct {
 	// sidecars are those of the pod after an update in place.
 	sidecars pod.Sidecars
 	// For an in-place update of a workload's pod, next is the resulting pod and recreated lists the affected
-	// containers.
+	// containers. For a replacement, check stores the pod whose resources must be reserved in next.
 	next      *corev1.Pod
 	recreated []string
 	// unobserved means that the plan depends on containers that were not inspected yet.
 	unobserved bool
+	// images are those that check wants pulled. Present images are included, to protect them from garbage collection.
+	images map[string]pod.PrePullOptions
 }
 
+func (p *updatePlan) replaces() bool { return p.class == specdiff.Replace }
+
 // disrupts reports whether the plan stops a container because its definition changes.
-func (u updatePlan) disrupts() bool { return u.class == specdiff.Replace || len(u.recreated) > 0 }
+func (p *updatePlan) disrupts() bool { return p.replaces() || len(p.recreated) > 0 }
 
 // plan compares a running pod with its desired version. A workload's pod must end up equal to a new pod. Other pods
 // follow the rules of Kubernetes for updates, which compare only declared fields.
-func (s *updatePlanner) plan(c *podInstance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
-	u := updatePlan{class: specdiff.Classify(c.desired, desired), sidecars: c.sidecars}
-	owner := s.sources.ownerOf(desired)
+func (p *updatePlanner) plan(instance *podInstance, desired *corev1.Pod, now pod.Timestamp) *updatePlan {
+	update := &updatePlan{class: specdiff.Classify(instance.desired, desired), sidecars: instance.sidecars}
+	owner := p.sources.ownerOf(desired)
+	changesInPlace := update.class != specdiff.None && !update.replaces()
 	switch {
-	case u.class == specdiff.Replace && pod.FromCluster(c.pod):
-		u.class = specdiff.ImageUpdate // the API server allows only in-place changes
-	case owner != nil && workload.NeedsReplacement(owner, c.desired, desired):
-		u.class = specdiff.Replace
-	case owner == nil || u.class == specdiff.None || u.class == specdiff.Replace || !workload.TemplateChanged(c.desired, desired):
-	case c.report.Observed.TakenAt.IsZero():
-		u.unobserved = true
+	case update.replaces() && pod.FromCluster(instance.pod):
+		update.class = specdiff.ImageUpdate // the API server allows only in-place changes
+	case owner == nil:
+		// The classification of a bare pod is final.
+	case workload.NeedsReplacement(owner, instance.desired, desired):
+		update.class = specdiff.Replace
+	case !changesInPlace || !workload.TemplateChanged(instance.desired, desired):
+		// Only a new template that is applied in place can leave the pod different from a new one.
+	case !instance.isObserved():
+		update.unobserved = true
 	default:
-		s.compareWithNew(&u, c, desired, now)
-		if u.replaceReason != "" || workload.UsesRecreateStrategy(owner) && u.disrupts() {
-			u.class = specdiff.Replace
+		p.compareWithNew(update, instance, desired, now)
+		// Recreate promises that two versions never run together, so it cannot restart containers pod by pod.
+		recreates := workload.UsesRecreateStrategy(owner) && update.disrupts()
+		if update.replaceReason != "" || recreates {
+			update.class = specdiff.Replace
 		}
 	}
-	return u
+	return update
 }
 
-// compareWithNew plans an update in place, and sets u.replaceReason if its result would differ from a new pod.
-func (s *updatePlanner) compareWithNew(u *updatePlan, c *podInstance, desired *corev1.Pod, now pod.Timestamp) {
-	if c.suspended != nil && c.suspended.Reason == ReasonEvicted {
-		u.replaceReason = "it was evicted"
+// compareWithNew plans an update in place, and fills in replaceReason if its result would differ from a new pod.
+func (p *updatePlanner) compareWithNew(update *updatePlan, instance *podInstance, desired *corev1.Pod, now pod.Timestamp) {
+	if instance.isSuspendedFor(ReasonEvicted) {
+		update.replaceReason = "it was evicted"
 		return
 	}
-	u.sidecars = sidecarset.RecomputeResourcesAndEnv(desired, c.sidecars, s.sidecars.revisions)
+	update.sidecars = sidecarset.RecomputeResourcesAndEnv(desired, instance.sidecars, p.sidecars.revisions)
 	var fresh *corev1.Pod
-	injected, err := s.sidecars.chooseRevisions(desired, now)
+	freshSidecars, err := p.sidecars.chooseRevisions(desired, now)
 	if err == nil {
-		fresh, err = s.sidecars.inject(desired, injected)
+		fresh, err = p.sidecars.inject(desired, freshSidecars)
 	}
 	if err == nil {
-		u.next, err = s.sidecars.renderUpdate(c, desired, u.sidecars)
+		update.next, err = p.sidecars.renderUpdate(instance, desired, update.sidecars)
 	}
 	if err != nil {
-		u.replaceReason = err.Error() // admission reports it for the replacement
+		update.replaceReason = err.Error() // admission reports it for the replacement
 		return
 	}
-	running := specdiff.RunningPod{Pod: c.resize.desired, Observed: c.report.Observed, ConfigHash: s.node.ConfigHash}
-	u.recreated = running.RecreatedContainers(u.next)
-	u.replaceReason = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected),
-		running.Drift(u.next, apis.Default(s.node.withClasses(fresh))))
+	running := specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.report.Observed, ConfigHash: p.node.ConfigHash}
+	update.recreated = running.RecreatedContainers(update.next)
+	update.replaceReason = cmp.Or(
+		p.sidecars.diffFromNewPod(desired, instance.sidecars, freshSidecars),
+		running.Drift(update.next, apis.Default(p.node.withClasses(fresh))),
+	)
 }
 
 // disruptionCheck adapts plan to [workload.Input].
-func (s *updatePlanner) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
+func (p *updatePlanner) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
 	return func(next *corev1.Pod) bool {
-		c := s.pods.activeInstance(pod.ScopedKey(next))
-		return c != nil && !c.deleting && s.plan(c, next, now).disrupts()
+		instance := p.pods.activeInstance(pod.ScopedKey(next))
+		return instance != nil && !instance.deleting && p.plan(instance, next, now).disrupts()
 	}
 }
 
@@ -106,100 +118,107 @@ const (
 	reasonUnobserved = "RuntimeNotReady"
 )
 
-// check returns why the active pod must keep its version, or nil, and records the images to pull. For a replacement, it
-// sets u.next to the pod whose resources must be reserved.
-func (s *updatePlanner) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
-	c := e.active
+// check returns why the active pod must keep its version, or nil. It completes the plan, and turns it into a replacement
+// if a pod that does not serve has to wait for resources.
+func (p *updatePlanner) check(e *entry, update *updatePlan, now pod.Timestamp) *rejection {
+	instance := e.active
 	switch {
-	case u.unobserved || u.class == specdiff.Replace && !s.pods.runtimeListed:
+	case update.unobserved, update.replaces() && !p.pods.runtimeListed:
 		return newRejection(reasonUnobserved, "the container runtime has not reported the pod yet")
-	case u.class == specdiff.Replace:
-		in, why := s.queue.check(e.desired, nil, now)
+	case update.replaces():
+		replacement, why := p.queue.check(e.desired, nil, now) // would an empty node admit it?
 		if why != nil {
 			return why
 		}
-		u.next = apis.Default(in.Pod)
-	case u.next == nil || !u.disrupts() && pod.SameResources(c.pod, u.next):
+		update.next = apis.Default(replacement.Pod)
+	case update.next == nil:
+		return nil // the worker validates an image swap, and a resize is admitted later
+	case !update.disrupts() && pod.SameResources(instance.pod, update.next):
 		return nil
 	}
-	keep := s.canServe(e)
-	if why := cmp.Or(s.checkResources(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.releasesResources {
-		if keep {
-			return why
+
+	worthKeeping := p.canServe(e)
+	noRoom := cmp.Or(p.checkResources(e, update, now), p.checkPorts(instance, update.next))
+	if noRoom != nil && !instance.releasesResources { // otherwise admission checks the pod when it resumes
+		if worthKeeping {
+			return noRoom
 		}
 		// In place, the new version would run with the old resources.
-		u.class, u.next, u.replaceReason = specdiff.Replace, c.pod, "it is not serving, and its next version must wait for resources"
+		update.class = specdiff.Replace
+		update.next = instance.pod
+		update.replaceReason = "it is not serving, and its next version must wait for resources"
 	}
-	if !keep || !u.disrupts() {
+	if !worthKeeping || !update.disrupts() {
 		return nil
 	}
-	return s.checkDependencies(c, u)
-}
 
-// checkDependencies rejects an update that lacks a ConfigMap, Secret, claim or image.
-func (s *updatePlanner) checkDependencies(c *podInstance, u *updatePlan) *rejection {
-	if s.node.CheckObjects != nil {
-		if err := s.node.CheckObjects(u.next); err != nil {
-			return newRejection(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
-		}
+	images := update.neededImages(instance)
+	missing := p.node.checkDependencies(update.next, slices.Sorted(maps.Keys(images)))
+	if missing.objectErr == nil {
+		update.images = images
 	}
-	return c.awaitImages(u, s.node.images)
+	return missing.podRejection()
 }
 
 // canServe reports whether a pod serves, or could serve again. Otherwise its update does not wait, so that a
 // fix or a revert applies at once.
-func (s *updatePlanner) canServe(e *entry) bool {
-	c := e.active
-	if c.terminated() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
+func (p *updatePlanner) canServe(e *entry) bool {
+	instance := e.active
+	if instance.terminated() || pod.Stopped(instance.desired) || pod.Stopped(e.desired) {
 		return false
 	}
-	owner, owned := apps.OwnerOf(c.desired)
-	if owned && !slices.Contains(s.workloads.states[owner].Rollout.Unverified, workload.RevisionOf(c.desired)) {
-		return true
+	owner, owned := apps.OwnerOf(instance.desired)
+	if !owned {
+		return instance.hasRun()
+	}
+	if !slices.Contains(p.workloads.states[owner].Rollout.Unverified, workload.RevisionOf(instance.desired)) {
+		return true // the revision has served before
 	}
 	// Until it runs the new revision, a restarting pod still has its previous containers.
-	failing := owned && c.readySince.at.IsZero() && c.isUpToDate(c.desired)
-	return !failing && c.hasRun()
+	failing := !instance.isReady() && instance.isUpToDate(instance.desired)
+	return !failing && instance.hasRun()
 }
 
 // checkResources rejects an update that does not fit beside the other pods.
-func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
-	c, next := e.active, u.next
-	if u.class != specdiff.Replace {
-		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
-		if v := admission.AdmitResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]; v.Reason != "" {
-			return &rejection{Wait: pod.Wait{Reason: "Resize" + v.Reason, Message: v.Message}, cause: v.Reason}
-		}
-		return nil
+func (p *updatePlanner) checkResources(e *entry, update *updatePlan, now pod.Timestamp) *rejection {
+	if !update.replaces() {
+		return p.node.checkGrowth(e.active.pod, update.next, p.pods.admittedPods(), now)
 	}
-	recreate := workload.UsesRecreateStrategy(s.sources.ownerOf(e.desired))
+	recreates := workload.UsesRecreateStrategy(p.sources.ownerOf(e.desired))
 	var others []admission.AdmittedPod
-	for _, h := range s.pods.admittedPods() {
+	for _, admitted := range p.pods.admittedPods() {
 		switch {
-		case h.UID == c.pod.UID:
-		case recreate && s.pods.isSibling(h, e.desired):
-			others = append(others, admission.NewAdmittedPod(next, false))
+		case admitted.UID == e.active.pod.UID:
+			// The replacement inherits these resources.
+		case recreates && p.pods.isSibling(admitted, e.desired):
+			others = append(others, admission.NewAdmittedPod(update.next, false)) // all replicas are replaced together
 		default:
-			others = append(others, h)
+			others = append(others, admitted)
 		}
 	}
-	_, why := s.queue.check(e.desired, others, now)
-	if why != nil && why.mayFitLater && len(admission.PreemptionVictims(s.node.forAdmission(next), others, next)) > 0 {
-		return nil // it preempts
+	_, why := p.queue.check(e.desired, others, now)
+	if why == nil || !why.mayFitLater {
+		return why
+	}
+	if victims := admission.PreemptionVictims(p.node.forAdmission(update.next), others, update.next); len(victims) > 0 {
+		return nil // the replacement preempts them
 	}
 	return why
 }
 
 // checkPorts rejects an update that needs a host port which another pod holds and is not about to give up.
-func (s *updatePlanner) checkPorts(c *podInstance, next *corev1.Pod) *rejection {
+func (p *updatePlanner) checkPorts(instance *podInstance, next *corev1.Pod) *rejection {
 	for _, port := range pod.HostPorts(&next.Spec) {
-		binds := func(p *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&p.Spec), port.Conflicts) }
-		if slices.Contains(pod.HostPorts(&c.pod.Spec), port) {
+		if slices.Contains(pod.HostPorts(&instance.pod.Spec), port) {
 			continue
 		}
-		for _, e := range s.pods.updatable() {
+		binds := func(other *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&other.Spec), port.Conflicts) }
+		for _, e := range p.pods.updatable() {
 			other := e.active
-			if other != c && other.holdsResources() && binds(other.pod) && (binds(e.desired) || !binds(other.desired)) {
+			holdsPort := other != instance && other.holdsResources() && binds(other.pod)
+			// Two pods that exchange their ports must not wait for each other.
+			givesUpPort := binds(other.desired) && !binds(e.desired)
+			if holdsPort && !givesUpPort {
 				return newRejection(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(other.pod), port))
 			}
 		}
@@ -207,34 +226,24 @@ func (s *updatePlanner) checkPorts(c *podInstance, next *corev1.Pod) *rejection 
 	return nil
 }
 
-// awaitImages records the images that the update needs, and returns why it must wait for them, or nil.
-func (c *podInstance) awaitImages(u *updatePlan, states map[string]pod.ImageState) *rejection {
-	spec := u.next.Spec
-	if u.class != specdiff.Replace {
-		spec.InitContainers, spec.Containers, spec.Volumes = nil, nil, nil
-		for _, name := range u.recreated {
-			container, _ := pod.Find(&u.next.Spec, name)
-			spec.Containers = append(spec.Containers, *container)
+// neededImages returns the images that must be pulled before the update stops a container.
+func (p *updatePlan) neededImages(instance *podInstance) map[string]pod.PrePullOptions {
+	starting := &corev1.Pod{ObjectMeta: p.next.ObjectMeta, Spec: p.next.Spec}
+	starting.UID = instance.pod.UID // for the events of the pull
+	if !p.replaces() {
+		starting.Spec.InitContainers = nil
+		starting.Spec.Containers = nil
+		starting.Spec.Volumes = nil
+		for _, name := range p.recreated {
+			container, _ := pod.Find(&p.next.Spec, name)
+			starting.Spec.Containers = append(starting.Spec.Containers, *container)
 		}
 	}
-	next := &corev1.Pod{ObjectMeta: u.next.ObjectMeta, Spec: spec}
-	next.UID = c.pod.UID // for the events of the pull
-	needed := pod.NeededImages(next)
-	for _, running := range c.report.Observed.Containers {
+	needed := pod.NeededImages(starting)
+	for _, running := range instance.report.Observed.Containers {
 		if running.Live() && !needed[running.Image].PullAlways {
-			delete(needed, running.Image)
+			delete(needed, running.Image) // a running container proves that the image is present
 		}
 	}
-	c.update.images = needed // includes present images, to protect them from garbage collection
-	var missing *rejection
-	for _, image := range slices.Sorted(maps.Keys(needed)) {
-		state := states[image]
-		switch {
-		case state.Failure != "":
-			return newRejection("ErrImagePull", state.Failure)
-		case !state.Present && missing == nil:
-			missing = newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", image))
-		}
-	}
-	return missing
+	return needed
 }

@@ -64,9 +64,10 @@ func TestShutdownAdvancesByPriorityGroup(t *testing.T) {
 			for _, uid := range tt.down {
 				reportSuspended(s.pods.instances[uid])
 			}
-			effects, advanced := s.advance(t0.Add(tt.after))
+			s.pods.agenda.take(stepAdmit)
+			effects := s.advance(t0.Add(tt.after))
 			require.Equal(t, tt.effects, summary(effects))
-			require.Equal(t, tt.effects != "", advanced)
+			require.Equal(t, tt.effects != "", s.pods.agenda.isDue(stepAdmit))
 		})
 	}
 }
@@ -93,7 +94,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 		"local, by an older agent":   {[]pod.Instance{local}, Stopped{}, false},
 		"cluster, by an older agent": {[]pod.Instance{cluster}, Stopped{}, true},
 	} {
-		s := newSuspensions(newPodTable())
+		s := newSuspensions(newPodTable(&agenda{}))
 		s.recover(StateRecovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.stop}})
 		require.Equal(t, tt.cluster, s.reason(cluster.Pod, nil) != nil, name)
 		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
@@ -108,7 +109,7 @@ func TestReplacementOfClusterPodDoesNotInheritEviction(t *testing.T) {
 		c, next := s.pods.instances["web"], testPod("web", fromCluster, func(p *corev1.Pod) { p.UID = "next" })
 		s.evict(c.key, Eviction{UID: "web", Signal: eviction.Memory})
 		reportFailed(c)
-		*s.pods.entry(c.key) = entry{desired: next, terminating: []*podInstance{c}}
+		s.pods.entry(c.key).entryState = entryState{desired: next, terminating: []*podInstance{c}}
 		require.Equal(t, "ForgetSuspension", summary(notify(s, c)), name)
 		require.Nil(t, s.reason(next, nil), name)
 	}

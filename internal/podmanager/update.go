@@ -2,7 +2,6 @@ package podmanager
 
 import (
 	"cmp"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -10,7 +9,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // pendingUpdate describes a desired version that is not applied yet.
@@ -22,176 +20,139 @@ type pendingUpdate struct {
 
 // updateActivePod updates the active pod to the desired version, in place if possible.
 func (m *Manager) updateActivePod(e *entry) {
-	c := e.active
-	defer m.pods.reindex(c.key)
-	c.update.images = nil
-	u := m.updatePlanner.plan(c, e.desired, m.now)
-	if u.class == specdiff.None && pod.Origin(c.desired) == pod.Origin(e.desired) {
-		if c.hasOwner() {
-			c.desired = e.desired // isUpToDate compares pointers
+	instance := e.active
+	update := m.updatePlanner.plan(instance, e.desired, m.now)
+	if update.class == specdiff.None && pod.Origin(instance.desired) == pod.Origin(e.desired) {
+		if instance.hasOwner() {
+			instance.edit(func(s *instanceState) { s.desired = e.desired }) // isUpToDate compares pointers
 		}
-		m.emit(c.clearPendingUpdate()...)
+		m.emit(instance.clearPendingUpdate()...)
 		return
 	}
-	if why := m.node.checkInPlaceUpdate(e, &u); why != nil {
-		m.postpone(c, why)
+	why := m.node.checkInPlaceUpdate(e, update)
+	if why == nil {
+		why = m.updatePlanner.check(e, update, m.now)
+	}
+	instance.edit(func(s *instanceState) { s.update.images = update.images })
+	switch {
+	case why != nil:
+		m.postpone(instance, why)
+	case update.replaces():
+		m.replace(e, update)
+	default:
+		m.updateInPlace(e, update)
+	}
+}
+
+// replace deletes the active pod. Its replacement is queued once it has terminated.
+func (m *Manager) replace(e *entry, update *updatePlan) {
+	instance := e.active
+	e.reserve(update.next)
+	m.emit(m.suspensions.forgetEviction(e.key)...) // admission rejects the replacement if the pressure lasts
+	reason := cmp.Or(update.replaceReason, describeChange(instance.desired, e.desired))
+	m.emit(podEvent(instance.pod, corev1.EventTypeNormal, "Replacing", "Replacing the pod: "+reason))
+	m.emit(instance.delete("Replaced")...)
+}
+
+func (m *Manager) updateInPlace(e *entry, update *updatePlan) {
+	instance := e.active
+	imagesChanged := !pod.SameImages(instance.desired, e.desired)
+	resized := !pod.SameResources(instance.desired, e.desired)
+	if err := m.updateTo(instance, e.desired, update.sidecars); err != nil {
+		m.postpone(instance, newRejection(pod.ReasonOf(err, reasonInjection), err.Error()))
 		return
 	}
-	if why := m.updatePlanner.check(e, &u, m.now); why != nil {
-		m.postpone(c, why)
-		return
+	m.emit(instance.clearPendingUpdate()...)
+	if resized && instance.hasOwner() && instance.isReady() {
+		// A rollout has to see the pod survive its new limits, even if nothing restarts.
+		instance.edit(func(s *instanceState) { s.readySince.at = m.now })
 	}
-	if u.class == specdiff.Replace {
-		e.reserve(u.next)
-		m.emit(m.suspensions.forgetEviction(c.key)...) // admission rejects the replacement if the pressure lasts
-		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
-			"Replacing the pod: "+cmp.Or(u.replaceReason, describeChange(c.desired, e.desired))))
-		m.emit(c.delete("Replaced")...)
-		return
-	}
-	imagesChanged := !pod.SameImages(c.desired, e.desired)
-	resized := !pod.SameResources(c.desired, e.desired)
-	if err := m.updateTo(c, e.desired, u.sidecars); err != nil {
-		m.postpone(c, newRejection(pod.ReasonOf(err, reasonInjection), err.Error()))
-		return
-	}
-	m.emit(c.clearPendingUpdate()...)
-	c.update.images = nil
-	if resized && c.hasOwner() && !c.readySince.at.IsZero() {
-		c.readySince.at = m.now // a rollout has to see the pod survive its new limits, even if nothing restarts
-	}
-	m.syncSuspension(c) // the stop annotation may have changed
+	m.emit(m.suspensions.sync(instance)...) // the stop annotation may have changed
 	if imagesChanged {
-		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
+		m.emit(podEvent(instance.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
 	}
-	m.emit(m.node.warnings(c)...)
+	m.emit(m.node.warnings(instance)...)
 }
 
 // updateTo validates a new version and applies it in place. Resource changes wait until they are admitted.
-func (m *Manager) updateTo(c *podInstance, desired *corev1.Pod, injections pod.Sidecars) error {
-	next, err := m.sidecars.renderUpdate(c, desired, injections)
+func (m *Manager) updateTo(instance *podInstance, desired *corev1.Pod, injections pod.Sidecars) error {
+	current := instance.resize.desired
+	next, err := m.sidecars.renderUpdate(instance, desired, injections)
 	if err != nil {
 		return err
 	}
-	if err := specdiff.ValidateUpdate(c.resize.desired, next); err != nil {
+	if err := specdiff.ValidateUpdate(current, next); err != nil {
 		return err
 	}
-	if why := m.node.SecurityChecker.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.SecurityChecker.ForbidsChange(current, next, m.node.policyFor(instance.pod)); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
-	c.desired, c.sidecars = desired, injections
-	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
-		m.emit(Save{c.checkpoint()}, c.statusUpdate())
-		m.pods.reindex(c.key)
+	instance.edit(func(s *instanceState) {
+		s.desired = desired
+		s.sidecars = injections
+	})
+	if apiequality.Semantic.DeepEqual(next, current) { // the worker would see no difference
+		m.emit(Save{instance.checkpoint()}, instance.statusUpdate())
 		return nil
 	}
-	m.emit(c.applyPodUpdate(next, m.now)...)
-	m.pods.reindex(c.key)
-	m.admitResizes()
+	m.emit(instance.applyPodUpdate(next, m.now)...)
+	m.admitResizes() // at once, because the decision delivers a resized version to the worker
 	return nil
 }
 
 // postpone keeps the current version running because the next one cannot start.
-func (m *Manager) postpone(c *podInstance, why *rejection) {
-	before := c.update.blockedBy
+func (m *Manager) postpone(instance *podInstance, why *rejection) {
+	before := instance.update.blockedBy
 	if before != nil && before.Wait == why.Wait {
 		return
 	}
-	if before == nil {
-		c.update.since = metav1.NewTime(m.now.Wall)
-	}
-	c.update.blockedBy = why
-	m.emit(c.statusUpdate())
-	m.pending.rollout = true // rollOut requests the missing images
-	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
-		m.emit(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
-	}
-}
-
-// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. Workloads
-// must be planned first, because maxUnavailable may no longer allow a postponed update.
-func (m *Manager) rollOut(diskErr error) {
-	m.pending.rollout, m.pending.publish = false, true
-	images := map[string]pod.PrePullOptions{}
-	for _, c := range m.pods.liveWithPendingWork() {
-		e := m.pods.entries[c.key]
-		if e.desired == nil {
-			continue
+	instance.edit(func(s *instanceState) {
+		s.update.blockedBy = why
+		if before == nil {
+			s.update.since = metav1.NewTime(m.now.Wall)
 		}
-		if c.update.blockedBy != nil {
-			m.updateActivePod(e)
-		}
-		for image, need := range c.update.images {
-			addPrePull(images, image, m.node.withAccountSecrets(need, e.desired))
-		}
+	})
+	m.emit(instance.statusUpdate())
+	transient := why.Reason == reasonPulling || why.Reason == reasonUnobserved
+	reported := before != nil && before.cause == why.cause
+	if !transient && !reported {
+		m.emit(podEvent(instance.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
 	}
-	names, ready := m.sidecars.beginRollout(diskErr, m.now)
-	if !ready {
-		return
-	}
-	for _, name := range names {
-		decision := m.sidecars.stepRollout(name, images, m.now)
-		for _, update := range decision.PodUpdates {
-			m.applySidecarUpdate(name, update)
-		}
-		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
-		m.emit(m.pods.requestInspections(decision.PodsToRefresh, m.now)...)
-	}
-	m.emit(PullImages{images})
-}
-
-// applySidecarUpdate applies one step of a SidecarSet's rollout to one pod.
-func (m *Manager) applySidecarUpdate(set string, update sidecarset.PodUpdate) {
-	c := m.pods.activeInstance(pod.ObjectKey{NamespacedName: update.Key})
-	injections, err := m.sidecars.preparePodUpdate(set, c, update, m.now)
-	if err == nil {
-		err = m.updateTo(c, c.desired, injections)
-	}
-	if err != nil {
-		effects, replan := m.sidecars.block(set, c, err, m.now)
-		m.emit(effects...)
-		m.pending.rollout = m.pending.rollout || replan
-		return
-	}
-	m.emit(m.sidecars.finishPodUpdate(set, c, update)...)
-	m.pending.rollout = true
 }
 
 // applyPodUpdate applies next, except for its resources, which become a resize request.
-func (c *podInstance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
-	resized := !pod.SameResources(c.resize.desired, next)
+func (i *podInstance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
+	resized := !pod.SameResources(i.resize.desired, next)
 	if resized {
-		out = append(out, ResizeRequested{c.resize.desired, next})
-		c.resize = resize{since: now}
+		out = append(out, ResizeRequested{i.resize.desired, next})
 	}
-	c.resize.desired = next
-	c.pod = pod.WithResources(next, c.pod)
-	out = append(out, Save{c.checkpoint()})
+	allocated := pod.WithResources(next, i.pod)
+	hasResizeRequest := resized || i.resize.pending != nil
+	withdrawsResize := hasResizeRequest && pod.SameResources(next, allocated)
+	i.edit(func(s *instanceState) {
+		if resized || withdrawsResize {
+			s.resize = resize{since: now}
+		}
+		s.resize.desired = next
+		s.pod = allocated
+	})
+	out = append(out, Save{i.checkpoint()})
 	switch {
-	case pod.SameResources(next, c.pod) && (resized || c.resize.pending != nil):
-		c.resize.pending = nil // the resize is withdrawn
-		out = append(out, c.resizeUpdate())
-	case !resized: // otherwise the decision on the resize delivers the version
-		out = append(out, UpdateWorker{UID: c.pod.UID, Pod: c.pod})
+	case withdrawsResize:
+		out = append(out, i.resizeUpdate())
+	case resized:
+		// The decision on the resize delivers the version, so that the old resources are not mistaken for the new.
+	default:
+		out = append(out, UpdateWorker{UID: i.pod.UID, Pod: i.pod})
 	}
-	return append(out, c.statusUpdate())
+	return append(out, i.statusUpdate())
 }
 
-func (c *podInstance) clearPendingUpdate() []Effect {
-	if c.update.blockedBy == nil {
+func (i *podInstance) clearPendingUpdate() []Effect {
+	wasPostponed := i.isPostponed()
+	i.edit(func(s *instanceState) { s.update = pendingUpdate{} })
+	if !wasPostponed {
 		return nil
 	}
-	c.update.blockedBy = nil
-	return []Effect{c.statusUpdate()}
-}
-
-// addPrePull merges the pull settings for an image into images. The image is pulled if any pull policy allows it.
-func addPrePull(images map[string]pod.PrePullOptions, image string, need pod.PrePullOptions) {
-	before, found := images[image]
-	secrets := slices.Concat(before.Secrets, need.Secrets)
-	slices.SortFunc(secrets, pod.ObjectKey.Compare)
-	images[image] = pod.PrePullOptions{
-		Secrets: slices.Compact(secrets), PullAlways: need.PullAlways || before.PullAlways, Pod: cmp.Or(before.Pod, need.Pod),
-		PullNever: need.PullNever && (before.PullNever || !found),
-	}
+	return []Effect{i.statusUpdate()}
 }

@@ -1,17 +1,16 @@
 package podmanager
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -22,280 +21,302 @@ import (
 
 // workloads holds the state of each workload and generates its pods, which count as declared by the workload's source.
 type workloads struct {
+	agenda      *agenda
 	node        *node
 	sources     *sources
 	pods        *podTable
 	suspensions *suspensions
 
-	states     map[apps.Key]workload.State
-	undeclared map[apps.Key]bool // states without a manifest
-	saved      map[string][]byte // states in the state file, by Key.String
-	unsaved    map[apps.Key]bool // states that may differ from saved
-	saveFailed bool              // the last save failed
+	states       map[apps.Key]workload.State // may outlast the manifest
+	editedStates sets.Set[apps.Key]          // since the last plan, by something other than a decision
+	stored       *storedCollection           // states by Key.String
 
 	plans     map[apps.Key]*workloadPlan                // of the declared workloads
+	order     []*workloadPlan                           // the same, by source and key
 	ownedPods map[apps.Key]map[string]workload.OwnedPod // each workload's pods, as of the last plan
-	timers    map[apps.Key]pod.Timestamp                // when decisions expire
-	order     []*workloadPlan                           // by source and key
-	decided   map[apps.Key]bool                         // workloads that the last plan recomputed
-	progress  []workload.Progress                       // as published; nil if outdated
+	progress  []workload.Progress                       // as last published; nil if a plan has changed it since
 	plannedAt pod.Timestamp                             // time of the last plan
 	wakeAt    pod.Timestamp                             // deadline for the next plan
 }
 
-// workloadPlan is a declared workload with its last decision.
+// workloadPlan is a declared workload with its last decision. The decision is reused until one of its inputs changes,
+// because pods report often and each decision builds all of the workload's pods.
 type workloadPlan struct {
 	key           apps.Key
 	source        *sourceSnapshot
 	object        apps.Object
 	refs          []objects.Ref // of its template
 	podNameSuffix string
-	valid         bool // no input has changed since the decision
+	justDecided   bool // the last plan recomputed the decision
 	workload.Decision
 }
 
 func newWorkloads(n *node, from *sources, pods *podTable, suspended *suspensions) *workloads {
 	return &workloads{
-		node: n, sources: from, pods: pods, suspensions: suspended,
-		states: map[apps.Key]workload.State{}, undeclared: map[apps.Key]bool{}, saved: map[string][]byte{}, unsaved: map[apps.Key]bool{},
-		plans: map[apps.Key]*workloadPlan{}, ownedPods: map[apps.Key]map[string]workload.OwnedPod{}, timers: map[apps.Key]pod.Timestamp{},
+		agenda:       pods.agenda,
+		node:         n,
+		sources:      from,
+		pods:         pods,
+		suspensions:  suspended,
+		states:       map[apps.Key]workload.State{},
+		editedStates: sets.New[apps.Key](),
+		stored:       newStoredCollection(),
+		plans:        map[apps.Key]*workloadPlan{},
+		ownedPods:    map[apps.Key]map[string]workload.OwnedPod{},
 	}
 }
 
+// recover loads the stored states. An unreadable one does not affect the others.
 func (w *workloads) recover(saved map[string][]byte) error {
 	var errs []error
-	for text, raw := range saved {
-		var s workload.State
-		if err := json.Unmarshal(raw, &s); err != nil {
-			errs = append(errs, fmt.Errorf("cannot read the state of workload %s: %w", text, err))
+	for name, raw := range saved {
+		var state workload.State
+		if err := json.Unmarshal(raw, &state); err != nil {
+			errs = append(errs, fmt.Errorf("cannot read the state of workload %s: %w", name, err))
 			continue
 		}
-		w.saved[text] = raw
-		key := apps.ParseKey(text)
-		w.states[key], w.undeclared[key] = s, true
+		w.stored.load(name, raw)
+		w.states[apps.ParseKey(name)] = state
 	}
 	return errors.Join(errs...)
 }
 
 // needsPlan reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
 func (w *workloads) needsPlan(now pod.Timestamp, changed bool) bool {
-	return len(w.states) > 0 && (changed || w.wakeAt.Reached(now) || w.plannedAt.Stepped(now).Abs() > pod.MinClockStep)
+	if len(w.states) == 0 {
+		return false
+	}
+	return changed || w.wakeAt.Reached(now) || w.clockJumped(now)
 }
 
-// plan reconciles the workloads whose manifest, pods or deadline require it, and declares their pods in their sources.
-// in holds the inputs that all workloads share.
+// clockJumped reports whether the wall clock was stepped since the last plan, which moves the schedules of CronJobs.
+func (w *workloads) clockJumped(now pod.Timestamp) bool {
+	return w.plannedAt.Stepped(now).Abs() > pod.MinClockStep
+}
+
+// plan reconciles the workloads whose inputs have changed, and declares their pods in their sources. in holds the
+// inputs that all workloads share.
 func (w *workloads) plan(in workload.Input) (out []Effect) {
-	if w.plannedAt.Stepped(in.Now).Abs() > pod.MinClockStep {
-		w.invalidateAll()
+	changedOwners := takeAll(&w.pods.changedOwners)
+	outdated := w.refreshInputs(changedOwners, in.Now)
+	for _, p := range w.order {
+		p.justDecided = outdated.Has(p.key)
 	}
-	for key, at := range w.timers {
-		if at.Reached(in.Now) {
-			w.invalidate(key)
-		}
-	}
-	if newKeys, newNames := w.readManifests(), w.refreshOwnedPods(); newKeys || newNames {
-		w.assignPodNameSuffixes()
-	}
-	keys := slices.Collect(maps.Keys(w.pods.toPlan))
-	sort.Slice(keys, func(i, j int) bool { return keys[i].String() < keys[j].String() })
-	w.wakeAt, w.plannedAt, w.decided, w.pods.toPlan = pod.Timestamp{}, in.Now, map[apps.Key]bool{}, map[apps.Key]bool{}
-	for _, key := range keys {
+	keys := slices.SortedFunc(maps.Keys(changedOwners.Union(outdated)), func(a, b apps.Key) int {
+		return cmp.Compare(a.String(), b.String())
+	})
+	if len(keys) > 0 {
 		w.progress = nil
-		if p := w.plans[key]; p != nil {
-			events := w.decide(p, in)
-			out = append(append(out, w.pods.requestInspections(p.PodsToRefresh, in.Now)...), events...)
+	}
+	for _, key := range keys {
+		p := w.plans[key]
+		if p == nil {
+			continue
 		}
+		var events []Effect
+		if outdated.Has(key) {
+			events = w.decide(p, in)
+		}
+		out = append(out, w.pods.requestInspections(p.PodsToRefresh, in.Now)...)
+		out = append(out, events...)
 	}
-	for _, at := range w.timers {
-		w.wakeAt = pod.Earliest(w.wakeAt, at)
+
+	w.plannedAt = in.Now
+	w.wakeAt = pod.Timestamp{}
+	for _, p := range w.order {
+		w.wakeAt = pod.Earliest(w.wakeAt, p.WakeAt)
 	}
-	if w.sources.allSynced() {
+	if w.sources.allSynced() { // until then, any workload may still be declared
 		w.forgetUndeclared(in.Now)
 	}
+	// The save comes first, so that the failure of a Job is stored before its pods stop.
 	return slices.Concat(out, w.save(), w.stopFailedJobs(keys))
 }
 
+// refreshInputs brings the inputs of all decisions up to date, and returns the workloads whose inputs have changed. No
+// other code discards a decision.
+func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Timestamp) sets.Set[apps.Key] {
+	outdated := takeAll(&w.sources.changedWorkloads)
+	plansChanged := w.readManifests(outdated)
+	maps.Copy(outdated, takeAll(&w.editedStates))
+	// The last decision may predate the dropped pod. Its pods then look unchanged, and it would request that pod again.
+	maps.Copy(outdated, takeAll(&w.pods.ownersOfDroppedPods))
+
+	// With restart-on-change, the contents of ConfigMaps and Secrets are part of a revision.
+	changedObjects := takeAll(&w.sources.changedObjects)
+	for ref := range changedObjects {
+		for key := range w.pods.byReferencedObject[ref] {
+			if owner := w.pods.entries[key].owner(); owner != (apps.Key{}) {
+				outdated.Insert(owner)
+			}
+		}
+	}
+	all := w.agenda.take(stepPlanAllWorkloads) || w.clockJumped(now)
+	for _, p := range w.order {
+		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
+			outdated.Insert(p.key)
+		}
+	}
+
+	changedPods, suffixesAffected := w.refreshOwnedPods(changedOwners.Union(outdated))
+	outdated.Insert(changedPods...)
+	if plansChanged || suffixesAffected {
+		outdated.Insert(w.assignPodNameSuffixes()...)
+	}
+	return outdated
+}
+
 // readManifests applies the changed manifests to the plans, and reports whether a plan was added or removed.
-func (w *workloads) readManifests() (newKeys bool) {
-	for _, key := range w.sources.changedWorkloads {
-		from, p := w.sources.sourceOf(key), w.plans[key]
-		w.invalidate(key)
-		if p != nil && p.source != from {
+func (w *workloads) readManifests(changed sets.Set[apps.Key]) (plansChanged bool) {
+	for key := range changed {
+		source := w.sources.sourceOf(key)
+		if p := w.plans[key]; p != nil && p.source != source { // deleted, or moved to another source
 			w.sources.replacePods(p.source, p.Pods, nil)
 			delete(w.plans, key)
 			delete(w.ownedPods, key)
-			delete(w.timers, key)
-			p, newKeys, w.undeclared[key] = nil, true, true
+			plansChanged = true
 		}
-		if from == nil {
+		if source == nil {
 			continue
 		}
-		if p == nil {
-			p, newKeys = &workloadPlan{key: key, source: from}, true
-			w.plans[key] = p
-			delete(w.undeclared, key)
+		if w.plans[key] == nil {
+			w.plans[key] = &workloadPlan{key: key, source: source}
+			plansChanged = true
 		}
-		p.object = from.workloads[key]
+		p := w.plans[key]
+		p.object = source.workloads[key]
 		p.refs = objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace}, Spec: apis.TemplateOf(p.object).Spec})
 	}
-	if w.sources.changedWorkloads = nil; newKeys {
+	if plansChanged {
 		w.order = slices.SortedFunc(maps.Values(w.plans), func(a, b *workloadPlan) int {
 			return cmp.Or(cmp.Compare(a.source.Source, b.source.Source), cmp.Compare(a.key.Kind, b.key.Kind),
 				pod.CompareKeys(a.key.NamespacedName, b.key.NamespacedName))
 		})
 	}
-	return newKeys
+	return plansChanged
 }
 
-// refreshOwnedPods refreshes the cached pod states of changed workloads, and reports whether pod name suffixes may be
-// affected.
-func (w *workloads) refreshOwnedPods() (newNames bool) {
-	for key := range w.pods.toPlan {
-		if before, ownedPods := w.ownedPods[key], w.currentOwnedPods(key); w.plans[key] != nil && !maps.Equal(before, ownedPods) {
-			w.ownedPods[key], w.plans[key].valid = ownedPods, false
-			newNames = newNames || len(before) == 0 || len(ownedPods) == 0 || workload.SuffixOf(key, before) != workload.SuffixOf(key, ownedPods)
+// refreshOwnedPods reads the pods of some workloads again. It returns the workloads whose pods differ, and whether that
+// may affect pod name suffixes.
+func (w *workloads) refreshOwnedPods(keys sets.Set[apps.Key]) (changed []apps.Key, suffixesAffected bool) {
+	for key := range keys {
+		if w.plans[key] == nil {
+			continue
+		}
+		before := w.ownedPods[key]
+		after := w.currentOwnedPods(key)
+		if maps.Equal(before, after) {
+			continue
+		}
+		w.ownedPods[key] = after
+		changed = append(changed, key)
+		firstOrLastPod := len(before) == 0 || len(after) == 0
+		if firstOrLastPod || workload.SuffixOf(key, before) != workload.SuffixOf(key, after) {
+			suffixesAffected = true
 		}
 	}
-	return newNames
+	return changed, suffixesAffected
 }
 
-func (w *workloads) assignPodNameSuffixes() {
+// assignPodNameSuffixes keeps the pod names of all workloads distinct, and returns the workloads with a new suffix.
+func (w *workloads) assignPodNameSuffixes() (changed []apps.Key) {
 	for key, suffix := range workload.PodNameSuffixes(slices.Collect(maps.Keys(w.plans)), w.ownedPods) {
 		if p := w.plans[key]; p.podNameSuffix != suffix {
 			p.podNameSuffix = suffix
-			w.invalidate(key)
+			changed = append(changed, key)
 		}
 	}
+	return changed
 }
 
-// decide recomputes a workload's decision and returns its events. A valid decision is reused, because pods report often
-// and each decision builds all of the workload's pods.
+// decide recomputes a workload's decision and returns its events.
 func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
-	if p.valid {
-		return nil
-	}
-	in.Workload, in.OwnedPods, in.PodNameSuffix = p.object, w.ownedPods[p.key], p.podNameSuffix
-	in.State, in.StatePersisted, in.RunsAsOrphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
-	d := workload.Decide(in)
-	w.sources.replacePods(p.source, p.Pods, d.Pods)
-	p.Decision, p.valid = d, true
-	w.states[p.key], w.unsaved[p.key], w.decided[p.key] = d.State, true, true
-	if delete(w.timers, p.key); !d.WakeAt.IsZero() {
-		w.timers[p.key] = d.WakeAt
-	}
-	for _, e := range d.Events {
+	in.Workload = p.object
+	in.OwnedPods = w.ownedPods[p.key]
+	in.PodNameSuffix = p.podNameSuffix
+	in.State = w.states[p.key]
+	in.StatePersisted = !w.stored.failed
+	in.RunsAsOrphan = w.pods.runsAsOrphan
+	decision := workload.Decide(in)
+
+	w.sources.replacePods(p.source, p.Pods, decision.Pods)
+	p.Decision = decision
+	w.storeState(p.key, decision.State)
+	for _, e := range decision.Events {
 		out = append(out, RecordEvent{Object: workloadReference(p.object), Type: e.Type, Reason: e.Reason, Message: e.Message})
 	}
 	return out
 }
 
-// invalidate makes the next plan recompute a workload.
-func (w *workloads) invalidate(key apps.Key) {
-	w.pods.toPlan[key] = true
-	if p := w.plans[key]; p != nil {
-		p.valid = false
+// storeState replaces the state of a workload, in memory and with the next save.
+func (w *workloads) storeState(key apps.Key, state workload.State) {
+	w.states[key] = state
+	name := key.String()
+	if raw := encodeState(name, state); string(raw) == "{}" {
+		w.stored.revert(name) // an empty state is not worth a write
+	} else {
+		w.stored.put(name, raw)
 	}
 }
 
-func (w *workloads) invalidateAll() {
-	for key := range w.plans {
-		w.invalidate(key)
-	}
-}
-
-func (w *workloads) invalidateOwner(p *corev1.Pod) {
-	if owner, owned := apps.OwnerOf(p); owned {
-		w.invalidate(owner)
-	}
-}
-
-// invalidateDependents invalidates the workloads whose templates reference one of the objects.
-func (w *workloads) invalidateDependents(changed []objects.Ref) {
-	for _, ref := range changed {
-		for _, p := range w.order {
-			if p.valid && slices.Contains(p.refs, ref) {
-				w.invalidate(p.key)
-			}
-		}
+// editState modifies the state of a workload, if it has one. The next plan decides on the result.
+func (w *workloads) editState(key apps.Key, modify func(*workload.State)) {
+	if state, known := w.states[key]; known {
+		modify(&state)
+		w.storeState(key, state)
+		w.editedStates.Insert(key)
 	}
 }
 
 // forgetRollout drops the rollout state of a pod's workload, which is then derived from the manifest and the pods.
 func (w *workloads) forgetRollout(p *corev1.Pod) {
 	owner, _ := apps.OwnerOf(p)
-	if state, known := w.states[owner]; known {
-		state.Rollout = workload.Rollout{}
-		w.states[owner], w.unsaved[owner] = state, true
-		w.invalidate(owner)
-	}
+	w.editState(owner, func(state *workload.State) { state.Rollout = workload.Rollout{} })
 }
 
 // restart makes the next plan restart the pods of a workload.
 func (w *workloads) restart(key apps.Key, token string) {
-	if state, known := w.states[key]; known {
-		state.Restart = token
-		w.states[key], w.unsaved[key] = state, true
-		w.invalidate(key)
-	}
+	w.editState(key, func(state *workload.State) { state.Restart = token })
 }
 
 // forget drops the state of a workload. The next save removes it from the state file.
 func (w *workloads) forget(key apps.Key) {
 	delete(w.states, key)
-	delete(w.undeclared, key)
-	w.unsaved[key] = true
+	w.stored.drop(key.String())
 }
 
-// save returns the effect that stores the changed states, if there are any. They stay unsaved until the next call finds
-// them in the state file.
+// save returns the effect that stores the changed states, if there are any.
 func (w *workloads) save() []Effect {
-	save := SaveWorkloads{Put: map[string][]byte{}}
-	for key := range w.unsaved {
-		state, known := w.states[key]
-		raw, err := json.Marshal(state)
-		if err != nil {
-			panic(fmt.Sprintf("cannot encode the state of %s: %v", key, err)) // a bug in the types
-		}
-		switch text := key.String(); {
-		case !known && w.saved[text] != nil:
-			save.Drop = append(save.Drop, text)
-		case known && !bytes.Equal(raw, w.saved[text]) && string(raw) != "{}":
-			save.Put[text] = raw
-		default:
-			delete(w.unsaved, key)
-		}
+	if w.stored.isSaving() || !w.stored.hasUnsaved() {
+		return nil
 	}
-	if len(save.Put)+len(save.Drop) > 0 {
-		return []Effect{save}
-	}
-	return nil
+	put, drop := w.stored.beginSave()
+	return []Effect{SaveWorkloads{Put: put, Drop: drop}}
 }
 
-// finishSave records the result of save.
-func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
-	if w.saveFailed != (e.Err != nil) {
-		w.invalidateAll()
+// finishSave records the result of save. Unlike SidecarSets, workloads keep rolling out after a failure, and only keep
+// the pods of finished Jobs. Every plan retries the save.
+func (w *workloads) finishSave(err error, now pod.Timestamp) {
+	failedBefore := w.stored.failed
+	w.stored.finishSave(err)
+	if w.stored.failed != failedBefore {
+		w.agenda.record(workloadStorageChanged)
 	}
-	if w.saveFailed = e.Err != nil; w.saveFailed {
+	if w.stored.failed {
 		w.wakeAt = pod.Earliest(w.wakeAt, now.Add(rolloutRetry))
-		return
-	}
-	maps.Copy(w.saved, e.Put)
-	for _, text := range e.Drop {
-		delete(w.saved, text)
 	}
 }
 
-// currentProgress returns the progress as of the last plan, with refreshed pod states for the workloads that it
-// recomputed.
+// currentProgress returns the progress as of the last plan.
 func (w *workloads) currentProgress() []workload.Progress {
-	if w.progress != nil && len(w.decided) == 0 {
+	justDecided := slices.ContainsFunc(w.order, func(p *workloadPlan) bool { return p.justDecided })
+	if w.progress != nil && !justDecided {
 		return w.progress
 	}
-	w.progress = make([]workload.Progress, len(w.order))
+	w.progress = make([]workload.Progress, len(w.order)) // other goroutines may read the old slice
 	for i, p := range w.order {
 		ownedPods := w.ownedPods[p.key]
-		if w.decided[p.key] {
+		if p.justDecided { // the decision has changed its pods since
 			ownedPods = w.currentOwnedPods(p.key)
 		}
 		w.progress[i] = workload.Progress{
@@ -309,31 +330,44 @@ func (w *workloads) currentProgress() []workload.Progress {
 func (w *workloads) currentOwnedPods(owner apps.Key) map[string]workload.OwnedPod {
 	out := make(map[string]workload.OwnedPod, len(w.pods.byOwner[owner]))
 	for key := range w.pods.byOwner[owner] {
-		e := w.pods.entries[key]
-		p := e.lastDesired()
-		out[key.Name] = e.workloadPodState(p, w.suspensions.reason(p, nil), w.node.ConfigHash)
+		out[key.Name] = w.ownedPod(w.pods.entries[key])
 	}
 	return out
 }
 
-func (e *entry) workloadPodState(p *corev1.Pod, suspended *pod.SuspendRequest, configHash pod.ConfigHashFunc) workload.OwnedPod {
-	out := workload.OwnedPod{Pod: p, Terminating: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
-	c := e.active
-	out.Admitted = c != nil && !c.deleting
-	if c == nil || c.report.Status == nil {
+// ownedPod describes a pod to its workload.
+func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
+	instance := e.active
+	live := instance != nil && !instance.deleting
+	suspended := w.suspensions.reason(e.lastDesired(), nil)
+	out := workload.OwnedPod{
+		Pod:         e.lastDesired(),
+		Terminating: e.desired == nil,
+		Admitted:    live,
+		// An eviction may be the fault of the pod's revision, so it does not excuse the pod from a rollout.
+		Stopped: suspended != nil && suspended.Reason != ReasonEvicted,
+	}
+	if instance == nil || instance.report.Status == nil {
 		return out
 	}
-	if out.Postponed = c.update.blockedBy != nil && !c.deleting && !out.Terminating && sameOwner(c.desired, p); out.Postponed {
-		out.Pod = c.desired
+	staysActive := live && !out.Terminating
+	if staysActive && instance.isPostponed() && sameOwner(instance.desired, out.Pod) {
+		out.Postponed = true
+		out.Pod = instance.desired
 	}
-	out.RunsCurrentSpec = !out.Terminating && c.isUpToDate(out.Pod) && !c.hasStaleConfig(configHash)
-	out.Unobserved, out.CrashLoops = c.report.Observed.TakenAt.IsZero(), c.desired == out.Pod && !c.deleting && c.crashLoops()
-	out.Phase, out.Created, out.FinishedAt = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
-	if !c.deleting {
-		out.ReadySince, out.InspectedAt, out.StartLatency = c.readySince.at, c.inspectedAt(), c.startLatency()
+	out.RunsCurrentSpec = staysActive && instance.isUpToDate(out.Pod) && !instance.hasStaleConfig(w.node.ConfigHash)
+	out.Unobserved = !instance.isObserved()
+	out.Phase = instance.report.Status.Phase
+	out.Created = instance.report.Record.Started
+	out.FinishedAt = instance.endedAt.at
+	if live {
+		out.CrashLoops = instance.desired == out.Pod && instance.crashLoops()
+		out.ReadySince = instance.readySince.at
+		out.InspectedAt = instance.inspectedAt()
+		out.StartLatency = instance.startLatency()
 	}
-	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
-		out.Restarts += s.RestartCount
+	for _, status := range slices.Concat(instance.report.Status.InitContainerStatuses, instance.report.Status.ContainerStatuses) {
+		out.Restarts += status.RestartCount
 	}
 	return out
 }

@@ -22,7 +22,10 @@ const (
 // forgetUndeclared drops the states of workloads that no source declares, except those of recently removed finished Jobs.
 func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 	var remembered []apps.Key
-	for key := range w.undeclared {
+	for key := range w.states {
+		if w.plans[key] != nil {
+			continue
+		}
 		before := w.states[key]
 		state := before.AdjustedForClockSteps(now)
 		result := state.Runs[key.Name].Result
@@ -30,14 +33,17 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 			state.ManifestRemovedAt = result.At.AdvanceTo(now)
 		}
 		expiry := state.ManifestRemovedAt.Expiry(rememberJobsFor, now)
-		if key.Kind != "Job" || result == nil || expiry.Reached(now) {
+		finishedJob := key.Kind == "Job" && result != nil
+		if !finishedJob || expiry.Reached(now) {
 			w.forget(key)
 			continue
 		}
 		if state.ManifestRemovedAt != before.ManifestRemovedAt {
-			w.unsaved[key] = true
+			w.storeState(key, state)
+		} else {
+			w.states[key] = state // the other adjusted times are not worth a write
 		}
-		w.states[key], w.wakeAt = state, pod.Earliest(w.wakeAt, expiry)
+		w.wakeAt = pod.Earliest(w.wakeAt, expiry)
 		remembered = append(remembered, key)
 	}
 	if excess := len(remembered) - rememberedJobsMax; excess > 0 {
@@ -54,12 +60,16 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 // stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
 func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
 	for _, owner := range among {
-		for _, c := range w.pods.liveByKeys(sortedKeys(w.pods.byOwner[owner])) {
-			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.terminated() {
-				c.failing, c.releasesResources = true, false // a suspended pod no longer waits for admission
-				w.pods.reindex(c.key)
-				out = append(out, UpdateWorker{UID: c.pod.UID, Stop: &request})
+		for _, instance := range w.pods.liveByKeys(sortedKeys(w.pods.byOwner[owner])) {
+			request, failed := w.jobFailure(instance.desired)
+			if !failed || instance.failing || instance.terminated() {
+				continue
 			}
+			instance.edit(func(s *instanceState) {
+				s.failing = true
+				s.releasesResources = false // a suspended pod no longer waits for admission
+			})
+			out = append(out, UpdateWorker{UID: instance.pod.UID, Stop: &request})
 		}
 	}
 	return out

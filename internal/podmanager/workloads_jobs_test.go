@@ -40,9 +40,6 @@ func TestRemovedJobSurvivesClockCorrection(t *testing.T) {
 }
 
 func forgetAllUndeclared(w *workloads, now pod.Timestamp) {
-	w.undeclared, w.unsaved = map[apps.Key]bool{}, map[apps.Key]bool{}
-	for key := range w.states {
-		w.undeclared[key] = true
-	}
+	w.stored = newStoredCollection()
 	w.forgetUndeclared(now)
 }

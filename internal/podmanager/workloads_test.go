@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -32,15 +33,15 @@ func webWorkloads(names ...string) *workloads {
 func planAndSave(w *workloads, saveErr error) (generated map[string][]*corev1.Pod, saved SaveWorkloads) {
 	generated = map[string][]*corev1.Pod{}
 	effects := w.plan(workload.Input{Node: &corev1.Node{}, Now: t0})
-	for name, set := range w.sources.latest {
-		for _, key := range sortedKeys(set.pods) {
-			generated[name] = append(generated[name], set.pods[key]...)
+	for name, snapshot := range w.sources.latest {
+		for _, key := range sortedKeys(snapshot.pods) {
+			generated[name] = append(generated[name], snapshot.pods[key]...)
 		}
 	}
 	for _, e := range effects {
 		if save, ok := e.(SaveWorkloads); ok {
 			saved = save
-			w.finishSave(WorkloadsSaved{save, saveErr}, t0)
+			w.finishSave(saveErr, t0)
 		}
 	}
 	return generated, saved
@@ -57,9 +58,13 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 		change func(*workloads, *corev1.Pod)
 		reused bool
 	}{
-		"nothing changed":         {func(*workloads, *corev1.Pod) {}, true},
-		"a pod was deleted":       {(*workloads).invalidateOwner, false},
-		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.invalidateAll() }, false},
+		"nothing changed": {func(*workloads, *corev1.Pod) {}, true},
+		"a pod was deleted": {func(w *workloads, p *corev1.Pod) {
+			e := w.pods.entry(pod.ScopedKey(p))
+			e.setDesired(p)
+			e.setDesired(nil)
+		}, false},
+		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.node.edit(func(*nodeState) {}) }, false},
 		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.order[0].key, "token") }, false},
 		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.plannedAt.Wall = t0.Wall.Add(time.Hour) }, false},
 	} {

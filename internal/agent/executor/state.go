@@ -42,7 +42,7 @@ func (x *Executor) saveWorkloads(e podmanager.SaveWorkloads) podmanager.Workload
 	if err != nil {
 		klog.ErrorS(err, "Cannot store workload states; pods of finished Jobs are kept until the write succeeds")
 	}
-	return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: err}
+	return podmanager.WorkloadsSaved{Err: err}
 }
 
 func (x *Executor) forgetSuspension(e podmanager.ForgetSuspension) {

@@ -36,18 +36,18 @@ type Requeue struct {
 
 // WasReadyFor reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
 // stays ready while the runtime is unreachable: an inspection after the wait must confirm it.
-func (w *Requeue) WasReadyFor(e Readiness, wait time.Duration, now pod.Timestamp) bool {
+func (r *Requeue) WasReadyFor(readiness Readiness, wait time.Duration, now pod.Timestamp) bool {
 	if wait == 0 {
 		return true
 	}
-	end := e.ReadySince.Add(wait)
+	end := readiness.ReadySince.Add(wait)
 	switch {
 	case !end.Reached(now):
-		w.WakeAt = pod.Earliest(w.WakeAt, end)
-	case end.Reached(e.InspectedAt):
+		r.WakeAt = pod.Earliest(r.WakeAt, end)
+	case end.Reached(readiness.InspectedAt):
 		return true
-	case !slices.Contains(w.PodsToRefresh, e.Pod):
-		w.PodsToRefresh = append(w.PodsToRefresh, e.Pod)
+	case !slices.Contains(r.PodsToRefresh, readiness.Pod):
+		r.PodsToRefresh = append(r.PodsToRefresh, readiness.Pod)
 	}
 	return false
 }

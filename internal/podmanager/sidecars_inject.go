@@ -1,0 +1,127 @@
+package podmanager
+
+import (
+	"errors"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/specdiff"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// reasonInjection means that a pod's sidecars cannot be injected. The pod waits instead of starting without them.
+const reasonInjection = "InjectionFailed"
+
+// injectNewPod injects the matching sets into a new pod, and also returns the versions that it chose.
+func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
+	injections, err := s.chooseRevisions(desired, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(injections) > 0 && s.stored.failed {
+		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
+	}
+	out, err := s.inject(desired, injections)
+	return out, injections, err
+}
+
+// chooseRevisions returns the sidecars that a new pod would get.
+func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
+	var matching []*kruise.SidecarSet
+	for _, set := range s.active {
+		if sidecarset.Matches(set, desired, s.node.namespaces) && !set.Spec.InjectionStrategy.Paused {
+			matching = append(matching, set)
+		}
+	}
+	var versions []sidecarset.Version
+	for _, set := range sidecarset.PreferCanaries(matching) {
+		v, err := s.histories[set.Name].RevisionForNewPod(desired)
+		if err != nil {
+			return nil, err
+		}
+		versions = append(versions, v)
+	}
+	return sidecarset.DeriveResourcesAndEnv(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
+}
+
+// diffFromNewPod describes how the sidecars of a running pod differ from those of a new one, or returns "". It ignores
+// differences that a SidecarSet rollout will resolve.
+func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
+	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
+		running, had := injections[name]
+		injected, willHave := fresh[name]
+		switch {
+		case !had:
+			return "SidecarSet " + name + " is injected now"
+		case !willHave:
+			return "SidecarSet " + name + " is no longer injected"
+		case running.Revision.Name != injected.Revision.Name &&
+			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision)):
+			return "a new pod gets another revision of SidecarSet " + name
+		}
+	}
+	return ""
+}
+
+// inject returns the pod with the given sidecars, and validates the result.
+func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+	if len(injections) == 0 {
+		return desired, nil
+	}
+	out, err := sidecarset.Inject(desired, injections, s.revisions)
+	if err != nil {
+		return nil, err
+	}
+	if errs := apis.Validate(apis.Default(out)); len(errs) > 0 {
+		return nil, fmt.Errorf("cannot inject SidecarSets: the pod would not be valid: %w", errs.ToAggregate())
+	}
+	return out, nil
+}
+
+// renderUpdate returns the pod after an in-place update to the given spec and sidecars.
+func (s *sidecars) renderUpdate(instance *podInstance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+	injected, err := s.inject(desired, injections)
+	if err != nil {
+		return nil, err
+	}
+	next := specdiff.Apply(instance.pod, injected, instance.pod.UID)
+	instance.keepDebugContainers(next)
+	return s.node.bind(next), nil
+}
+
+// adopt is injectNewPod for an orphan: it injects only the matching sets whose containers exist.
+func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
+	running := sidecarset.ContainerLookup(func(name string) (pod.Container, bool) {
+		c, present := o.Latest(name)
+		// A container that the pod declares itself is no evidence of a sidecar with the same name.
+		own, _ := pod.Find(&desired.Spec, name)
+		isOwn := own != nil && pod.SameHash(c.Hash, pod.ContainerHash(own))
+		return c, present && !isOwn
+	})
+	var present []*kruise.SidecarSet
+	for _, set := range s.active {
+		if sidecarset.Matches(set, desired, s.node.namespaces) && running.Has(set) {
+			present = append(present, set)
+		}
+	}
+	if len(present) == 0 {
+		return desired, nil, nil
+	}
+	injections := pod.Sidecars{}
+	for _, set := range sidecarset.PreferCanaries(present) {
+		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
+	}
+	s.commitHistories()
+	injections = sidecarset.DeriveResourcesAndEnv(desired, injections, s.revisions)
+	out, err := s.inject(desired, injections)
+	if err != nil {
+		message := "Adopted the running pod without its sidecars: " + err.Error()
+		return desired, nil, []Effect{podEvent(desired, corev1.EventTypeWarning, reasonInjection, message)}
+	}
+	return out, injections, nil
+}

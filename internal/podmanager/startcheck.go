@@ -1,0 +1,89 @@
+package podmanager
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+)
+
+// No update stops a working container until its successor can start (INV-38). This file has that rule for updates of
+// pods and of their sidecars.
+
+// checkGrowth returns why a running pod cannot get the resources of next in place, or nil.
+func (n *node) checkGrowth(current, next *corev1.Pod, admittedPods []admission.AdmittedPod, now pod.Timestamp) *rejection {
+	request := []admission.Resize{admission.NewResize(current, next, now)}
+	result := admission.AdmitResizes(admission.AmountsOf(n.Allocatable), admittedPods, request)[0]
+	if result.Reason == "" {
+		return nil
+	}
+	return &rejection{Wait: pod.Wait{Reason: "Resize" + result.Reason, Message: result.Message}, cause: result.Reason}
+}
+
+// missingDependencies is what new containers lack in order to start.
+type missingDependencies struct {
+	objectErr error // a ConfigMap, Secret or claim is missing
+	missingImages
+}
+
+// missingImages names the first image whose pull has failed, and the first whose pull is in progress.
+type missingImages struct {
+	failedImage, pullFailure string
+	pullingImage             string
+}
+
+// checkDependencies checks the objects that next references, and the given images.
+func (n *node) checkDependencies(next *corev1.Pod, images []string) missingDependencies {
+	missing := missingDependencies{missingImages: n.checkImages(images)}
+	if n.CheckObjects != nil {
+		missing.objectErr = n.CheckObjects(next)
+	}
+	return missing
+}
+
+func (n *node) checkImages(images []string) (missing missingImages) {
+	for _, image := range images {
+		state := n.images[image]
+		failed := state.Failure != ""
+		if failed && missing.failedImage == "" {
+			missing.failedImage = image
+			missing.pullFailure = state.Failure
+		}
+		pulling := !state.Present && !failed
+		if pulling && missing.pullingImage == "" {
+			missing.pullingImage = image
+		}
+	}
+	return missing
+}
+
+// podRejection returns why the update of a pod must wait, or nil. A missing object comes first, because no image is
+// pulled until the objects exist.
+func (m missingDependencies) podRejection() *rejection {
+	switch {
+	case m.objectErr != nil:
+		return newRejection(pod.ReasonOf(m.objectErr, "CreateContainerConfigError"), m.objectErr.Error())
+	case m.failedImage != "":
+		return newRejection("ErrImagePull", m.pullFailure)
+	case m.pullingImage != "":
+		return newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", m.pullingImage))
+	}
+	return nil
+}
+
+// sidecarBlockReason returns why the sidecars in next cannot replace those of a pod, or "". A SidecarSet pulls its images
+// regardless of objects, so a failed pull comes first. A pull in progress does not block one pod: the whole rollout waits
+// for it, through sidecarset.Input.PullingImages.
+func (m missingDependencies) sidecarBlockReason(next *corev1.Pod) string {
+	for container := range pod.Containers(&next.Spec) {
+		if m.failedImage != "" && container.Image == m.failedImage {
+			return container.Name + ": ErrImagePull: " + m.pullFailure
+		}
+	}
+	if m.objectErr != nil {
+		return m.objectErr.Error()
+	}
+	return ""
+}
