@@ -21,6 +21,9 @@ const (
 
 // forgetUndeclared drops the states of workloads that no source declares, except those of recently removed finished Jobs.
 func (w *workloads) forgetUndeclared(now pod.Timestamp) {
+	if len(w.states) == len(w.plans) {
+		return // every declared workload has a state, so there are no others
+	}
 	var remembered []apps.Key
 	for key := range w.states {
 		if w.plans[key] != nil {
