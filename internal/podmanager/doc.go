@@ -14,9 +14,9 @@
 //
 // # How changes propagate
 //
-// Event handlers only modify data. Pods, the node and suspensions change only through their edit methods, which a test
-// enforces. These update the index of pods (podindex.go) and record the kind of change. One table maps each kind to the
-// steps that must run again (agenda.go), as a controller's event handlers fill its work queue.
+// Event handlers only modify data. Pods, the node, suspensions and SidecarSet revisions change only through their edit
+// methods, which a test enforces. These update the index of pods (podindex.go) and record the kind of change. One table
+// maps each kind to the steps that must run again (agenda.go), as a controller's event handlers fill its work queue.
 //
 // # Packages
 //

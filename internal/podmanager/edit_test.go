@@ -14,7 +14,7 @@ import (
 )
 
 // editedStates are the embedded structs that only an edit method may modify. Its callback gets a pointer to the struct.
-var editedStates = []string{"entryState", "instanceState", "nodeState", "suspensionState"}
+var editedStates = []string{"entryState", "historyState", "instanceState", "nodeState", "suspensionState"}
 
 // An assignment that bypasses an edit method would leave the index and the agenda outdated.
 func TestStateChangesOnlyThroughEdit(t *testing.T) {

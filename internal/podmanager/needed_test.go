@@ -76,8 +76,7 @@ func TestReferences(t *testing.T) {
 		for _, name := range names {
 			h = h.Revise(setReferencing(name), t0.Wall)
 		}
-		m.sidecars.histories["log"] = h
-		m.sidecars.revisions = sidecarset.IndexRevisions(m.sidecars.histories)
+		m.sidecars.editHistories(func(s *historyState) { s.histories["log"] = h })
 		return h
 	}
 	cronJob := &batchv1.CronJob{ObjectMeta: webMeta}

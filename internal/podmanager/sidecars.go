@@ -27,10 +27,7 @@ type sidecars struct {
 	active    []*kruise.SidecarSet // sorted by name
 	recovered []*kruise.SidecarSet // from the state file; each applies until its source has synced
 
-	// histories has the revisions by set, including deleted sets that pods still use. commitHistories derives the next
-	// two fields from it.
-	histories          map[string]sidecarset.History
-	revisions          sidecarset.RevisionIndex
+	historyState
 	stored             *storedCollection // revisions by name
 	hotUpgradeVersions hotUpgradeVersions
 
@@ -41,14 +38,19 @@ type sidecars struct {
 	wakeAt          pod.Timestamp                // deadline for the next rollout step
 }
 
+// historyState holds the revisions of the sets. Only editHistories may modify it.
+type historyState struct {
+	histories map[string]sidecarset.History // by set, including deleted sets that pods still use
+	revisions sidecarset.RevisionIndex      // all revisions in histories
+}
+
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		agenda:          pods.agenda,
 		node:            n,
 		sources:         from,
 		pods:            pods,
-		histories:       map[string]sidecarset.History{},
-		revisions:       sidecarset.RevisionIndex{},
+		historyState:    historyState{histories: map[string]sidecarset.History{}},
 		stored:          newStoredCollection(),
 		blocked:         map[setPodKey]blockedUpdate{},
 		blockedSince:    map[string]pod.Timestamp{},
@@ -78,12 +80,12 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		}
 	}
 	accepted, refusals := sidecarset.Resolve(s.active, desired, whitelist)
+	revised := map[string]sidecarset.History{}
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
 		accepted[i] = inheritGeneration(set, before.Set)
-		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
-		s.histories[set.Name] = h
-		latest, _ := h.Latest()
+		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now.Wall)
+		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
 			for _, message := range apis.NoEffectMessages(set) {
 				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", message))
@@ -92,7 +94,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	}
 	s.active = accepted
 	maps.DeleteFunc(s.startedRollouts, func(name, _ string) bool { return s.find(name) == nil })
-	s.trimRevisions()
+	s.updateHistories(revised)
 	return out, s.problems(refusals)
 }
 
@@ -100,8 +102,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 func (s *sidecars) restart(name, token string, now pod.Timestamp) {
 	if at := slices.Index(s.active, s.find(name)); at >= 0 {
 		s.active[at] = sidecarset.WithRestartToken(s.active[at], token)
-		s.histories[name] = s.histories[name].Revise(s.active[at], now.Wall)
-		s.trimRevisions()
+		s.updateHistories(map[string]sidecarset.History{name: s.histories[name].Revise(s.active[at], now.Wall)})
 	}
 }
 
@@ -122,9 +123,12 @@ func inheritGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 // hasDeleted reports whether revisions of a deleted set remain.
 func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.active) }
 
-// trimRevisions drops unused revisions, and commits the histories.
-func (s *sidecars) trimRevisions() {
-	if len(s.histories) == 0 {
+// trimRevisions drops unused revisions.
+func (s *sidecars) trimRevisions() { s.updateHistories(nil) }
+
+// updateHistories replaces the histories of some sets, and drops the unused revisions of all.
+func (s *sidecars) updateHistories(revised map[string]sidecarset.History) {
+	if len(s.histories)+len(revised) == 0 {
 		return
 	}
 	var all []pod.Sidecars
@@ -136,18 +140,20 @@ func (s *sidecars) trimRevisions() {
 	used := sidecarset.RevisionsInUse(all)
 	// An unsynced source may still declare a set, and an unlisted pod may still run it.
 	deletionCertain := s.pods.runtimeListed && s.sources.allSynced()
-	for name, h := range s.histories {
-		if s.find(name) != nil {
-			h = h.Trim(used)
-		} else {
-			h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return deletionCertain && !used[r.Name] })
+	s.editHistories(func(state *historyState) {
+		maps.Copy(state.histories, revised)
+		for name, h := range state.histories {
+			if s.find(name) != nil {
+				h = h.Trim(used)
+			} else {
+				h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return deletionCertain && !used[r.Name] })
+			}
+			state.histories[name] = h
+			if len(h) == 0 {
+				delete(state.histories, name)
+			}
 		}
-		s.histories[name] = h
-		if len(h) == 0 {
-			delete(s.histories, name)
-		}
-	}
-	s.commitHistories()
+	})
 	maps.DeleteFunc(s.blockedSince, func(revision string, _ pod.Timestamp) bool {
 		set := s.revisions[revision]
 		return set == nil || s.latestRevisionName(set.Name) != revision

@@ -113,10 +113,11 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 		return desired, nil, nil
 	}
 	injections := pod.Sidecars{}
-	for _, set := range sidecarset.PreferCanaries(present) {
-		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
-	}
-	s.commitHistories()
+	s.editHistories(func(state *historyState) {
+		for _, set := range sidecarset.PreferCanaries(present) {
+			state.histories[set.Name], injections[set.Name] = state.histories[set.Name].Adopt(running, now)
+		}
+	})
 	injections = sidecarset.DeriveResourcesAndEnv(desired, injections, s.revisions)
 	out, err := s.inject(desired, injections)
 	if err != nil {

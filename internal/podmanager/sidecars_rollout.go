@@ -50,10 +50,11 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions
 	}
 
 	// The failure of a revision is stored with it, so that a restarted agent does not try it on another pod.
-	history := s.histories[name]
-	if latest := &history[len(history)-1]; !apiequality.Semantic.DeepEqual(latest.Failure, decision.Failure) {
-		latest.Failure = decision.Failure
-		s.commitHistories()
+	if latest, _ := s.histories[name].Latest(); !apiequality.Semantic.DeepEqual(latest.Failure, decision.Failure) {
+		s.editHistories(func(state *historyState) {
+			history := state.histories[name]
+			history[len(history)-1].Failure = decision.Failure
+		})
 	}
 
 	if slices.ContainsFunc(in.Pods, func(p sidecarset.PodState) bool { return p.BlockReason != "" }) {

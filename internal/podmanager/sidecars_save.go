@@ -44,6 +44,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	s.recovered = from.Desired
 	s.hotUpgradeVersions = hotUpgradeVersions{used: from.HotUpgradeVersion, reserved: from.HotUpgradeVersion}
 	var failed []error
+	histories := map[string]sidecarset.History{}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -51,12 +52,12 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 			continue
 		}
 		s.stored.load(name, from.Revisions[name])
-		s.histories[r.Set.Name] = append(s.histories[r.Set.Name], r)
+		histories[r.Set.Name] = append(histories[r.Set.Name], r)
 	}
-	for _, h := range s.histories {
+	for _, h := range histories {
 		sidecarset.SortHistory(h)
 	}
-	s.revisions = sidecarset.IndexRevisions(s.histories)
+	s.editHistories(func(state *historyState) { state.histories = histories })
 	// A declared set may have been rejected. Only those with a revision were active.
 	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
@@ -66,9 +67,11 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	return errors.Join(failed...)
 }
 
-// commitHistories makes changed histories take effect: pods can refer to their revisions, and the next save stores them.
-func (s *sidecars) commitHistories() {
-	s.revisions = sidecarset.IndexRevisions(s.histories)
+// editHistories modifies the histories. Pods can then refer to their revisions, and the next save stores them.
+func (s *sidecars) editHistories(modify func(*historyState)) {
+	state := &s.historyState
+	modify(state)
+	state.revisions = sidecarset.IndexRevisions(state.histories)
 	encoded := map[string][]byte{}
 	for _, h := range s.histories {
 		for i := range h {
