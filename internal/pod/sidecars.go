@@ -9,9 +9,10 @@ type Sidecars map[string]Injection
 type Injection struct {
 	// Base is the revision first injected, which supplies the immutable fields.
 	Base SidecarRevision
-	// Revision is the revision that the pod runs or is being updated to. It was assigned at Updated.
+	// Revision is the revision that the pod runs or is being updated to.
 	Revision SidecarRevision
-	Updated  Timestamp
+	// AssignedAt is when the pod got Revision, and the start of the progress deadline.
+	AssignedAt Timestamp
 	// ReadySince is when the pod became ready with Revision. It is zero while the pod is not ready, and once Revision has
 	// become LastReadyRevision.
 	ReadySince Timestamp

@@ -49,7 +49,7 @@ func upgradableCondition(injections pod.Sidecars) corev1.PodCondition {
 	for inj := range maps.Values(injections) {
 		times := []time.Time{inj.ImmutableSince.Wall}
 		if cond.Status == corev1.ConditionTrue { // a later version or a revert made it upgradable
-			times = append(times, inj.Updated.Wall)
+			times = append(times, inj.AssignedAt.Wall)
 		} else if len(inj.ImmutableChanges) == 0 {
 			continue
 		}

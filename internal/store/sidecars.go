@@ -15,7 +15,7 @@ import (
 type storedInjection struct {
 	Base               pod.SidecarRevision      `json:"base"`
 	Revision           pod.SidecarRevision      `json:"revision"`
-	Updated            pod.Timestamp            `json:"updated"`
+	AssignedAt         pod.Timestamp            `json:"updated"`
 	ReadySince         pod.Timestamp            `json:"readySince,omitzero"`
 	ReadyRestarts      int32                    `json:"readyRestarts,omitempty"`
 	LastReadyRevision  pod.SidecarRevision      `json:"good,omitzero"`
@@ -95,7 +95,7 @@ func encodeInjection(in pod.Injection) storedInjection {
 	return storedInjection{
 		Base:               in.Base,
 		Revision:           in.Revision,
-		Updated:            in.Updated,
+		AssignedAt:         in.AssignedAt,
 		ReadySince:         in.ReadySince,
 		ReadyRestarts:      in.ReadyRestarts,
 		LastReadyRevision:  in.LastReadyRevision,
@@ -127,7 +127,7 @@ func decodeInjection(in storedInjection) pod.Injection {
 	return pod.Injection{
 		Base:               in.Base,
 		Revision:           in.Revision,
-		Updated:            in.Updated,
+		AssignedAt:         in.AssignedAt,
 		ReadySince:         in.ReadySince,
 		ReadyRestarts:      in.ReadyRestarts,
 		LastReadyRevision:  in.LastReadyRevision,

@@ -42,7 +42,7 @@ func (in *injector) annotateState() {
 	inPlace := map[string]InPlaceState{}
 	var injected, standby []string
 	for _, set := range in.sets {
-		at := set.state.Updated.Wall.UTC().Format(time.RFC3339)
+		at := set.state.AssignedAt.Wall.UTC().Format(time.RFC3339)
 		entry := HashAnnotationEntry{UpdateTimestamp: at, SidecarSetName: set.name, SidecarList: longRunningNames(set.current)}
 		entry.Hash = HashWithoutImage(set.current)
 		hashesWithoutImage[set.name] = entry

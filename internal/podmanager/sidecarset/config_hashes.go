@@ -1,7 +1,6 @@
 package sidecarset
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -142,21 +141,4 @@ func slotConfigHashes(sidecarName string, slots pod.Slots) pod.ConfigHashes {
 		}
 	}
 	return out
-}
-
-// observeConfigHash compares the configuration of a running container with the current one.
-func (s PodView) observeConfigHash(name string, observed pod.Container, out *ContainerState) {
-	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
-		return
-	}
-	current := s.ConfigHash(s.Pod, name)
-	if pod.SameHash(observed.Uses, current) {
-		out.ConfigHash = cmp.Or(current, observed.Uses)
-		return
-	}
-	out.ConfigHash = observed.Uses
-	out.ConfigOutdated = true
-	if assigned, _ := pod.RolloutConfigHash(s.Pod, name); assigned == current {
-		out.RunsCurrentSpec = false // the worker is about to restart it
-	}
 }

@@ -34,7 +34,7 @@ func (s *podStep) observe(h *hotSidecar) observation {
 func (s *podStep) observeStart(h *hotSidecar) startFacts {
 	oldSlot, newSlot := h.serving(), h.standby()
 
-	overdue := s.deadlinePassed(s.injection.Updated)
+	overdue := s.deadlinePassed(s.injection.AssignedAt)
 	// Any restart counts, including one that a reboot caused, and the replacement of the empty image.
 	keepsRestarting := newSlot.RunsCurrentSpec && newSlot.Restarts-h.slots.StartRestarts >= maxRestarts
 	// Nobody will fix the revision of an unmanaged pod, so an error such as a failed pull is final.

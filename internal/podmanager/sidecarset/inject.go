@@ -57,7 +57,7 @@ func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 }
 
 func newInjection(set *kruise.SidecarSet, revision pod.SidecarRevision, now pod.Timestamp) pod.Injection {
-	return pod.Injection{Base: revision, Revision: revision, Updated: now, HotUpgrades: newSlots(set, revision, nil)}
+	return pod.Injection{Base: revision, Revision: revision, AssignedAt: now, HotUpgrades: newSlots(set, revision, nil)}
 }
 
 // newSlots returns the container pair (slots) of each hot-upgrade sidecar of a revision. It reuses the pairs in old; new

@@ -13,7 +13,7 @@ import (
 
 // podStatus returns a pod's entry in the set's status. inj is its injection state after its step.
 func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
-	status := PodUpdateStatus{Key: p.key(), To: inj.Revision.Name, Since: inj.Updated.Wall, Error: p.BlockReason, Slots: describeSlots(inj)}
+	status := PodUpdateStatus{Key: p.key(), To: inj.Revision.Name, Since: inj.AssignedAt.Wall, Error: p.BlockReason, Slots: describeSlots(inj)}
 	if inj.LastReadyRevision.Name != status.To {
 		status.From = inj.LastReadyRevision.Name
 	}

@@ -149,7 +149,7 @@ func (s *podStep) assignRevision(revision pod.SidecarRevision) {
 
 	inj.Retained = retainedAnnotations(*inj, before, after)
 	inj.Revision = revision
-	inj.Updated = s.decider.Now
+	inj.AssignedAt = s.decider.Now
 	inj.ReadySince = pod.Timestamp{}
 	inj.Failed = false
 	inj.ImmutableChanges = nil
@@ -198,7 +198,7 @@ func (s *podStep) judgeRevision() (changed bool) {
 		return true
 	}
 	deadlineRuns := !ready && !inj.Failed && !hotUpgrading(*inj)
-	if deadlineRuns && s.deadlinePassed(inj.Updated) {
+	if deadlineRuns && s.deadlinePassed(inj.AssignedAt) {
 		s.missDeadline()
 		return true
 	}

@@ -1,6 +1,7 @@
 package sidecarset
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -86,6 +87,23 @@ func (v PodView) observeHealth(spec *corev1.Container, observed pod.Container, o
 	if record.Probed.ContainerID == observed.ID {
 		out.Probed = record.Probed
 		out.Started = pod.FromWallTime(observed.StartedAt, v.Now)
+	}
+}
+
+// observeConfigHash compares the configuration of a running container with the current one.
+func (v PodView) observeConfigHash(name string, observed pod.Container, out *ContainerState) {
+	if !slices.Contains(pod.RestartsOnChange(v.Pod), name) {
+		return
+	}
+	current := v.ConfigHash(v.Pod, name)
+	if pod.SameHash(observed.Uses, current) {
+		out.ConfigHash = cmp.Or(current, observed.Uses)
+		return
+	}
+	out.ConfigHash = observed.Uses
+	out.ConfigOutdated = true
+	if assigned, _ := pod.RolloutConfigHash(v.Pod, name); assigned == current {
+		out.RunsCurrentSpec = false // the worker is about to restart it
 	}
 }
 
