@@ -220,8 +220,8 @@
 
 - name: executor/release-dropped
   file: internal/agent/executor/executor.go
-  old: 'x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})'
-  new: 'if false { x.dispatch(e.UID, podworkers.Update{AllowSandbox: true}) }'
+  old: 'e.AllowSandbox,'
+  new: 'false,'
   test: TestDirected
 
 - name: planner/stale-status-accepted
@@ -262,8 +262,8 @@
 
 - name: request/shortened-grace-ignored
   file: internal/podmanager/instance.go
-  old: 'c.deleting && c.graceSeconds != nil && *grace >= *c.graceSeconds'
-  new: 'c.deleting'
+  old: 'i.deleting && i.graceSeconds != nil && *graceSeconds >= *i.graceSeconds'
+  new: 'i.deleting'
   test: TestCluster
 
 - name: request/force-deletion-waits
@@ -286,8 +286,8 @@
 
 - name: request/image-edit-dropped
   file: internal/podmanager/update.go
-  old: 'if err := m.updateTo(c, e.desired, u.sidecars); err != nil {'
-  new: 'if imagesChanged { return }; if err := m.updateTo(c, e.desired, u.sidecars); err != nil {'
+  old: 'if err := m.updateTo(instance, e.desired, update.sidecars); err != nil {'
+  new: 'if imagesChanged { return }; if err := m.updateTo(instance, e.desired, update.sidecars); err != nil {'
   test: TestSimulator
 
 - name: sidecarset/immutable-fields-updated
@@ -297,21 +297,21 @@
   test: TestRollouts
 
 - name: sidecarset/not-upgradable-without-time
-  file: internal/podmanager/sidecarset/decide.go
-  old: '= fields, d.Now, true'
-  new: '= fields, pod.Timestamp{}, true'
+  file: internal/podmanager/sidecarset/pod_step.go
+  old: 's.injection.ImmutableSince = s.decider.Now'
+  new: 's.injection.ImmutableSince = pod.Timestamp{}'
   test: TestRollouts
 
 - name: sidecarset/rolled-back-revision-retried
   file: internal/podmanager/sidecarset/rollback.go
-  old: 'h.injection.RolledBackRevision = revision'
-  new: 'h.injection.RolledBackRevision = ""'
+  old: 's.injection.RolledBackRevision = revision'
+  new: 's.injection.RolledBackRevision = pod.SidecarRevision{}'
   test: TestRollouts
 
 - name: sidecarset/failed-slot-not-rolled-back
-  file: internal/podmanager/sidecarset/hot.go
-  old: 'h.options.OnFailure == kruise.FailRollback || '
-  new: ''
+  file: internal/podmanager/sidecarset/hot_observation.go
+  old: 's.options.OnFailure == kruise.FailRollback ||'
+  new: 's.options.OnFailure == kruise.FailRollback && false ||'
   test: TestDirected
 
 - name: sidecarset/pre-update-gate-ignored
@@ -322,18 +322,18 @@
 
 - name: sidecarset/updated-too-early
   file: internal/podmanager/sidecarset/pod_status.go
-  old: 'inj.LastReadyRevision == inj.Revision && !hotUpgrading(inj)'
+  old: 'stayedReady(inj) && !hotUpgrading(inj)'
   new: 'true'
   test: TestDirected
 
 - name: sidecarset/idle-slot-not-restarted
-  file: internal/podmanager/sidecarset/handover.go
-  old: '!h.ensureServing(s, state)'
-  new: 'false'
+  file: internal/podmanager/sidecarset/hot_upgrade.go
+  old: 'return to(pod.HotReverting, restartOld)'
+  new: 'return finishRollback(state, o)'
   test: TestDirected
 
 - name: sidecarset/slot-does-not-await-sibling
-  file: internal/podmanager/sidecarset/hot.go
-  old: 'all = false'
-  new: 'all = true'
+  file: internal/podmanager/sidecarset/pod_step.go
+  old: 'case awaitsNewSlot(h.slots.State):'
+  new: 'case false:'
   test: TestDirected
