@@ -14,7 +14,7 @@ import (
 // one to start them, and neither a retry nor a restart of the agent is a special case.
 //
 // Unlike in the kubelet, the order of steps 2 to 8 enforces nothing: they only queue actions, which step 9 runs
-// together. The planner decides which steps are due, and plans a container only after its sandbox and volumes exist and
+// together. The planner decides which steps are due, and starts a container only after its sandbox and volumes exist and
 // its previous instance has stopped. To change what waits for what, edit internal/podsync/plan/compute.go, which has the
 // same step numbers. The order here matters only among the container starts of one sync, which run in sequence.
 func (w *podWorker) SyncPod(ctx context.Context) {

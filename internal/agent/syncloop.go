@@ -132,7 +132,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 		l.updateServices()
 	}
 	l.Handle(podmanager.SourceUpdated{
-		Set: kept, Changed: changed.Objects,
+		Snapshot: kept, Changed: changed.Objects,
 		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
 	})
 	l.publishSources()

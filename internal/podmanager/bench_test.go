@@ -135,7 +135,7 @@ func BenchmarkLabelChange(b *testing.B) {
 					step++
 					changed := testPod("changed", tt.edit, func(p *corev1.Pod) { p.Labels["step"] = strconv.Itoa(step) })
 					n.snapshot.Pods = append(slices.Clip(others), changed)
-					n.handle(SourceUpdated{Set: n.snapshot})
+					n.handle(SourceUpdated{Snapshot: n.snapshot})
 				}
 				change()
 				n.now = n.now.Add(time.Minute) // the pods become available
@@ -160,7 +160,7 @@ func BenchmarkStart(b *testing.B) {
 		n := newBenchNode(b)
 		for range pods / batch {
 			n.addPods(batch)
-			n.handle(SourceUpdated{Set: n.snapshot})
+			n.handle(SourceUpdated{Snapshot: n.snapshot})
 		}
 		require.Len(b, n.pods, pods)
 	}

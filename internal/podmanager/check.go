@@ -26,7 +26,8 @@ func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 		if m.pods.toPublish.Has(key) {
 			continue
 		}
-		if found != e.isBarePod() || found && progress != e.progress(m.node.ConfigHash) {
+		outdated := found && progress != e.progress(m.node.ConfigHash)
+		if outdated || found != e.isBarePod() {
 			return fmt.Errorf("pod %s: stale progress %+v", key, progress)
 		}
 	}
@@ -52,7 +53,10 @@ func (m *Manager) hasDeclaredVersion(e *entry) bool {
 		if len(declared) == 0 {
 			continue
 		}
-		if e.desired == nil || pod.Source(e.desired) == snapshot.Source && e.desired != declared[0] {
+		if e.desired == nil {
+			return false
+		}
+		if ownSource := pod.Source(e.desired) == snapshot.Source; ownSource && e.desired != declared[0] {
 			return false
 		}
 	}
@@ -66,7 +70,7 @@ func (w *workloads) checkCaches() error {
 		case p.object != w.sources.workload(key) || p.podNameSuffix != suffixes[key]:
 			return fmt.Errorf("%s: stale manifest or suffix", key)
 		case !w.pods.changedOwners.Has(key) && !maps.Equal(w.ownedPods[key], w.currentOwnedPods(key)):
-			return fmt.Errorf("%s: stale members", key)
+			return fmt.Errorf("%s: stale owned pods", key)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 
 	m = recoveredWith(t, saved)
 	deliver := func(edits ...func(*corev1.Pod)) (images []string) {
-		effects := m.Handle(t0, SourceUpdated{Set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
+		effects := m.Handle(t0, SourceUpdated{Snapshot: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
 		require.NotContains(t, summary(effects), "terminate")
 		for _, c := range m.pods.instances["web"].pod.Spec.EphemeralContainers {
 			images = append(images, c.Image)

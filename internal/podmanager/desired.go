@@ -17,13 +17,13 @@ import (
 )
 
 func (e SourceUpdated) apply(m *Manager) {
-	snapshot := e.Set
+	snapshot := e.Snapshot
 	if snapshot.Source == pod.ClusterSource {
 		m.node.clusterNode = snapshot.Node
 		m.emit(m.sources.reportBlocked(snapshot, m.HasPod)...)
 	}
 	firstSync := m.sources.latest[snapshot.Source] == nil
-	before := m.sources.put(snapshot, e.Changed...)
+	before := m.sources.put(snapshot)
 	m.pods.objectsChanged(e.Changed)
 	if !slices.Equal(before.Problems, snapshot.Problems) {
 		m.emit(m.problems.report("source "+snapshot.Source, snapshot.Problems)...)
@@ -40,8 +40,8 @@ func (e SourceUpdated) apply(m *Manager) {
 
 	// SidecarSets come before pods, so that a pod gets the sidecars that arrive with it.
 	newSidecarSets := firstSync || !slices.Equal(before.SidecarSets, snapshot.SidecarSets)
-	newSurroundings := newLabels || len(e.Changed) > 0 // the whitelist is a ConfigMap
-	if newSidecarSets || newSurroundings || m.sidecars.hasDeleted() {
+	newLabelsOrObjects := newLabels || len(e.Changed) > 0 // the whitelist is a ConfigMap
+	if newSidecarSets || newLabelsOrObjects || m.sidecars.hasDeleted() {
 		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
 		m.emit(effects...)
 		m.emit(m.problems.report(sidecarSetProblemsKey, refused)...)

@@ -14,7 +14,8 @@
 //
 // # How changes propagate
 //
-// Event handlers only modify data. Pods, the node, suspensions and SidecarSet revisions change only through their edit
+// An event's handler modifies data and reconciles the pods that it concerns. Admission, resizes, rollouts and publishing
+// then follow from an agenda. Pods, the node, suspensions and SidecarSet revisions change only through their edit
 // methods, which a test enforces. These update the index of pods (podindex.go) and record the kind of change. One table
 // maps each kind to the steps that must run again (agenda.go), as a controller's event handlers fill its work queue.
 //

@@ -46,7 +46,7 @@ type (
 	}
 	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
-	// ReleasePodName releases a pod's name for its replacement.
+	// ReleasePodName means that a pod's name is free for its replacement, so the metrics under that name must be deleted.
 	ReleasePodName struct {
 		Key types.NamespacedName
 		UID types.UID

@@ -38,8 +38,7 @@ type (
 	ConfigChanged struct{ Config }
 	// SourceUpdated carries the latest snapshot of a source.
 	SourceUpdated struct {
-		// Set is the snapshot.
-		Set objects.Set
+		Snapshot objects.Set
 		// Changed lists the objects that differ from the previous snapshot. A ServiceAccount changes with its pull secrets.
 		Changed []objects.Ref
 		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may write.

@@ -28,6 +28,8 @@ type podIndex struct {
 	// changedOwners are the workloads with a changed pod, and ownersOfDroppedPods those with a pod that is no longer
 	// desired.
 	changedOwners, ownersOfDroppedPods sets.Set[apps.Key]
+	// changedObjects is for the workloads, whose templates can reference an object before any pod does.
+	changedObjects sets.Set[objects.Ref]
 }
 
 // indexKeys holds the values under which an entry is currently indexed.
@@ -47,6 +49,7 @@ func newPodIndex() podIndex {
 		toRollOut:           podKeys{},
 		changedOwners:       sets.New[apps.Key](),
 		ownersOfDroppedPods: sets.New[apps.Key](),
+		changedObjects:      sets.New[objects.Ref](),
 	}
 }
 
@@ -138,6 +141,7 @@ func (t *podTable) reindexReferences(e *entry) {
 func (t *podTable) objectsChanged(changed []objects.Ref) {
 	for _, ref := range changed {
 		t.agenda.record(objectsChanged)
+		t.changedObjects.Insert(ref)
 		for key := range t.byReferencedObject[ref] {
 			t.reindex(key)
 		}

@@ -20,7 +20,7 @@ func (m *Manager) rollOut(diskErr error) {
 	images := map[string]pod.PrePullOptions{}
 	m.retryPostponedUpdates(images)
 
-	names, ready := m.sidecars.beginRollout(diskErr, m.now)
+	names, ready := m.sidecars.setsToAdvance(diskErr, m.now)
 	if !ready {
 		return // an incomplete list of images would cancel the pulls of the SidecarSets
 	}
@@ -33,7 +33,7 @@ func (m *Manager) rollOut(diskErr error) {
 				m.agenda.schedule(stepRollOut)
 			}
 		}
-		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
+		m.emit(m.sidecars.recordCompletion(name, decision.Progress)...)
 		m.emit(m.pods.requestInspections(decision.PodsToRefresh, m.now)...)
 	}
 	m.emit(PullImages{images})

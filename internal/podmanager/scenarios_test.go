@@ -164,7 +164,7 @@ func (w *harness) deliver(t *testing.T, from, lines string) string {
 		set.Pods = append(set.Pods, now[line])
 	}
 	slices.SortFunc(set.Pods, func(a, b *corev1.Pod) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) })
-	return w.handle(podmanager.SourceUpdated{Set: set})
+	return w.handle(podmanager.SourceUpdated{Snapshot: set})
 }
 
 // report sends a worker's report. Its record includes any requested suspension or termination.

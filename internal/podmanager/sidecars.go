@@ -123,9 +123,6 @@ func inheritGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 // hasDeleted reports whether revisions of a deleted set remain.
 func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.active) }
 
-// trimRevisions drops unused revisions.
-func (s *sidecars) trimRevisions() { s.updateHistories(nil) }
-
 // updateHistories replaces the histories of some sets, and drops the unused revisions of all.
 func (s *sidecars) updateHistories(revised map[string]sidecarset.History) {
 	if len(s.histories)+len(revised) == 0 {

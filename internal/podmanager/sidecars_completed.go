@@ -29,7 +29,8 @@ func (s *sidecars) rememberCompletedRollout(name string, d sidecarset.Decision) 
 	s.completed[name] = completed
 }
 
-// discardOutdated discards the completed rollouts and the failed updates whose inputs have changed. No other code does.
+// discardOutdated retries failed updates and discards completed rollouts, if their inputs have changed. No other code
+// discards a completed rollout.
 func (s *sidecars) discardOutdated() {
 	if s.agenda.take(stepUnblockSidecars) {
 		s.unblock()

@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// beginRollout returns the SidecarSets to advance. ready is false if rollout steps cannot be persisted now.
-func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []string, ready bool) {
+// setsToAdvance returns the SidecarSets to advance. ready is false if rollout steps cannot be persisted now.
+func (s *sidecars) setsToAdvance(diskErr error, now pod.Timestamp) (names []string, ready bool) {
 	s.wakeAt = pod.Timestamp{}
 	switch {
 	case !s.pods.runtimeListed || len(s.histories) == 0:
@@ -224,8 +224,8 @@ func (s *sidecars) finishPodUpdate(name string, instance *podInstance, update si
 	return out
 }
 
-// finishRollout records the completion of a rollout once.
-func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
+// recordCompletion records the completion of a rollout once.
+func (s *sidecars) recordCompletion(name string, p sidecarset.Progress) []Effect {
 	if s.startedRollouts[name] == "" || p.State != sidecarset.StateUpdated {
 		return nil
 	}

@@ -87,7 +87,8 @@ func (s *sidecars) hasUnsaved() bool {
 }
 
 // save returns the unsaved changes, or nil. Unlike workloads, SidecarSets inject and update nothing after a failed save,
-// which only the periodic check retries: a pod must never use a revision that a restarted agent would not find.
+// which only the periodic check retries: a pod must never start a revision that a restarted agent would not find.
+// Adoption continues, because it starts nothing.
 func (s *sidecars) save() *SaveSidecarSets {
 	retryDue := s.agenda.take(stepRetrySidecarSave)
 	awaitsRetry := s.stored.failed && !retryDue

@@ -60,7 +60,7 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 	require.Len(t, first.Put, 1)
 	require.Nil(t, s.save(), "one save at a time")
 	s.finishSave(errDisk)
-	_, ready := s.beginRollout(nil, t0)
+	_, ready := s.setsToAdvance(nil, t0)
 	require.False(t, ready)
 	require.Equal(t, t0.Add(rolloutRetry), s.wakeAt)
 
@@ -68,7 +68,7 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 	s.agenda.record(checkPeriodElapsed)
 	require.Equal(t, first, s.save())
 	s.finishSave(nil)
-	names, ready := s.beginRollout(nil, t0)
+	names, ready := s.setsToAdvance(nil, t0)
 	require.True(t, ready)
 	require.Equal(t, []string{"proxy"}, names)
 }

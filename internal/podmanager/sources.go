@@ -24,7 +24,6 @@ type sources struct {
 	// These work queues collect changed declarations until the desired pods are updated.
 	changedPods      podKeys
 	changedWorkloads sets.Set[apps.Key]
-	changedObjects   sets.Set[objects.Ref]
 }
 
 type sourceSnapshot struct {
@@ -41,13 +40,11 @@ func newSources(a *agenda, names []string) *sources {
 		latest:           map[string]*sourceSnapshot{},
 		changedPods:      podKeys{},
 		changedWorkloads: sets.New[apps.Key](),
-		changedObjects:   sets.New[objects.Ref](),
 	}
 }
 
-// put replaces the snapshot of a source, and returns the previous one. changedObjects are the other objects in which
-// they differ, such as ConfigMaps.
-func (s *sources) put(next objects.Set, changedObjects ...objects.Ref) (before objects.Set) {
+// put replaces the snapshot of a source, and returns the previous one.
+func (s *sources) put(next objects.Set) (before objects.Set) {
 	snapshot := s.latest[next.Source]
 	firstSync := snapshot == nil
 	if firstSync {
@@ -67,7 +64,6 @@ func (s *sources) put(next objects.Set, changedObjects ...objects.Ref) (before o
 		snapshot.workloads[apps.KeyOf(o)] = o
 		s.changedWorkloads.Insert(apps.KeyOf(o))
 	}
-	s.changedObjects.Insert(changedObjects...)
 
 	s.agenda.record(sourceUpdated)
 	// These decide whether a pod that is absent from the snapshot counts as deleted.

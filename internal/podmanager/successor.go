@@ -44,10 +44,10 @@ type updatePlan struct {
 	images map[string]pod.PrePullOptions
 }
 
-func (p *updatePlan) replaces() bool { return p.class == specdiff.Replace }
+func (u *updatePlan) replaces() bool { return u.class == specdiff.Replace }
 
 // disrupts reports whether the plan stops a container because its definition changes.
-func (p *updatePlan) disrupts() bool { return p.replaces() || len(p.recreated) > 0 }
+func (u *updatePlan) disrupts() bool { return u.replaces() || len(u.recreated) > 0 }
 
 // plan compares a running pod with its desired version. A workload's pod must end up equal to a new pod. Other pods
 // follow the rules of Kubernetes for updates, which compare only declared fields.
@@ -171,7 +171,7 @@ func (p *updatePlanner) canServe(e *entry) bool {
 	if !owned {
 		return instance.hasRun()
 	}
-	if !slices.Contains(p.workloads.states[owner].Rollout.Unverified, workload.RevisionOf(instance.desired)) {
+	if rollout := p.workloads.states[owner].Rollout; rollout.IsVerified(workload.RevisionOf(instance.desired)) {
 		return true // the revision has served before
 	}
 	// Until it runs the new revision, a restarting pod still has its previous containers.
@@ -227,15 +227,15 @@ func (p *updatePlanner) checkPorts(instance *podInstance, next *corev1.Pod) *rej
 }
 
 // neededImages returns the images that must be pulled before the update stops a container.
-func (p *updatePlan) neededImages(instance *podInstance) map[string]pod.PrePullOptions {
-	starting := &corev1.Pod{ObjectMeta: p.next.ObjectMeta, Spec: p.next.Spec}
+func (u *updatePlan) neededImages(instance *podInstance) map[string]pod.PrePullOptions {
+	starting := &corev1.Pod{ObjectMeta: u.next.ObjectMeta, Spec: u.next.Spec}
 	starting.UID = instance.pod.UID // for the events of the pull
-	if !p.replaces() {
+	if !u.replaces() {
 		starting.Spec.InitContainers = nil
 		starting.Spec.Containers = nil
 		starting.Spec.Volumes = nil
-		for _, name := range p.recreated {
-			container, _ := pod.Find(&p.next.Spec, name)
+		for _, name := range u.recreated {
+			container, _ := pod.Find(&u.next.Spec, name)
 			starting.Spec.Containers = append(starting.Spec.Containers, *container)
 		}
 	}

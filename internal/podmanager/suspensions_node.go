@@ -63,7 +63,8 @@ func (n *nodeSuspension) request(instance *podInstance) *pod.SuspendRequest {
 	if group > n.groupIndex && !alreadySuspended {
 		return nil
 	}
-	if graceSeconds := int64(n.groups[group].Grace / time.Second); graceSeconds > 0 && graceSeconds < pod.GracePeriod(instance.pod) {
+	graceSeconds := int64(n.groups[group].Grace / time.Second)
+	if shortensGrace := graceSeconds > 0 && graceSeconds < pod.GracePeriod(instance.pod); shortensGrace {
 		request.GraceSeconds = &graceSeconds
 	}
 	return &request

@@ -143,7 +143,7 @@ func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Time
 	maps.Copy(outdated, takeAll(&w.pods.ownersOfDroppedPods))
 
 	// With restart-on-change, the contents of ConfigMaps and Secrets are part of a revision.
-	changedObjects := takeAll(&w.sources.changedObjects)
+	changedObjects := takeAll(&w.pods.changedObjects)
 	for ref := range changedObjects {
 		for key := range w.pods.byReferencedObject[ref] {
 			if owner := w.pods.entries[key].owner(); owner != (apps.Key{}) {

@@ -44,7 +44,7 @@ type fakeNode struct {
 
 func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
 	if n.calls++; n.calls == n.removeAt {
-		n.manager.Handle(n.now(), podmanager.SourceUpdated{Set: objects.Set{Source: objects.FileSource}})
+		n.manager.Handle(n.now(), podmanager.SourceUpdated{Snapshot: objects.Set{Source: objects.FileSource}})
 		for _, p := range n.running {
 			n.manager.Handle(n.now(), podmanager.WorkerFinished{UID: p.UID})
 		}
@@ -122,7 +122,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		}
 		n.manager.Handle(n.now(), stored)
 		n.manager.Handle(n.now(), podmanager.RuntimePodsListed{})
-		n.manager.Handle(n.now(), podmanager.SourceUpdated{Set: objects.Set{Source: objects.FileSource, Pods: n.running}})
+		n.manager.Handle(n.now(), podmanager.SourceUpdated{Snapshot: objects.Set{Source: objects.FileSource, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
 			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {},

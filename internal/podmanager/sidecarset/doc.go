@@ -22,7 +22,7 @@
 //
 // # One decision
 //
-// [Decide] runs after each edit, each report of a pod and each timer:
+// [Decide] runs soon after an edit, a relevant report of a pod, or a timer:
 //
 //  1. Every injected pod takes one step (pod_step.go): its hot upgrades advance, a failed one is rolled back, and the
 //     pod stays ready with its revision or misses the progress deadline.

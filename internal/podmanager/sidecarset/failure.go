@@ -71,8 +71,7 @@ func (d *decider) failedInPod(p *PodState, revision pod.SidecarRevision) bool {
 	return slices.ContainsFunc(longRunningNames(d.latest.Set), p.sidecarFails)
 }
 
-// sidecarFails reports whether a sidecar's hot upgrade has failed or, as for workloads, a cold-upgrade sidecar keeps
-// crashing.
+// sidecarFails reports whether a sidecar's hot upgrade has failed or a cold-upgrade sidecar keeps crashing.
 func (p *PodState) sidecarFails(name string) bool {
 	if slots, hot := p.Injection.HotUpgrades[name]; hot {
 		return hasFailed(slots.State)

@@ -45,8 +45,10 @@ type Rollout struct {
 	RecordedEvents []string `json:"recorded,omitempty"`
 }
 
-// verified reports whether a revision counts as working. See [Rollout.Unverified].
-func (r *reconciler) verified(id string) bool { return !slices.Contains(r.rollout.Unverified, id) }
+// IsVerified reports whether a revision counts as working. See [Rollout.Unverified].
+func (r *Rollout) IsVerified(id string) bool { return !slices.Contains(r.Unverified, id) }
+
+func (r *reconciler) verified(id string) bool { return r.rollout.IsVerified(id) }
 
 func (r *reconciler) markVerified(id string) {
 	r.rollout.Unverified = slices.DeleteFunc(r.rollout.Unverified, func(other string) bool { return other == id })

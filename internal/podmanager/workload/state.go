@@ -9,7 +9,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// State is the persistent state of a workload. It is stored before any pod is deleted because of it.
+// State is the persistent state of a workload. Its save precedes the changes to pods that follow from it, but only the
+// deletion of a finished Job's pods waits until that save has succeeded.
 type State struct {
 	// Restart is the token of the latest restart request, if any.
 	Restart string `json:"restart,omitempty"`

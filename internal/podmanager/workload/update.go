@@ -51,7 +51,7 @@ func (r *reconciler) updatePods() {
 func (r *reconciler) totalBudget() budget {
 	switch {
 	case !r.usesSurge():
-		limit := max(1, r.maxUnavailable) // 0 if the surge pod could not run
+		limit := max(1, r.maxUnavailable) // maxUnavailable is 0 here if the surge pod could not run
 		return budget{downtime: limit, updates: limit}
 	case r.updated(r.surge) && r.surge.available:
 		return budget{downtime: 1, updates: 1}

@@ -52,7 +52,7 @@ type Input struct {
 	Workload apps.Object
 	// OwnedPods are its pods, by name.
 	OwnedPods map[string]OwnedPod
-	// State is that of the previous decision, and StatePersisted means that it is in the state file.
+	// State is that of the previous decision. StatePersisted is false while saves of workload states fail.
 	State          State
 	StatePersisted bool
 	// Node is matched against a DaemonSet's scheduling constraints.

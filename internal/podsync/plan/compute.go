@@ -81,7 +81,7 @@ func (b *builder) killContainers() (all bool) {
 	}
 	b.refreshVolumes() // first, so that a restarted container finds the new content
 	b.restartOnRequest()
-	if b.restartOnChange() {
+	if b.restartOnChange() { // it has made a new request, which can begin in this sync
 		b.restartOnRequest()
 	}
 	b.killOrphans()

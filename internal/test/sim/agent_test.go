@@ -144,7 +144,7 @@ func (a *agent) sendManifests() {
 	a.w.oracle.onManifestsDelivered()
 	a.w.commands.deliverManifests(&set)
 	changed := append(a.w.storage.deliverManifests(&set), a.w.updates.deliverManifests(&set)...)
-	a.handle(podmanager.SourceUpdated{Set: set, Changed: changed})
+	a.handle(podmanager.SourceUpdated{Snapshot: set, Changed: changed})
 	if !a.alive() {
 		return
 	}

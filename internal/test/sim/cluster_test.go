@@ -160,7 +160,7 @@ func (c *cluster) sync(a *agent) {
 	if c.changed {
 		c.changed = false
 		c.expectDeletions()
-		a.handle(podmanager.SourceUpdated{Set: set})
+		a.handle(podmanager.SourceUpdated{Snapshot: set})
 	}
 }
 
