@@ -98,7 +98,7 @@ func (c change) invalidates() step {
 	case sidecarSetsSaveFailed:
 		return stepAdmit // pods without sidecars can still start
 	case workloadStorageChanged:
-		return stepPlanAllWorkloads
+		return stepRollOut | stepPlanAllWorkloads
 
 	case checkPeriodElapsed:
 		return stepRetrySidecarSave | stepAdmit | stepResize | stepRollOutIfPostponed

@@ -96,7 +96,7 @@ func (s *sidecars) save() *SaveSidecarSets {
 		return nil
 	}
 	if !s.hasUnsaved() {
-		s.stored.failed = false // the change that could not be saved was reverted
+		s.stored.skipSave()
 		return nil
 	}
 	save := &SaveSidecarSets{}

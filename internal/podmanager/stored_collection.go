@@ -76,6 +76,13 @@ func (c *storedCollection) compare(name string) {
 
 func (c *storedCollection) hasUnsaved() bool { return len(c.unsaved) > 0 }
 
+// skipSave records that nothing needs saving. That ends a failure too: the change that failed has been reverted.
+func (c *storedCollection) skipSave() (endedFailure bool) {
+	endedFailure = c.failed
+	c.failed = false
+	return endedFailure
+}
+
 // isSaving reports whether a save awaits its result. Only one is in progress at a time.
 func (c *storedCollection) isSaving() bool { return c.saving != nil }
 

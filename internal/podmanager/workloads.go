@@ -83,10 +83,10 @@ func (w *workloads) recover(saved map[string][]byte) error {
 
 // needsPlan reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
 func (w *workloads) needsPlan(now pod.Timestamp, changed bool) bool {
-	if len(w.states) == 0 {
-		return false
+	if w.wakeAt.Reached(now) { // even without workloads, because only a plan moves the deadline
+		return true
 	}
-	return changed || w.wakeAt.Reached(now) || w.clockJumped(now)
+	return len(w.states) > 0 && (changed || w.clockJumped(now))
 }
 
 // clockJumped reports whether the wall clock was stepped since the last plan, which moves the schedules of CronJobs.
@@ -287,7 +287,13 @@ func (w *workloads) forget(key apps.Key) {
 
 // save returns the effect that stores the changed states, if there are any.
 func (w *workloads) save() []Effect {
-	if w.stored.isSaving() || !w.stored.hasUnsaved() {
+	if w.stored.isSaving() {
+		return nil
+	}
+	if !w.stored.hasUnsaved() {
+		if endedFailure := w.stored.skipSave(); endedFailure {
+			w.agenda.record(workloadStorageChanged)
+		}
 		return nil
 	}
 	put, drop := w.stored.beginSave()

@@ -99,3 +99,24 @@ func TestWorkloadsDropStateOnlyAfterAllSourcesSynced(t *testing.T) {
 	_, saved = planAndSave(w, nil)
 	require.Len(t, saved.Drop, 1)
 }
+
+func TestWorkloadsRetrySaveAfterLastStateIsDropped(t *testing.T) {
+	w := webWorkloads("file")
+	planAndSave(w, nil)
+	w.sources.put(objects.Set{Source: "file"})
+	planAndSave(w, errDisk)
+	require.Empty(t, w.states)
+	require.True(t, w.needsPlan(w.wakeAt, false), "only a plan moves the deadline, so the sync loop would spin")
+	_, saved := planAndSave(w, nil)
+	require.Len(t, saved.Drop, 1)
+	require.Zero(t, w.wakeAt)
+}
+
+func TestWorkloadsForgetFailureOfRevertedChange(t *testing.T) {
+	w := webWorkloads("file")
+	planAndSave(w, errDisk)
+	w.sources.put(objects.Set{Source: "file"})
+	_, saved := planAndSave(w, nil)
+	require.Zero(t, saved, "nothing is left to save")
+	require.False(t, w.stored.failed)
+}

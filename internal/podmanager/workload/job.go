@@ -209,7 +209,9 @@ func (j *job) keepFinished() {
 		if stored && at.Until(j.in.Now) == 0 {
 			return
 		}
-		j.out.wakeAt(at)
+		if j.in.StatePersisted { // otherwise the deadline changes nothing, and a successful save causes the next decision
+			j.out.wakeAt(at)
+		}
 	}
 	j.keep(slices.Concat(j.succeeded, j.failed))
 	for _, owned := range j.active {

@@ -76,6 +76,15 @@ func TestJobTimeToLive(t *testing.T) {
 	require.True(t, strings.HasSuffix(w.run(100), lines("  15  fill-0 ends", "  16  fill-0 is gone")))
 }
 
+// A deadline in the past would make the sync loop spin for as long as the disk is full.
+func TestExpiredJobWaitsForStorageWithoutDeadline(t *testing.T) {
+	w := nodeWithJob(t, job(1, 1, func(s *batchv1.JobSpec) { s.TTLSecondsAfterFinished = new(int32(10)) }))
+	w.run(8)
+	d := workload.Decide(workload.Input{Workload: w.workload, OwnedPods: w.ownedPods(), State: w.state, StatePersisted: false, Now: w.at(100)})
+	require.Len(t, d.Pods, 1)
+	require.Zero(t, d.WakeAt)
+}
+
 func TestJobSuspended(t *testing.T) {
 	suspended := func(s *batchv1.JobSpec) { s.Suspend = new(true) }
 	w := nodeWithJob(t, job(1, 1, suspended))
