@@ -327,9 +327,9 @@
   test: TestDirected
 
 - name: sidecarset/idle-slot-not-restarted
-  file: internal/podmanager/sidecarset/hot_upgrade.go
-  old: 'return to(pod.HotReverting, restartOld)'
-  new: 'return finishRollback(state, o)'
+  file: internal/podmanager/sidecarset/hot_observation.go
+  old: '!h.slots.OldRun.NotRunning &&'
+  new: 'true ||'
   test: TestDirected
 
 - name: sidecarset/slot-does-not-await-sibling
