@@ -101,7 +101,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 				continue
 			}
 			if state.BlockReason == "" {
-				state.BlockReason = s.startBlockReason(name, instance, now)
+				state.BlockReason = s.startBlockReason(name, instance, state.ConfigHashes, now)
 			}
 		}
 		in.StabilizationPeriod = max(in.StabilizationPeriod, minready.StabilizationPeriod(instance.startLatency()))
@@ -111,7 +111,8 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 }
 
 // startBlockReason returns why the newest revision of a set cannot replace the working sidecars of a pod, or "".
-func (s *sidecars) startBlockReason(name string, instance *podInstance, now pod.Timestamp) string {
+// hashes is the configuration that the pod would get with it.
+func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes pod.ConfigHashes, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	injection := instance.sidecars[name]
 	// Sidecars that were never ready are replaced at once, so that a fix or a revert does not wait.
@@ -123,7 +124,7 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, now pod.
 
 	// Only a cold upgrade stops a container before its successor runs.
 	next := &corev1.Pod{ObjectMeta: instance.pod.ObjectMeta}
-	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, latest, s.latestConfigHashes(name, instance))
+	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, latest, hashes)
 	if len(next.Spec.Containers) == 0 {
 		return ""
 	}
