@@ -124,6 +124,8 @@ type Container struct {
 	Made    string // resources at creation, from Resources.Encode; empty if unknown
 	// Uses is the hash of the ConfigMap and Secret values at creation. It is empty if unknown.
 	Uses string
+	// Inputs are the image and the values at creation.
+	Inputs Inputs
 	// PreStop is the preStop hook, if any, from EncodeHandler. The spec may be gone by the time the container stops.
 	PreStop string
 	// Signal is the configured stop signal; empty means the image's or SIGTERM. KnowsSignal means that the runtime

@@ -30,6 +30,21 @@ type Status struct {
 	Pod string `json:"pod,omitempty"`
 	// Stabilizing means that all pods are available, but none for long enough to rule out a crash at startup.
 	Stabilizing bool `json:"-"`
+	// Failure is set while the revision that the manifests declare has failed.
+	Failure *RevisionFailure `json:"failure,omitempty"`
+}
+
+// RevisionFailure describes the failure of a revision of a workload or a SidecarSet. It outlasts the failed pod.
+type RevisionFailure struct {
+	// Pod and Container are where the revision failed. Container is empty if no single one is the cause.
+	Pod       string `json:"pod,omitempty"`
+	Container string `json:"container,omitempty"`
+	// Cause completes a sentence about them, such as "exited 3 times, last with code 1 (Error)".
+	Cause string `json:"cause"`
+	// Log has the last lines of the container's log.
+	Log []string `json:"log,omitempty"`
+	// Changes lists what distinguishes the revision from the last good one, such as "ConfigMap web".
+	Changes []string `json:"changes,omitempty"`
 }
 
 // Reasons of a Status.

@@ -6,6 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
@@ -17,6 +18,8 @@ type Progress struct {
 	Message string
 	// Pod is the pod that failed or that the rollout waits for.
 	Pod types.NamespacedName
+	// Failure is set while the newest revision has failed.
+	Failure *apps.RevisionFailure
 }
 
 // stateStopped blocks a rollout, because a stopped pod cannot become ready with the new revision.

@@ -1,0 +1,65 @@
+package pod
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// PinsAnnotation holds the [Pins] of a pod. Only the pod manager writes it, and never into a declared pod.
+const PinsAnnotation = "nodelet.dev/pins"
+
+// Pins make a pod start from a stored revision instead of today's tags and ConfigMaps.
+type Pins struct {
+	// Containers has the inputs for the next start of each pinned container. A pin alone restarts nothing.
+	Containers map[string]Inputs `json:"containers,omitempty"`
+	// Mounted has the ConfigMap versions that the pod's volumes show. A container that must start from other versions
+	// gets its own copy of the volume.
+	Mounted ConfigVersions `json:"mounted,omitempty"`
+	// Outdated lists the IDs of the CRI containers to replace, because they started from other inputs.
+	Outdated []string `json:"outdated,omitempty"`
+	// Unproven means that no pod has been available with this pod's revision, so Services prefer other pods.
+	Unproven bool `json:"unproven,omitempty"`
+}
+
+// PinsOf returns the pins of a pod. A cluster pod has none, because its annotations are not the node's.
+func PinsOf(p *corev1.Pod) Pins {
+	text := p.Annotations[PinsAnnotation]
+	if text == "" || FromCluster(p) {
+		return Pins{}
+	}
+	var pins Pins
+	if json.Unmarshal([]byte(text), &pins) != nil {
+		return Pins{}
+	}
+	return pins
+}
+
+// WithPins returns a shallow copy of a pod with the given pins, or p itself if it has them.
+func WithPins(p *corev1.Pod, pins Pins) *corev1.Pod {
+	var text []byte
+	if len(pins.Containers) > 0 || pins.Mounted != "" || len(pins.Outdated) > 0 || pins.Unproven {
+		text, _ = json.Marshal(pins) // strings always encode
+	}
+	if p.Annotations[PinsAnnotation] == string(text) {
+		return p
+	}
+	out := *p
+	out.Annotations = map[string]string{}
+	maps.Copy(out.Annotations, p.Annotations)
+	out.Annotations[PinsAnnotation] = string(text)
+	if len(text) == 0 {
+		delete(out.Annotations, PinsAnnotation)
+	}
+	return &out
+}
+
+// PinOf returns the inputs that a container must start from. They are zero if it follows today's tags and ConfigMaps.
+func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers[container] }
+
+// IsOutdated reports whether a CRI container is listed in [Pins.Outdated].
+func IsOutdated(p *corev1.Pod, containerID string) bool {
+	return slices.Contains(PinsOf(p).Outdated, containerID)
+}
