@@ -116,6 +116,7 @@ linters:
             - "**/internal/node/eviction/*.go"
             - "**/internal/node/volumes/csi/lifecycle/*.go"
             - "**/internal/pod/*.go"
+            - "**/internal/pod/values/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
             - "**/internal/podmanager/containerstate/*.go"
@@ -189,7 +190,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

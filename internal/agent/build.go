@@ -28,6 +28,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -170,6 +171,8 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, SecurityChecker: securityChecker,
 		AccountSecrets: r.Images.AccountSecrets,
 		ConfigHash:     func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") },
+		Objects:        r.Objects,
+		HashKey:        values.Key(r.configHashKey),
 		CheckObjects:   r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)

@@ -1,6 +1,7 @@
 package apis
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -54,6 +55,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 		{pod.RestartAnnotation, func(value string) error { _, err := pod.ParseRestart(value); return err }},
 		{pod.RestartOnChangeAnnotation, func(value string) error { _, err := pod.ParseRestartOnChange(&p.Spec, value); return err }},
 		{pod.InPlaceGraceAnnotation, func(value string) error { _, err := pod.ParseInPlaceGrace(p, value); return err }},
+		{pod.PinsAnnotation, func(string) error { return errors.New("only nodelet sets it; remove it from the manifest") }},
 		{pod.StandbyAnnotation, func(value string) error { _, err := pod.ParseStandby(value); return err }},
 	} {
 		if value, given := p.Annotations[a.name]; given {

@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -102,6 +103,21 @@ func (m *Manager) resolve(ctx context.Context, image string) (string, error) {
 		return "", err
 	}
 	return m.runtime.ImageRef(ctx, image)
+}
+
+// pinnedImage returns the image of a container's pin, if it has one and that is present. There is no access check,
+// because the pod's revision has already run the image.
+func (m *Manager) pinnedImage(ctx context.Context, p *corev1.Pod, c *corev1.Container) (runtime.Image, error) {
+	id := pod.PinOf(p, c.Name).ImageID
+	if id == "" {
+		return runtime.Image{}, nil
+	}
+	ref, err := m.runtime.ImageRef(ctx, id)
+	if err == nil && ref == "" {
+		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
+			fmt.Sprintf("Image %s of the last good revision was removed from the node; using %q instead", id, c.Image))
+	}
+	return runtime.Image{Ref: ref, Present: ref != ""}, err
 }
 
 // pull ensures that a container's image is present.

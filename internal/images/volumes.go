@@ -19,10 +19,14 @@ import (
 // in-place updates and back-off cover the volumes too, and a failure affects only this container.
 func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	volumes := imageVolumes(p, c)
-	if len(volumes) == 0 {
+	image, err := m.pinnedImage(ctx, p, c)
+	switch {
+	case err != nil || image.Present:
+	case len(volumes) == 0:
 		return m.pull(ctx, p, c, pulling)
+	default:
+		image, err = m.pullOnce(ctx, p, c, pulling)
 	}
-	image, err := m.pullOnce(ctx, p, c, pulling)
 	if err == nil {
 		err = m.pullVolumes(ctx, p, c, volumes)
 	}
@@ -60,6 +64,9 @@ func (m *Manager) pullVolume(ctx context.Context, p *corev1.Pod, c *corev1.Conta
 		m.Events.Pod(p, c.Name, corev1.EventTypeNormal, reason, message)
 	}
 	asContainer := &corev1.Container{Name: c.Name, Image: v.Image.Reference, ImagePullPolicy: v.Image.PullPolicy}
+	if pod.PinOf(p, c.Name).ImageID != "" && v.Image.PullPolicy == corev1.PullAlways {
+		asContainer.ImagePullPolicy = corev1.PullIfNotPresent // a stored revision starts without a registry
+	}
 	image, err := m.pullOnce(ctx, p, asContainer, func() {
 		event("Pulling", fmt.Sprintf("Pulling image %q for volume %q", v.Image.Reference, v.Name))
 	})

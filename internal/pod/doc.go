@@ -5,4 +5,5 @@
 // CRI container: each restart creates a new instance with the next attempt number.
 //
 //   - reach is the HTTP, TCP and exec transport of probes and hooks.
+//   - values finds and hashes the ConfigMap and Secret values that a container reads.
 package pod

@@ -51,9 +51,14 @@ type Definition struct {
 	ImageID string `json:"imageID,omitempty"`
 }
 
-// Matches reports whether a CRI container was created from the current container spec.
+// Matches reports whether a CRI container was created from the current container spec, and is not [Pins.Outdated].
 func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
-	return SameHash(c.Hash, ContainerSpecHash(p, spec))
+	return SameHash(c.Hash, ContainerSpecHash(p, spec)) && !IsOutdated(p, c.ID)
+}
+
+// WholeContainerHash hashes all of a container's spec, except its name, its pull policy and its amounts of CPU and memory.
+func WholeContainerHash(c *corev1.Container) string {
+	return hashOf([]string{c.Image, hashOf(hashedSpecOf(c))})
 }
 
 // HashCoversDownwardAPI reports whether the container's hash covers the downward API values read at startup. Older agents

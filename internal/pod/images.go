@@ -30,7 +30,9 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 		}
 	}
 	for c := range Containers(&p.Spec) {
-		add(c.Image, c.ImagePullPolicy)
+		if PinOf(p, c.Name).ImageID == "" { // a pinned image is on the node, and must start without a registry
+			add(c.Image, c.ImagePullPolicy)
+		}
 	}
 	for i := range p.Spec.Volumes {
 		if v := p.Spec.Volumes[i].Image; v != nil {

@@ -125,6 +125,10 @@ type Exit struct {
 	// Replaced means that the instance was stopped for replacement and had not failed a probe, so its exit code does
 	// not indicate a failure.
 	Replaced bool `json:"replaced,omitempty"`
+	// Unhealthy means that the instance was stopped because it had failed a probe or its postStart hook.
+	Unhealthy bool `json:"unhealthy,omitempty"`
+	// Inputs are those of the instance.
+	Inputs Inputs `json:"inputs,omitzero"`
 }
 
 // HasExternalCause reports whether the exit had an external cause: the instance was stopped or killed, could not be started,
@@ -211,9 +215,10 @@ func (c *ContainerRecord) Next() uint32 {
 
 // Pulled is an image that was resolved or pulled for one attempt.
 type Pulled struct {
-	Image   string // from the spec
-	Ref     string // resolved by the runtime
-	Attempt uint32
+	Image    string // from the spec
+	PinnedID string // from the container's pin, if any
+	Ref      string // resolved by the runtime
+	Attempt  uint32
 }
 
 // Backoff is the CrashLoopBackOff state of a container.

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
@@ -23,6 +24,9 @@ type Settings struct {
 	SecurityChecker *admission.SecurityChecker
 	// ConfigHash reads the latest ConfigMaps and Secrets.
 	ConfigHash pod.ConfigHashFunc
+	// Objects, if not nil, has the ConfigMaps and Secrets that revisions are made of. HashKey hashes the Secrets.
+	Objects values.Objects
+	HashKey values.Key
 	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
 	// AccountSecrets, if not nil, returns the pull secrets that a pod inherits from its ServiceAccount.

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // fakeObjects holds objects of the namespace default by name.
@@ -102,6 +103,6 @@ func TestConfigHashKey(t *testing.T) {
 
 func TestDeprecatedUnkeyedHash(t *testing.T) {
 	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
-	hash := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
+	hash := sha256.Sum256([]byte(`{"` + values.KindConfigMap + `/":null}`))
 	require.Equal(t, "v1-"+hex.EncodeToString(hash[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))
 }

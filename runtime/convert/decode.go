@@ -107,6 +107,7 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 		Hash:      cmp.Or(c.GetAnnotations()[annotationContainerSpecHash], c.GetAnnotations()[AnnotationHash]),
 		Made:      c.GetAnnotations()[AnnotationResources],      // CPU and memory at creation
 		Uses:      c.GetAnnotations()[AnnotationConfigDataHash], // hash of the ConfigMap and Secret data
+		Inputs:    pod.ParseInputs(c.GetImage().GetImage(), c.GetAnnotations()[annotationInputs]),
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],
 		// Whether the termination message falls back to the log.
 		LogTells:  c.GetAnnotations()[AnnotationTerminationPolicy] == string(corev1.TerminationMessageFallbackToLogsOnError),

@@ -1,12 +1,16 @@
 package convert
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod/values"
+)
 
 // Uses returns the unkeyed hash of the ConfigMap and Secret data that a container uses.
 //
 // Deprecated: Use [UsesKey.Hash]. A short Secret can be guessed from an unkeyed hash.
 func Uses(p *corev1.Pod, c *corev1.Container, objects Objects) string {
-	return UsesKey(nil).Hash(p, c, objects, unkeyedPrefix)
+	return UsesKey(nil).Hash(p, c, objects, values.UnkeyedPrefix)
 }
 
 // Tells reports whether a limit can be recovered from its quota.

@@ -12,6 +12,7 @@ import (
 	"k8s.io/kubernetes/third_party/forked/golang/expansion"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // Env returns a container's environment in declaration order, after the Service and envFrom variables. The last
@@ -82,9 +83,9 @@ func envFrom(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 		var err error
 		switch {
 		case e.ConfigMapRef != nil:
-			data, err = in.object(field+".configMapRef", kindConfigMap, e.ConfigMapRef.Name, e.ConfigMapRef.Optional)
+			data, err = in.object(field+".configMapRef", values.KindConfigMap, e.ConfigMapRef.Name, e.ConfigMapRef.Optional)
 		case e.SecretRef != nil:
-			data, err = in.object(field+".secretRef", kindSecret, e.SecretRef.Name, e.SecretRef.Optional)
+			data, err = in.object(field+".secretRef", values.KindSecret, e.SecretRef.Name, e.SecretRef.Optional)
 		}
 		if err != nil {
 			return nil, err
@@ -96,47 +97,11 @@ func envFrom(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 	return out, nil
 }
 
-// Kinds of the objects that variables come from.
-const (
-	kindConfigMap = "ConfigMap"
-	kindSecret    = "Secret"
-)
-
-// dataOf returns an object's data. A ConfigMap's binaryData is separate, because it yields no variables.
-func dataOf(objects Objects, kind string, key pod.ObjectKey) (data, binary map[string][]byte, found bool) {
-	if kind == kindSecret {
-		o, ok := objects.Secret(key)
-		if !ok {
-			return nil, nil, false
-		}
-		return o.Data, nil, true
-	}
-	o, ok := objects.ConfigMap(key)
-	if !ok {
-		return nil, nil, false
-	}
-	data = make(map[string][]byte, len(o.Data))
-	for name, value := range o.Data {
-		data[name] = []byte(value)
-	}
-	return data, o.BinaryData, true
-}
-
-// mayBeAbsent reports whether a container may start without an optional object. It may not if the object is a Secret
-// that was left out of the cache, because that Secret may exist.
-func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool) bool {
-	if optional == nil || !*optional {
-		return false
-	}
-	_, redacted := objects.Secret(pod.UncachedSecretKey(key))
-	return !redacted || kind != kindSecret
-}
-
 // object returns the data of an object of the pod's namespace. An optional one that is
 // missing is empty.
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
-	data, _, found := dataOf(in.Objects, kind, pod.RefKey(in.Pod, name))
-	if !found && !mayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {
+	data, _, found := values.DataOf(values.ForContainer(in.Pod, in.Container.Name, in.Objects), kind, pod.RefKey(in.Pod, name))
+	if !found && !values.MayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {
 		return nil, in.missing(field, "refers to %s %s/%s, which does not exist; the container starts once it does", kind, in.Pod.Namespace, name)
 	}
 	return data, nil
@@ -164,10 +129,10 @@ func envValue(in ContainerInput, i int, lookup func(string) string) (value strin
 		return value, true, nil
 	case from.ConfigMapKeyRef != nil:
 		ref := from.ConfigMapKeyRef
-		return in.key(field+".configMapKeyRef", kindConfigMap, ref.Name, ref.Key, ref.Optional)
+		return in.key(field+".configMapKeyRef", values.KindConfigMap, ref.Name, ref.Key, ref.Optional)
 	case from.SecretKeyRef != nil:
 		ref := from.SecretKeyRef
-		return in.key(field+".secretKeyRef", kindSecret, ref.Name, ref.Key, ref.Optional)
+		return in.key(field+".secretKeyRef", values.KindSecret, ref.Name, ref.Key, ref.Optional)
 	case from.FileKeyRef != nil:
 		return in.fromFile(field+".fileKeyRef", from.FileKeyRef)
 	}

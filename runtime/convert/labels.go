@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // Labels that sandboxes and containers carry. Tools such as crictl and
@@ -44,6 +45,7 @@ const (
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin" // the manifest's path or URL
+	annotationInputs              = "nodelet.dev/inputs" // see pod.Inputs
 	AnnotationConfigDataHash      = "nodelet.dev/uses"   // hash of the ConfigMap and Secret data
 	AnnotationResources           = "nodelet.dev/sizes"  // CPU and memory at creation
 	AnnotationIDRange             = "nodelet.dev/users"  // host ID range of the user namespace
@@ -131,6 +133,9 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	a[AnnotationResources] = pod.ResourcesOfContainer(&in.Pod.Spec, c).Encode()
 	if in.Objects != nil {
 		setIfNotEmpty(a, AnnotationConfigDataHash, in.UsesKey.Hash(in.Pod, c, in.Objects, ""))
+		if pod.FromWorkload(in.Pod) || pod.Injected(c) { // only these have revisions
+			setIfNotEmpty(a, annotationInputs, values.Inputs(in.Pod, c, in.Objects, values.Key(in.UsesKey)).Annotation())
+		}
 	}
 	setIfNotEmpty(a, AnnotationTerminationPath, c.TerminationMessagePath)
 	setIfNotEmpty(a, AnnotationTerminationPolicy, string(c.TerminationMessagePolicy))

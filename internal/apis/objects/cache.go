@@ -48,12 +48,16 @@ func ReferencesOf(p *corev1.Pod) (refs []Ref) {
 type Cache struct {
 	mu      sync.RWMutex
 	sources map[string]map[Kind]byKey
+	// versions has earlier versions of local ConfigMaps. Only the method ConfigMap finds them.
+	versions map[pod.ObjectKey]*corev1.ConfigMap
 }
 
 type byKey map[pod.ObjectKey]Object
 
 // NewCache returns an empty Cache.
-func NewCache() *Cache { return &Cache{sources: map[string]map[Kind]byKey{}} }
+func NewCache() *Cache {
+	return &Cache{sources: map[string]map[Kind]byKey{}, versions: map[pod.ObjectKey]*corev1.ConfigMap{}}
+}
 
 // Replace replaces all objects of a source, and returns the changes as Update does.
 func (c *Cache) Replace(source string, all ...Object) (changes []Ref) {
@@ -156,10 +160,29 @@ func (c *Cache) list(kind Kind, withCluster bool) []Object {
 	return out
 }
 
-// ConfigMap returns a ConfigMap by key.
+// ConfigMap returns a ConfigMap, or an earlier version of one, by key.
 func (c *Cache) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
-	o, ok := c.Get(ConfigMap, key).(*corev1.ConfigMap)
+	if o, ok := c.Get(ConfigMap, key).(*corev1.ConfigMap); ok {
+		return o, true
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	o, ok := c.versions[key]
 	return o, ok
+}
+
+// PutVersion adds an earlier version of a local ConfigMap, which has a [pod.VersionedName].
+func (c *Cache) PutVersion(version *corev1.ConfigMap) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.versions[pod.ObjectKey{NamespacedName: pod.KeyOf(version)}] = version
+}
+
+// DropVersion reverses PutVersion.
+func (c *Cache) DropVersion(key types.NamespacedName) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.versions, pod.ObjectKey{NamespacedName: key})
 }
 
 // Secret returns a Secret by key.

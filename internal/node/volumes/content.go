@@ -111,8 +111,7 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	}
 	c := contentPlugin{m.host}
 	var errs []error
-	for i := range p.Spec.Volumes {
-		v := &p.Spec.Volumes[i]
+	for _, v := range withPrivateCopies(p) {
 		errs = append(errs, emptyDirPlugin(c).grow(p, v), claimPlugin(c).adoptLocal(ctx, p, v))
 		if !hasContent(v) || !isPopulated(c.contentDir(p.UID, v)) {
 			continue // SetUp creates it

@@ -13,6 +13,7 @@ import (
 	"k8s.io/kubectl/pkg/util/fieldpath"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // Objects returns ConfigMaps, Secrets and claims by namespace and name.
@@ -94,7 +95,7 @@ func isOptional(v *corev1.Volume) bool {
 
 // payload returns a volume's desired content.
 func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
-	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, out: payload{}}
+	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, configMaps: values.WithVersions(c.objects, shownVersions(p, v)), out: payload{}}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
@@ -121,12 +122,13 @@ func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error)
 
 // payloadBuilder collects the payload of one volume.
 type payloadBuilder struct {
-	plugin contentPlugin
-	pod    *corev1.Pod
-	volume string
-	mode   *int32
-	user   *int64
-	out    payload
+	plugin     contentPlugin
+	pod        *corev1.Pod
+	volume     string
+	configMaps values.Objects
+	mode       *int32
+	user       *int64
+	out        payload
 }
 
 func (f *payloadBuilder) fail(class pod.Class, format string, args ...any) error {
@@ -152,7 +154,7 @@ func firstOf[T any](fallback T, values ...*T) T {
 }
 
 func (f *payloadBuilder) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.plugin.objects.ConfigMap(pod.RefKey(f.pod, name))
+	o, ok := f.configMaps.ConfigMap(pod.RefKey(f.pod, name))
 	if !ok {
 		return f.missing("ConfigMap", name, optional)
 	}

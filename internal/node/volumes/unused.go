@@ -38,8 +38,12 @@ func (m *Manager) setUpVolume(ctx context.Context, p *corev1.Pod, v *corev1.Volu
 
 // sourceFor returns what a container mounts. An ephemeral container may be the first user of the volume.
 func (m *Manager) sourceFor(ctx context.Context, p *corev1.Pod, v *corev1.Volume, container string) (source, error) {
+	needsSetUp := pod.FromCluster(p) && pod.KindOf(&p.Spec, container) == pod.KindEphemeral
+	if m.needsPrivateCopy(p, v, container) {
+		v, needsSetUp = privateCopy(v, container), true
+	}
 	plugin, err := m.pluginFor(v)
-	if err == nil && pod.FromCluster(p) && pod.KindOf(&p.Spec, container) == pod.KindEphemeral {
+	if err == nil && needsSetUp {
 		err = plugin.setUp(ctx, p, v)
 	}
 	if err != nil {

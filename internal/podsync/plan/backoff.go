@@ -32,6 +32,11 @@ func (b *builder) backoffExpired(c *corev1.Container) bool {
 	if cr.Replacing == exit.ContainerID && (exit.Image != c.Image || !pod.SameHash(exit.Hash, pod.ContainerSpecHash(b.Pod, c))) {
 		return true // nor is an in-place update
 	}
+	if pod.IsOutdated(b.Pod, exit.ContainerID) { // the next instance has other inputs, so it starts afresh
+		cr.Backoff = pod.Backoff{Charged: exit.ContainerID}
+		b.rec.SetContainer(c.Name, cr)
+		return true
+	}
 	if exit.SandboxID != b.sandbox.ID && exit.HasExternalCause() {
 		return true // it was killed with its sandbox and did not crash
 	}

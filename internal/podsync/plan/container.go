@@ -239,7 +239,8 @@ func (b *builder) createContainer(c *corev1.Container, message string) {
 // ensureImage reports whether the image for the next instance is present, and plans its pull if not.
 func (b *builder) ensureImage(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
-	if p := cr.Pulled; p.Image == c.Image && p.Attempt == cr.Next() {
+	pinnedID := pod.PinOf(b.Pod, c.Name).ImageID
+	if p := cr.Pulled; p.Image == c.Image && p.PinnedID == pinnedID && p.Attempt == cr.Next() {
 		return true
 	}
 	if f := cr.Failure; f != nil && f.Key == pullKey(c.Image) && b.inBackoff(f) {
@@ -247,7 +248,7 @@ func (b *builder) ensureImage(c *corev1.Container) bool {
 		return false
 	}
 	b.setWaiting(c.Name, "ContainerCreating", "")
-	b.addBackground(Action{Op: OpPullImage, Container: c.Name, Image: c.Image, Attempt: cr.Next()})
+	b.addBackground(Action{Op: OpPullImage, Container: c.Name, Image: c.Image, PinnedID: pinnedID, Attempt: cr.Next()})
 	return false
 }
 

@@ -125,6 +125,8 @@ func startInterrupted(cr pod.ContainerRecord, c pod.Container) bool {
 // recordExit records an exit, unless it or a newer one is already recorded.
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Unhealthy(e.ContainerID)
+	hookFailed := cr.PostStart.ContainerID == e.ContainerID && cr.PostStart.Stage == pod.HookFailed
+	e.Unhealthy = hookFailed || cr.Probed.Unhealthy(e.ContainerID)
 	if cr.Running == e.ContainerID {
 		cr.Running, cr.RunningIn, cr.RunningSpec = "", "", pod.Definition{}
 		cr.StopFailure = nil
@@ -163,6 +165,7 @@ func exitOf(c pod.Container, now pod.Timestamp) pod.Exit {
 		Image:       c.Image,
 		ImageID:     c.ImageID,
 		Hash:        c.Hash,
+		Inputs:      c.Inputs,
 	}
 }
 

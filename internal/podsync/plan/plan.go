@@ -99,6 +99,8 @@ type Action struct {
 	Attempt uint32
 	// Image is the image from the spec for a pull, and the resolved reference for a creation.
 	Image string
+	// PinnedID is the image that a pull must resolve to, if the container is pinned.
+	PinnedID string
 	// PreviousImage is set if the container is recreated with its previous image because the desired one cannot be
 	// pulled. See [Action.PodFor].
 	PreviousImage string

@@ -45,7 +45,6 @@ func (b inPlaceUpdate) isDesiredSuccessor(next pod.Container) bool {
 	if kind != pod.KindNormal && kind != pod.KindSidecar || !canPrecreate(&b.Pod.Spec, c) {
 		return false
 	}
-	hash := pod.ContainerSpecHash(b.Pod, c)
-	return pod.SameHash(next.Hash, hash) && !pod.SameHash(inst.Hash, hash) && !hasStaleResources(&b.Pod.Spec, c, next) &&
+	return next.Matches(b.Pod, c) && !inst.Matches(b.Pod, c) && !hasStaleResources(&b.Pod.Spec, c, next) &&
 		(isStopping(b.rec.Container(c.Name), inst) || b.updateBlocker(c) == "")
 }

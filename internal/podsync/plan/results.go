@@ -160,7 +160,7 @@ func startRefused(err error) bool {
 func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestamp) pod.ContainerRecord {
 	key := pullKey(r.Action.Image)
 	if r.Err == nil {
-		cr.Pulled = pod.Pulled{Image: r.Action.Image, Ref: r.Image, Attempt: r.Action.Attempt}
+		cr.Pulled = pod.Pulled{Image: r.Action.Image, PinnedID: r.Action.PinnedID, Ref: r.Image, Attempt: r.Action.Attempt}
 		if IsPullFailure(cr.Failure) {
 			cr.Failure = nil
 		}

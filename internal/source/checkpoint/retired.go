@@ -99,12 +99,13 @@ func visibleToPods(users []objects.Referrer, wasVisible bool) bool {
 		wasVisible && !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest })
 }
 
-// DropUnused forgets the retired objects that are known not to be needed. It calls list only if there are retired objects.
+// DropUnused forgets the retired objects and versions that are known not to be needed. It calls list only if there are any.
 func (s *Store) DropUnused(list func() objects.InUse) {
-	if len(s.retired) == 0 {
+	if len(s.retired) == 0 && len(s.versions) == 0 {
 		return
 	}
 	if needed := list(); needed.ObjectsComplete() {
+		s.dropUnusedVersions(needed)
 		s.dropRetired(func(ref objects.Ref) bool { return needed.Objects[ref] == nil })
 	}
 }

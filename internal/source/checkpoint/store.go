@@ -36,6 +36,8 @@ type Store struct {
 	// localSets holds the latest desired state of each source except the cluster, which binds its own claims.
 	localSets map[string]objects.Set
 	retired   map[objects.Ref]retiredObject // removed from the manifests, but still used by pods
+	// versions has the retained versions of ConfigMaps, and whether each was unused at the last check.
+	versions map[types.NamespacedName]bool
 	// Sources never modify an object after sending it, so changes are detected by comparing pointers with these.
 	lastObjects map[string][]objects.Object // by source
 	saved       map[bool]savedSet           // by whether the source is the cluster
@@ -64,6 +66,7 @@ func Open(disk *store.Store, cache *objects.Cache) *Store {
 	cache.Replace(claimTemplateSource, slices.Collect(maps.Values(s.retainedClaims))...)
 	cache.Replace(storedSource, stored...)
 	s.loadRetired()
+	s.loadVersions()
 	return s
 }
 
@@ -216,6 +219,7 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 	removed, added := objects.Diff(previous, set.Objects)
 	s.lastObjects[set.Source], c.Services = set.Objects, !known
 	if set.Source != pod.ClusterSource {
+		s.retainVersions(set.Source, removed, added, !known)
 		before := s.localSets[set.Source]
 		s.localSets[set.Source], c.Storage = set, !known
 		c.classify(&before, &set)

@@ -1,0 +1,67 @@
+package volumes
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
+)
+
+// The containers of a pod share a ConfigMap volume, but may have to start from different versions of it, as the two slots
+// of a hot upgrade do. A container whose version is not the shared one gets a private copy, which follows its pin.
+
+// copySeparator joins the names of a volume and a container, neither of which can contain it.
+const copySeparator = "@"
+
+func privateCopy(v *corev1.Volume, container string) *corev1.Volume {
+	return &corev1.Volume{Name: v.Name + copySeparator + container, VolumeSource: v.VolumeSource}
+}
+
+// shownVersions returns the ConfigMap versions for a volume or a private copy.
+func shownVersions(p *corev1.Pod, v *corev1.Volume) pod.ConfigVersions {
+	if _, container, private := strings.Cut(v.Name, copySeparator); private {
+		return pod.PinOf(p, container).ConfigMaps
+	}
+	return pod.PinsOf(p).Mounted
+}
+
+func (h *host) needsPrivateCopy(p *corev1.Pod, v *corev1.Volume, container string) bool {
+	shared := values.WithVersions(h.objects, pod.PinsOf(p).Mounted)
+	own := values.ForContainer(p, container, h.objects)
+	return slices.ContainsFunc(configMapsOf(v), func(name string) bool {
+		a, _ := shared.ConfigMap(pod.RefKey(p, name))
+		b, _ := own.ConfigMap(pod.RefKey(p, name))
+		return a != b
+	})
+}
+
+// withPrivateCopies returns the volumes of a pod, and the private copies that may exist.
+func withPrivateCopies(p *corev1.Pod) (all []*corev1.Volume) {
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		all = append(all, v)
+		if len(configMapsOf(v)) > 0 {
+			for c := range pod.Containers(&p.Spec) {
+				all = append(all, privateCopy(v, c.Name))
+			}
+		}
+	}
+	return all
+}
+
+func configMapsOf(v *corev1.Volume) (names []string) {
+	if v.ConfigMap != nil {
+		return []string{v.ConfigMap.Name}
+	}
+	if v.Projected != nil {
+		for _, s := range v.Projected.Sources {
+			if s.ConfigMap != nil {
+				names = append(names, s.ConfigMap.Name)
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,130 @@
+package values
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Key is the node's HMAC key. Container annotations are not confidential, and a short Secret could be guessed from
+// an unkeyed hash.
+type Key []byte
+
+// UnkeyedPrefix prefixes the unkeyed hashes of containers that older releases created.
+const UnkeyedPrefix = "v1-"
+
+// version returns the hash prefix, which changes with the key. Hashes with different prefixes are not compared, so that
+// a new key or format restarts no container (INV-21).
+func (k Key) version() string { return "v2" + hex.EncodeToString(k.sum(nil)[:4]) + "-" }
+
+func (k Key) sum(text []byte) []byte {
+	h := hmac.New(sha256.New, k)
+	h.Write(text)
+	return h.Sum(nil)
+}
+
+// StartupHash hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
+// mounts of a regular init container. It returns "" if there is none or a required object is missing. previous is the
+// hash to compare with, if any, and selects the format.
+func (k Key) StartupHash(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
+	u := collector{pod: p, objects: ForContainer(p, c.Name, objects), used: map[string][]byte{}}
+	u.env(c)
+	for i := range c.VolumeMounts {
+		if m := &c.VolumeMounts[i]; m.SubPath != "" {
+			u.volume(m.Name, filepath.Clean(m.SubPath))
+		} else if m.SubPathExpr != "" || pod.KindOf(&p.Spec, c.Name) == pod.KindInit {
+			u.volume(m.Name, "") // the file depends on variables, or the container reads the volume only once
+		}
+	}
+	if u.missing || len(u.used) == 0 {
+		return ""
+	}
+	text, err := json.Marshal(u.used) // sorts the keys
+	if err != nil {
+		panic("cannot encode bytes: " + err.Error()) // unreachable
+	}
+	if strings.HasPrefix(previous, UnkeyedPrefix) {
+		sum := sha256.Sum256(text)
+		return UnkeyedPrefix + shortHex(sum[:])
+	}
+	return k.version() + shortHex(k.sum(text))
+}
+
+// Inputs returns the values that a container would start from now, given its pin. Unlike StartupHash, it covers all
+// mounted files, because many programs read them only once.
+func Inputs(p *corev1.Pod, c *corev1.Container, objects Objects, key Key) pod.Inputs {
+	pin := pod.PinOf(p, c.Name)
+	inputs := key.inputs(p, slices.Values([]*corev1.Container{c}), WithVersions(objects, pin.ConfigMaps))
+	inputs.PinHash = pin.Hash()
+	return inputs
+}
+
+// OfPod returns today's values of all containers of a pod together.
+func OfPod(p *corev1.Pod, objects Objects, key Key) pod.Inputs {
+	return key.inputs(p, pod.Containers(&p.Spec), objects)
+}
+
+func (k Key) inputs(p *corev1.Pod, containers iter.Seq[*corev1.Container], objects Objects) (out pod.Inputs) {
+	u := collector{pod: p, objects: objects, used: map[string][]byte{}}
+	for c := range containers {
+		u.env(c)
+		for _, m := range c.VolumeMounts {
+			path := m.SubPath
+			if path != "" {
+				path = filepath.Clean(path)
+			}
+			u.volume(m.Name, path)
+		}
+	}
+	versions := map[string]string{}
+	secrets := map[string][]byte{}
+	for path, value := range u.used {
+		kind, name, _ := strings.Cut(path, "/")
+		if kind == KindSecret {
+			secrets[path] = value
+			delete(u.used, path)
+		} else if !strings.Contains(name, "/") {
+			configMap, _ := objects.ConfigMap(pod.RefKey(p, name))
+			versions[name] = Version(configMap)
+		}
+	}
+	if len(versions) > 0 {
+		out.ConfigMaps = pod.NewConfigVersions(versions)
+		out.ValuesHash = shortHex(digest(u.used))
+	}
+	if len(secrets) > 0 {
+		out.SecretsHash = k.version() + shortHex(k.sum(digest(secrets)))
+	}
+	return out
+}
+
+// Version identifies the data of a ConfigMap, which may be nil.
+func Version(configMap *corev1.ConfigMap) string {
+	if configMap == nil {
+		return absentVersion
+	}
+	sum := sha256.Sum256(append(digest(configMap.Data), digest(configMap.BinaryData)...))
+	return shortHex(sum[:])
+}
+
+func digest[V string | []byte](data map[string]V) []byte {
+	h := sha256.New()
+	for _, key := range slices.Sorted(maps.Keys(data)) {
+		fmt.Fprintf(h, "%q %d ", key, len(data[key]))
+		h.Write([]byte(data[key]))
+	}
+	return h.Sum(nil)
+}
+
+func shortHex(sum []byte) string { return hex.EncodeToString(sum[:8]) }
