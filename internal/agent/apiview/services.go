@@ -70,10 +70,11 @@ func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 		if byPorts[key] == nil {
 			byPorts[key] = slice
 		}
+		serving := m.Ready && !slices.Contains(s.Standby, m)
 		e := discoveryv1.Endpoint{
 			Addresses: []string{m.Address.String()}, NodeName: new(p.Node.Name),
 			Conditions: discoveryv1.EndpointConditions{
-				Ready: new(s.Spec.PublishNotReadyAddresses || m.Ready && !m.Draining), Serving: new(m.Ready), Terminating: new(m.Draining),
+				Ready: new(s.Spec.PublishNotReadyAddresses || serving && !m.Draining), Serving: new(serving), Terminating: new(m.Draining),
 			},
 			TargetRef: &corev1.ObjectReference{Kind: apis.KindPod, Namespace: m.Namespace, Name: m.Name, UID: m.UID},
 		}

@@ -183,6 +183,9 @@ func (p *Proxy) affectsEndpoints(before, after *corev1.Pod) bool {
 	if before == after {
 		return false
 	}
+	if pod.PinsOf(before).Unproven != pod.PinsOf(after).Unproven {
+		return true
+	}
 	return !reflect.DeepEqual(&before.Spec, &after.Spec) || slices.ContainsFunc(*p.services.Load(), func(s services.Service) bool {
 		selector := labels.ValidatedSetSelector(s.Spec.Selector)
 		return selector.Matches(labels.Set(before.Labels)) != selector.Matches(labels.Set(after.Labels))

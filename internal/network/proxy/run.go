@@ -293,6 +293,9 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	} else {
 		l.containerStops.recordEndpoints(states)
 	}
+	if l.APIPort != 0 && l.containerStops.recordStandby(states) {
+		l.Pods.Changed.Notify() // a container stop changes the EndpointSlices without a pod status update
+	}
 	if before := l.snapshot.Load().problem; problem != before {
 		l.updateSnapshot(func(f *snapshot) { f.problem = problem })
 		if problem != "" {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -14,6 +15,9 @@ const (
 	applyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
+	// handoverTime is how long a pod keeps running after its Service's standby pods became endpoints. Ingress controllers
+	// watch EndpointSlices, and may know no other endpoint until then.
+	handoverTime = time.Second
 	// drainingHoldTime is how long a pod that stays ready counts as draining after one of its containers was stopped.
 	drainingHoldTime = time.Second
 )
@@ -27,7 +31,10 @@ type stopTracker struct {
 	endpoints map[types.UID]bool
 	// removedAt records when pods were recently removed from the rules.
 	removedAt map[types.UID]time.Time
-	closed    bool
+	// withStandby are the endpoints of Services that have standby pods, and handedOverAt records when that recently ended.
+	withStandby  map[types.UID]bool
+	handedOverAt map[types.UID]time.Time
+	closed       bool
 }
 
 type drainState struct {
@@ -37,7 +44,7 @@ type drainState struct {
 }
 
 func newStopTracker() *stopTracker {
-	return &stopTracker{pods: map[types.UID]drainState{}, removedAt: map[types.UID]time.Time{}}
+	return &stopTracker{pods: map[types.UID]drainState{}, removedAt: map[types.UID]time.Time{}, handedOverAt: map[types.UID]time.Time{}}
 }
 
 // BeginContainerStop must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
@@ -81,10 +88,11 @@ func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struc
 func (s *stopTracker) drainDeadline(uid types.UID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at, left := s.removedAt[uid]; left {
-		return at.Add(drainTime)
+	drained, handedOver := s.removedAt[uid].Add(drainTime), s.handedOverAt[uid].Add(handoverTime)
+	if handedOver.After(drained) {
+		return handedOver
 	}
-	return time.Time{}
+	return drained
 }
 
 func (s *stopTracker) end(uid types.UID) {
@@ -150,6 +158,29 @@ func (s *stopTracker) recordEndpoints(states []services.State) {
 		}
 	}
 	s.endpoints = endpoints
+}
+
+// recordStandby records which endpoints have standby pods behind them, and reports whether that has changed.
+func (s *stopTracker) recordStandby(states []services.State) (changed bool) {
+	withStandby := map[types.UID]bool{}
+	for i := range states {
+		if st := &states[i]; len(st.Standby) > 0 {
+			for _, e := range st.Endpoints {
+				withStandby[e.UID] = true
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.handedOverAt, func(_ types.UID, at time.Time) bool { return time.Since(at) >= handoverTime })
+	for uid := range s.withStandby {
+		if !withStandby[uid] {
+			s.handedOverAt[uid] = time.Now()
+		}
+	}
+	changed = !maps.Equal(s.withStandby, withStandby)
+	s.withStandby = withStandby
+	return changed
 }
 
 // close releases all waiters at shutdown.

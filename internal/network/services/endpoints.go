@@ -35,7 +35,9 @@ type State struct {
 	Service
 	// SelectedPods are the pods that the selector matches, and Endpoints those that receive traffic.
 	SelectedPods, Endpoints []Pod
-	Ports                   []Port
+	// Standby are the ready pods that receive no traffic, because their revision is unproven and other pods serve.
+	Standby []Pod
+	Ports   []Port
 	// AwaitingEndpoints means that an endpoint is expected soon, so new connections are delayed instead of refused.
 	AwaitingEndpoints bool
 }
@@ -80,7 +82,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	return out
 }
 
-// choosePods selects the ready pods. Draining ones are used only if there are no others.
+// choosePods selects the ready pods. It prefers proven pods to unproven ones, and those to draining ones.
 func (s *State) choosePods(pods []Pod) {
 	if s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0 {
 		return
@@ -96,13 +98,23 @@ func (s *State) choosePods(pods []Pod) {
 		case p.Terminating || !p.Address.IsValid() || !p.Ready && !s.Spec.PublishNotReadyAddresses:
 		case p.Draining:
 			draining = append(draining, p)
+		case s.prefersProven() && pod.PinsOf(p.Pod).Unproven:
+			s.Standby = append(s.Standby, p)
 		default:
 			s.Endpoints = append(s.Endpoints, p)
 		}
 	}
 	if len(s.Endpoints) == 0 {
+		s.Endpoints, s.Standby = s.Standby, nil
+	}
+	if len(s.Endpoints) == 0 {
 		s.Endpoints = draining
 	}
+}
+
+// prefersProven is false for the Services through which peers find a new member.
+func (s *State) prefersProven() bool {
+	return s.Spec.ClusterIP != corev1.ClusterIPNone && !s.Spec.PublishNotReadyAddresses
 }
 
 // NoEndpointsReason returns the reason why a Service has no endpoints, or "".
