@@ -233,6 +233,9 @@ func (c *referenceCollector) addSpec(user objects.Referrer, namespace string, sp
 	c.namespaces[namespace] = true
 	c.addImages(user, imagesOf(spec)...)
 	c.addObjects(user, namespace, spec)
+	if spec.PriorityClassName != "" {
+		c.addObject(user, objects.PriorityClass, "", spec.PriorityClassName)
+	}
 }
 
 func (c *referenceCollector) addObjects(user objects.Referrer, namespace string, spec *corev1.PodSpec) {

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// InUse lists the images, claims, ConfigMaps and Secrets that are still in use, with their referrers sorted by owner.
+// InUse lists the images, claims, ConfigMaps, Secrets and PriorityClasses in use, with their referrers sorted by owner.
 // Garbage collection and deletion check it first.
 type InUse struct {
 	// Images are keyed by the name or ID as it is written, not normalized.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -18,14 +19,28 @@ const (
 	retiredEntryKind = "RetiredObject"
 )
 
-// retiredObject is a ConfigMap or Secret that was removed from the manifests while pods still use it.
+// retiredObject is a ConfigMap, Secret or PriorityClass that was removed from the manifests while pods still use it.
 type retiredObject struct {
-	ConfigMap *corev1.ConfigMap `json:"configMap,omitempty"`
-	Secret    *corev1.Secret    `json:"secret,omitempty"`
+	ConfigMap     *corev1.ConfigMap           `json:"configMap,omitempty"`
+	Secret        *corev1.Secret              `json:"secret,omitempty"`
+	PriorityClass *schedulingv1.PriorityClass `json:"priorityClass,omitempty"`
 	// Served makes the object visible to pods, because an older workload revision needs it. If a current manifest still
 	// references it, it is hidden, as after a deletion in a cluster. It stays stored even then, because the updated
 	// manifest may arrive a moment later, in another file.
 	Served bool `json:"served,omitempty"`
+}
+
+// asList returns the object, or nothing if a later release has stored another kind.
+func (r retiredObject) asList() []objects.Object {
+	switch {
+	case r.ConfigMap != nil:
+		return []objects.Object{r.ConfigMap}
+	case r.Secret != nil:
+		return []objects.Object{r.Secret}
+	case r.PriorityClass != nil:
+		return []objects.Object{r.PriorityClass}
+	}
+	return nil
 }
 
 func retiredEntryKey(ref objects.Ref) string { return string(ref.Kind) + "/" + ref.String() }
@@ -37,11 +52,8 @@ func (s *Store) loadRetired() {
 		klog.ErrorS(err, "Cannot load the objects of old revisions")
 	}
 	for _, r := range entries {
-		switch {
-		case r.ConfigMap != nil:
-			s.retired[objects.Ref{Kind: objects.ConfigMap, NamespacedName: pod.KeyOf(r.ConfigMap)}] = r
-		case r.Secret != nil:
-			s.retired[objects.Ref{Kind: objects.Secret, NamespacedName: pod.KeyOf(r.Secret)}] = r
+		for ref := range byRef(r.asList()) {
+			s.retired[ref] = r
 		}
 	}
 	s.cacheRetired()
@@ -69,25 +81,32 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 	return s.cacheRetired()
 }
 
-// removesConfigMapOrSecret reports whether a change removes a ConfigMap or a Secret without replacing it.
-func removesConfigMapOrSecret(removed, added []objects.Object) bool {
+// removesRetainable reports whether a change removes a ConfigMap, Secret or PriorityClass without replacing it.
+func removesRetainable(removed, added []objects.Object) bool {
 	stays := byRef(added)
 	for ref := range byRef(removed) {
-		if stays[ref] == nil && (ref.Kind == objects.ConfigMap || ref.Kind == objects.Secret) {
+		if stays[ref] == nil && (ref.Kind == objects.ConfigMap || ref.Kind == objects.Secret || ref.Kind == objects.PriorityClass) {
 			return true
 		}
 	}
 	return false
 }
 
-// cachedFrom returns the cached ConfigMap or Secret if it came from the given source.
+// cachedFrom returns the cached object if it can be retained and came from the given source.
 func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
-	key := pod.ObjectKey{NamespacedName: ref.NamespacedName}
-	if o, ok := s.cache.ConfigMap(key); ok && ref.Kind == objects.ConfigMap && o.Annotations[pod.SourceAnnotation] == from {
-		return retiredObject{ConfigMap: o}
+	cached := s.cache.Get(ref.Kind, pod.ObjectKey{NamespacedName: ref.NamespacedName})
+	if cached == nil || cached.GetAnnotations()[pod.SourceAnnotation] != from {
+		return retiredObject{}
 	}
-	if o, ok := s.cache.Secret(key); ok && ref.Kind == objects.Secret && o.Annotations[pod.SourceAnnotation] == from {
+	switch o := cached.(type) {
+	case *corev1.ConfigMap:
+		return retiredObject{ConfigMap: o}
+	case *corev1.Secret:
 		return retiredObject{Secret: o}
+	case *schedulingv1.PriorityClass:
+		o = objects.Copy(o)
+		o.GlobalDefault = false // it is retained only for the pods that name it
+		return retiredObject{PriorityClass: o}
 	}
 	return retiredObject{}
 }
@@ -127,11 +146,8 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 func (s *Store) cacheRetired() (changed []objects.Ref) {
 	var all []objects.Object
 	for _, r := range s.retired {
-		if r.Served && r.ConfigMap != nil {
-			all = append(all, r.ConfigMap)
-		}
-		if r.Served && r.Secret != nil {
-			all = append(all, r.Secret)
+		if r.Served {
+			all = append(all, r.asList()...)
 		}
 	}
 	return s.cache.Replace(retiredSource, all...)

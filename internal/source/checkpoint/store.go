@@ -223,7 +223,7 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 		before := s.localSets[set.Source]
 		s.localSets[set.Source], c.Storage = set, !known
 		c.classify(&before, &set)
-		if !known || len(s.retired) > 0 || removesConfigMapOrSecret(removed, added) {
+		if !known || len(s.retired) > 0 || removesRetainable(removed, added) {
 			declared := byRef(set.Objects)
 			c.Objects = s.retire(set.Source, declared, needed())
 			defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
