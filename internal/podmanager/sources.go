@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -20,6 +21,10 @@ type sources struct {
 	agenda *agenda
 	names  []string // of all configured sources
 	latest map[string]*sourceSnapshot
+	// stored has the stored workloads of the sources that have timed out, until they sync.
+	stored map[string]*sourceSnapshot
+	// storedOutdated names the sources whose pods in the runtime are newer than the state file.
+	storedOutdated sets.Set[string]
 
 	// These work queues collect changed declarations until the desired pods are updated.
 	changedPods      podKeys
@@ -38,18 +43,53 @@ func newSources(a *agenda, names []string) *sources {
 		agenda:           a,
 		names:            names,
 		latest:           map[string]*sourceSnapshot{},
+		stored:           map[string]*sourceSnapshot{},
+		storedOutdated:   sets.New[string](),
 		changedPods:      podKeys{},
 		changedWorkloads: sets.New[apps.Key](),
 	}
 }
 
+// SourcesTimedOut makes the stored workloads apply for the local sources that have not synced, so that a rollout or a
+// rollback continues without them. It must follow RuntimePodsListed. The sources still count as unsynced, so nothing
+// is deleted for being absent (INV-6).
+type SourcesTimedOut struct {
+	// Workloads are the stored manifests by source.
+	Workloads       map[string][]apps.Object
+	PriorityClasses []*schedulingv1.PriorityClass
+}
+
+func (e SourcesTimedOut) apply(m *Manager) {
+	s := m.sources
+	for _, o := range m.pods.orphans {
+		if id, known := o.Identity(); known && slices.ContainsFunc(o.Containers, pod.Container.Live) {
+			s.storedOutdated.Insert(id.Source)
+		}
+	}
+	for _, name := range s.names {
+		// An outdated manifest could downgrade a database.
+		if name != pod.ClusterSource && s.awaitsFirstSync(name) && !s.storedOutdated.Has(name) {
+			s.putIn(s.stored, objects.Set{Source: name, Workloads: e.Workloads[name]})
+		}
+	}
+	m.node.edit(func(n *nodeState) { n.priorityClasses = e.PriorityClasses })
+	m.syncDesiredPods()
+}
+
 // put replaces the snapshot of a source, and returns the previous one.
 func (s *sources) put(next objects.Set) (before objects.Set) {
-	snapshot := s.latest[next.Source]
+	defer delete(s.stored, next.Source)
+	return s.putIn(s.latest, next)
+}
+
+// putIn updates s.latest or s.stored. The first sync continues from the stored snapshot, which has the generated pods.
+func (s *sources) putIn(snapshots map[string]*sourceSnapshot, next objects.Set) (before objects.Set) {
+	snapshot := snapshots[next.Source]
 	firstSync := snapshot == nil
 	if firstSync {
-		snapshot = &sourceSnapshot{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
-		s.latest[next.Source] = snapshot
+		empty := &sourceSnapshot{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
+		snapshot = cmp.Or(s.stored[next.Source], empty)
+		snapshots[next.Source] = snapshot
 	}
 	before = snapshot.Set
 	snapshot.Set = next
@@ -109,8 +149,11 @@ func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) 
 	return out
 }
 
+// sorted returns the synced and the stored snapshots.
 func (s *sources) sorted() []*sourceSnapshot {
-	return slices.SortedFunc(maps.Values(s.latest), func(a, b *sourceSnapshot) int { return cmp.Compare(a.Source, b.Source) })
+	all := slices.AppendSeq(slices.Collect(maps.Values(s.latest)), maps.Values(s.stored))
+	slices.SortFunc(all, func(a, b *sourceSnapshot) int { return cmp.Compare(a.Source, b.Source) })
+	return all
 }
 
 // duplicateProblem describes a pod whose name is taken.
@@ -148,11 +191,21 @@ func (s *sources) isSourceSynced(p *corev1.Pod) bool {
 }
 
 // noLongerDeclares reports whether the pod's source is known not to declare it.
-func (s *sources) noLongerDeclares(p *corev1.Pod) bool { return s.isSourceSynced(p) && !s.declares(p) }
+func (s *sources) noLongerDeclares(p *corev1.Pod) bool {
+	// A workload decides which pods it has, even if only its stored or last valid manifest is known.
+	owner, _ := apps.OwnerOf(p)
+	if snapshot := s.sourceOf(owner); snapshot != nil && snapshot.Source == pod.Source(p) {
+		return len(snapshot.pods[pod.ScopedKey(p)]) == 0
+	}
+	return s.isSourceSynced(p) && !s.declares(p)
+}
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
-// sources can be unreachable for days, so their stored SidecarSets apply instead.
-func (s *sources) sidecarSetsKnown() bool { return !s.awaitsFirstSync(objects.FileSource) }
+// sources can be unreachable for days, so their stored SidecarSets apply instead, as do those of a directory that has
+// timed out.
+func (s *sources) sidecarSetsKnown() bool {
+	return !s.awaitsFirstSync(objects.FileSource) || s.stored[objects.FileSource] != nil
+}
 
 // deletionGrace returns the grace period that the source specifies for deleting current, or nil. desired may be nil.
 func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
@@ -175,9 +228,11 @@ func (s *sources) workload(key apps.Key) apps.Object {
 
 // sourceOf returns the first source by name that has a workload, or nil.
 func (s *sources) sourceOf(key apps.Key) (first *sourceSnapshot) {
-	for _, snapshot := range s.latest {
-		if snapshot.workloads[key] != nil && (first == nil || snapshot.Source < first.Source) {
-			first = snapshot
+	for _, snapshots := range []map[string]*sourceSnapshot{s.latest, s.stored} {
+		for _, snapshot := range snapshots {
+			if snapshot.workloads[key] != nil && (first == nil || snapshot.Source < first.Source) {
+				first = snapshot
+			}
 		}
 	}
 	return first
