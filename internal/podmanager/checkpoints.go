@@ -58,6 +58,7 @@ func (m *Manager) correctCheckpoints(listing map[types.UID]pod.Observation) {
 	for _, instance := range m.pods.live() {
 		if !instance.key.Cluster && m.correctCheckpoint(instance, listing) {
 			replan = true
+			m.sources.storedOutdated.Insert(pod.Source(instance.desired))
 		}
 	}
 	if replan {

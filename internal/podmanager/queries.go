@@ -59,7 +59,9 @@ func (m *Manager) Suspended(reason string) bool {
 // SourceSnapshots returns the latest snapshot of each source, and whether the initial relist has completed.
 func (m *Manager) SourceSnapshots() (snapshots []objects.Set, listed bool) {
 	for _, snapshot := range m.sources.sorted() {
-		snapshots = append(snapshots, snapshot.Set)
+		if !m.sources.awaitsFirstSync(snapshot.Source) {
+			snapshots = append(snapshots, snapshot.Set)
+		}
 	}
 	return snapshots, m.pods.runtimeListed
 }
