@@ -139,6 +139,9 @@ func (a *Agent) start(loaded func()) {
 	for _, s := range a.sources {
 		controlLoops.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
 	}
+	if len(stored.Workloads) > 0 {
+		controlLoops.run("stored workloads", loop.fallBackToStoredWorkloads)
+	}
 	controlLoops.run("pods", a.components.Run)
 	if !a.noInotify {
 		initial := a.components.Network.NodeIPs()

@@ -2,11 +2,16 @@ package agent
 
 import (
 	"context"
+	"time"
+
+	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -41,4 +46,24 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 		})
 	}
 	return list
+}
+
+// sourceTimeout is how long a new agent waits for its sources, which may have newer manifests than the state file.
+const sourceTimeout = 15 * time.Second
+
+// fallBackToStoredWorkloads reconciles the stored workloads of the sources that do not sync in time.
+func (l *syncLoop) fallBackToStoredWorkloads(ctx context.Context) error {
+	for host.Sleep(ctx, sourceTimeout) {
+		if l.pods.Sources().RuntimeListed {
+			break
+		}
+	}
+	_ = l.call(ctx, func() error { // fails only at shutdown
+		if inUse := l.manager.InUse(); inUse.RuntimeListed && inUse.UnsyncedLocalSource() != "" {
+			klog.InfoS("Sources have not synced; falling back to the stored workloads", "sources", inUse.UnsyncedSources)
+			l.Handle(podmanager.SourcesTimedOut{Workloads: l.objects.Workloads(), PriorityClasses: l.objects.PriorityClasses()})
+		}
+		return nil
+	})
+	return nil
 }
