@@ -25,15 +25,12 @@ const (
 	excerptPeriod    = time.Second
 )
 
-// watchedRollout is the state of one rollout and its failure diagnostics. They are collected while waiting, because a
-// rollback removes the failed container.
+// watchedRollout is the state of one rollout, with the diagnostics of the pod that it waits for.
 type watchedRollout struct {
-	ref   manifests.Ref
-	state agentapi.Rollout
-	// latest may have been read just after a rollback, from the wrong container. It becomes confirmed once the next
-	// poll shows no rollback.
-	latest, confirmed diagnostics
-	readAt            time.Time
+	ref    manifests.Ref
+	state  agentapi.Rollout
+	latest diagnostics
+	readAt time.Time
 	// reportedCrashes has the containers whose crash was printed, and whether that included a log.
 	reportedCrashes map[string]bool
 }
@@ -47,14 +44,13 @@ type diagnostics struct {
 func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.Rollout) {
 	before := r.state
 	r.state = state
-	if state.Reason == apps.ReasonRolledBack {
-		r.latest = r.confirmed
+	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
+		r.latest = diagnostics{}
 		return
 	}
 	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
 		r.latest = diagnostics{}
 	}
-	r.confirmed = r.latest
 	if name := state.Pod.Container; name != "" && name != r.latest.container {
 		r.latest = diagnostics{container: name}
 	}
@@ -62,7 +58,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 	if r.latest.pod.LastExit == "" || state.Pod.Status != "ContainerCreating" {
 		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
 	}
-	if state.Pod.Container != "" && (state != before || time.Since(r.readAt) >= excerptPeriod) {
+	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
 		r.latest.log, r.readAt = cmp.Or(readExcerpt(ctx, c, state.Pod), r.latest.log), time.Now()
 	}
 }
@@ -90,12 +86,31 @@ func (e diagnostics) String() string {
 
 // failure explains why the rollout has not succeeded.
 func (r *watchedRollout) failure(outcome string) error {
-	cause := strings.TrimPrefix(withDetail(r.state.Reason, r.state.Message), "Failed: ") // outcome says that already
-	text := fmt.Sprintf("%s %s: %s", r.ref, outcome, printable.Line(cause))
+	text := describeOutcome(r.state, outcome)
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
 	}
 	return errors.New(text)
+}
+
+// describeOutcome returns the outcome of a rollout with its full reason and the stored log lines.
+func describeOutcome(s agentapi.Rollout, outcome string) string {
+	cause := strings.TrimPrefix(withDetail(s.Reason, s.Message), "Failed: ") // outcome says that already
+	return fmt.Sprintf("%s %s: %s%s", manifests.NewRef(s.Kind, s.Namespace, s.Name), outcome, printable.Line(cause), storedExcerpt(s.Failure))
+}
+
+// printFailure writes a paragraph if the declared revision has failed. A table would truncate the text.
+func printFailure(w io.Writer, s agentapi.Rollout) {
+	if s.Failure != nil {
+		fmt.Fprintf(w, "\n%s\n", describeOutcome(s, "failed"))
+	}
+}
+
+// printStoredExcerpt writes a paragraph if a failure has log lines.
+func printStoredExcerpt(w io.Writer, f *apps.RevisionFailure) {
+	if text := storedExcerpt(f); text != "" {
+		fmt.Fprintln(w, text)
+	}
 }
 
 func progressLine(s agentapi.Rollout) string {
@@ -132,9 +147,21 @@ func readExcerpt(ctx context.Context, c *client, p agentapi.RolloutPod) string {
 	if errors.Join(err, body.Close()) != nil || len(log) == 0 {
 		return ""
 	}
+	return formatExcerpt(p.Container, strings.Split(strings.TrimSuffix(string(log), "\n"), "\n"))
+}
+
+// storedExcerpt returns the log lines that the agent has stored with a failure, or "". f may be nil.
+func storedExcerpt(f *apps.RevisionFailure) string {
+	if f == nil || len(f.Log) == 0 {
+		return ""
+	}
+	return formatExcerpt(f.Container, f.Log)
+}
+
+// formatExcerpt returns bounded, printable log lines below a heading. Each line starts with a newline.
+func formatExcerpt(container string, lines []string) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "\nLast log lines of container %s:", p.Container)
-	lines := strings.Split(strings.TrimSuffix(string(log), "\n"), "\n")
+	fmt.Fprintf(&out, "\nLast log lines of container %s:", container)
 	for _, line := range lines[max(0, len(lines)-excerptLines):] {
 		if short := fmt.Sprintf("%.*s", excerptLineRunes, line); short != line {
 			line = short + "..."

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,7 +36,7 @@ type rolloutWaiter struct {
 // limit.
 func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
 	for _, ref := range refs {
-		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}})
+		w.watch(ref)
 	}
 	err := waitFor(ctx, cmp.Or(timeout, math.MaxInt64), w.poll)
 	if ctx.Err() != nil {
@@ -56,6 +57,26 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	return err
 }
 
+func (w *rolloutWaiter) watch(ref manifests.Ref) {
+	w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}})
+}
+
+func (w *rolloutWaiter) watches(ref manifests.Ref) bool {
+	return slices.ContainsFunc(w.rollouts, func(r *watchedRollout) bool { return r.ref == ref })
+}
+
+// watchDependents adds the rollouts that have an applied ConfigMap or Secret as an input.
+func (w *rolloutWaiter) watchDependents(all []agentapi.Rollout) {
+	isApplied := func(in agentapi.RolloutInput) bool {
+		return w.watches(manifests.NewRef(in.Kind, in.Namespace, in.Name))
+	}
+	for _, s := range all {
+		if ref := manifests.NewRef(s.Kind, s.Namespace, s.Name); slices.ContainsFunc(s.Inputs, isApplied) && !w.watches(ref) {
+			w.watch(ref)
+		}
+	}
+}
+
 func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	list, err := w.fetch(ctx)
 	if err != nil {
@@ -63,6 +84,9 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	}
 	if list.Pending != "" {
 		return false, w.reportPending(list.Pending)
+	}
+	if !w.synced { // a rollout that starts later has another cause
+		w.watchDependents(list.Items)
 	}
 	states := map[manifests.Ref]agentapi.Rollout{}
 	for _, s := range list.Items {

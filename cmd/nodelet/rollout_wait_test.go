@@ -23,9 +23,16 @@ type agentStep struct {
 	phase, reason, revision, log string
 	disconnects, deleted         bool
 	pod                          agentapi.RolloutPod
+	failure                      *apps.RevisionFailure
+	inputs                       []agentapi.RolloutInput
 }
 
 func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
+	t.Helper()
+	return waitForApplied(t, manifests.NewRef("Deployment", "", "web"), steps...)
+}
+
+func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) error {
 	t.Helper()
 	dir := t.TempDir()
 	var polls atomic.Int32
@@ -41,7 +48,7 @@ func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir})
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
-				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision,
+				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
 				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
@@ -54,16 +61,16 @@ func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
 	s.Start()
 	defer s.Close()
 	w := rolloutWaiter{client: c, out: io.Discard, appliedDir: dir}
-	return w.wait(t.Context(), []manifests.Ref{manifests.NewRef("Deployment", "", "web")}, scriptTimeout)
+	return w.wait(t.Context(), []manifests.Ref{applied}, scriptTimeout)
 }
 
-func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
+func TestWaitShowsStoredLogOfRolledBackContainer(t *testing.T) {
 	err := waitWithScriptedAgent(t,
-		agentStep{phase: apps.RolloutProgressing, reason: "Updating", log: "panic\n"},
+		agentStep{phase: apps.RolloutProgressing, reason: "Updating"},
 		agentStep{disconnects: true},
 		agentStep{phase: apps.RolloutProgressing, reason: "Starting", log: "restored\n"},
-		agentStep{phase: apps.RolloutFailed, reason: "RolledBack", log: "restored\n"})
-	require.EqualError(t, err, "deployment/web failed: RolledBack\npod/web-0: Error\nLast log lines of container main:\n  panic")
+		agentStep{phase: apps.RolloutFailed, reason: "RolledBack", log: "restored\n", failure: &apps.RevisionFailure{Container: "main", Log: []string{"panic"}}})
+	require.EqualError(t, err, "deployment/web failed: RolledBack\nLast log lines of container main:\n  panic")
 }
 
 func TestWaitBoundsAndEscapesLog(t *testing.T) {
@@ -88,4 +95,13 @@ func TestWaitReportsTheCrashedContainer(t *testing.T) {
 		agentStep{phase: apps.RolloutProgressing, pod: pod("Error", "main", "exit code 1")},
 		agentStep{phase: apps.RolloutFailed, pod: pod("ContainerCreating", "", ""), reason: "Late"})
 	require.EqualError(t, err, "deployment/web failed: Late\npod/web-0: Error\nContainer main terminated with exit code 1")
+}
+
+func TestWaitFollowsRolloutsOfAppliedConfigMap(t *testing.T) {
+	conf := manifests.NewRef("ConfigMap", "", "conf")
+	started := agentStep{phase: apps.RolloutProgressing, inputs: []agentapi.RolloutInput{{Kind: "ConfigMap", Namespace: "default", Name: "conf"}}}
+	failed := agentStep{phase: apps.RolloutFailed, reason: "RolledBack"}
+	require.EqualError(t, waitForApplied(t, conf, agentStep{disconnects: true}, started, failed), "deployment/web failed: RolledBack")
+	require.NoError(t, waitForApplied(t, conf, started, agentStep{phase: apps.RolloutComplete}))
+	require.NoError(t, waitForApplied(t, manifests.NewRef("ConfigMap", "other", "conf"), started, failed))
 }

@@ -55,7 +55,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 		if out.structured() {
 			return out.print(w, set)
 		}
-		return printSidecarSet(w, set, nil, time.Now())
+		return printSidecarSet(w, set, time.Now())
 	}
 	return cmd
 }
@@ -92,19 +92,23 @@ func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Tim
 		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\n", s.Name, s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, age(s.Since, now),
 			s.Status.LatestRevision)
 	}
-	return table.Flush()
+	err := table.Flush()
+	for i := range sets {
+		printFailure(w, sets[i].Rollout)
+	}
+	return err
 }
 
 // printSidecarSet writes a set and its pods.
-func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentapi.Rollout, now time.Time) error {
+func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) error {
 	table := newTable(w)
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)
 	line("from", s.Origin)
 	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d updated and ready",
 		s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, s.Status.UpdatedReadyPods))
-	for _, r := range rollouts {
-		line("rollout", printable.Line(progressLine(r)))
+	if s.Rollout.Phase != "" { // an older agent omits it
+		line("rollout", printable.Line(progressLine(s.Rollout)))
 	}
 	line("updates", cmp.Or(paused(s.Paused), s.UpdateType))
 	line("injection", cmp.Or(paused(s.InjectionPaused), "into new pods"))
@@ -119,7 +123,9 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentap
 		}
 		fmt.Fprintf(table, "%s\t%s (revision %d%s, %s ago)\n", name, r.Name, r.Number, version, age(r.Created, now))
 	}
-	if err := table.Flush(); err != nil || len(s.Pods) == 0 {
+	err := table.Flush()
+	printStoredExcerpt(w, s.Rollout.Failure)
+	if err != nil || len(s.Pods) == 0 {
 		return err
 	}
 	rows := []string{"", "POD\tSTATE\tREVISION\tSLOTS\tSINCE\tERROR"}

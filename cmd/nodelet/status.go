@@ -99,6 +99,15 @@ func (c *client) snapshot(ctx context.Context, q target.Query) (s snapshot, err 
 	return s, err
 }
 
+// sidecarSet returns the target set. The rollout from /rollouts takes precedence, because it reports a rejected manifest.
+func (s *snapshot) sidecarSet() agentapi.SidecarSetState {
+	set := s.SidecarSets[0]
+	if len(s.Rollouts) > 0 {
+		set.Rollout = s.Rollouts[0]
+	}
+	return set
+}
+
 // document returns the value for -o json and -o yaml.
 func (s *snapshot) document() any {
 	switch {
@@ -107,11 +116,7 @@ func (s *snapshot) document() any {
 	case s.IsPod():
 		return s.Pods[0]
 	case len(s.SidecarSets) > 0:
-		return struct {
-			agentapi.SidecarSetState `json:",inline"`
-
-			Rollout agentapi.Rollout `json:"rollout,omitzero"`
-		}{s.SidecarSets[0], cmp.Or(s.Rollouts...)}
+		return s.sidecarSet()
 	}
 	view := struct {
 		*agentapi.WorkloadState `json:",inline"`
@@ -130,7 +135,7 @@ func (s *snapshot) print(w io.Writer, table podTable) error {
 	case s.IsPod():
 		return printPod(w, &s.Pods[0], table.now)
 	case s.IsSidecarSet():
-		if err := printSidecarSet(w, s.SidecarSets[0], s.Rollouts, table.now); err != nil {
+		if err := printSidecarSet(w, s.sidecarSet(), table.now); err != nil {
 			return err
 		}
 		fmt.Fprintln(w)
@@ -148,7 +153,7 @@ func (s *snapshot) rows(table podTable) []string {
 	if len(s.SidecarSets) == 0 {
 		return rows
 	}
-	counts, rollout := s.SidecarSets[0].Status, cmp.Or(s.Rollouts...)
+	counts, rollout := s.SidecarSets[0].Status, s.sidecarSet().Rollout
 	cells := fmt.Sprintf("-\t%s\t%d/%d\t%s\t-\t-", s.Query, counts.ReadyPods, counts.MatchedPods, rollout.Reason)
 	return slices.Insert(rows, 1, table.row(cells, "-\t-", printable.Line(rollout.Message)))
 }
@@ -261,7 +266,11 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 		fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
 	}
 	fmt.Fprintln(w)
-	return table.print(w, st.Workloads, pods)
+	err := table.print(w, st.Workloads, pods)
+	for _, r := range st.FailedSidecarSets {
+		printFailure(w, r)
+	}
+	return err
 }
 
 // podTable is the format of the table of workloads and pods.
@@ -275,7 +284,13 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 		fmt.Fprintln(w, "no pods")
 		return nil
 	}
-	return printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
+	err := printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
+	for _, o := range workloads {
+		printFailure(w, agentapi.Rollout{
+			Kind: o.Kind, Namespace: o.Namespace, Name: o.Name, Reason: o.Status.Reason, Message: o.Status.Message, Failure: o.Status.Failure,
+		})
+	}
+	return err
 }
 
 func (t podTable) row(cells, wide, why string) string {

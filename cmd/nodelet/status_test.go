@@ -173,7 +173,7 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	for name, write := range map[string]func(io.Writer) error{
 		"pod":        func(w io.Writer) error { return podTable{now: now}.print(w, nil, pods) },
 		"workload":   func(w io.Writer) error { return podTable{now: now}.print(w, workloads, nil) },
-		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, nil, now) },
+		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, now) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for reported, width := range map[uint16]int{0: 80, 100: 100} {
@@ -187,4 +187,26 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	}
 	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], now) }), escaped)
 	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, podTable{now: now}) }), escaped)
+}
+
+func TestFailedRevisionIsShownWithItsLog(t *testing.T) {
+	failure := &apps.RevisionFailure{Container: "main", Log: []string{"\x1b[2Jpanic"}}
+	message := strings.Repeat("long ", 100) + "retry"
+	web := agentapi.WorkloadState{Kind: "Deployment", Name: "web", Status: apps.Status{Reason: "RolledBack", Message: message, Failure: failure}}
+	mesh := agentapi.SidecarSetState{Rollout: agentapi.Rollout{
+		Kind: "SidecarSet", Name: "mesh", Phase: apps.RolloutFailed, Reason: "RolledBack", Message: message, Failure: failure,
+	}}
+	var out strings.Builder
+	check := func(err error, prefix string) {
+		t.Helper()
+		require.NoError(t, err)
+		require.Contains(t, out.String(), prefix+message+"\n")
+		require.Contains(t, out.String(), "\nLast log lines of container main:\n  \\x1b[2Jpanic\n")
+		out.Reset()
+	}
+	check(printStatus(&out, agentapi.Status{Workloads: []agentapi.WorkloadState{web}}, nil, podTable{}), "\ndeployment/web failed: RolledBack: ")
+	check(printStatus(&out, agentapi.Status{FailedSidecarSets: []agentapi.Rollout{mesh.Rollout}}, nil, podTable{}), "\nsidecarset/mesh failed: RolledBack: ")
+	check(printSidecarSets(&out, []agentapi.SidecarSetState{mesh}, time.Now()), "\nsidecarset/mesh failed: RolledBack: ")
+	check(printWorkload(&out, &web, nil, podTable{}), "why      ")
+	check(printSidecarSet(&out, mesh, time.Now()), "RolledBack: ")
 }

@@ -35,6 +35,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
 	}
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
+	printStoredExcerpt(w, s.Failure)
 	if len(pods) == 0 {
 		return nil
 	}

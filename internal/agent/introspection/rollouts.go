@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -28,7 +29,9 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely
 	add := func(kind string, key types.NamespacedName, origin string, r agentapi.Rollout) {
 		if id := (apps.Key{Kind: kind, NamespacedName: key}); !listed[id] {
-			r = cmp.Or(rejected[origin], r)
+			if rejection, found := rejected[origin]; found {
+				r = rejection
+			}
 			r.Kind, r.Namespace, r.Name = kind, key.Namespace, key.Name
 			out, listed[id] = append(out, r), true
 		}
@@ -56,13 +59,16 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 
 func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	s := &w.Status
-	r := agentapi.Rollout{Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	r := agentapi.Rollout{
+		Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision, Failure: s.Failure,
+	}
 	if s.Stabilizing {
 		r.Reason, r.Message = apps.ReasonStarting, "checking that the pods stay ready"
 	}
 	if r.Phase == apps.RolloutComplete {
 		return r
 	}
+	addInputs(&r, s.Reason == apps.ReasonUpdating || s.Stabilizing, w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	r.Pod = blockingPod(pods, hasKey(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
 	if w.Key.Kind == "Job" {
 		r.Message = cmp.Or(r.Message, fmt.Sprintf("%d of %d pods succeeded", s.Succeeded, s.Completions))
@@ -76,7 +82,11 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 
 func sidecarSetRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentapi.Rollout {
 	s := set.Progress
-	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: set.Status.LatestRevision, Pod: blockingPod(pods, hasKey(s.Pod))}
+	r := agentapi.Rollout{
+		Kind: kruise.Kind, Name: set.Set.Name, Revision: set.Status.LatestRevision,
+		Reason: s.State, Message: s.Message, Pod: blockingPod(pods, hasKey(s.Pod)), Failure: s.Failure,
+	}
+	addSidecarInputs(&r, set, pods)
 	switch s.State {
 	case sidecarset.StateUpdated:
 		r.Phase, r.Reason = apps.RolloutComplete, apps.ReasonAvailable

@@ -3,6 +3,7 @@ package introspection
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -16,7 +17,7 @@ func (v *View) Scrape() metrics.State {
 		Containers: map[string]int{}, WorkingPods: map[metrics.WorkingPodLabels]int{}, Waits: map[string]int{},
 		Sources:      map[string]metrics.Source{},
 		PullsWaiting: v.Runtime.PullsWaiting(), Pulls: map[string]metrics.Pull{}, LastRelist: v.PLEG.Health().Relisted,
-		Volumes: map[string]metrics.Volumes{},
+		Volumes: map[string]metrics.Volumes{}, Revisions: revisionsOf(snapshot),
 	}
 	for image, sample := range v.Images.Progress() {
 		s.Pulls[image] = metrics.Pull{DoneBytes: sample.DoneBytes, TotalBytes: sample.TotalBytes}
@@ -49,6 +50,16 @@ func (v *View) Scrape() metrics.State {
 		s.WorkingPods[workingPodLabels(r)]++
 	}
 	return s
+}
+
+func revisionsOf(snapshot *Snapshot) (out []metrics.Revision) {
+	for _, w := range snapshot.Workloads {
+		out = append(out, metrics.Revision{Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Failed: w.Status.Failure != nil})
+	}
+	for _, s := range snapshot.SidecarSets {
+		out = append(out, metrics.Revision{Kind: kruise.Kind, Name: s.Set.Name, Failed: s.Progress.Failure != nil})
+	}
+	return out
 }
 
 func countWaitingReasons(s *metrics.State, r *podsync.Report) {

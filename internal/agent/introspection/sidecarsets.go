@@ -22,7 +22,7 @@ func (v *View) SidecarSets() []agentapi.SidecarSetState {
 			Name: s.Set.Name, Source: s.Set.Annotations[pod.SourceAnnotation], Origin: s.Set.Annotations[pod.OriginAnnotation],
 			Paused: s.Set.Spec.UpdateStrategy.Paused, InjectionPaused: s.Set.Spec.InjectionStrategy.Paused,
 			UpdateType: string(s.Set.Spec.UpdateStrategy.Type), Status: s.Status, Object: raw,
-			Pods: []agentapi.SidecarPodState{},
+			Pods: []agentapi.SidecarPodState{}, Rollout: sidecarSetRollout(s, nil),
 		}
 		for _, r := range s.Revisions {
 			state.Revisions = append(state.Revisions, agentapi.SidecarRevision{
@@ -39,6 +39,15 @@ func (v *View) SidecarSets() []agentapi.SidecarSetState {
 			})
 		}
 		out = append(out, state)
+	}
+	return out
+}
+
+func failedSidecarSets(snapshot *Snapshot) (out []agentapi.Rollout) {
+	for _, s := range snapshot.SidecarSets {
+		if s.Progress.Failure != nil {
+			out = append(out, sidecarSetRollout(s, nil))
+		}
 	}
 	return out
 }

@@ -115,6 +115,7 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 			Source: w.Source, Origin: w.Object.GetAnnotations()[pod.OriginAnnotation],
 		})
 	}
+	out.FailedSidecarSets = failedSidecarSets(snapshot)
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	for _, p := range *v.pressures.Load() {
 		out.Pressures = append(out.Pressures, agentapi.PressureState{Condition: string(p.Condition), Message: p.Message})

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
@@ -44,6 +45,7 @@ type SidecarSetState struct {
 	Paused          bool          `json:"paused,omitempty"`
 	InjectionPaused bool          `json:"injectionPaused,omitempty"`
 	Status          kruise.Status `json:"status"`
+	Rollout         Rollout       `json:"rollout,omitzero"`
 	// Revisions is the retained history, oldest first.
 	Revisions []SidecarRevision `json:"revisions"`
 	Pods      []SidecarPodState `json:"pods"`
@@ -95,6 +97,17 @@ type Rollout struct {
 	Message   string `json:"message,omitempty"`
 	// Pod is the pod that failed or that the rollout waits for.
 	Pod RolloutPod `json:"pod,omitzero"`
+	// Failure is set while the declared revision has failed. Pod may then run the restored revision.
+	Failure *apps.RevisionFailure `json:"failure,omitempty"`
+	// Inputs are the ConfigMaps and Secrets that an update in progress reads, or whose change has failed.
+	Inputs []RolloutInput `json:"inputs,omitempty"`
+}
+
+// RolloutInput names a ConfigMap or a Secret.
+type RolloutInput struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
 }
 
 // RolloutPod is a pod that blocks a rollout.

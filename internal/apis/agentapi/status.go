@@ -42,6 +42,8 @@ type Status struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Workloads are ordered by source, namespace and name.
 	Workloads []WorkloadState `json:"workloads,omitempty"`
+	// FailedSidecarSets are the rollouts of the SidecarSets whose declared revision has failed.
+	FailedSidecarSets []Rollout `json:"failedSidecarSets,omitempty"`
 	// Prepull lists the images of prepullImages in their configured order.
 	Prepull []PrepullState `json:"prepull,omitempty"`
 }

@@ -26,6 +26,7 @@ func populated() *metrics.Metrics {
 			Desired: 3, Active: 2, RunningPods: 1, Containers: map[string]int{"running": 2, "exited": 1},
 			WorkingPods: map[metrics.WorkingPodLabels]int{{Lifecycle: "sync", Config: "desired"}: 2, {Lifecycle: "terminating", Config: "orphan"}: 1},
 			Waits:       map[string]int{"CrashLoopBackOff": 2}, Sources: map[string]metrics.Source{"file": {Pods: 3, Problems: 1}},
+			Revisions:    []metrics.Revision{{Kind: "Deployment", Namespace: "shop", Name: "web", Failed: true}, {Kind: "SidecarSet", Name: "mesh"}},
 			PullsWaiting: 4, Pulls: map[string]metrics.Pull{"registry.example.com/web:1": {DoneBytes: 5, TotalBytes: 10}}, LastRelist: time.Unix(1700000000, 500_000_000),
 		}
 	})
@@ -106,6 +107,7 @@ func TestMetricNamesAndLabels(t *testing.T) {
 		"nodelet_image_pull_size_bytes GAUGE image",
 		"nodelet_pod_waits GAUGE reason",
 		"nodelet_pulls_waiting GAUGE",
+		"nodelet_revision_failed GAUGE kind name namespace",
 		"nodelet_source_pods GAUGE source",
 		"nodelet_source_problems GAUGE source",
 		"nodelet_state_write_duration_seconds HISTOGRAM",
@@ -172,6 +174,8 @@ func TestValues(t *testing.T) {
 		`nodelet_source_pods{source="file"} 3`,
 		`nodelet_source_problems{source="file"} 1`,
 		`nodelet_pulls_waiting 4`,
+		`nodelet_revision_failed{kind="Deployment",name="web",namespace="shop"} 1`,
+		`nodelet_revision_failed{kind="SidecarSet",name="mesh",namespace=""} 0`,
 	} {
 		require.Contains(t, body, "\n"+line+"\n")
 	}

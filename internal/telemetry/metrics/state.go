@@ -21,8 +21,9 @@ type State struct {
 	// WorkingPods are the pods that have a worker.
 	WorkingPods map[WorkingPodLabels]int
 	// Waits counts waiting pods and containers by reason.
-	Waits   map[string]int
-	Sources map[string]Source
+	Waits     map[string]int
+	Sources   map[string]Source
+	Revisions []Revision
 	// PullsWaiting counts queued pulls.
 	PullsWaiting int
 	// Pulls are the running pulls of known size, by image.
@@ -55,6 +56,12 @@ type Pull struct {
 // Source holds the counts of one source.
 type Source struct {
 	Pods, Problems int
+}
+
+// Revision is the declared revision of a workload or a SidecarSet.
+type Revision struct {
+	Kind, Namespace, Name string
+	Failed                bool
 }
 
 type stateCollector struct {
@@ -115,6 +122,15 @@ func (c *stateCollector) collect(gauge gaugeFunc) {
 		labels := prometheus.Labels{"source": name}
 		gauge(float64(source.Pods), "nodelet_source_pods", "Pods in the newest set of a source.", labels)
 		gauge(float64(source.Problems), "nodelet_source_problems", "Current problems of a source.", labels)
+	}
+	for _, r := range s.Revisions {
+		var failed float64
+		if r.Failed {
+			failed = 1
+		}
+		gauge(failed, "nodelet_revision_failed",
+			"1 if a workload or SidecarSet does not run as its manifests declare, because that revision has failed.",
+			prometheus.Labels{"kind": r.Kind, "namespace": r.Namespace, "name": r.Name})
 	}
 	gauge(float64(s.PullsWaiting), "nodelet_pulls_waiting", "Queued image pulls.", nil)
 	for image, p := range s.Pulls {

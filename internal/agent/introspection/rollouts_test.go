@@ -1,0 +1,38 @@
+package introspection
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
+)
+
+func TestRevisionFailureIsPublished(t *testing.T) {
+	failure := &apps.RevisionFailure{Changes: []string{"ConfigMap edited"}}
+	web := &appsv1.Deployment{}
+	for _, name := range []string{"edited", "unchanged"} {
+		source := corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}}
+		web.Spec.Template.Spec.Volumes = append(web.Spec.Template.Spec.Volumes, corev1.Volume{VolumeSource: source})
+	}
+	s := &Snapshot{Status: podmanager.Status{
+		Workloads: []workload.Progress{{Key: apps.KeyOf(web), Object: web, Status: apps.Status{Reason: apps.ReasonRolledBack, Failure: failure}}},
+		SidecarSets: []podmanager.SidecarSetView{
+			{Set: &kruise.SidecarSet{}},
+			{Set: &kruise.SidecarSet{}, Progress: sidecarset.Progress{State: sidecarset.StateRolledBack, Failure: failure}},
+		},
+	}}
+	r := workloadRollout(s.Workloads[0], nil)
+	require.Same(t, failure, r.Failure)
+	require.Equal(t, []agentapi.RolloutInput{{Kind: "ConfigMap", Name: "edited"}}, r.Inputs)
+	require.Equal(t, []agentapi.Rollout{{Kind: kruise.Kind, Phase: apps.RolloutFailed, Reason: apps.ReasonRolledBack, Failure: failure}}, failedSidecarSets(s))
+	require.Equal(t, []metrics.Revision{{Kind: "Deployment", Failed: true}, {Kind: kruise.Kind}, {Kind: kruise.Kind, Failed: true}}, revisionsOf(s))
+}
