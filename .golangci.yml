@@ -121,6 +121,7 @@ linters:
             - "**/internal/podmanager/admission/*.go"
             - "**/internal/podmanager/containerstate/*.go"
             - "**/internal/podmanager/minready/*.go"
+            - "**/internal/podmanager/revision/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
             - "**/internal/apis/specdiff/*.go"
             - "**/internal/podmanager/workload/*.go"

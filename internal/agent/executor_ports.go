@@ -2,6 +2,7 @@ package agent
 
 import (
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -50,6 +52,17 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
 
 func (n *hostNode) PullImages(needed map[string]pod.PrePullOptions) { n.images.SetUpdateImages(needed) }
+
+// The limits of the log that is stored with a failed revision.
+const failureLogLines, failureLogBytes = 10, 2048
+
+func (n *hostNode) LastLogLines(path string) []string {
+	text, err := logfile.Last(path, failureLogLines, failureLogBytes)
+	if err != nil || text == "" { // a container that never started has no log
+		return nil
+	}
+	return strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+}
 
 func (n *hostNode) SetSuspended(reason string) {
 	n.view.SetSuspended(reason)

@@ -6,8 +6,11 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -65,4 +68,17 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 		}
 	}
 	return append(all, validateEnvVars(p)...)
+}
+
+// validateOnFailure validates the failure policy of a workload. A misspelt Hold must not allow a rollback.
+func validateOnFailure(workload runtime.Object) field.ErrorList {
+	o, ok := workload.(metav1.Object)
+	if !ok {
+		return nil
+	}
+	allowed := []string{apps.OnFailureHold, apps.OnFailureRollback}
+	if value, given := o.GetAnnotations()[apps.OnFailureAnnotation]; given && !slices.Contains(allowed, value) {
+		return field.ErrorList{field.NotSupported(field.NewPath("metadata", "annotations").Key(apps.OnFailureAnnotation), value, allowed)}
+	}
+	return nil
 }

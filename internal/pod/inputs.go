@@ -39,6 +39,11 @@ func (in Inputs) ImageDiffers(other Inputs) bool {
 	return in.ImageID != "" && other.ImageID != "" && in.ImageID != other.ImageID
 }
 
+// ValuesDiffer reports whether two inputs are known to have different values from ConfigMaps or Secrets.
+func (in Inputs) ValuesDiffer(other Inputs) bool {
+	return len(in.ChangedConfigMaps(other)) > 0 || !SameHash(in.SecretsHash, other.SecretsHash)
+}
+
 // ChangedConfigMaps returns the sorted names of the ConfigMaps whose versions differ, unless the container gets the same
 // values from them.
 func (in Inputs) ChangedConfigMaps(other Inputs) (names []string) {

@@ -36,3 +36,16 @@ func ClaimOf(p *corev1.Pod, v *corev1.Volume) (name string, readOnly, ok bool) {
 func PerPodClaimName(p *corev1.Pod, claim string) string {
 	return "claim:" + string(p.UID) + ":" + claim
 }
+
+// DurableVolumeKind names the kind of a writable volume whose data outlasts the pod, and returns "" for any other.
+func DurableVolumeKind(v *corev1.Volume) string {
+	switch {
+	case v.HostPath != nil:
+		return "hostPath"
+	case v.PersistentVolumeClaim != nil && !v.PersistentVolumeClaim.ReadOnly:
+		return "claim"
+	case v.NFS != nil && !v.NFS.ReadOnly:
+		return "NFS export"
+	}
+	return ""
+}

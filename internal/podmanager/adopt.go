@@ -52,6 +52,10 @@ func (m *Manager) recoverPod(in pod.Instance) {
 		m.pods.sandboxBlocked[in.Pod.UID] = in
 		in.Record = m.workloads.recoverFailedJob(in, m.now)
 		in.Sidecars = sidecarset.DeriveResourcesAndEnv(in.Submitted, in.Sidecars, m.sidecars.revisions) // older checkpoints lack these
+		// The histories reach the disk before the pods do.
+		pins := m.sidecars.pinsFor(in.Submitted, in.Sidecars)
+		pins.Outdated = pod.PinsOf(in.Pod).Outdated
+		in.Pod = pod.WithPins(in.Pod, pins)
 	}
 	instance := m.startWorker(Start{Instance: in, Checkpointed: true}, asActive)
 	if !instance.deleting {

@@ -42,6 +42,7 @@ const (
 	stepAdmit
 	stepResize
 	stepPublish
+	stepPinAllSidecars
 
 	// These run on the next Tick, so that one rollout step covers a burst of reports.
 	stepRollOut
@@ -92,7 +93,7 @@ func (c change) invalidates() step {
 		return stepResize
 
 	case sidecarSetsChanged:
-		return stepPlanAllSidecarSets // the rollout waits for sidecarSetsSaved
+		return stepPlanAllSidecarSets | stepPinAllSidecars // the rollout waits for sidecarSetsSaved
 	case sidecarSetsSaved:
 		return stepAdmit | stepRollOut
 	case sidecarSetsSaveFailed:

@@ -69,7 +69,7 @@ func (w *workloads) checkCaches() error {
 		switch {
 		case p.object != w.sources.workload(key) || p.podNameSuffix != suffixes[key]:
 			return fmt.Errorf("%s: stale manifest or suffix", key)
-		case !w.pods.changedOwners.Has(key) && !maps.Equal(w.ownedPods[key], w.currentOwnedPods(key)):
+		case !w.pods.changedOwners.Has(key) && !workload.SamePods(w.ownedPods[key], w.currentOwnedPods(key)):
 			return fmt.Errorf("%s: stale owned pods", key)
 		}
 	}
@@ -79,6 +79,9 @@ func (w *workloads) checkCaches() error {
 func (s *sidecars) checkCaches(now pod.Timestamp) error {
 	s.discardOutdated()
 	for name, completed := range s.completed {
+		if completed.WakeAt.Reached(now) {
+			continue
+		}
 		fresh := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
 		sameStatus := reflect.DeepEqual(fresh.Status, completed.Status) && reflect.DeepEqual(fresh.PodStatuses, completed.PodStatuses)
 		if !isRolloutComplete(fresh) || fresh.Progress != completed.Progress || !sameStatus {

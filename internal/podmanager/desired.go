@@ -49,6 +49,7 @@ func (e SourceUpdated) apply(m *Manager) {
 
 	reconciled := m.syncDesiredPods()
 	m.warnOfViolations(m.pods.liveByKeys(reconciled))
+	m.updatePins() // first, or old pods would be shown the values of a new release
 	m.retryDependents(e.Changed)
 	if newClasses {
 		m.emit(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)

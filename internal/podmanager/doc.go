@@ -11,6 +11,7 @@
 //  3. A queued pod gets its sidecars (sidecars_inject.go) and starts when the node admits it (queue.go).
 //  4. A running pod is updated in place or replaced (update.go), but only once its successor can start (successor.go,
 //     startcheck.go). SidecarSets roll out in the same way (sidecars_rollout.go).
+//  5. A pod that must start from a stored revision gets pins for its images and ConfigMaps (pins.go).
 //
 // # How changes propagate
 //
@@ -22,8 +23,9 @@
 // # Packages
 //
 //   - admission decides which pods and resizes the node accepts.
-//   - containerstate decides whether a container runs its current spec, and whether it crashes in a loop.
+//   - containerstate decides whether a container runs its current spec, and describes it to package revision.
 //   - minready decides when a pod has stayed ready for long enough to count as available.
+//   - revision judges revisions, and chooses the one that a pod starts from.
 //   - sidecarset injects sidecars and decides the steps of their rollouts.
 //   - workload expands Deployments, Jobs and the other workloads into pods, and decides the steps of their rollouts.
 package podmanager

@@ -4,6 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -73,6 +74,12 @@ type (
 	SaveWorkloads struct {
 		Put  map[string][]byte
 		Drop []string
+	}
+	// ReadFailureLog reads the end of a failed container's log before a rollback removes it. Its result is FailureLogRead.
+	ReadFailureLog struct {
+		// Owner is a workload or a SidecarSet. For the latter, Group is the key in [sidecarset.Groups].
+		Owner       apps.Key
+		Group, Path string
 	}
 	// PullImages lists the images to pull before pods are updated.
 	PullImages struct{ Images map[string]pod.PrePullOptions }
@@ -160,3 +167,4 @@ func (StatusUpdate) effect()           {}
 func (PublishPod) effect()             {}
 func (NodeSuspended) effect()          {}
 func (NodeSuspensionFinished) effect() {}
+func (ReadFailureLog) effect()         {}

@@ -31,6 +31,10 @@ type instanceState struct {
 	sidecars pod.Sidecars
 	resize   resize
 	update   pendingUpdate
+	// repinned has the versions that the worker may still report, and that differ from pod only in their pins.
+	repinned []*corev1.Pod
+	// versionAt is when the worker started, or when the pod was last asked to change its containers.
+	versionAt pod.Timestamp
 
 	deleting          bool
 	failing           bool                // stopping permanently, without being deleted
@@ -75,6 +79,11 @@ func (i *podInstance) isSuspendedFor(reason string) bool {
 func (i *podInstance) hasOwner() bool {
 	_, owned := apps.OwnerOf(i.desired)
 	return owned
+}
+
+// hasRevisions reports whether the pod may need pins, or has some.
+func (i *podInstance) hasRevisions() bool {
+	return !i.key.Cluster && (pod.FromWorkload(i.desired) || len(i.sidecars) > 0)
 }
 
 // canReleaseName reports whether a replacement pod may start. A replacement with the same UID must wait for cleanup,

@@ -18,6 +18,9 @@ func (i *podInstance) setReport(report podsync.Report, now pod.Timestamp) {
 	i.edit(func(s *instanceState) {
 		s.report = report
 		s.reportCount++
+		if report.Pod == s.pod {
+			s.repinned = nil
+		}
 		s.readySince, s.endedAt = i.statusTimes(now)
 		if !report.InspectedAt.IsZero() && s.inspectRequestedAt.Reached(report.InspectedAt) {
 			s.inspectRequestedAt = pod.Timestamp{}
@@ -44,7 +47,9 @@ func (i *podInstance) progressedSince(before *podInstance) bool {
 func (i *podInstance) isObserved() bool { return !i.report.Observed.TakenAt.IsZero() }
 
 // isReportCurrent reports whether the worker has observed the pod since it received the latest version.
-func (i *podInstance) isReportCurrent() bool { return i.report.Pod == i.pod && i.isObserved() }
+func (i *podInstance) isReportCurrent() bool {
+	return (i.report.Pod == i.pod || slices.Contains(i.repinned, i.report.Pod)) && i.isObserved()
+}
 
 // isStopped reports whether the pod has terminated or is fully suspended.
 func (i *podInstance) isStopped() bool {
@@ -77,9 +82,16 @@ func (i *podInstance) hasRun() bool {
 	return !i.isObserved() || slices.ContainsFunc(i.report.Observed.Containers, pod.Container.Live)
 }
 
-// crashLoops reports whether a container of the applied version keeps exiting.
-func (i *podInstance) crashLoops() bool {
-	return i.report.Pod == i.pod && containerstate.AnyCrashLoops(i.report.Waits)
+// containerReport returns the report in the form that judges containers.
+func (i *podInstance) containerReport(n *node) *containerstate.Report {
+	out := &containerstate.Report{Report: i.report, Current: i.report.Pod == i.pod, Objects: n.Objects, HashKey: n.HashKey}
+	out.Pod = i.pod
+	return out
+}
+
+// isGated reports whether only a readiness gate keeps the pod from being ready.
+func (i *podInstance) isGated() bool {
+	return !i.isReady() && podutil.IsContainersReadyConditionTrue(*i.report.Status)
 }
 
 // startLatency returns the longest time that a running container took to start, not counting the wait for its predecessor.
@@ -186,11 +198,13 @@ func (i *podInstance) isUpToDate(desired *corev1.Pod) bool {
 
 // hasPendingRestart reports whether a restart is in progress, or the worker has not begun the one in the pod's annotation.
 func (i *podInstance) hasPendingRestart() bool {
+	return !i.report.Record.Restart.Finished() || i.awaitsRestartRequestOf(i.pod)
+}
+
+// awaitsRestartRequestOf reports whether a version of the pod has a restart request that is new to the worker.
+func (i *podInstance) awaitsRestartRequestOf(p *corev1.Pod) bool {
 	last := i.report.Record.Restart
-	if !last.Finished() {
-		return true
-	}
-	request, err := pod.ParseRestart(i.pod.Annotations[pod.RestartAnnotation])
+	request, err := pod.ParseRestart(p.Annotations[pod.RestartAnnotation])
 	return err == nil && (last == nil || last.Annotated != request.Token)
 }
 

@@ -54,9 +54,9 @@ type Manager struct {
 	sources       *sources       // declared objects
 	pods          *podTable      // desired, running and orphaned pods
 	suspensions   *suspensions   // stops, evictions, drains and shutdowns
+	workloads     *workloads     // Deployments, Jobs and the other workloads
 	sidecars      *sidecars      // SidecarSet revisions, injection and rollouts
 	queue         *queue         // admission, preemption and resizes
-	workloads     *workloads     // Deployments, Jobs and the other workloads
 	updatePlanner *updatePlanner // plans and checks the updates of running pods
 	problems      problems
 
@@ -75,9 +75,10 @@ func New(settings Settings) *Manager {
 	m.sources = newSources(m.agenda, settings.Sources)
 	m.pods = newPodTable(m.agenda)
 	m.suspensions = newSuspensions(m.pods)
-	m.sidecars = newSidecars(m.node, m.sources, m.pods)
-	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
 	m.workloads = newWorkloads(m.node, m.sources, m.pods, m.suspensions)
+	m.sidecars = newSidecars(m.node, m.sources, m.pods, m.workloads)
+	m.workloads.sidecarsUpdating = m.sidecars.takeDown
+	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
 	m.updatePlanner = &updatePlanner{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
 	return m
 }
@@ -89,6 +90,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 
 	// Step 1: apply the event. Its changes put the later steps on the agenda.
 	e.apply(m)
+	m.updatePins()
 
 	// Step 2: let a drain or shutdown proceed to its next priority group.
 	m.emit(m.suspensions.advance(now)...)

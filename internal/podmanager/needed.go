@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -16,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -139,6 +141,11 @@ func (c *referenceCollector) addPods(pods *podTable) {
 			c.addPod(applied, objects.Injected)
 		}
 		user := objects.Referrer{Owner: objects.OwnerOf(instance.desired), Use: objects.InPod, Pod: instance.pod.Name}
+		for _, observed := range instance.report.Observed.Containers {
+			if observed.Live() || observed.Kind == pod.KindInit { // these may yet become a good revision
+				c.addVersions(user, instance.key.Namespace, observed.Inputs.ConfigMaps)
+			}
+		}
 		for _, r := range instance.report.Record.Containers {
 			c.addImages(user, r.Pulled.Image, r.Pulled.Ref) // the tag may have moved since
 			if update := r.Swap; update != nil {            // the image to roll back an in-place update to
@@ -151,7 +158,7 @@ func (c *referenceCollector) addPods(pods *podTable) {
 // reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
 func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 
-// addRevisions adds the revision that a rollback of each workload would restore, and the runs of Jobs and CronJobs.
+// addRevisions adds the good revisions of each workload, and the runs of Jobs and CronJobs.
 func (c *referenceCollector) addRevisions(w *workloads) {
 	for owner := range w.states {
 		if c.deleted(owner) {
@@ -162,18 +169,41 @@ func (c *referenceCollector) addRevisions(w *workloads) {
 		for _, run := range state.Runs {
 			c.addSpec(user, owner.Namespace, &run.Spec.Template.Spec)
 		}
-		if state.Rollout.Current == nil {
-			continue
-		}
-		spec := state.Rollout.Current.Spec
-		if stateful, is := c.declared[owner].(*appsv1.StatefulSet); is {
-			for _, v := range spec.Volumes { // the revision is stored with the claims of one ordinal
-				if claim := v.PersistentVolumeClaim; claim != nil && claim.ClaimName == v.Name+"-"+spec.Hostname {
-					spec.Volumes = c.addOrdinalClaims(user, stateful, v.Name, spec.Volumes)
-				}
+		c.addHistory(user, owner.Namespace, state.Rollout.History)
+		for _, template := range append(slices.Collect(maps.Values(state.Rollout.Templates)), state.Rollout.Current) {
+			if template != nil {
+				c.addStoredSpec(user, template.Spec)
 			}
 		}
-		c.addSpec(user, owner.Namespace, &spec)
+	}
+}
+
+func (c *referenceCollector) addStoredSpec(user objects.Referrer, spec corev1.PodSpec) {
+	owner := user.Owner
+	if stateful, is := c.declared[owner].(*appsv1.StatefulSet); is {
+		for _, v := range spec.Volumes { // the revision is stored with the claims of one ordinal
+			if claim := v.PersistentVolumeClaim; claim != nil && claim.ClaimName == v.Name+"-"+spec.Hostname {
+				spec.Volumes = c.addOrdinalClaims(user, stateful, v.Name, spec.Volumes)
+			}
+		}
+	}
+	c.addSpec(user, owner.Namespace, &spec)
+}
+
+// addHistory adds the image IDs and the ConfigMap versions of the good revisions.
+func (c *referenceCollector) addHistory(user objects.Referrer, namespace string, history revision.History) {
+	for _, good := range history.Good {
+		c.addVersions(user, namespace, good.Mounted)
+		for _, start := range good.Containers {
+			c.addImages(user, start.ImageID)
+			c.addVersions(user, namespace, start.ConfigMaps)
+		}
+	}
+}
+
+func (c *referenceCollector) addVersions(user objects.Referrer, namespace string, versions pod.ConfigVersions) {
+	for name, version := range versions.ByName() {
+		c.addObject(user, objects.ConfigMap, namespace, pod.VersionedName(name, version))
 	}
 }
 
@@ -187,6 +217,13 @@ func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 			for _, revision := range s.histories[set.Name].Injectable(set) {
 				c.addInSelectedNamespaces(set, revision, objects.InRevision, s.node.namespaces)
 			}
+		}
+	}
+	for _, set := range s.active {
+		latest, _ := s.histories[set.Name].Latest()
+		for key, group := range latest.Groups {
+			namespace, _, _ := strings.Cut(key, "/")
+			c.addHistory(objects.Referrer{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, group)
 		}
 	}
 	byNamespace := map[string][]pod.Sidecars{}

@@ -74,7 +74,7 @@ func TestReferences(t *testing.T) {
 	}
 	revise := func(m *Manager, names ...string) (h sidecarset.History) {
 		for _, name := range names {
-			h = h.Revise(setReferencing(name), t0.Wall)
+			h = h.Revise(setReferencing(name), t0)
 		}
 		m.sidecars.editHistories(func(s *historyState) { s.histories["log"] = h })
 		return h

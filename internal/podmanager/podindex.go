@@ -24,7 +24,7 @@ type podIndex struct {
 	pendingWork podKeys
 
 	// These work queues collect the changed pods, each for one consumer.
-	toReconcile, toPublish, toRollOut podKeys
+	toReconcile, toPublish, toRollOut, toPin podKeys
 	// changedOwners are the workloads with a changed pod, and ownersOfDroppedPods those with a pod that is no longer
 	// desired.
 	changedOwners, ownersOfDroppedPods sets.Set[apps.Key]
@@ -46,6 +46,7 @@ func newPodIndex() podIndex {
 		pendingWork:         podKeys{},
 		toReconcile:         podKeys{},
 		toPublish:           podKeys{},
+		toPin:               podKeys{},
 		toRollOut:           podKeys{},
 		changedOwners:       sets.New[apps.Key](),
 		ownersOfDroppedPods: sets.New[apps.Key](),
@@ -99,6 +100,9 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 	t.toReconcile.Insert(key)
 	t.toPublish.Insert(key)
 	t.toRollOut.Insert(key)
+	if e.active != nil && e.active.hasRevisions() {
+		t.toPin.Insert(key)
+	}
 	if e.hasPendingWork() {
 		t.pendingWork.Insert(key)
 	} else {

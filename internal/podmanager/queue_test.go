@@ -12,7 +12,7 @@ import (
 func queueWithRunning(t *testing.T, running ...*corev1.Pod) *queue {
 	t.Helper()
 	n, from, pods := testNode(t), newSources(&agenda{}, nil), tableOf(running...)
-	return newQueue(n, from, pods, newSuspensions(pods), newSidecars(n, from, pods))
+	return newQueue(n, from, pods, newSuspensions(pods), newSidecars(n, from, pods, &workloads{}))
 }
 
 func enqueue(q *queue, pods ...*corev1.Pod) {

@@ -75,6 +75,7 @@ func (i *podInstance) applyResizeResult(result admission.ResizeResult) (out []Ef
 	if result.Reason == "" {
 		i.edit(func(s *instanceState) {
 			s.pod = s.resize.desired
+			s.repinned = nil
 			s.resize.pending = nil
 		})
 		return []Effect{Save{i.checkpoint()}, i.resizeUpdate(), i.statusUpdate()}

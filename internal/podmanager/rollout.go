@@ -28,6 +28,11 @@ func (m *Manager) rollOut(diskErr error) {
 	for _, name := range names {
 		decision := m.sidecars.stepRollout(name, images, m.now)
 		m.sidecarDecisions[name] = decision
+		m.emit(m.sidecars.reportFailures(name, decision)...)
+		for _, key := range decision.PodsToReplace {
+			m.replaceForRevision(m.pods.activeInstance(pod.ObjectKey{NamespacedName: key}),
+				"it cannot return to the last good revision of SidecarSet "+name+" in place")
+		}
 		for _, update := range decision.PodUpdates {
 			if requeue := m.applySidecarUpdate(name, update); requeue {
 				m.agenda.schedule(stepRollOut)

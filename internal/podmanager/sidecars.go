@@ -19,10 +19,11 @@ import (
 // sidecars holds the SidecarSets and their revisions, injects them into pods and plans their rollouts. In this
 // package, a set is always a SidecarSet.
 type sidecars struct {
-	agenda  *agenda
-	node    *node
-	sources *sources
-	pods    *podTable
+	agenda    *agenda
+	node      *node
+	sources   *sources
+	pods      *podTable
+	workloads *workloads
 
 	active    []*kruise.SidecarSet // sorted by name
 	recovered []*kruise.SidecarSet // from the state file; each applies until its source has synced
@@ -44,12 +45,13 @@ type historyState struct {
 	revisions sidecarset.RevisionIndex      // all revisions in histories
 }
 
-func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
+func newSidecars(n *node, from *sources, pods *podTable, w *workloads) *sidecars {
 	return &sidecars{
 		agenda:          pods.agenda,
 		node:            n,
 		sources:         from,
 		pods:            pods,
+		workloads:       w,
 		historyState:    historyState{histories: map[string]sidecarset.History{}},
 		stored:          newStoredCollection(),
 		blocked:         map[setPodKey]blockedUpdate{},
@@ -84,7 +86,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
 		accepted[i] = inheritGeneration(set, before.Set)
-		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now.Wall)
+		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now)
 		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
 			for _, message := range apis.NoEffectMessages(set) {
@@ -102,7 +104,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 func (s *sidecars) restart(name, token string, now pod.Timestamp) {
 	if at := slices.Index(s.active, s.find(name)); at >= 0 {
 		s.active[at] = sidecarset.WithRestartToken(s.active[at], token)
-		s.updateHistories(map[string]sidecarset.History{name: s.histories[name].Revise(s.active[at], now.Wall)})
+		s.updateHistories(map[string]sidecarset.History{name: s.histories[name].Revise(s.active[at], now)})
 	}
 }
 

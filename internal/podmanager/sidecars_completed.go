@@ -15,8 +15,7 @@ type completedRollout struct {
 func isRolloutComplete(d sidecarset.Decision) bool {
 	allUpdated := d.Progress.State == sidecarset.StateUpdated && d.Status.UpdatedPods >= d.Status.MatchedPods
 	acts := d.UsedHotUpgradeVersion || len(d.PodUpdates) > 0
-	waits := len(d.PodsToRefresh) > 0 || !d.WakeAt.IsZero()
-	return allUpdated && !acts && !waits
+	return allUpdated && !acts && len(d.PodsToRefresh) == 0
 }
 
 func (s *sidecars) rememberCompletedRollout(name string, d sidecarset.Decision) {
@@ -29,8 +28,8 @@ func (s *sidecars) rememberCompletedRollout(name string, d sidecarset.Decision) 
 	s.completed[name] = completed
 }
 
-// discardOutdated retries failed updates and discards completed rollouts, if their inputs have changed. No other code
-// discards a completed rollout.
+// discardOutdated retries failed updates and discards completed rollouts, if their inputs have changed. Otherwise a
+// completed rollout lasts until its WakeAt.
 func (s *sidecars) discardOutdated() {
 	if s.agenda.take(stepUnblockSidecars) {
 		s.unblock()

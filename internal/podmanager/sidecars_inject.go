@@ -27,7 +27,12 @@ func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1
 		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
 	}
 	out, err := s.inject(desired, injections)
-	return out, injections, err
+	if err != nil {
+		return nil, injections, err
+	}
+	pins := s.pinsFor(desired, injections)
+	pins.Outdated = nil
+	return pod.WithPins(out, pins), injections, nil
 }
 
 // chooseRevisions returns the sidecars that a new pod would get.
@@ -91,7 +96,7 @@ func (s *sidecars) renderUpdate(instance *podInstance, desired *corev1.Pod, inje
 	}
 	next := specdiff.Apply(instance.pod, injected, instance.pod.UID)
 	instance.keepDebugContainers(next)
-	return s.node.bind(next), nil
+	return s.withPins(s.node.bind(next), instance, desired, injections), nil
 }
 
 // adopt is injectNewPod for an orphan: it injects only the matching sets whose containers exist.

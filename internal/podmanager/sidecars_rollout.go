@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
@@ -35,9 +34,11 @@ func (s *sidecars) retryLater(now pod.Timestamp) {
 // stepRollout returns the decision for a set, and adds the images that it needs to images.
 func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions, now pod.Timestamp) sidecarset.Decision {
 	s.discardOutdated()
-	if completed := s.completed[name]; completed != nil {
+	if completed := s.completed[name]; completed != nil && !completed.WakeAt.Reached(now) {
+		s.wakeAt = pod.Earliest(s.wakeAt, completed.WakeAt) // the end of a probation
 		return completed.Decision
 	}
+	delete(s.completed, name)
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
@@ -49,14 +50,9 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions
 		return decision // a deleted set only finishes the updates in progress
 	}
 
-	// The failure of a revision is stored with it, so that a restarted agent does not try it on another pod.
-	if latest, _ := s.histories[name].Latest(); !apiequality.Semantic.DeepEqual(latest.Failure, decision.Failure) {
-		s.editHistories(func(state *historyState) {
-			history := state.histories[name]
-			history[len(history)-1].Failure = decision.Failure
-		})
+	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameHistory) {
+		s.storeGroups(name, decision.Groups)
 	}
-
 	if slices.ContainsFunc(in.Pods, func(p sidecarset.PodState) bool { return p.BlockReason != "" }) {
 		since := cmp.Or(in.BlockedSince, now)
 		s.blockedSince[s.latestRevisionName(name)] = since
@@ -86,6 +82,11 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		BlockedSince:      s.blockedSince[s.latestRevisionName(name)],
 		HotUpgradeVersion: s.hotUpgradeVersions.next(now),
 		Now:               now,
+		Values:            s.node.valuesOf,
+		GroupExists:       s.groupExists,
+		Spare:             s.spare,
+		// A pod with the set may be waiting for its sidecars.
+		OthersStarting: s.pods.othersStarting(s.node, now, func(e *entry) bool { return !e.active.sidecars[name].Revision.IsZero() }),
 	}
 	if set != nil {
 		// Wait for pulls in progress. A failed pull blocks only the pods that need the image.
@@ -124,7 +125,7 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 
 	// Only a cold upgrade stops a container before its successor runs.
 	next := &corev1.Pod{ObjectMeta: instance.pod.ObjectMeta}
-	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, latest, hashes)
+	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes))
 	if len(next.Spec.Containers) == 0 {
 		return ""
 	}
@@ -148,7 +149,8 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		Pod:           instance.desired,
 		StatusCurrent: instance.isReportCurrent(),
 		InspectedAt:   instance.inspectedAt(),
-		ConfigHashes:  s.latestConfigHashes(name, instance),
+		ConfigHashes:  s.latestConfigHashes(name, instance.desired, instance.sidecars),
+		UID:           instance.pod.UID,
 		BlockReason:   s.blockReason(name, instance, now),
 		Terminated:    instance.terminated() || instance.report.Record.Stop != nil,
 		Suspended:     instance.suspended != nil,
@@ -156,6 +158,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
+		out.Describe = instance.containerReport(s.node).Describe
 	}
 	out.Observe(sidecarset.PodView{
 		Pod:            instance.pod,
@@ -170,12 +173,12 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 }
 
 // latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
-func (s *sidecars) latestConfigHashes(name string, instance *podInstance) pod.ConfigHashes {
+func (s *sidecars) latestConfigHashes(name string, desired *corev1.Pod, injections pod.Sidecars) pod.ConfigHashes {
 	latest, _ := s.histories[name].Latest()
-	if !sidecarset.MayRestartOnChange(instance.pod, latest.Set) || !sidecarset.Matches(latest.Set, instance.desired, s.node.namespaces) {
+	if !s.revisions.MayRestartOnChange(desired, injections, latest.Set) || !sidecarset.Matches(latest.Set, desired, s.node.namespaces) {
 		return nil
 	}
-	return sidecarset.ConfigHashesFor(instance.desired, instance.sidecars, latest, s.revisions, s.node.ConfigHash)
+	return sidecarset.ConfigHashesFor(desired, injections, latest, s.revisions, s.node.ConfigHash)
 }
 
 // preparePodUpdate returns the sidecars that the pod has after an update. A set that is new to the pod must fit on the node.

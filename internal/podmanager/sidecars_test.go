@@ -22,7 +22,7 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 		Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
 		Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}}},
 	}})
-	s := newSidecars(testNode(t), newSources(&agenda{}, nil), tableOf(running...))
+	s := newSidecars(testNode(t), newSources(&agenda{}, nil), tableOf(running...), &workloads{})
 	s.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}})
 	_, refused := s.syncSets(nil, t0)
 	require.Empty(t, refused)

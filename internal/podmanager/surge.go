@@ -66,14 +66,9 @@ func exclusiveResourceReason(spec *corev1.PodSpec) string {
 		}
 	}
 	for i := range spec.Volumes {
-		switch v := &spec.Volumes[i]; {
-		case !written[v.Name]:
-		case v.HostPath != nil:
-			return fmt.Sprintf("volume %s is a writable hostPath", v.Name)
-		case v.PersistentVolumeClaim != nil && !v.PersistentVolumeClaim.ReadOnly:
-			return fmt.Sprintf("volume %s is a writable claim", v.Name)
-		case v.NFS != nil && !v.NFS.ReadOnly:
-			return fmt.Sprintf("volume %s is a writable NFS export", v.Name)
+		v := &spec.Volumes[i]
+		if kind := pod.DurableVolumeKind(v); kind != "" && written[v.Name] {
+			return fmt.Sprintf("volume %s is a writable %s", v.Name, kind)
 		}
 	}
 	return ""

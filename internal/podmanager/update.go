@@ -33,7 +33,12 @@ func (m *Manager) updateActivePod(e *entry) {
 	if why == nil {
 		why = m.updatePlanner.check(e, update, m.now)
 	}
-	instance.edit(func(s *instanceState) { s.update.images = update.images })
+	instance.edit(func(s *instanceState) {
+		s.update.images = update.images
+		if why == nil || !instance.isPostponed() {
+			s.versionAt = m.now
+		}
+	})
 	switch {
 	case why != nil:
 		m.postpone(instance, why)
@@ -135,6 +140,7 @@ func (i *podInstance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out [
 		}
 		s.resize.desired = next
 		s.pod = allocated
+		s.repinned = nil
 	})
 	out = append(out, Save{i.checkpoint()})
 	switch {

@@ -26,6 +26,8 @@ type workloads struct {
 	sources     *sources
 	pods        *podTable
 	suspensions *suspensions
+	// sidecarsUpdating reports whether a SidecarSet uses a pod's share of the budget.
+	sidecarsUpdating func(*podInstance) bool
 
 	states       map[apps.Key]workload.State // may outlast the manifest
 	editedStates sets.Set[apps.Key]          // since the last plan, by something other than a decision
@@ -49,6 +51,10 @@ type workloadPlan struct {
 	podNameSuffix string
 	justDecided   bool // the last plan recomputed the decision
 	workload.Decision
+}
+
+func (p *workloadPlan) templatePod() *corev1.Pod {
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.key.Namespace}, Spec: apis.TemplateOf(p.object).Spec}
 }
 
 func newWorkloads(n *node, from *sources, pods *podTable, suspended *suspensions) *workloads {
@@ -142,7 +148,7 @@ func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Time
 	// The last decision may predate the dropped pod. Its pods then look unchanged, and it would request that pod again.
 	maps.Copy(outdated, takeAll(&w.pods.ownersOfDroppedPods))
 
-	// With restart-on-change, the contents of ConfigMaps and Secrets are part of a revision.
+	// The contents of ConfigMaps and Secrets are part of a revision.
 	changedObjects := takeAll(&w.pods.changedObjects)
 	for ref := range changedObjects {
 		for key := range w.pods.byReferencedObject[ref] {
@@ -185,7 +191,7 @@ func (w *workloads) readManifests(changed sets.Set[apps.Key]) (plansChanged bool
 		}
 		p := w.plans[key]
 		p.object = source.workloads[key]
-		p.refs = objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace}, Spec: apis.TemplateOf(p.object).Spec})
+		p.refs = objects.ReferencesOf(p.templatePod())
 	}
 	if plansChanged {
 		w.order = slices.SortedFunc(maps.Values(w.plans), func(a, b *workloadPlan) int {
@@ -205,7 +211,7 @@ func (w *workloads) refreshOwnedPods(keys sets.Set[apps.Key]) (changed []apps.Ke
 		}
 		before := w.ownedPods[key]
 		after := w.currentOwnedPods(key)
-		if maps.Equal(before, after) {
+		if workload.SamePods(before, after) {
 			continue
 		}
 		w.ownedPods[key] = after
@@ -237,7 +243,15 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.State = w.states[p.key]
 	in.StatePersisted = !w.stored.failed
 	in.RunsAsOrphan = w.pods.runsAsOrphan
+	in.Values = w.node.valuesOf(p.templatePod())
+	in.OthersStarting = w.pods.othersStarting(w.node, in.Now, func(e *entry) bool { return e.owner() == p.key })
 	decision := workload.Decide(in)
+	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) {
+		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
+		if decision.Failed && history.Failure.LogPath != "" {
+			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
+		}
+	}
 
 	w.sources.replacePods(p.source, p.Pods, decision.Pods)
 	p.Decision = decision
@@ -367,7 +381,8 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	out.Created = instance.report.Record.Started
 	out.FinishedAt = instance.endedAt.at
 	if live {
-		out.CrashLoops = instance.desired == out.Pod && instance.crashLoops()
+		out.SidecarsUpdating = w.sidecarsUpdating(instance)
+		w.addContainers(instance, &out)
 		out.ReadySince = instance.readySince.at
 		out.InspectedAt = instance.inspectedAt()
 		out.StartLatency = instance.startLatency()
@@ -376,4 +391,18 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 		out.Restarts += status.RestartCount
 	}
 	return out
+}
+
+// addContainers adds what the pod's revision is judged by: its own containers, without its sidecars.
+func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod) {
+	if instance.desired != out.Pod || instance.pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
+		return
+	}
+	out.UID = instance.pod.UID
+	out.Suspended = instance.suspended != nil
+	out.Gated = instance.isGated()
+	report := instance.containerReport(w.node)
+	for _, c := range ownContainers(instance.desired, instance.pod) {
+		out.Containers = append(out.Containers, report.Describe(c.Name))
+	}
 }

@@ -62,7 +62,7 @@ const (
 	ReasonScaledDown               = "ScaledToZero"
 	// ReasonPartitioned: all pods are available, and those at or above the partition are updated.
 	ReasonPartitioned = "Partitioned"
-	// ReasonRolledBack: the template missed its progress deadline, and the previous revision was restored.
+	// ReasonRolledBack: the declared revision has failed, and pods start from the last good one.
 	ReasonRolledBack = "RolledBack"
 )
 

@@ -12,6 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // SidecarSet annotations that enable extensions to OpenKruise. None affects a hash; AnnotationStandbyOverrides is part of
@@ -31,8 +33,8 @@ const (
 	// AnnotationDrain is the termination grace period, in seconds, of the old container in a hot upgrade. It defaults
 	// to the pod's.
 	AnnotationDrain = "nodelet.dev/drain-seconds"
-	// AnnotationOnFailure is Hold or Rollback. It applies to a pod that misses the deadline.
-	AnnotationOnFailure = "nodelet.dev/on-failure"
+	// AnnotationOnFailure is Hold or Rollback. Unlike the others, its absence equals neither value.
+	AnnotationOnFailure = apps.OnFailureAnnotation
 	// AnnotationPreGate and AnnotationPostGate are label selectors. A pod is not updated until it matches the first,
 	// and then counts as unavailable until it matches the second.
 	AnnotationPreGate  = "nodelet.dev/pre-update-gate"
@@ -49,8 +51,8 @@ const (
 	PodsInject     = "Inject"
 	DeleteKeep     = "Keep"
 	DeleteRemove   = "Remove"
-	FailHold       = "Hold"
-	FailRollback   = "Rollback"
+	FailHold       = apps.OnFailureHold
+	FailRollback   = apps.OnFailureRollback
 )
 
 // deadlineDefault is the default progress deadline, the same as for Deployments.
@@ -83,14 +85,16 @@ func ExtensionOf(s *SidecarSet) Extension {
 func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	r := annotationParser{values: s.Annotations, path: field.NewPath("metadata", "annotations")}
 	out := Extension{
-		Scope:     r.enum(AnnotationUpdateScope, ScopeImage, ScopeContainer),
-		Existing:  r.enum(AnnotationExistingPods, PodsIgnore, PodsInject),
-		OnDelete:  r.enum(AnnotationOnDelete, DeleteKeep, DeleteRemove),
-		OnFailure: r.enum(AnnotationOnFailure, FailHold, FailRollback),
-		MinReady:  r.seconds(AnnotationMinReady, 0),
-		Deadline:  r.seconds(AnnotationDeadline, deadlineDefault),
-		PreGate:   r.selector(AnnotationPreGate),
-		PostGate:  r.selector(AnnotationPostGate),
+		Scope:    r.enum(AnnotationUpdateScope, ScopeImage, ScopeContainer),
+		Existing: r.enum(AnnotationExistingPods, PodsIgnore, PodsInject),
+		OnDelete: r.enum(AnnotationOnDelete, DeleteKeep, DeleteRemove),
+		MinReady: r.seconds(AnnotationMinReady, 0),
+		Deadline: r.seconds(AnnotationDeadline, deadlineDefault),
+		PreGate:  r.selector(AnnotationPreGate),
+		PostGate: r.selector(AnnotationPostGate),
+	}
+	if _, given := r.values[AnnotationOnFailure]; given {
+		out.OnFailure = r.enum(AnnotationOnFailure, FailHold, FailRollback)
 	}
 	out.standbyOverrides, out.DrainSeconds = r.standbyOverrides(s), r.drain(s)
 	if out.Deadline <= out.MinReady {

@@ -3,8 +3,6 @@
 package containerstate
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -20,13 +18,3 @@ func RunsCurrentSpec(p *corev1.Pod, observed pod.Observation, container string) 
 	}
 	return latest.State != pod.StateCreated && latest.Matches(p, spec)
 }
-
-// CrashLoops reports whether a container keeps exiting. waits are the waiting reasons of its pod.
-func CrashLoops(waits []pod.Wait, container string) bool {
-	return slices.ContainsFunc(waits, func(w pod.Wait) bool { return w.Container == container && isCrashLoop(w) })
-}
-
-// AnyCrashLoops reports whether CrashLoops is true for any container of a pod.
-func AnyCrashLoops(waits []pod.Wait) bool { return slices.ContainsFunc(waits, isCrashLoop) }
-
-func isCrashLoop(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" }

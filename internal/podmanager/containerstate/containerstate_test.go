@@ -30,11 +30,3 @@ func TestRunsCurrentSpec(t *testing.T) {
 		require.Equal(t, tt.want, containerstate.RunsCurrentSpec(p, observed, tt.query), name)
 	}
 }
-
-func TestCrashLoops(t *testing.T) {
-	waits := []pod.Wait{{Container: "main", Reason: "ErrImagePull"}, {Container: "proxy", Reason: "CrashLoopBackOff"}}
-	require.False(t, containerstate.CrashLoops(waits, "main"))
-	require.True(t, containerstate.CrashLoops(waits, "proxy"))
-	require.True(t, containerstate.AnyCrashLoops(waits))
-	require.False(t, containerstate.AnyCrashLoops(waits[:1]))
-}

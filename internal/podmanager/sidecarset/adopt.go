@@ -71,7 +71,8 @@ func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod
 	workingSet, servingSet := running.runningSets(latest.Set)
 	for _, set := range []*kruise.SidecarSet{servingSet, workingSet} {
 		if h.index(revisionName(set)) < 0 {
-			h = h.Revise(set, now.Wall).Revise(latest.Set, now.Wall)
+			h = h.Revise(set, now).Revise(latest.Set, now)
+			h[len(h)-1].Groups = latest.Groups // the set has not changed
 		}
 	}
 	inj := newInjection(workingSet, pod.SidecarRevision{Name: revisionName(workingSet)}, now)

@@ -12,7 +12,7 @@ import (
 )
 
 // With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of a pod's revision, and
-// a change of values is an update like any other. Only their hashes are stored.
+// a change of values is an update like any other.
 
 // ConfigHashesFor returns the current configuration hashes of a revision's containers that would restart on changes in
 // a pod. A hash is empty if its ConfigMap or Secret is missing.
@@ -45,9 +45,16 @@ func ConfigHashesFor(
 	return out
 }
 
-// MayRestartOnChange is a cheap precondition of ConfigHashesFor, for the effective pod.
-func MayRestartOnChange(p *corev1.Pod, set *kruise.SidecarSet) bool {
-	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || patchPolicies(set)[pod.RestartOnChangeAnnotation] != ""
+// MayRestartOnChange is a cheap precondition of ConfigHashesFor: the pod, one of its sets or the given one has the annotation.
+func (index RevisionIndex) MayRestartOnChange(p *corev1.Pod, current pod.Sidecars, set *kruise.SidecarSet) bool {
+	sets := []*kruise.SidecarSet{set}
+	for inj := range maps.Values(current) {
+		sets = append(sets, index.Of(inj.Base), index.Of(inj.Revision))
+	}
+	patches := func(set *kruise.SidecarSet) bool {
+		return set != nil && patchPolicies(set)[pod.RestartOnChangeAnnotation] != ""
+	}
+	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || slices.ContainsFunc(sets, patches)
 }
 
 // servingName returns the pod's name for a container of the set.

@@ -35,34 +35,44 @@ type Input struct {
 	// HotUpgradeVersion is an unused SIDECARSET_VERSION for the hot-upgrade containers that start in this step.
 	HotUpgradeVersion int64
 	Now               pod.Timestamp
+
+	// These may be nil. Values returns today's values of a pod's containers.
+	Values func(*corev1.Pod) pod.Inputs `json:"-"`
+	// OthersStarting is [revision.Input.OthersStarting].
+	OthersStarting func(since pod.Timestamp) bool `json:"-"`
+	// GroupExists reports whether a group without pods may get some again.
+	GroupExists func(key string) bool `json:"-"`
+	// Spare returns how many more pods of a pod's workload may be taken down. limited is false if this one is down already,
+	// or has no workload.
+	Spare func(*corev1.Pod) (pods int, limited bool) `json:"-"`
 }
 
 // Decision holds the pod updates to apply and the status to publish.
 type Decision struct {
 	PodUpdates []PodUpdate
+	// PodsToReplace lists the pods that are down, and cannot return to the last good revision in place.
+	PodsToReplace []types.NamespacedName
 	// UsedHotUpgradeVersion means that Input.HotUpgradeVersion was assigned to a container.
 	UsedHotUpgradeVersion bool
 	minready.Requeue
-	// Failure is the failure state to store in the newest revision.
-	Failure
-	Status      kruise.Status
-	PodStatuses []PodUpdateStatus
-	Progress    Progress
+	// Groups is to be stored in the newest revision. FailedGroups lists those in which it has failed in this decision.
+	Groups       Groups
+	FailedGroups []string
+	Status       kruise.Status
+	PodStatuses  []PodUpdateStatus
+	Progress     Progress
 }
 
-// Decide reconciles one set with all pods of the node. It first advances the updates in progress, and then selects the
-// next pods to update. Each pod takes at most one step, because the next one depends on the observed result.
+// Decide reconciles one set with all pods of the node. It judges the revisions, advances the updates in progress, and
+// selects the next pods. Each pod takes at most one step, because the next one depends on the observed result.
 func Decide(in Input) Decision {
 	latest, ok := in.History.Latest()
 	if !ok {
 		return Decision{}
 	}
-	d := decider{
-		Input:     in,
-		latest:    latest,
-		options:   kruise.ExtensionOf(latest.Set),
-		hasUpdate: map[types.NamespacedName]bool{},
-		hashes:    map[*kruise.SidecarSet]string{},
+	d := newDecider(in, latest)
+	if !in.Deleted {
+		d.judgeGroups()
 	}
 	var matched []RolloutPod
 	for i := range in.Pods {
@@ -73,7 +83,6 @@ func Decide(in Input) Decision {
 	d.out.Status = countPods(matched)
 	d.out.Status.LatestRevision = latest.Name
 	if !in.Deleted {
-		d.out.Failure = d.failure()
 		d.updateNextPods(matched)
 		d.out.Progress = d.progress(matched)
 	}
@@ -92,6 +101,16 @@ type decider struct {
 	hashes    map[*kruise.SidecarSet]string // cached
 	verified  map[content]bool              // cached
 	out       Decision
+}
+
+func newDecider(in Input, latest Revision) *decider {
+	return &decider{
+		Input:     in,
+		latest:    latest,
+		options:   kruise.ExtensionOf(latest.Set),
+		hasUpdate: map[types.NamespacedName]bool{},
+		hashes:    map[*kruise.SidecarSet]string{},
+	}
 }
 
 // countPods returns the counts of a set's status.
@@ -135,6 +154,9 @@ func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
 	step := d.newPodStep(p, managed)
 	if step.advance() {
 		d.addPodUpdate(p, &step.injection, step.events...)
+	}
+	if step.needsNewPod {
+		d.out.PodsToReplace = append(d.out.PodsToReplace, p.key())
 	}
 	if !managed {
 		d.removeSidecars(p)

@@ -89,7 +89,7 @@ func (w *fakeNode) edit(spec string) {
 func (w *fakeNode) put(s *kruise.SidecarSet) {
 	w.set = kruise.WithDefaults(s)
 	require.Empty(w.t, kruise.Validate(w.set))
-	w.history = w.history.Revise(w.set, w.now.Wall)
+	w.history = w.history.Revise(w.set, w.now)
 }
 
 // annotate sets an annotation of the set.

@@ -40,11 +40,16 @@ func (s *podStep) observeStart(h *hotSidecar) startFacts {
 	// Nobody will fix the revision of an unmanaged pod, so an error such as a failed pull is final.
 	stuck := s.unmanaged && newSlot.Problem != ""
 
+	// These limits are for upgrades that are no trial, such as a way back. A trial fails by the rule for all revisions.
+	failed := overdue || keepsRestarting || stuck
+	if !s.unmanaged && slices.Contains(s.group.OnTrial, s.pod.Pod.Name) {
+		failed = s.group.Failure != nil
+	}
 	return startFacts{
-		startFailed: overdue || keepsRestarting || stuck,
+		startFailed: failed,
 		// It takes a crash, because both slots are also unready while the pod starts after a reboot.
 		outage:          newSlot.Crashed && !oldSlot.Ready,
-		policyRollsBack: s.options.OnFailure == kruise.FailRollback || s.unmanaged,
+		policyRollsBack: s.options.OnFailure != kruise.FailHold || s.unmanaged,
 	}
 }
 

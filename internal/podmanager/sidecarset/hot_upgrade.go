@@ -65,9 +65,9 @@ type observation struct {
 
 // startFacts apply before the handover, while the new slot is the standby one.
 type startFacts struct {
-	startFailed     bool // the progress deadline has passed or the new container has restarted three times; see observeStart
+	startFailed     bool // the revision has failed; see observeStart
 	outage          bool // the new container has crashed, and the old one is not ready
-	policyRollsBack bool // on-failure is Rollback, or the set no longer manages the pod
+	policyRollsBack bool // on-failure is not Hold, or the set no longer manages the pod
 }
 
 // handoverFacts apply after the handover, when the new slot is the serving one.
@@ -84,7 +84,7 @@ type rollbackFacts struct {
 	oldRestarted      bool            // the old container has restarted since the rollback began
 	oldCanBeProbed    bool            // it is ready and has a network probe; an exec probe may pass without traffic
 	oldProbe          pod.ProbeResult // its result in this round
-	oldConfigOutdated bool            // a restart would give it other ConfigMap or Secret values
+	oldConfigOutdated bool            // a restart would give it other values, as of a rotated Secret
 	restartPending    bool            // a forced restart of the serving slot has neither happened nor hit an error
 }
 
@@ -398,6 +398,14 @@ func isEmptyingSlot(state pod.HotState) bool {
 // mustCheckOldSlot reports whether a rollback has yet to make sure that the old slot serves.
 func mustCheckOldSlot(state pod.HotState) bool {
 	return state == pod.HotRevertingAfterTakeover || state == pod.HotProbingOld
+}
+
+// failedSlot returns the slot in which the new version ran, during a rollback.
+func failedSlot(slots pod.Slots) int {
+	if slots.State == pod.HotRestoring {
+		return slots.Serving
+	}
+	return slots.Standby()
 }
 
 // isDraining reports whether the standby slot's container may still be finishing its connections.

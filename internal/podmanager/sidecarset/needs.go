@@ -9,10 +9,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Injectable returns the revisions that new pods can get: the latest or its fallback, and the one that set is pinned to.
+// Injectable returns the revisions that new pods can get: the latest, the good ones, and the one that set is pinned to.
 func (h History) Injectable(set *kruise.SidecarSet) (out []*kruise.SidecarSet) {
-	if len(h) > 0 {
-		out = append(out, h.newestUsable().Set)
+	for i, r := range h {
+		if i == len(h)-1 || h.isGood(r.Name) {
+			out = append(out, r.Set)
+		}
 	}
 	if pinned, err := h.pinned(set.Spec.InjectionStrategy.Revision); err == nil && pinned != nil {
 		out = append(out, pinned.Set)
@@ -38,16 +40,25 @@ func AsPodSpec(set *kruise.SidecarSet) *corev1.PodSpec {
 	return out
 }
 
-// ColdUpgradedContainers returns the new specs of the containers that must restart to update a pod to a revision with
-// the given configuration hashes.
-func (index RevisionIndex) ColdUpgradedContainers(current pod.SidecarRevision, next Revision, hashes pod.ConfigHashes) []corev1.Container {
+// ColdUpgradedContainers returns the new specs of the containers that must restart to update a pod to a revision.
+func (index RevisionIndex) ColdUpgradedContainers(current, target pod.SidecarRevision) []corev1.Container {
 	var out []corev1.Container
-	target := pod.SidecarRevision{Name: next.Name}.WithConfigHashes(hashes)
-	for _, name := range longRunningNames(next.Set) {
-		c := kruise.FindContainer(next.Set, name)
+	for _, name := range longRunningNames(index.Of(target)) {
+		c := kruise.FindContainer(index.Of(target), name)
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !index.keepsContainer(name, current, target) {
 			out = append(out, c.Container)
 		}
 	}
 	return out
+}
+
+// TakesDown reports whether a pod has yet to stay ready after a cold upgrade, or after it got the set while it ran.
+func (index RevisionIndex) TakesDown(inj pod.Injection) bool {
+	switch {
+	case stayedReady(inj) || index.Of(inj.Revision) == nil:
+		return false
+	case inj.LastReadyRevision.IsZero():
+		return inj.IntoRunningPod
+	}
+	return len(index.ColdUpgradedContainers(inj.LastReadyRevision, inj.Revision)) > 0
 }

@@ -17,8 +17,6 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 	switch {
 	case !d.updatesPods(), strategy.Paused:
 		return
-	case d.out.Fallback != "": // the latest revision has failed
-		return
 	case d.PullingImages:
 		d.reportPulling()
 		return
@@ -42,13 +40,21 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 	}
 }
 
-// addVerification adds to a pod's rollout state what is known about its current and its target revision.
+// addVerification adds to a pod's rollout state what is known about its revisions and its workload.
 func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
 	out.CurrentVerified = p.Injection == nil || d.isVerified(p.Injection.Revision)
 	out.TargetVerified = d.isVerified(target)
-	if slices.ContainsFunc(d.out.FailedConfigs, target.Equal) {
+	if group := d.out.Groups.historyFor(p.Pod); d.out.Groups.stops(&group, d.latest.Name) {
 		out.Updatable = false
+	}
+	if d.Spare == nil || !out.Updatable || out.Updated {
+		return
+	}
+	if p.Injection == nil || len(d.Revisions.ColdUpgradedContainers(p.Injection.Revision, target)) > 0 {
+		if spare, limited := d.Spare(p.Pod); limited {
+			out.Workload, out.Spare = GroupOf(p.Pod), spare
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -15,6 +16,9 @@ import (
 type PodState struct {
 	// Pod is the pod as declared.
 	Pod *corev1.Pod
+	UID types.UID
+	// Describe returns the state of a container for package revision.
+	Describe func(container string) revision.Container `json:"-"`
 	// Injection is nil if the set is not injected into the pod.
 	Injection *pod.Injection
 	// StatusCurrent means that this agent observed the fields below after the pod's latest change.
@@ -48,8 +52,6 @@ type ContainerState struct {
 	// Exited means that the latest attempt has exited. A restart may be pending.
 	Exited bool
 	Ready  bool
-	// CrashLoops means that the container is in CrashLoopBackOff.
-	CrashLoops bool
 	// Started is the start time of the attempt that Probed applies to.
 	Started pod.Timestamp
 	// Crashed means that it last exited by itself or ran out of memory, with the current spec and sandbox. A kill, as by

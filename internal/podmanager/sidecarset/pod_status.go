@@ -20,7 +20,10 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	switch {
 	case d.targetWasRolledBack(p, inj):
 		status.State = StateRolledBack
-		status.Error = rollbackMessage(p, inj)
+		status.Error = fmt.Sprintf("revision %s %s", inj.RolledBackRevision, cmp.Or(inj.Cause, "did not become ready"))
+	case d.failureState(p) != "":
+		status.State = d.failureState(p)
+		status.Error = fmt.Sprintf("revision %s %s", d.targetRevision(p), d.out.Groups[GroupOf(p.Pod)].Failure.Cause)
 	case len(inj.ImmutableChanges) > 0:
 		status.State = StateNotUpgradable
 		status.Error = strings.Join(inj.ImmutableChanges, ", ")
@@ -40,13 +43,17 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	return status
 }
 
-func rollbackMessage(p *PodState, inj pod.Injection) string {
-	message := fmt.Sprintf("revision %s %s", inj.RolledBackRevision, cmp.Or(inj.Cause, "did not become ready"))
-	configFailed := !maps.Equal(inj.RolledBackRevision.ConfigHashes, inj.Revision.ConfigHashes)
-	if configFailed && !p.Ready {
-		message += "; earlier values are not stored, so revert the ConfigMap or Secret"
+// failureState returns the state of a pod that is held, or in which the latest revision has failed. It is "" for any other.
+func (d *decider) failureState(p *PodState) string {
+	group := d.out.Groups[GroupOf(p.Pod)]
+	switch failure := group.Published(); {
+	case failure == nil:
+	case slices.Contains(group.Held, p.Pod.Name):
+		return StateFailed
+	case failure.Pod == p.Pod.Name:
+		return StateRolledBack
 	}
-	return message
+	return ""
 }
 
 // describeSlots returns the value of [PodUpdateStatus.Slots].

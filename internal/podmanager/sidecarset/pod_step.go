@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -21,6 +22,7 @@ type podStep struct {
 	decider *decider
 	pod     *PodState
 	options kruise.Extension
+	group   revision.History // of the pod's group, after this decision
 	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
 	unmanaged bool
 
@@ -30,10 +32,14 @@ type podStep struct {
 	rollbackRequested bool
 	// restored lists the sidecars that failed after the handover, and so already have their previous revision again.
 	restored []string
+	// needsNewPod means that the pod cannot return to the last good revision in place.
+	needsNewPod bool
 }
 
 func (d *decider) newPodStep(p *PodState, managed bool) *podStep {
-	return &podStep{decider: d, pod: p, options: d.optionsFor(p), unmanaged: !managed, injection: *p.Injection}
+	return &podStep{
+		decider: d, pod: p, options: d.optionsFor(p), group: d.out.Groups.historyFor(p.Pod), unmanaged: !managed, injection: *p.Injection,
+	}
 }
 
 // advance takes the next step of an update in progress, and reports whether the injection state has changed.
@@ -46,7 +52,8 @@ func (s *podStep) advance() (changed bool) {
 	if s.unmanaged {
 		return changed
 	}
-	if s.isOnTrial() && s.judgeRevision() {
+	changed = changed || s.followChoice()
+	if s.isOnTrial() && s.trackReadiness() {
 		changed = true
 	}
 	return s.trackImmutableChanges() || changed
@@ -185,9 +192,9 @@ func (s *podStep) isOnTrial() bool {
 	return !stayedReady(s.injection) && !s.pod.Suspended && s.decider.slotsConsistent(s.injection)
 }
 
-// judgeRevision records whether the pod stays ready with its revision, and acts on a failure. The state machine judges
-// a hot upgrade itself, so the pod's ready time and its deadline are only checked after that has finished.
-func (s *podStep) judgeRevision() (changed bool) {
+// trackReadiness records whether the pod stays ready with its revision, which sets the pace of the rollout. Its deadline
+// only reports a pod that holds up the rollout although no revision fails. Both begin after a hot upgrade.
+func (s *podStep) trackReadiness() (changed bool) {
 	inj := &s.injection
 	ready := s.isReadyWithRevision()
 	changed = s.trackReadySince(ready)
@@ -197,15 +204,19 @@ func (s *podStep) judgeRevision() (changed bool) {
 		inj.Failed = false
 		return true
 	}
-	deadlineRuns := !ready && !inj.Failed && !hotUpgrading(*inj)
+	deadlineRuns := !ready && !inj.Failed && !hotUpgrading(*inj) && !s.awaitsVerdict()
 	if deadlineRuns && s.deadlinePassed(inj.AssignedAt) {
-		s.missDeadline()
+		inj.Failed = true
+		s.warnf(reasonFailed,
+			"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", inj.Revision, s.decider.Name)
 		return true
 	}
-	if changed || s.rollbackRequested {
-		return changed
-	}
-	return s.fallBack()
+	return changed
+}
+
+// awaitsVerdict reports whether the deadline of the revision, which begins a little later, has yet to pass.
+func (s *podStep) awaitsVerdict() bool {
+	return s.group.DeadlineRuns() && !s.elapsed(s.group.Evidence.StartingSince, s.options.Deadline)
 }
 
 // isReadyWithRevision reports whether the whole pod is ready, and the update of the set's containers is complete.

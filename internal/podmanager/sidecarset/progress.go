@@ -2,7 +2,9 @@ package sidecarset
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -27,6 +29,9 @@ const stateStopped = "Stopped"
 
 // progress describes the rollout by its worst pod.
 func (d *decider) progress(matched []RolloutPod) Progress {
+	if failed := d.failedProgress(); failed.State != "" {
+		return failed
+	}
 	statuses := map[types.NamespacedName]PodUpdateStatus{}
 	for _, status := range d.out.PodStatuses {
 		statuses[status.Key] = status
@@ -57,10 +62,6 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 
 // progressAt describes a rollout in terms of the pod that failed or that blocks it.
 func (d *decider) progressAt(state string, status PodUpdateStatus, message string) Progress {
-	if failed := d.failedRevision(); state == StateOld && failed != "" { // the pod in which it failed may be gone
-		message += "; revision " + failed + " failed; edit or restart the set to continue the rollout"
-		return Progress{State: StateFailed, Message: message}
-	}
 	out := Progress{State: state, Message: message, Pod: status.Key}
 	switch {
 	case state == stateStopped:
@@ -77,15 +78,30 @@ func (d *decider) progressAt(state string, status PodUpdateStatus, message strin
 	return out
 }
 
-// failedRevision names the revision that has stopped the rollout, or returns "".
-func (d *decider) failedRevision() string {
-	switch {
-	case len(d.out.FailedConfigs) > 0:
-		return d.out.FailedConfigs[0].String()
-	case d.out.Fallback != "":
-		return d.latest.Name
+// failedProgress describes the first group in which the latest revision has failed. It is zero if there is none.
+func (d *decider) failedProgress() Progress {
+	for _, key := range slices.Sorted(maps.Keys(d.out.Groups)) {
+		group := d.out.Groups[key]
+		if group.Failure == nil {
+			continue
+		}
+		namespace, _, _ := strings.Cut(key, "/")
+		status := d.out.Status
+		out := Progress{
+			State:   StateRolledBack,
+			Message: fmt.Sprintf("%s; %d of %d pods ready", DescribeFailure(d.latest.Set, group), status.ReadyPods, status.MatchedPods),
+			Pod:     types.NamespacedName{Namespace: namespace, Name: group.Failure.Pod},
+			Failure: group.Published(),
+		}
+		switch {
+		case group.Failure.Waiting:
+			out.State = StateUpdating
+		case len(group.Held) > 0:
+			out.State = StateFailed
+		}
+		return out
 	}
-	return ""
+	return Progress{}
 }
 
 // waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress

@@ -19,11 +19,16 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // Revision is a stored version of the fields that a set injects, like a ControllerRevision.
 type Revision struct {
-	Failure
+	// Groups is set only in the latest revision.
+	Groups Groups `json:"groups,omitempty"`
+	// Fallback and FailedConfigs are how releases before Groups stored a failure. They are only read.
+	Fallback      string                `json:"fallback,omitempty"`
+	FailedConfigs []pod.SidecarRevision `json:"failedValues,omitempty"`
 
 	Name string `json:"name"`
 	// Number orders the revisions of a set. A reused revision gets a new, highest number.
@@ -65,22 +70,22 @@ func revisionName(set *kruise.SidecarSet) string {
 }
 
 // Revise returns the history with set as its latest revision. An equal older revision is reused.
-func (h History) Revise(set *kruise.SidecarSet, now time.Time) History {
+func (h History) Revise(set *kruise.SidecarSet, now pod.Timestamp) History {
 	name := revisionName(set)
-	next := Revision{Name: name, Number: 1, CustomVersion: set.Spec.CustomVersion, Created: now, Set: set}
+	next := Revision{Name: name, Number: 1, CustomVersion: set.Spec.CustomVersion, Created: now.Wall, Set: set}
 	out := slices.Clone(h)
 	if at := h.index(name); at >= 0 {
 		next.Created = out[at].Created
 		if at == len(out)-1 { // an edit that injects nothing else, such as of the strategy, does not retry a failed revision
-			next.Number = out[at].Number
-			next.Failure = out[at].Failure
-			out[at] = next
+			out[at].CustomVersion, out[at].Set = next.CustomVersion, set
 			return out
 		}
 		out = slices.Delete(out, at, at+1)
 	}
 	if last, ok := h.Latest(); ok {
 		next.Number = last.Number + 1
+		next.Groups = last.Groups.declare(name, now)
+		out[len(out)-1].Groups = nil
 	}
 	return append(out, next)
 }
@@ -102,7 +107,7 @@ func (h History) Trim(used map[string]bool) History {
 	}
 	excess := len(h) - limit
 	return slices.DeleteFunc(slices.Clone(h), func(r Revision) bool {
-		if excess <= 0 || used[r.Name] || slices.Contains(forNewPods, r.Name) {
+		if excess <= 0 || used[r.Name] || slices.Contains(forNewPods, r.Name) || h.isGood(r.Name) {
 			return false
 		}
 		excess--
@@ -184,7 +189,7 @@ func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 	if !ok {
 		return Version{}, fmt.Errorf("the SidecarSet has no revision")
 	}
-	newest := h.newestUsable()
+	newest := h.newestUsable(p)
 	pinned, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision)
 	switch {
 	case err != nil:
@@ -195,13 +200,25 @@ func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 	return Version{Set: pinned.Set, Revision: pinned.Name}, nil
 }
 
-// newestUsable returns the newest revision, or its fallback. The history must not be empty.
-func (h History) newestUsable() Revision {
+// newestUsable returns the newest revision or, if that has failed, the last good one. The history must not be empty.
+func (h History) newestUsable(p *corev1.Pod) Revision {
 	latest := h[len(h)-1]
-	if at := h.index(latest.Fallback); at >= 0 {
+	group := latest.Groups.historyFor(p)
+	reached := !latest.Groups.stops(&group, latest.Name)
+	if at := h.index(group.LastGood().Template); at >= 0 && group.Choose(p.Name, reached) == revision.UseGood {
 		return h[at]
 	}
 	return latest
+}
+
+// isGood reports whether some group can return to the named revision.
+func (h History) isGood(name string) bool {
+	for _, group := range h[len(h)-1].Groups {
+		if group.IsGood(name) {
+			return true
+		}
+	}
+	return false
 }
 
 // WillUpdate reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
@@ -209,7 +226,7 @@ func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet) bool {
 	latest, _ := h.Latest()
 	strategy := &latest.Set.Spec.UpdateStrategy
 	switch {
-	case strategy.Type == kruise.NotUpdate, strategy.Paused, latest.Fallback != "": // the rollout is not running
+	case strategy.Type == kruise.NotUpdate, strategy.Paused, h.newestUsable(p).Name != latest.Name: // the rollout is not running
 		return false
 	case !inRollout(strategy, p.Labels), Partition(strategy.Partition, 1) > 0: // it may skip this pod
 		return false

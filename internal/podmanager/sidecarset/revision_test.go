@@ -18,7 +18,7 @@ func revised(t *testing.T, h sidecarset.History, spec string) sidecarset.History
 	t.Helper()
 	s := setOf(t, spec)
 	s.Name = setName
-	return h.Revise(kruise.WithDefaults(s), startTime)
+	return h.Revise(kruise.WithDefaults(s), pod.Timestamp{Wall: startTime})
 }
 
 func revisionNumbers(h sidecarset.History) []int64 {

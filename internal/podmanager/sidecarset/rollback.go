@@ -1,66 +1,62 @@
 package sidecarset
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
-// This file has the ways in which a pod returns to an earlier revision. doc.go says when each applies.
+// A pod goes back when package revision chooses the good revision for it, or when its hot upgrade fails.
 
-// missDeadline fails the pod's revision, and rolls it back if the set asks for that.
-func (s *podStep) missDeadline() {
-	s.injection.Failed = true
-	s.warnf(reasonFailed,
-		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", s.injection.Revision, s.decider.Name)
-	if s.options.OnFailure == kruise.FailRollback {
-		s.rollBackToLastReady()
+// followChoice returns a pod that does not serve to the last good revision, and allows the retry of a failed hot upgrade.
+func (s *podStep) followChoice() (changed bool) {
+	d, inj := s.decider, &s.injection
+	if !inj.RolledBackRevision.IsZero() && isRetried(&s.group, *inj) {
+		inj.RolledBackRevision, inj.Cause = pod.SidecarRevision{}, ""
+		return true
 	}
-}
-
-// rollBackToLastReady returns the pod to the last revision with which it stayed ready, if there is one.
-func (s *podStep) rollBackToLastReady() {
-	d := s.decider
-	failed, good := s.injection.Revision, s.injection.LastReadyRevision
-	if d.Revisions.Of(good) == nil {
-		return
+	if s.group.Choose(s.pod.Pod.Name, true) == revision.UseDesired || !s.pod.StatusCurrent || hotUpgrading(*inj) || s.isReadyWithRevision() {
+		return false
 	}
-	// If only the configuration differs, there is nothing to restore: earlier ConfigMap and Secret data is not stored.
-	if d.hash(d.Revisions.Of(good)) == d.hash(d.Revisions.Of(failed)) {
-		return
+	good := s.lastGoodRevision()
+	if d.Revisions.Of(good) == nil || good.Equal(inj.Revision) || s.group.Proves(new(d.podToJudge(s.pod))) {
+		return false // pins restore other images and values of the same revision
+	}
+	if !s.canReturnInPlace(d.Revisions.Of(good)) {
+		s.needsNewPod = runsForever(s.pod.Pod)
+		return false
 	}
 	s.assignRevision(good)
-	s.markRolledBack(failed)
-	s.warnf(reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good.Name, d.Name)
-}
-
-// fallBack repairs a pod that was created with the latest revision before that failed in another pod. It has no
-// revision of its own to return to, so it gets the one that new pods get now. The failure policy does not matter.
-func (s *podStep) fallBack() (changed bool) {
-	d := s.decider
-	failed, fallback := s.injection.Revision, pod.SidecarRevision{Name: d.latest.Fallback}
-	switch {
-	case d.Revisions.Of(fallback) == nil: // the latest revision has not failed
-		return false
-	case !failed.Equal(d.targetRevision(s.pod)), !s.neverBecameReady():
-		return false
-	case !d.updatesPods(), len(d.blockingFields(s.pod, s.injection, d.Revisions.Of(fallback))) > 0:
-		return false
-	}
-	s.assignRevision(fallback)
-	s.markRolledBack(failed)
-	s.warnf(reasonRolledBack, "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
-		failed, d.Name, fallback)
+	s.warnf(reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good, d.Name)
 	return true
 }
 
-// neverBecameReady reports whether the pod is unready, has never stayed ready, and has no other repair under way.
-func (s *podStep) neverBecameReady() bool {
-	unready := s.pod.StatusCurrent && !s.pod.Ready
-	repairing := !s.injection.RolledBackRevision.IsZero() || hotUpgrading(*s.pod.Injection)
-	return unready && s.injection.LastReadyRevision.IsZero() && !repairing
+func (s *podStep) lastGoodRevision() pod.SidecarRevision {
+	good := s.group.LastGood()
+	hashes := pod.ConfigHashes{}
+	for name, current := range s.injection.Revision.ConfigHashes {
+		hashes[name] = cmp.Or(good.Containers[name].ConfigHash, current)
+	}
+	return pod.SidecarRevision{Name: good.Template}.WithConfigHashes(hashes)
+}
+
+// canReturnInPlace is false if the pod was created with the failed revision, and has parts of it that no update changes.
+func (s *podStep) canReturnInPlace(good *kruise.SidecarSet) bool {
+	d, inj := s.decider, s.injection
+	if inj.Base.Name != inj.Revision.Name {
+		return true
+	}
+	regularInits := func(set *kruise.SidecarSet) []kruise.Container {
+		return slices.DeleteFunc(slices.Clone(set.Spec.InitContainers), kruise.IsNative)
+	}
+	sameInits := apiequality.Semantic.DeepEqual(regularInits(d.Revisions.Of(inj.Base)), regularInits(good))
+	return sameInits && d.updatesPods() && len(d.blockingFields(s.pod, inj, good)) == 0
 }
 
 // rollBackHotUpgrade returns the pod to the revision of its serving slots after a hot upgrade has failed. That includes

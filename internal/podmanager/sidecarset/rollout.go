@@ -25,6 +25,7 @@ func SelectPodsToUpdate(strategy *kruise.UpdateStrategy, pods []RolloutPod) []ty
 		}
 	}
 	var out []types.NamespacedName
+	takenDown := map[string]int{} // by workload
 	for _, p := range candidates {
 		switch {
 		case len(out) >= limit:
@@ -32,8 +33,11 @@ func SelectPodsToUpdate(strategy *kruise.UpdateStrategy, pods []RolloutPod) []ty
 		case p.isExemptFromBudget():
 		case budget <= 0, p.Suspended: // a stopped pod cannot become ready with the new revision
 			continue
+		case p.Workload != "" && takenDown[p.Workload] >= p.Spare:
+			continue
 		default:
 			budget--
+			takenDown[p.Workload]++
 		}
 		out = append(out, p.Key)
 	}

@@ -33,6 +33,9 @@ type RolloutPod struct {
 	CurrentVerified bool
 	TargetVerified  bool
 
+	// Workload is set if the update would take down a pod of that workload, which can lose Spare more pods.
+	Workload string
+	Spare    int
 	// The remaining fields order the pods.
 	ReadySince time.Time
 	Phase      corev1.PodPhase
@@ -60,7 +63,7 @@ func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 
 	out := newRolloutPod(p)
 	out.Updated = d.isUpdated(p, inj)
-	out.RolledBack = d.targetWasRolledBack(p, inj)
+	out.RolledBack = d.targetWasRolledBack(p, inj) || d.failureState(p) == StateRolledBack
 	out.Updatable = reportIsCurrent && d.acceptsRevision(p, inj)
 
 	serves := p.Ready && p.Phase == corev1.PodRunning

@@ -52,7 +52,6 @@ func (v PodView) container(status *corev1.ContainerStatus) ContainerState {
 	observed, _ := v.Observed.Latest(status.Name)
 	out := ContainerState{
 		RunsCurrentSpec: containerstate.RunsCurrentSpec(v.Pod, v.Observed, status.Name),
-		CrashLoops:      containerstate.CrashLoops(v.WaitingReasons, status.Name),
 		Exited:          observed.State == pod.StateExited,
 		Ready:           status.Ready,
 		Restarts:        status.RestartCount,

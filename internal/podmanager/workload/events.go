@@ -13,15 +13,15 @@ import (
 const (
 	eventStarted  = "RolloutStarted"
 	eventComplete = "RolloutComplete"
-	eventFailed   = "RolloutFailed"
 )
 
 // recordEvents records each milestone of a rollout once.
 func (r *reconciler) recordEvents() {
 	rollout := r.rollout
 	status := &r.out.Status
-	if rollout.FailedPod != "" {
-		return // rollBack records its own event
+	if r.failed() {
+		r.recordOnce(corev1.EventTypeWarning, rollout.History.EventReason(), "Revision %s: %s", r.declared.hash, r.describeFailure())
+		return
 	}
 	if status.Reason == apps.ReasonPaused {
 		return
@@ -32,8 +32,6 @@ func (r *reconciler) recordEvents() {
 	switch {
 	case status.Reason == apps.ReasonProgressDeadlineExceeded:
 		r.recordOnce(corev1.EventTypeWarning, apps.ReasonProgressDeadlineExceeded, "%s", status.Message)
-	case rollout.Failed && !rollout.hasRecorded(apps.ReasonProgressDeadlineExceeded):
-		r.recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", r.declared.hash)
 	case status.Reason == apps.ReasonPartitioned:
 		r.recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", r.declared.hash, status.Message)
 	case rollout.Complete && len(rollout.RecordedEvents) > 0: // a rollout that an earlier release completed has none

@@ -14,8 +14,8 @@ type reconciler struct {
 	out     *Decision
 	rollout *Rollout // points into out
 
-	// The three revisions. See the package comment.
-	declared, current, target revision
+	// See the package comment. good is the current version until some revision is good.
+	declared, current, good, target version
 	// regular holds the replicas by ordinal, without the surge pod.
 	regular []*replica
 	surge   *replica
@@ -28,15 +28,15 @@ func decideReplicas(in Input) Decision {
 	out := Decision{State: in.State}
 	r := newReconciler(&in, &out)
 
-	// Step 1: Find the current and the target revision.
-	r.trackRevisions()
+	// Step 1: Judge the revisions, and find the target.
+	r.judgeRevisions()
+	r.chooseTarget()
 
 	// Step 2: Find the available pods.
 	r.observe()
 	r.findSubstitutePods()
 
-	// Step 3: Record the progress of the rollout. A rollback changes the target.
-	r.trackFailure()
+	// Step 3: Record the progress of the rollout.
 	r.trackCompletion()
 	r.trackDeadline()
 	r.trackPostponement()
@@ -55,6 +55,7 @@ func decideReplicas(in Input) Decision {
 
 	// Step 7: Report.
 	out.Status = r.status()
+	out.Disruption = r.disruption()
 	r.recordEvents()
 	return out
 }

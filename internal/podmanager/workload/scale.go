@@ -17,8 +17,8 @@ func (r *reconciler) assignMissingPods() {
 		// nor waits for its predecessors, because both would stop it.
 		orphanRuns, orphanHasTarget := r.in.RunsAsOrphan(r.target.pod(rep.ordinal))
 		chosen := r.target
-		if r.startsAtCurrent(i) && !orphanHasTarget {
-			chosen = r.current
+		if !orphanHasTarget {
+			chosen = r.versionForMissingPod(i)
 		}
 		rep.assign(chosen.pod(rep.ordinal), chosen.id)
 		if r.ordered && !orphanRuns {
@@ -27,25 +27,27 @@ func (r *reconciler) assignMissingPods() {
 	}
 }
 
-// startsAtCurrent reports whether the missing pod of r.regular[i] is created with the current revision instead of the
-// target.
-func (r *reconciler) startsAtCurrent(i int) bool {
-	switch {
+// versionForMissingPod returns the version with which the missing pod of r.regular[i] is created.
+func (r *reconciler) versionForMissingPod(i int) version {
+	switch rep := r.regular[i]; {
+	case r.isHeld(r.declared.name(rep.ordinal)):
+		return r.declared
 	case r.onDelete:
-		return false // deleting a pod is how the user updates it
-	case r.regular[i].updateDisabled:
-		return true // paused, or below the partition
-	case r.rollout.Failed || r.rollout.Postponed:
-		return true // the target is known not to work, or not to start
+		return r.target // deleting a pod is how the user updates it
+	case rep.updateDisabled:
+		return r.current // paused, or below the partition
+	case r.rollout.Postponed:
+		return r.good // the target cannot start
 	case r.recreate:
-		return false // two revisions must not run together
+		return r.target // two revisions must not run together
 	case !r.onTrial(r.target.id) || r.rollout.Replicas == 0:
-		return false // the target is verified, or there is no working revision to protect
+		return r.target // it is verified, or no pod served before
 	case i < r.rollout.Replicas:
-		return true // deleting pods must not spread an update that may be bad
+		return r.good // deleting pods must not spread an update that may be bad
+	case apps.KindOf(r.in.Workload) == "Deployment":
+		return r.good // in a scale-up during a trial, only a Deployment adds old pods, as it does in Kubernetes
 	}
-	// A scale-up during a trial. Only a Deployment adds pods of the old revision, as it does in Kubernetes.
-	return apps.KindOf(r.in.Workload) == "Deployment"
+	return r.target
 }
 
 // addRegularPods adds the regular pods to the decision. An ordered workload starts a pod only when its predecessors are

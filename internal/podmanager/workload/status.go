@@ -17,10 +17,11 @@ func (r *reconciler) status() apps.Status {
 	case status.Replicas == 0:
 		status.Reason = apps.ReasonScaledDown
 		status.Message = r.nodeMismatch
-	case r.rollout.FailedPod != "":
-		status.Reason = apps.ReasonRolledBack
-		status.Message = r.rollout.rollbackMessage()
-		status.Pod = r.rollout.FailedPod
+	case r.failed():
+		status.Reason = r.failureReason()
+		status.Message = fmt.Sprintf("%s; %d of %d pods available", r.describeFailure(), status.Available, status.Replicas)
+		status.Failure = r.rollout.History.Published()
+		status.Pod = r.rollout.History.Failure.Pod
 	case r.anyRegular(isUnavailable) || r.anyRegular(r.outdated):
 		r.describeWait(&status, progress)
 	case status.Updated == status.Replicas:
@@ -91,11 +92,16 @@ func (r *reconciler) describeWait(status *apps.Status, progress string) {
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}
-	// Once the failed pod is gone, no pod can verify the revision, so waiting for the deadline is pointless.
-	if r.rollout.Failed && !slices.ContainsFunc(r.all(), r.updated) {
-		status.Reason = apps.ReasonProgressDeadlineExceeded
-		status.Message = progress + "; the revision failed, and is tried again after an edit or `nodelet restart`"
+}
+
+func (r *reconciler) failureReason() string {
+	switch history := &r.rollout.History; {
+	case history.Failure.Waiting:
+		return apps.ReasonUpdating
+	case len(history.Held) > 0:
+		return apps.ReasonProgressDeadlineExceeded // the only reason by which kubectl recognizes a failure
 	}
+	return apps.ReasonRolledBack
 }
 
 // unavailablePods returns the desired pods that are not available, with the surge pod last.

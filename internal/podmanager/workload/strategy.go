@@ -29,14 +29,11 @@ type strategy struct {
 	paused, onDelete, recreate bool
 	// ordered pods start and stop one after another.
 	ordered bool
-	// deadline is how long a rollout may go without progress, zero for no limit.
+	// deadline is how long a rollout may go without progress before the status reports that, zero for no limit.
 	deadline time.Duration
 	// nodeMismatch is why a DaemonSet has no pod on this node.
 	nodeMismatch string
 }
-
-// daemonSetDeadline applies to a DaemonSet with maxSurge, which has no field for it. It is a Deployment's default.
-const daemonSetDeadline = 10 * time.Minute
 
 func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	switch o := o.(type) {
@@ -111,7 +108,7 @@ func daemonSetStrategy(daemonSet *appsv1.DaemonSet, node *corev1.Node) strategy 
 	hasMaxSurge := rolling != nil && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0
 	if hasMaxSurge && !s.onDelete {
 		s.maxUnavailable = 0
-		s.deadline = daemonSetDeadline
+		s.deadline = defaultDeadline
 	}
 	s.nodeMismatch = nodeMismatch(&spec.Template.Spec, node)
 	if s.nodeMismatch != "" {

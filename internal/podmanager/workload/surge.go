@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -38,9 +37,7 @@ func (r *reconciler) checkSurge() {
 		return
 	}
 	r.rollout.InPlace = true
-	r.out.recordEvent(corev1.EventTypeWarning, "SurgeSkipped", fmt.Sprintf(
-		"Updating in place without a surge pod, because %s. The previous revision is restored if the new one is not available within %s",
-		why, r.deadline))
+	r.out.recordEvent(corev1.EventTypeWarning, "SurgeSkipped", "Updating in place without a surge pod, because "+why)
 }
 
 // addSurgePod adds the surge pod to the decision for as long as it is needed.
@@ -48,6 +45,8 @@ func (r *reconciler) addSurgePod() {
 	switch {
 	case r.surgeCoversReplica():
 		// Updating or removing it would take down the pod that serves.
+	case r.failed() && r.surge.exists && r.isHeld(r.surge.Pod.Name):
+		// It stays for inspection.
 	case r.rolloutNeedsSurge():
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
@@ -79,6 +78,5 @@ func (r *reconciler) rolloutNeedsSurge() bool {
 		return false // a stopped workload runs nothing
 	}
 	// If the target is already failing, a new surge pod would only repeat the attempt.
-	failing := r.rollout.Failed || r.anyRegular(r.updatedButUnavailable)
-	return r.surge.exists || !failing
+	return r.surge.exists || !r.anyRegular(r.updatedButUnavailable)
 }

@@ -53,7 +53,7 @@ func (r *reconciler) totalBudget() budget {
 	case !r.usesSurge():
 		limit := max(1, r.maxUnavailable) // maxUnavailable is 0 here if the surge pod could not run
 		return budget{downtime: limit, updates: limit}
-	case r.updated(r.surge) && r.surge.available:
+	case r.updated(r.surge) && r.surge.available && !r.surge.SidecarsUpdating:
 		return budget{downtime: 1, updates: 1}
 	case !r.updated(r.surge) && r.surgeCoversReplica():
 		// The surge pod of an earlier rollout still serves, so the unavailable pod tries the target instead.
@@ -65,14 +65,11 @@ func (r *reconciler) totalBudget() budget {
 // remainingBudget returns the total budget, less what unavailable pods already use.
 func (r *reconciler) remainingBudget() budget {
 	remaining := r.totalBudget()
-	if r.rollout.Failed && r.target.id == r.declared.id {
-		remaining.updates = 0 // a failed revision reaches no further pod, but a rollback does
-	}
 	if r.ordered && len(r.surplus()) > 0 {
 		remaining.downtime = 0 // like the StatefulSet controller, scale down first
 	}
 	for _, rep := range r.regular {
-		if !rep.available && !r.awaitsEarlierUpdate(rep) {
+		if rep.SidecarsUpdating || !rep.available && !r.awaitsEarlierUpdate(rep) {
 			remaining.downtime--
 		}
 		if r.updatedButUnavailable(rep) && !rep.awaitsPredecessors {
@@ -98,7 +95,7 @@ func (r *reconciler) rank(rep *replica) int {
 		return 0 // its revision has never worked
 	case !rep.ready() && rep.revision != r.current.id:
 		return 1 // it is down, with the revision of an unfinished rollout
-	case !rep.ready():
+	case !rep.ready() || rep.SidecarsUpdating:
 		return 2 // it is down, but may recover
 	case r.awaitsEarlierUpdate(rep) || rep.Postponed:
 		return 3 // it serves, but was already chosen for an update
@@ -108,7 +105,9 @@ func (r *reconciler) rank(rep *replica) int {
 
 // serves reports whether updating a pod would take a working one down. Readiness alone is not enough: without a probe, a
 // program that is about to crash is ready.
-func (r *reconciler) serves(rep *replica) bool { return rep.ready() && r.verified(rep.revision) }
+func (r *reconciler) serves(rep *replica) bool {
+	return rep.ready() && r.verified(rep.revision) && !rep.SidecarsUpdating
+}
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
 func (r *reconciler) awaitsEarlierUpdate(rep *replica) bool {
@@ -131,7 +130,7 @@ func (r *reconciler) exemptFromBudget(rep *replica) bool {
 	if r.onlyLabelsDiffer(rep) {
 		return true // nothing restarts
 	}
-	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting {
+	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.failed() {
 		return !r.serves(rep) // the target is known to work
 	}
 	return !rep.ready() && !r.verified(rep.revision) // there is nothing to lose
@@ -157,4 +156,22 @@ func (r *reconciler) targetFor(rep *replica) *corev1.Pod {
 		p.Annotations[pod.RestartOnLowerMemoryLimitAnnotation] = "true"
 	}
 	return p
+}
+
+// Disruption is the budget that a workload shares with its SidecarSets.
+type Disruption struct {
+	// Max is how many pods they may take down together, or 0 for no limit.
+	Max int
+	// Pods names those that the workload's own rollout has taken down.
+	Pods []string
+}
+
+func (r *reconciler) disruption() Disruption {
+	out := Disruption{Max: max(1, r.maxUnavailable)}
+	for _, rep := range r.regular {
+		if r.updatedButUnavailable(rep) && !rep.servesOldVersion && !rep.Stopped && r.updating() {
+			out.Pods = append(out.Pods, rep.Pod.Name)
+		}
+	}
+	return out
 }

@@ -1,14 +1,18 @@
 package workload
 
 import (
+	"maps"
+	"reflect"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -26,8 +30,8 @@ type OwnedPod struct {
 	Stopped bool
 	// Unobserved means that the status is the stored one: the runtime has not been inspected yet.
 	Unobserved bool
-	// CrashLoops means that a container of this version keeps exiting.
-	CrashLoops bool
+	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
+	SidecarsUpdating bool
 	// Postponed means that a later version is desired and cannot start yet. Pod is then the version that runs.
 	Postponed bool
 	// ReadySince is zero for a pod that is not ready. InspectedAt is when the runtime last confirmed its status.
@@ -39,6 +43,16 @@ type OwnedPod struct {
 	Created, FinishedAt pod.Timestamp
 	// Restarts is the sum of its containers' restart counts.
 	Restarts int32
+
+	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
+	UID              types.UID
+	Suspended, Gated bool
+	Containers       []revision.Container
+}
+
+// SamePods reports whether a decision would be the same for two sets of pods.
+func SamePods(a, b map[string]OwnedPod) bool {
+	return maps.EqualFunc(a, b, func(x, y OwnedPod) bool { return x.Pod == y.Pod && reflect.DeepEqual(x, y) })
 }
 
 func (p *OwnedPod) ready() bool { return !p.ReadySince.IsZero() }
@@ -60,6 +74,10 @@ type Input struct {
 	Now  pod.Timestamp
 	// PodNameSuffix follows the name of the workload in the names of its pods. See [PodNameSuffixes].
 	PodNameSuffix string
+	// Values are those that the declared template reads today.
+	Values pod.Inputs
+	// OthersStarting is [revision.Input.OthersStarting].
+	OthersStarting func(since pod.Timestamp) bool
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
 	ConfigHash pod.ConfigHashFunc
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
@@ -78,6 +96,9 @@ type Decision struct {
 	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
+	// Failed means that the declared revision has failed in this reconcile.
+	Failed     bool
+	Disruption Disruption
 }
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }

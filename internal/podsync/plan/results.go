@@ -233,4 +233,10 @@ func pullKey(image string) string { return pullPrefix + image }
 // IsPullFailure reports whether f is an image pull failure. f may be nil.
 func IsPullFailure(f *pod.Failure) bool { return f != nil && isPullKey(f.Key) }
 
+// IsPullFailureOf is IsPullFailure for one image.
+func IsPullFailureOf(f *pod.Failure, image string) bool { return f != nil && f.Key == pullKey(image) }
+
+// IsCreateFailure reports whether f is a failure to create a container. f may be nil.
+func IsCreateFailure(f *pod.Failure) bool { return f != nil && f.Key == createKey }
+
 func isPullKey(key string) bool { return strings.HasPrefix(key, pullPrefix) }

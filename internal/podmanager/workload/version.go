@@ -17,8 +17,8 @@ import (
 // restartedAt is the annotation that `kubectl rollout restart` sets.
 const restartedAt = "kubectl.kubernetes.io/restartedAt"
 
-// revision is a version of a workload's pods.
-type revision struct {
+// version is the template of a revision.
+type version struct {
 	template
 	// id is the result of [RevisionOf] for each of the pods.
 	id string
@@ -104,7 +104,7 @@ func NeedsReplacement(o apps.Object, before, after *corev1.Pod) bool {
 }
 
 // declaredRevision returns the revision that the manifest and the latest restart request ask for.
-func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
+func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	p := in.template(in.Workload, spec).pod(0)
 	token := in.State.Restart
 	if at := spec.Annotations[restartedAt]; at != "" && token == "" {
@@ -116,7 +116,7 @@ func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
 	if configHashes := pod.FormatConfigHashes(p, in.ConfigHash); configHashes != "" {
 		p.Annotations[pod.ConfigHashAnnotation] = configHashes
 	}
-	return in.revision(templateFrom(p))
+	return in.version(templateFrom(p))
 }
 
 // templateFrom returns a template for more pods of the revision of p.
@@ -126,13 +126,13 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	return t
 }
 
-// revision returns the revision for a template from templateFrom.
-func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
+// version returns the version for a template from templateFrom.
+func (in *Input) version(spec *corev1.PodTemplateSpec) version {
 	t := template{owner: in.Workload, spec: spec, suffix: in.PodNameSuffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
 	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
 		t.hash = spec.Labels[appsv1.ControllerRevisionHashLabelKey]
 	}
-	return revision{template: t, id: RevisionOf(t.pod(0))}
+	return version{template: t, id: RevisionOf(t.pod(0))}
 }
 
 // withRefreshedAnnotations refreshes a pod's source annotations without changing its revision. It returns p itself unless its
@@ -154,4 +154,14 @@ func (in *Input) withRefreshedAnnotations(p *corev1.Pod) *corev1.Pod {
 		}
 	}
 	return p
+}
+
+// withStopRequestOf returns a stored version with the declared one's request to stop, which is no part of a revision.
+func (v version) withStopRequestOf(declared version) version {
+	v.spec = new(*v.spec)
+	v.spec.Annotations = withoutKeys(v.spec.Annotations, pod.StoppedAnnotation)
+	if value, given := declared.spec.Annotations[pod.StoppedAnnotation]; given {
+		v.spec.Annotations[pod.StoppedAnnotation] = value
+	}
+	return v
 }

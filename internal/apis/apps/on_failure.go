@@ -1,0 +1,11 @@
+package apps
+
+// OnFailureAnnotation, on a workload or a SidecarSet, says what happens to the pods in which a revision has failed. Without
+// it, they return to the last good revision unless they may have migrated data.
+const OnFailureAnnotation = "nodelet.dev/on-failure"
+
+// The values of OnFailureAnnotation.
+const (
+	OnFailureHold     = "Hold"     // they stay as they are
+	OnFailureRollback = "Rollback" // they return regardless of their data
+)

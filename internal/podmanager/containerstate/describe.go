@@ -1,0 +1,183 @@
+package containerstate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// Report is a worker's latest report, with the version of the pod that the worker has been given.
+type Report struct {
+	podsync.Report
+	// Current is false until the worker has reported on that version. Its errors may then concern the previous one.
+	Current bool
+	// Objects may be nil.
+	Objects values.Objects
+	HashKey values.Key
+}
+
+// Describe returns the state of a container, by which its revision is judged.
+func (r *Report) Describe(name string) revision.Container {
+	out := revision.Container{Name: name, NameInPod: name}
+	spec, kind := pod.Find(&r.Pod.Spec, name)
+	if spec == nil {
+		return out
+	}
+	out.Image = spec.Image
+	out.SpecHash = pod.WholeContainerHash(spec)
+	out.Init = kind == pod.KindInit
+	out.HasData = writesData(&r.Pod.Spec, spec)
+	r.addExits(spec, &out)
+	r.addInstance(spec, &out)
+
+	record := r.Record.Container(name)
+	// A failure stays in the record until the next attempt. Only its back-off shows that it concerns this version.
+	if f := record.Failure; r.Current && cannotBeCreated(f) && r.waitsFor(name, f.Reason, f.Message) {
+		out.CreateError = record.Failure.Message
+	}
+	out.Pulling = !out.Started && (r.waitsFor(name, "ContainerCreating", "") || plan.IsPullFailureOf(record.Failure, spec.Image))
+	out.Blocked = r.blocked(spec)
+	if !podutil.IsPodReadyConditionTrue(*r.Status) {
+		out.Next = r.NextInputs(spec)
+	}
+	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
+		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
+		out.ID, out.LongestRun = "", 0
+		out.Inputs = out.Next
+		if out.CreateError != "" {
+			out.ImageID = record.Pulled.Ref
+		}
+	}
+	return out
+}
+
+func (r *Report) waitsFor(container, reason, message string) bool {
+	return slices.ContainsFunc(r.Waits, func(w pod.Wait) bool {
+		return w.Container == container && w.Reason == reason && w.Message == message
+	})
+}
+
+// NextInputs returns the values that a container would start from now.
+func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
+	if r.Objects == nil {
+		return pod.Inputs{}
+	}
+	return values.Inputs(r.Pod, spec, r.Objects, r.HashKey)
+}
+
+// addExits adds the recorded exits that have the container's spec, and the inputs of its latest instance.
+func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
+	record := r.Record.Container(spec.Name)
+	latest, _ := r.Observed.Latest(spec.Name)
+	for _, exit := range []*pod.Exit{record.Previous, record.Exit} {
+		if exit == nil || !pod.SameHash(exit.Hash, pod.ContainerSpecHash(r.Pod, spec)) || exit.Inputs.Differs(latest.Inputs) {
+			continue
+		}
+		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
+		out.Started = r.inLiveSandbox(exit.SandboxID)
+		out.Ready = out.Started && out.Init && exit.ExitCode == 0
+		// The end of a run that a reboot cut off is unknown.
+		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
+			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
+		}
+		if r.isOwnFault(exit, out.Init) {
+			out.Exits = append(out.Exits, describeExit(exit))
+		}
+	}
+}
+
+func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
+	latest, exists := r.Observed.Latest(spec.Name)
+	out.LogPath = latest.LogPath
+	if !exists || !pod.SameHash(latest.Hash, pod.ContainerSpecHash(r.Pod, spec)) {
+		return
+	}
+	out.ID, out.Inputs = latest.ID, latest.Inputs
+	if latest.State == pod.StateRunning {
+		record := r.Record.Container(spec.Name)
+		out.Started = true
+		out.Ready = !out.Init && record.IsReady(spec, latest.ID)
+		out.RunningSince = latest.StartedAt
+	}
+	if out.ConfigMaps == "" && r.Objects != nil && pod.SameHash(latest.Uses, r.HashKey.StartupHash(r.Pod, spec, r.Objects, latest.Uses)) {
+		out.Assumed = r.NextInputs(spec)
+	}
+}
+
+// Crashed reports whether a container has exited by its own fault, with its current spec and in the present sandbox.
+func (r *Report) Crashed(spec *corev1.Container) bool {
+	exit := r.Record.Container(spec.Name).Exit
+	return exit != nil && pod.SameHash(exit.Hash, pod.ContainerSpecHash(r.Pod, spec)) &&
+		r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit)
+}
+
+func (r *Report) isOwnFault(exit *pod.Exit, isInit bool) bool {
+	if !r.inLiveSandbox(exit.SandboxID) || exit.Replaced || isInit && exit.ExitCode == 0 {
+		return false
+	}
+	return exit.Unhealthy || exit.Reason == pod.ReasonStartError || !exit.HasExternalCause()
+}
+
+func (r *Report) inLiveSandbox(id string) bool {
+	sandbox, _ := r.Observed.Newest()
+	return sandbox.Ready && sandbox.ID == id
+}
+
+func describeExit(exit *pod.Exit) revision.Exit {
+	reason := cmp.Or(exit.Reason, "Error")
+	switch {
+	case exit.Unhealthy:
+		reason = "stopped after a failed probe or postStart hook"
+	case exit.Reason == pod.ReasonStartError:
+		reason += ": " + exit.Message
+	}
+	return revision.Exit{
+		ContainerID: exit.ContainerID, Attempt: exit.Attempt, Killed: exit.Unhealthy || exit.Reason == "OOMKilled",
+		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason),
+	}
+}
+
+// createAttempts is how often the creation of a container may fail before its revision does.
+const createAttempts = 3
+
+func cannotBeCreated(f *pod.Failure) bool {
+	if !plan.IsCreateFailure(f) || f.Count < createAttempts {
+		return false
+	}
+	// The runtime reports a full disk only as text.
+	return f.Class == pod.ClassInvalid || f.Class == pod.ClassUnknown && !strings.Contains(f.Message, "no space left on device")
+}
+
+// blocked returns what a container that is not running waits for: its sandbox, a volume, its image or an object.
+func (r *Report) blocked(spec *corev1.Container) string {
+	if latest, _ := r.Observed.Latest(spec.Name); latest.Live() {
+		return ""
+	}
+	if f := r.Record.Container(spec.Name).Failure; plan.IsPullFailureOf(f, spec.Image) || f != nil && f.Class == pod.ClassMissing {
+		return f.Message
+	}
+	f := cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
+	if f == nil || f.Class == pod.ClassUnavailable || f.Class == pod.ClassNetwork { // these affect every revision alike
+		return ""
+	}
+	return f.Message
+}
+
+// writesData reports whether a container can write to a volume that outlasts its pod.
+func writesData(spec *corev1.PodSpec, c *corev1.Container) bool {
+	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
+		writes := slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }) ||
+			slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+		return writes && pod.DurableVolumeKind(&v) != ""
+	})
+}

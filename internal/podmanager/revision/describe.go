@@ -1,0 +1,84 @@
+package revision
+
+import (
+	"fmt"
+	"strings"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+)
+
+// changes lists what distinguishes the desired revision, as the named pod has tried it, from the last good one.
+func (j *judge) changes(podName string) (out []string) {
+	good := j.LastGood()
+	for _, p := range j.pods(func(p *Pod) bool { return p.name() == podName }) {
+		for _, c := range p.Containers {
+			before := good.Containers[c.Name]
+			switch {
+			case before.Image != "" && c.Image != before.Image:
+				out = append(out, fmt.Sprintf("image %s (was %s)", c.Image, before.Image))
+			case c.ImageDiffers(before.Inputs):
+				out = append(out, "the build of image "+c.Image)
+			}
+			tried := c.Inputs
+			if !p.Reached { // a hot upgrade has gone back already
+				tried = j.Desired.Values
+			}
+			for _, name := range tried.ChangedConfigMaps(before.Inputs) {
+				out = append(out, "ConfigMap "+name)
+			}
+		}
+	}
+	if len(out) == 0 {
+		return []string{"the template or a Secret"}
+	}
+	return union(out, nil)
+}
+
+// Published returns the failure for the status, or nil. A revision that only waits has not failed.
+func (h *History) Published() *apps.RevisionFailure {
+	if h.Failure == nil || h.Failure.Waiting {
+		return nil
+	}
+	return &h.Failure.RevisionFailure
+}
+
+// Describe explains the failure: why, what differs, what the pods run, and how to go on. It does not claim that they serve.
+// restart is the command that retries the revision, or "".
+func (h *History) Describe(onFailure, restart string) string {
+	f := h.Failure
+	cause := "pod " + f.Pod + " " + f.Cause
+	if f.Container != "" {
+		cause = "container " + f.Container + " of " + cause
+	}
+	if f.Pod == "" {
+		cause = "a pod " + f.Cause
+	}
+	if len(f.Changes) > 0 {
+		cause += "; changed: " + strings.Join(f.Changes, ", ")
+	}
+	retry := "to retry, edit the manifests"
+	if restart != "" {
+		retry += " or run `" + restart + "`"
+	}
+	switch {
+	case f.Waiting:
+		return cause + "; pods start from the last good revision, and the update is retried automatically"
+	case len(h.Held) == 0:
+		return cause + "; pods start from the last good revision instead of the manifests; " + retry
+	case onFailure == apps.OnFailureHold:
+		return cause + "; not rolled back, because " + apps.OnFailureAnnotation + " is Hold; " + retry
+	}
+	return cause + "; not rolled back, because it may have migrated data; to go back anyway, revert the manifests or set " +
+		apps.OnFailureAnnotation + ": Rollback"
+}
+
+// EventReason returns the reason for the event that reports the failure.
+func (h *History) EventReason() string {
+	switch {
+	case h.Failure.Waiting:
+		return "RolloutPostponed"
+	case len(h.Held) > 0:
+		return "RolloutFailed"
+	}
+	return apps.ReasonRolledBack
+}

@@ -1,0 +1,208 @@
+package revision
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
+)
+
+const (
+	// maxExits is the number of exits of one container that fails its revision.
+	maxExits = 3
+	// maxBlockedTime is how long a pod may be down while it waits for something that the good revision may not need.
+	maxBlockedTime = 15 * time.Second
+)
+
+// evidence is what has been observed of the revision that is being judged. It is stored, so a reboot resets no count.
+type evidence struct {
+	// Exits has an entry for each container that has exited, by pod UID and name.
+	Exits map[string]exitCount `json:"exits,omitempty"`
+	// WasAvailable means that a pod has been available with the revision.
+	WasAvailable bool `json:"wasAvailable,omitempty"`
+	// StartingSince is the start of the deadline, and BlockedSince that of maxBlockedTime. Each is zero while it is stopped.
+	StartingSince pod.Timestamp `json:"startingSince,omitzero"`
+	BlockedSince  pod.Timestamp `json:"blockedSince,omitzero"`
+}
+
+type exitCount struct {
+	// Of identifies the revision that Count applies to.
+	Of    string `json:"of,omitempty"`
+	Count int    `json:"count,omitempty"`
+	// Next is the first attempt whose exit has not been seen.
+	Next uint32 `json:"next"`
+	// Reason describes the last exit that counted. It is cleared when the pod is available again.
+	Reason string `json:"reason,omitempty"`
+}
+
+// reset forgets the evidence, except which exits have been seen. e may be nil.
+func (e *evidence) reset() {
+	if e == nil {
+		return
+	}
+	for key, exits := range e.Exits {
+		e.Exits[key] = exitCount{Next: exits.Next}
+	}
+	*e = evidence{Exits: e.Exits}
+}
+
+// DeadlineRuns reports whether a revision will fail unless it becomes available in time.
+func (h *History) DeadlineRuns() bool { return h.Evidence != nil && !h.Evidence.StartingSince.IsZero() }
+
+func exitKey(p *Pod, c Container) string { return string(p.UID) + "/" + c.NameInPod }
+
+// countExits counts the exits that it has not seen yet.
+func (j *judge) countExits() {
+	releasing := j.Desired.Template != j.LastGood().Template || len(j.pods(j.onTrial)) > 0
+	if !releasing && !j.onProbation() && j.Failure == nil {
+		j.Evidence = nil
+		return
+	}
+	begins := j.Evidence == nil
+	if begins {
+		j.Evidence = &evidence{}
+	}
+	var all map[string]exitCount
+	for i := range j.in.Pods {
+		p := &j.in.Pods[i]
+		for _, c := range p.Containers {
+			// Exits from before the release do not count, except those that have started it.
+			old := begins && !c.differs(j.LastGood().Containers[c.Name])
+			if exits := j.addExits(p, c, old); exits.Next > 0 {
+				if all == nil {
+					all = map[string]exitCount{}
+				}
+				all[exitKey(p, c)] = exits
+			}
+		}
+	}
+	j.Evidence.Exits = all
+}
+
+func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
+	exits := j.Evidence.Exits[exitKey(p, c)]
+	if of := p.Template + " " + c.Hash(); exits.Of != of && c.ID != "" {
+		exits = exitCount{Of: of, Next: exits.Next}
+	}
+	for _, exit := range c.Exits {
+		if exit.Attempt < exits.Next {
+			continue
+		}
+		exits.Next = exit.Attempt + 1
+		// A version that was available is killed for its load or its dependencies, which a rollback does not change.
+		overloaded := exit.Killed && j.Proves(p)
+		if !old && !overloaded && !slices.Contains(j.Outdated, exit.ContainerID) && !j.othersStarting() {
+			exits.Count++
+			exits.Reason = exit.Reason
+		}
+	}
+	if exits.Count == 0 {
+		exits.Of = "" // spares a write for each change
+	}
+	if exits.Reason != "" && j.available(p) {
+		exits.Reason = ""
+		if j.Failure != nil && !j.onProbation() { // only a crash loop fails a revision that has served for long
+			exits.Count = 0
+		}
+	}
+	return exits
+}
+
+// othersStarting reports whether a dependency may be the reason why containers exit.
+func (j *judge) othersStarting() bool {
+	return j.in.OthersStarting != nil && j.in.OthersStarting(j.Since.Add(-releaseWindow))
+}
+
+// findFailure returns why the revision of some pods has failed, or nil. One available pod outweighs all others.
+func (j *judge) findFailure(pods []*Pod) *Failure {
+	if slices.ContainsFunc(pods, j.available) {
+		j.Evidence.WasAvailable = true
+		j.Evidence.StartingSince = pod.Timestamp{}
+		return nil
+	}
+	for _, p := range pods {
+		for _, c := range p.Containers {
+			switch exits := j.Evidence.Exits[exitKey(p, c)]; {
+			case p.Suspended:
+			case c.CreateError != "":
+				return NewFailure(p.name(), c, "cannot be created: "+c.CreateError)
+			case exits.Count >= maxExits && exits.Reason != "":
+				return NewFailure(p.name(), c, fmt.Sprintf("exited %d times, last with %s", exits.Count, exits.Reason))
+			}
+		}
+	}
+	return j.findOverdue(pods)
+}
+
+// findOverdue returns a failure if pods have been starting for longer than the deadline.
+func (j *judge) findOverdue(pods []*Pod) *Failure {
+	starting := slices.DeleteFunc(slices.Clone(pods), func(p *Pod) bool { return !j.isStarting(p) })
+	j.runTimer(&j.Evidence.StartingSince, j.in.Deadline > 0 && len(starting) > 0)
+	if !j.DeadlineRuns() || slices.ContainsFunc(pods, (*Pod).ready) { // a ready pod may finish its minReadySeconds
+		return nil
+	}
+	for _, p := range starting {
+		var unready Container
+		if i := slices.IndexFunc(p.Containers, func(c Container) bool { return c.Started && !c.Ready }); i >= 0 {
+			unready = p.Containers[i]
+		} else if !p.Gated {
+			continue // it waits for the containers of another revision
+		}
+		if j.confirmedAfter(p, j.Evidence.StartingSince, j.in.Deadline) {
+			failure := NewFailure(p.name(), unready, fmt.Sprintf("did not become ready within the progress deadline of %s", j.in.Deadline))
+			failure.Overdue = true
+			return failure
+		}
+	}
+	return nil
+}
+
+// isStarting reports whether time counts against a pod's revision. It does not while the pod waits for something else.
+func (j *judge) isStarting(p *Pod) bool {
+	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.Containers, is) }
+	switch {
+	case p.Suspended, p.blocked() != "", has(func(c Container) bool { return c.Pulling }):
+		return false
+	case has(func(c Container) bool { return len(c.Exits) > 0 }) && j.othersStarting():
+		return false
+	case j.Evidence.WasAvailable && !j.onTrial(p): // a failed probe alone says nothing about a version that was available
+		return has(func(c Container) bool { return j.Evidence.Exits[exitKey(p, c)].Reason != "" })
+	}
+	return has(func(c Container) bool { return c.Started })
+}
+
+// findBlocked returns a failure that only postpones the revision, if a pod is down while it waits for something.
+func (j *judge) findBlocked(pods []*Pod) *Failure {
+	i := slices.IndexFunc(pods, func(p *Pod) bool { return p.blocked() != "" && !p.Suspended && !p.Surge })
+	blocked := i >= 0 && j.in.OnFailure != apps.OnFailureHold && len(j.Held) == 0
+	j.runTimer(&j.Evidence.BlockedSince, blocked)
+	if !blocked || !j.elapsed(j.Evidence.BlockedSince, maxBlockedTime) {
+		return nil
+	}
+	failure := NewFailure(pods[i].name(), Container{}, "cannot start: "+pods[i].blocked())
+	failure.Waiting = true
+	return failure
+}
+
+// runTimer starts or stops a timer. A reboot starts it again, because downtime of the node says nothing about a revision.
+func (j *judge) runTimer(since *pod.Timestamp, runs bool) {
+	switch {
+	case !runs:
+		*since = pod.Timestamp{}
+	case since.IsZero() || since.BootID != j.in.Now.BootID:
+		*since = j.in.Now
+	}
+}
+
+// confirmedAfter reports whether the runtime has confirmed a pod's status after a period, which it cannot during an outage.
+func (j *judge) confirmedAfter(p *Pod, since pod.Timestamp, period time.Duration) bool {
+	return j.requeue.WasReadyFor(minready.Readiness{Pod: p.Pod, ReadySince: since, InspectedAt: p.InspectedAt}, period, j.in.Now)
+}
+
+// NewFailure returns the failure of a container, or of the whole pod if c is zero.
+func NewFailure(podName string, c Container, cause string) *Failure {
+	return &Failure{RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause}, LogPath: c.LogPath}
+}

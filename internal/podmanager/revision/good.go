@@ -1,0 +1,107 @@
+package revision
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// This file maintains [History.Good].
+
+// recordAvailablePods makes the revision of each available pod good.
+func (j *judge) recordAvailablePods() {
+	for i := range j.in.Pods {
+		p := &j.in.Pods[i]
+		restarting := slices.ContainsFunc(p.Containers, func(c Container) bool { return slices.Contains(j.Outdated, c.ID) })
+		switch {
+		case restarting || !p.ready():
+		case j.onTrial(p) || !j.IsGood(p.Template):
+			if j.available(p) {
+				j.promote(p)
+			}
+		case p.runs(j.Good[j.find(p.Template)]):
+			j.confirm(p, &j.Good[j.find(p.Template)])
+		}
+	}
+}
+
+// promote makes the revision of a pod the last good one, and starts its probation.
+func (j *judge) promote(p *Pod) {
+	for i := range j.Good {
+		j.Good[i].HadSuccessor = true
+	}
+	good := Revision{Template: p.Template, Containers: withStartsOf(p, nil)}
+	j.Good = append(j.Good, good)
+	for _, other := range j.pods(func(other *Pod) bool { return other.Template == p.Template }) {
+		for _, c := range other.Containers {
+			if c.ID != "" && c.differs(good.Containers[c.Name]) {
+				j.Earlier = append(j.Earlier, c.ID)
+			}
+		}
+	}
+	j.Probation = probation{}
+	if p.Reached {
+		j.Failure = nil
+		j.Evidence.reset()
+	}
+}
+
+// confirm updates a good revision from a pod that runs it. An earlier release stored only its template.
+func (j *judge) confirm(p *Pod, good *Revision) {
+	containers := withStartsOf(p, good.Containers)
+	migrated := slices.Contains(good.MigratedIn, p.name())
+	if maps.Equal(containers, good.Containers) && !migrated || !j.available(p) {
+		return
+	}
+	good.Containers = containers
+	// The pod has shown that the revision can read its data.
+	good.MigratedIn = slices.DeleteFunc(slices.Clone(good.MigratedIn), func(name string) bool { return name == p.name() })
+}
+
+// withStartsOf returns known with the inputs of a pod's containers in place of unknown ones.
+func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
+	out := map[string]Start{}
+	maps.Copy(out, known)
+	for _, c := range p.Containers {
+		start := cmp.Or(out[c.Name], c.Start)
+		start.Inputs = start.Or(c.Inputs)
+		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
+		if p.Reached { // otherwise today's values may belong to the next revision
+			start.Inputs = start.Or(c.Assumed)
+		}
+		out[c.Name] = start
+	}
+	return out
+}
+
+func (j *judge) onProbation() bool { return !j.Probation.Since.IsZero() && len(j.Good) > 1 }
+
+// trackProbation starts the probation again whenever another pod gets the last good revision, and drops the revisions that
+// are no longer needed.
+func (j *judge) trackProbation() {
+	if pods := len(j.pods(j.runsLastGood)); pods > j.Probation.Pods {
+		j.Probation = probation{Since: j.in.Now, Pods: pods}
+	}
+	j.Probation.Since = j.Probation.Since.AdjustedForClockSteps(j.in.Now)
+	if !j.onProbation() || !j.DeadlineRuns() && j.elapsed(j.Probation.Since, probationPeriod) {
+		j.Probation.Since = pod.Timestamp{}
+	}
+	var kept []Revision
+	for i, r := range j.Good {
+		age := len(j.Good) - 1 - i
+		inUse := r.Template == j.in.Retain || slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.Template == r.Template })
+		if age == 0 || j.onProbation() && age <= maxPredecessors || inUse && j.find(r.Template) == i {
+			kept = append(kept, r)
+		}
+	}
+	j.Good = kept
+}
+
+// revokeLastGood makes the predecessor the last good revision again.
+func (j *judge) revokeLastGood() {
+	j.Good = j.Good[:len(j.Good)-1]
+	j.Probation.Pods = 0
+	j.Evidence.reset()
+}

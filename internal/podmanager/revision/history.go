@@ -1,0 +1,237 @@
+package revision
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// History is the stored state of the revisions of a workload, or of a SidecarSet in one workload. Copies share its maps
+// and slices, so only a clone may be modified.
+type History struct {
+	// Desired is the desired revision, and Since when it was declared or last retried.
+	Desired Desired       `json:"desired,omitzero"`
+	Since   pod.Timestamp `json:"since,omitzero"`
+	// Good ends with the last good revision. Earlier ones stay during its probation, and while a pod has their template.
+	Good      []Revision `json:"good,omitempty"`
+	Probation probation  `json:"probation,omitzero"`
+	// Evidence is nil while there is nothing to judge.
+	Evidence *evidence `json:"evidence,omitempty"`
+	// Failure is set while the desired revision has failed, and Retries counts its automatic retries.
+	Failure *Failure `json:"failure,omitempty"`
+	Retries int      `json:"retries,omitempty"`
+
+	// OnTrial names the pods that are on trial, and Held those that must not go back.
+	OnTrial []string `json:"onTrial,omitempty"`
+	Held    []string `json:"held,omitempty"`
+	// Outdated lists the CRI containers to replace, because they did not start from the revision of their pod.
+	Outdated []string `json:"outdated,omitempty"`
+	// Earlier lists the CRI containers that already ran other inputs when their template's revision became good. They are
+	// not on trial, and get the good inputs with their next start.
+	Earlier []string `json:"earlier,omitempty"`
+}
+
+// Desired identifies the desired revision. Its image IDs are known only when a pod starts.
+type Desired struct {
+	Template string     `json:"template"`
+	Values   pod.Inputs `json:"values,omitzero"`
+}
+
+// Revision is a good revision.
+type Revision struct {
+	// Template is the ID of the template, which the workload or SidecarSet stores.
+	Template   string           `json:"template"`
+	Containers map[string]Start `json:"containers,omitempty"`
+	// Mounted has later ConfigMap versions that its running containers have been shown and may have reloaded. Those
+	// containers keep them during a release.
+	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
+	// MigratedIn names the pods in which a later revision may have migrated data. HadSuccessor means that such a revision
+	// has been available.
+	MigratedIn   []string `json:"migratedIn,omitempty"`
+	HadSuccessor bool     `json:"hadSuccessor,omitempty"`
+}
+
+// Start is what one container starts from.
+type Start struct {
+	pod.Inputs
+	// Image is the name in the spec, and SpecHash the [pod.WholeContainerHash].
+	Image    string `json:"image,omitempty"`
+	SpecHash string `json:"specHash,omitempty"`
+	// ConfigHash is the entry of [pod.SidecarRevision.ConfigHashes] for a sidecar that restarts on changes.
+	ConfigHash string `json:"configHash,omitempty"`
+}
+
+// differs reports whether two starts of the same template are known to belong to different revisions.
+func (s Start) differs(other Start) bool {
+	return s.Differs(other.Inputs) || !pod.SameHash(s.ConfigHash, other.ConfigHash)
+}
+
+// probation is the time in which the last good revision can still fail.
+type probation struct {
+	// Since is when the last pod got the revision. It is zero after the probation.
+	Since pod.Timestamp `json:"since,omitzero"`
+	// Pods is the highest number of pods that have had the revision.
+	Pods int `json:"pods,omitempty"`
+}
+
+// Failure is why pods do not get the desired revision.
+type Failure struct {
+	apps.RevisionFailure
+	At pod.Timestamp `json:"at"`
+	// Overdue means that the revision missed its deadline.
+	Overdue bool `json:"overdue,omitempty"`
+	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
+	Waiting bool `json:"waiting,omitempty"`
+	// LogPath is the file from which the pod manager fills Log.
+	LogPath string `json:"-"`
+}
+
+// LastGood returns the last good revision. Its template is empty if there is none.
+func (h *History) LastGood() Revision {
+	if len(h.Good) == 0 {
+		return Revision{}
+	}
+	return h.Good[len(h.Good)-1]
+}
+
+// find returns the index of the newest good revision of a template, or -1.
+func (h *History) find(template string) int {
+	for i := range slices.Backward(h.Good) {
+		if h.Good[i].Template == template {
+			return i
+		}
+	}
+	return -1
+}
+
+// IsGood reports whether a template belongs to a good revision.
+func (h *History) IsGood(template string) bool { return h.find(template) >= 0 }
+
+// InputsOf returns the good inputs of a template's container, if there are any.
+func (h *History) InputsOf(template, container string) pod.Inputs {
+	if i := h.find(template); i >= 0 {
+		return h.Good[i].Containers[container].Inputs
+	}
+	return pod.Inputs{}
+}
+
+// Proves reports whether a pod runs a good revision, though not necessarily the last one.
+func (h *History) Proves(p *Pod) bool {
+	i := h.find(p.Template)
+	return i >= 0 && !slices.ContainsFunc(p.Containers, func(c Container) bool {
+		return c.differs(h.Good[i].Containers[c.Name]) && !slices.Contains(h.Earlier, c.ID)
+	})
+}
+
+// runs reports whether a pod runs exactly this revision.
+func (p *Pod) runs(r Revision) bool {
+	return p.Template == r.Template && !slices.ContainsFunc(p.Containers, func(c Container) bool { return c.differs(r.Containers[c.Name]) })
+}
+
+// IsSettled reports whether all pods simply follow the manifests, so that none has pins.
+func (h *History) IsSettled() bool {
+	onlyDesired := len(h.Good) == 1 && h.Good[0].Template == h.Desired.Template
+	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && len(h.OnTrial)+len(h.Outdated) == 0
+}
+
+// releaseWindow is how far apart the files of one release may arrive.
+const releaseWindow = 30 * time.Second
+
+// Declare returns the history with a desired revision. Any edit may be the fix, so it ends a failure.
+func (h *History) Declare(desired Desired, now pod.Timestamp) History {
+	out := h.clone()
+	out.Desired = desired
+	if h.Desired == desired || h.Desired.Template == "" {
+		return out
+	}
+	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && h.Since.Age(now) > releaseWindow {
+		out.Good[i].Mounted = h.Desired.Values.ConfigMaps
+	}
+	out.Retries = 0
+	out.beginTrial(now)
+	return out
+}
+
+func (h *History) beginTrial(now pod.Timestamp) {
+	h.Since = now
+	h.Failure = nil
+	h.Outdated = nil
+	h.Evidence.reset()
+}
+
+// WithAlias returns the history in which a template is as good as a good one, from which it differs in nothing that
+// restarts a container.
+func (h *History) WithAlias(good, alias string) History {
+	out := h.clone()
+	original := h.Good[h.find(good)]
+	out.Good[h.find(good)].Template = alias
+	out.Good = slices.Insert(out.Good, 0, original) // pods still have it, but it is not the predecessor
+	return out
+}
+
+// WithLog returns the history with the log of its failure.
+func (h *History) WithLog(lines []string) History {
+	out := h.clone()
+	if out.Failure != nil {
+		out.Failure.Log = lines
+	}
+	return out
+}
+
+// Inherit returns the first history of a SidecarSet in a workload, from its history in another one. ConfigMaps are not
+// shared between namespaces.
+func (h *History) Inherit(sameNamespace bool) History {
+	var out History
+	for _, good := range h.Good {
+		containers := maps.Clone(good.Containers)
+		for name, start := range containers {
+			start.ConfigHash = ""
+			if !sameNamespace {
+				start.Inputs = pod.Inputs{ImageID: start.ImageID}
+			}
+			containers[name] = start
+		}
+		out.Good = append(out.Good, Revision{Template: good.Template, Containers: containers})
+	}
+	if sameNamespace || !h.IsGood(h.Desired.Template) {
+		out.Failure = h.Failure
+	}
+	return out
+}
+
+// clone copies what [Judge] modifies in place.
+func (h *History) clone() History {
+	out := *h
+	out.Good = slices.Clone(h.Good)
+	out.Outdated = slices.Clone(h.Outdated)
+	out.Earlier = slices.Clone(h.Earlier)
+	if h.Evidence != nil {
+		out.Evidence = new(*h.Evidence)
+		out.Evidence.Exits = maps.Clone(h.Evidence.Exits)
+	}
+	if h.Failure != nil {
+		out.Failure = new(*h.Failure)
+	}
+	return out
+}
+
+// FromEarlierRelease returns the history of pods that have none. good lists the templates that have been available, oldest
+// first; [Judge] takes their images and values from the running containers. failure may be nil.
+func FromEarlierRelease(good []string, pods []Pod, failure *Failure) (h History) {
+	var unknown []string // no record says how long these have run
+	for _, p := range pods {
+		if !slices.Contains(good, p.Template) && p.hasData() {
+			unknown = append(unknown, p.name())
+		}
+	}
+	for _, template := range good {
+		if !h.IsGood(template) {
+			h.Good = append(h.Good, Revision{Template: template, MigratedIn: unknown})
+			h.Failure = failure
+		}
+	}
+	return h
+}

@@ -1,0 +1,104 @@
+package revision
+
+import (
+	"cmp"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
+)
+
+// Input is what [Judge] needs besides the history.
+type Input struct {
+	Desired Desired
+	Pods    []Pod
+	// Retain is a template whose revision must be kept although no pod has it, or "".
+	Retain string
+
+	// OnFailure is the value of [apps.OnFailureAnnotation], or "".
+	OnFailure string
+	// Deadline is how long a revision may take to become available, zero for no limit. With DeadlineRestores, missing it
+	// overrides the rule for data.
+	Deadline         time.Duration
+	DeadlineRestores bool
+
+	// OthersStarting reports whether a pod of another workload that got its version after the given time, or since the
+	// agent started, is still starting. It visits all pods, so it is called only after an exit. It may be nil.
+	OthersStarting func(since pod.Timestamp) bool
+	Now            pod.Timestamp
+}
+
+// Pod is the state of one pod with regard to one workload or SidecarSet.
+type Pod struct {
+	// Readiness has a zero ReadySince unless the whole pod is ready and runs its template.
+	minready.Readiness
+	// MinReady is how long it must be ready to be available.
+	MinReady time.Duration
+	UID      types.UID
+	// Template is the ID of the pod's template, and Reached means that this is the desired one.
+	Template string
+	Reached  bool
+	// Unobserved means that the runtime has not been inspected yet, and Suspended that the pod must not run.
+	Unobserved, Suspended bool
+	// Surge marks an extra pod, which takes nothing down while it waits.
+	Surge bool
+	// Gated means that only a readiness gate keeps the pod from being ready.
+	Gated bool
+	// HotFailure is set if the pod has failed a hot upgrade to the desired revision, and no other pod has completed one.
+	HotFailure *Failure
+	// Containers are those of the workload or the SidecarSet.
+	Containers []Container
+}
+
+// Container is the state of one container. It describes only instances that have the container's current spec.
+type Container struct {
+	// Name is the name in the template, and NameInPod differs from it for a slot of a hot upgrade.
+	Name, NameInPod string
+	// ID is that of the latest instance, or "". Start is what it started from or, if the container cannot be created, what
+	// the next one would start from.
+	ID string
+	Start
+	// Next has the values that the next instance would start from. It is set only if the pod is not ready.
+	Next pod.Inputs
+	// Assumed has today's values if an earlier release created the instance, and they are not known to have changed.
+	Assumed pod.Inputs
+
+	// Init marks a regular init container, which is Ready when it has completed. HasData means that the container can
+	// write to a claim or a host path.
+	Init, HasData bool
+	// Started means that an instance has run in the pod's present sandbox. Pulling means that the first is being prepared.
+	Started, Pulling, Ready bool
+	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
+	RunningSince time.Time
+	LongestRun   time.Duration
+	// Exits has the last two exits, oldest first, without those that a stop, an eviction, a reboot or the runtime caused.
+	Exits []Exit
+	// CreateError is why repeated attempts to create the container have failed, or "".
+	CreateError string
+	// Blocked is why it cannot start although its revision is not at fault, such as a failed pull or a missing object.
+	Blocked string
+	LogPath string
+}
+
+// Exit is one exit of a container.
+type Exit struct {
+	ContainerID string
+	Attempt     uint32
+	// Killed means that it ran out of memory or failed a probe.
+	Killed bool
+	// Reason is, for example, "code 1 (Error)".
+	Reason string
+}
+
+func (p *Pod) name() string { return p.Pod.Name }
+func (p *Pod) ready() bool  { return !p.ReadySince.IsZero() }
+
+// blocked returns why a container of the pod is blocked, or "".
+func (p *Pod) blocked() (why string) {
+	for _, c := range p.Containers {
+		why = cmp.Or(why, c.Blocked)
+	}
+	return why
+}

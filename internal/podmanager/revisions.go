@@ -1,0 +1,121 @@
+package podmanager
+
+import (
+	"maps"
+	"reflect"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// This file has the facts about the whole node that the judgement of a revision needs, and stores its results.
+
+// valuesOf returns today's values of a pod's containers.
+func (n *node) valuesOf(p *corev1.Pod) pod.Inputs {
+	if n.Objects == nil {
+		return pod.Inputs{}
+	}
+	return values.OfPod(p, n.Objects, n.HashKey)
+}
+
+// maxDependencyStart is how long a starting pod excuses the exits of others.
+const maxDependencyStart = 10 * time.Minute
+
+// othersStarting returns [revision.Input.OthersStarting] for the local pods that are not excluded.
+func (t *podTable) othersStarting(n *node, now pod.Timestamp, excluded func(*entry) bool) func(pod.Timestamp) bool {
+	return func(since pod.Timestamp) bool {
+		for _, e := range t.entries {
+			if e.active == nil || e.desired == nil || e.key.Cluster || excluded(e) {
+				continue
+			}
+			at := e.active.versionAt
+			sameReleaseOrBoot := since.BootID != now.BootID || !at.Before(since)
+			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && e.isStarting(n) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// isStarting reports whether the active pod is on its way to being ready or, for a Job, to being complete. A pod that has
+// crashed is not, or two bad workloads would excuse each other.
+func (e *entry) isStarting(n *node) bool {
+	instance, kind := e.active, e.owner().Kind
+	if kind == "CronJob" || instance.suspended != nil || instance.terminated() && !instance.deleting {
+		return false
+	}
+	report := instance.containerReport(n)
+	for c := range pod.Containers(&instance.pod.Spec) {
+		if report.Crashed(c) {
+			return false
+		}
+	}
+	return kind == "Job" || !instance.isReady() || !instance.isUpToDate(e.desired)
+}
+
+func sameHistory(a, b revision.History) bool { return reflect.DeepEqual(a, b) }
+
+// storeGroups stores the histories of a set with its latest revision.
+func (s *sidecars) storeGroups(name string, groups sidecarset.Groups) {
+	s.editHistories(func(state *historyState) {
+		history := state.histories[name]
+		latest := &history[len(history)-1]
+		latest.Groups, latest.Fallback, latest.FailedConfigs = groups, "", nil
+	})
+}
+
+// groupExists is [sidecarset.Input.GroupExists].
+func (s *sidecars) groupExists(key string) bool {
+	for owner := range s.workloads.states {
+		if key == sidecarset.GroupOfWorkload(owner) {
+			return true
+		}
+	}
+	for _, e := range s.pods.entries {
+		if e.desired != nil && key == sidecarset.GroupOf(e.desired) {
+			return true
+		}
+	}
+	return false
+}
+
+// reportFailures returns the effects for the failures that a decision has found.
+func (s *sidecars) reportFailures(name string, d sidecarset.Decision) (out []Effect) {
+	for _, key := range d.FailedGroups {
+		set, group := s.find(name), d.Groups[key]
+		message := "Revision " + d.Status.LatestRevision + ": " + sidecarset.DescribeFailure(set, group)
+		out = append(out, sidecarSetEvent(name, corev1.EventTypeWarning, group.EventReason(), message))
+		if path := group.Failure.LogPath; path != "" {
+			out = append(out, ReadFailureLog{Owner: sidecarSetOwner(set), Group: key, Path: path})
+		}
+	}
+	return out
+}
+
+// FailureLogRead is the result of ReadFailureLog.
+type FailureLogRead struct {
+	ReadFailureLog
+	Lines []string
+}
+
+func (e FailureLogRead) apply(m *Manager) {
+	if e.Owner.Kind != kruise.Kind {
+		m.workloads.editState(e.Owner, func(s *workload.State) { s.Rollout.History = s.Rollout.History.WithLog(e.Lines) })
+		m.syncDesiredPods()
+		return
+	}
+	latest, _ := m.sidecars.histories[e.Owner.Name].Latest()
+	if group, exists := latest.Groups[e.Group]; exists {
+		groups := maps.Clone(latest.Groups)
+		groups[e.Group] = group.WithLog(e.Lines)
+		m.sidecars.storeGroups(e.Owner.Name, groups)
+	}
+}

@@ -1,0 +1,37 @@
+package podmanager
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// A workload and its SidecarSets share one budget of pods to take down. Each sees here what the others use of it.
+
+// takeDown reports whether a SidecarSet's rollout has taken a pod down, or is about to.
+func (s *sidecars) takeDown(instance *podInstance) bool {
+	for name, injection := range instance.sidecars {
+		if set := s.find(name); set != nil && s.revisions.TakesDown(injection) && sidecarset.Matches(set, instance.desired, s.node.namespaces) {
+			return true
+		}
+	}
+	return false
+}
+
+// spare is [sidecarset.Input.Spare].
+func (s *sidecars) spare(p *corev1.Pod) (pods int, limited bool) {
+	owner, _ := apps.OwnerOf(p)
+	plan := s.workloads.plans[owner]
+	if plan == nil || plan.Disruption.Max == 0 {
+		return 0, false
+	}
+	down := sets.New(plan.Disruption.Pods...)
+	for key := range s.pods.byOwner[owner] {
+		if instance := s.pods.activeInstance(key); instance != nil && instance.suspended == nil && s.takeDown(instance) {
+			down.Insert(key.Name)
+		}
+	}
+	return plan.Disruption.Max - down.Len(), !down.Has(p.Name)
+}

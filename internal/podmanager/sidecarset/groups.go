@@ -1,0 +1,109 @@
+package sidecarset
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+)
+
+// Groups holds a history of package revision for each group of pods: those of one workload, or the bare Pods of one
+// namespace. Groups read different ConfigMaps, and a sidecar that works beside one application may break another.
+type Groups map[string]revision.History
+
+// GroupOf returns the key of a pod's group.
+func GroupOf(p *corev1.Pod) string { return p.Namespace + "/" + p.Annotations[pod.WorkloadAnnotation] }
+
+// GroupOfWorkload is GroupOf for the pods of a workload.
+func GroupOfWorkload(key apps.Key) string { return key.Namespace + "/" + key.Kind + "/" + key.Name }
+
+// historyFor returns the history of a pod's group. A new group inherits one, preferably from its own namespace.
+func (g Groups) historyFor(p *corev1.Pod) revision.History {
+	if own, exists := g[GroupOf(p)]; exists {
+		return own
+	}
+	var inherited revision.History
+	bestRank := 0
+	for _, key := range slices.Sorted(maps.Keys(g)) {
+		other := g[key]
+		sameNamespace := strings.HasPrefix(key, p.Namespace+"/")
+		rank := 1
+		if other.Failure != nil {
+			rank++
+		}
+		if sameNamespace {
+			rank += 2
+		}
+		if len(other.Good) > 0 && rank > bestRank {
+			inherited, bestRank = other.Inherit(sameNamespace), rank
+		}
+	}
+	return inherited
+}
+
+// stops reports whether a failure keeps the latest revision from a group. A template that has failed in one group is not
+// tried in another.
+func (g Groups) stops(own *revision.History, latest string) bool {
+	if own.Failure != nil || own.Retries > 0 || own.IsGood(latest) {
+		return own.Failure != nil
+	}
+	for _, other := range g {
+		if other.Published() != nil && !other.IsGood(latest) {
+			return true
+		}
+	}
+	return false
+}
+
+// declare returns the groups after the set has got another revision. The next decision adds its values.
+func (g Groups) declare(latest string, now pod.Timestamp) Groups {
+	out := maps.Clone(g)
+	for key, h := range out {
+		out[key] = h.Declare(revision.Desired{Template: latest, Values: h.Desired.Values}, now)
+	}
+	return out
+}
+
+// Pins returns the pins for the containers that a set has injected into a pod. today is the result of ConfigHashesFor.
+func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, revisions RevisionIndex) (out pod.Pins) {
+	latest, _ := h.Latest()
+	group := latest.Groups.historyFor(p)
+	if group.IsSettled() && len(today) == 0 || revisions.Of(inj.Revision) == nil {
+		return out
+	}
+	d := newDecider(Input{Revisions: revisions}, latest)
+	state := &PodState{Injection: &inj, ConfigHashes: today}
+	pinsOf := func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, d.isReached(state, r)) }
+
+	whole := pinsOf(inj.Revision)
+	out.Mounted = whole.Mounted
+	if !hotUpgrading(inj) { // otherwise the old slot serves, and the state machine replaces containers
+		out.Outdated, out.Unproven = whole.Outdated, whole.Unproven
+	}
+	out.Containers = map[string]pod.Inputs{}
+	add := func(nameInPod, name string, pins pod.Pins) {
+		if pin, pinned := pins.Containers[name]; pinned {
+			out.Containers[nameInPod] = pin
+			out.Mounted = out.Mounted.Or(pins.Mounted)
+		}
+	}
+	for _, name := range d.judgedNames(inj) {
+		slots, hot := inj.HotUpgrades[name]
+		if !hot {
+			add(name, name, whole)
+			continue
+		}
+		for i, slotName := range kruise.SlotNames(name) {
+			if !slots.Slot[i].Empty {
+				add(slotName, name, pinsOf(slots.Slot[i].Revision))
+			}
+		}
+	}
+	return out
+}

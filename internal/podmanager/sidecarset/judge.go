@@ -1,0 +1,190 @@
+package sidecarset
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+)
+
+// This file connects the decider to package revision.
+
+// judgeGroups updates the history of each group.
+func (d *decider) judgeGroups() {
+	members := map[string][]*PodState{}
+	for i := range d.Pods {
+		if p := &d.Pods[i]; d.isJudged(p) {
+			members[GroupOf(p.Pod)] = append(members[GroupOf(p.Pod)], p)
+		}
+	}
+	d.out.Groups = Groups{}
+	for key, h := range d.latest.Groups {
+		// A failure outlasts the pod that showed it, and a good revision the replacement of the only pod.
+		if members[key] == nil && (h.Published() != nil || d.GroupExists == nil || d.GroupExists(key)) {
+			d.out.Groups[key] = h
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(members)) {
+		verdict := d.judgeGroup(members[key])
+		d.out.Groups[key] = verdict.History
+		if verdict.Failed {
+			d.out.FailedGroups = append(d.out.FailedGroups, key)
+		}
+	}
+}
+
+// isJudged reports whether a pod counts for its revision. The sidecars of a Job's pod are expected to exit.
+func (d *decider) isJudged(p *PodState) bool {
+	if p.Injection == nil || p.Terminated || d.Revisions.Of(p.Injection.Revision) == nil {
+		return false
+	}
+	return runsForever(p.Pod) && Matches(d.latest.Set, p.Pod, d.Namespaces)
+}
+
+func runsForever(p *corev1.Pod) bool {
+	return cmp.Or(p.Spec.RestartPolicy, corev1.RestartPolicyAlways) == corev1.RestartPolicyAlways
+}
+
+func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
+	in := revision.Input{
+		Desired:        revision.Desired{Template: d.latest.Name, Values: d.desiredValues(members[0].Pod)},
+		OnFailure:      d.options.OnFailure,
+		Deadline:       d.options.Deadline,
+		OthersStarting: d.OthersStarting,
+		Now:            d.Now,
+	}
+	for _, p := range members {
+		in.Pods = append(in.Pods, d.podToJudge(p))
+	}
+	h, known := d.latest.Groups[GroupOf(members[0].Pod)]
+	if !known {
+		h = d.firstHistory(members, in.Pods)
+	}
+	h = h.Declare(in.Desired, d.Now)
+	for i, p := range members {
+		if !d.targetWasRolledBack(p, *p.Injection) || isRetried(&h, *p.Injection) {
+			continue
+		}
+		completed := func(other *PodState) bool { return other.Injection.LastReadyRevision.Equal(d.targetRevision(other)) }
+		if !slices.ContainsFunc(members, completed) {
+			in.Pods[i].HotFailure = hotFailure(p)
+		}
+	}
+	return revision.Judge(h, in, &d.out.Requeue)
+}
+
+// desiredValues returns today's values of the latest revision in a pod, whose volumes a sidecar can mount.
+func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
+	if d.Values == nil {
+		return pod.Inputs{}
+	}
+	set := &d.latest.Set.Spec
+	sidecars := &corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: corev1.PodSpec{Volumes: slices.Concat(p.Spec.Volumes, set.Volumes)}}
+	in := injector{declared: p}
+	for _, c := range slices.Concat(set.InitContainers, set.Containers) {
+		built := c.Container.DeepCopy()
+		in.shareVolumes(&c, built)
+		built.Env = append(built.Env, in.transferredEnv(&c)...)
+		sidecars.Spec.Containers = append(sidecars.Spec.Containers, *built)
+	}
+	return d.Values(sidecars)
+}
+
+// firstHistory returns the history of a new group, or of one that an earlier release has injected.
+func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revision.History {
+	var good []string
+	for _, r := range d.History {
+		wasReady := func(p *PodState) bool { return p.Injection.LastReadyRevision.Name == r.Name }
+		if r.Name == d.latest.Fallback || slices.ContainsFunc(members, wasReady) {
+			good = append(good, r.Name)
+		}
+	}
+	if len(good) == 0 {
+		return d.latest.Groups.historyFor(members[0].Pod)
+	}
+	var failure *revision.Failure
+	if d.latest.Fallback != "" || slices.ContainsFunc(d.latest.FailedConfigs, d.targetRevision(members[0]).Equal) {
+		failure = revision.NewFailure("", revision.Container{}, "did not become ready")
+		failure.At = d.Now
+	}
+	return revision.FromEarlierRelease(good, pods, failure)
+}
+
+func (d *decider) podToJudge(p *PodState) revision.Pod {
+	inj := *p.Injection
+	out := revision.Pod{
+		Readiness:  minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
+		MinReady:   max(d.options.MinReady, d.StabilizationPeriod),
+		UID:        p.UID,
+		Template:   inj.Revision.Name,
+		Reached:    d.isReached(p, inj.Revision),
+		Unobserved: p.InspectedAt.IsZero(),
+		Suspended:  p.Suspended,
+		Surge:      pod.IsSurge(p.Pod),
+	}
+	readySince := p.Since
+	for _, name := range d.judgedNames(inj) {
+		nameInPod := name
+		if slots, hot := inj.HotUpgrades[name]; hot {
+			nameInPod = kruise.SlotNames(name)[slots.Working()]
+		}
+		c := p.Describe(nameInPod)
+		c.Name = name
+		c.ConfigHash = inj.Revision.ConfigHashes[name]
+		out.Containers = append(out.Containers, c)
+		readySince = pod.Latest(readySince, c.RunningSince) // a quick restart may never show in the condition
+	}
+	if p.StatusCurrent && p.Ready && stayedReady(inj) && !hotUpgrading(inj) && d.runsCurrentSpec(p, inj) {
+		out.ReadySince = pod.FromWallTime(readySince, d.Now)
+		if readySince.After(d.Now.Wall.Add(pod.MinClockStep)) { // the clock was set back, so it is at least that old
+			out.MinReady = 0
+		}
+	}
+	return out
+}
+
+// judgedNames returns the set's names for the containers that a pod has from its revision. An update does not replace
+// regular init containers.
+func (d *decider) judgedNames(inj pod.Injection) (names []string) {
+	set := d.Revisions.Of(inj.Revision)
+	for _, c := range set.Spec.InitContainers {
+		if !kruise.IsNative(c) && inj.Base.Name == inj.Revision.Name && !inj.IntoRunningPod {
+			names = append(names, c.Name)
+		}
+	}
+	return append(names, longRunningNames(set)...)
+}
+
+// isReached is isNewest, except that a new pod, whose configuration is not recorded yet, has today's.
+func (d *decider) isReached(p *PodState, r pod.SidecarRevision) bool {
+	complete := pod.SidecarRevision{Name: r.Name, ConfigHashes: d.targetRevision(p).ConfigHashes}
+	return d.isNewest(p, complete.WithConfigHashes(r.ConfigHashes))
+}
+
+// isRetried reports whether the desired revision was edited or retried after a hot upgrade was rolled back in a pod.
+func isRetried(h *revision.History, inj pod.Injection) bool {
+	return h.Failure == nil && !h.Since.IsZero() && inj.AssignedAt.Before(h.Since)
+}
+
+// hotFailure describes a hot upgrade that the state machine has just rolled back.
+func hotFailure(p *PodState) *revision.Failure {
+	inj := p.Injection
+	var failed revision.Container
+	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		if slots := inj.HotUpgrades[name]; isEmptyingSlot(slots.State) {
+			failed = p.Describe(kruise.SlotNames(name)[failedSlot(slots)])
+		}
+	}
+	return revision.NewFailure(p.Pod.Name, failed, cmp.Or(inj.Cause, "did not become ready"))
+}
+
+// DescribeFailure explains why the pods of a group do not run the latest revision of a set.
+func DescribeFailure(set *kruise.SidecarSet, group revision.History) string {
+	return group.Describe(kruise.ExtensionOf(set).OnFailure, "nodelet restart sidecarset/"+set.Name)
+}

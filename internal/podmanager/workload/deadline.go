@@ -1,0 +1,63 @@
+package workload
+
+import (
+	"slices"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// trackDeadline starts and stops the progress deadline of the status. As in Kubernetes, it also runs while the
+// rollout waits for something, so it fails no revision.
+func (r *reconciler) trackDeadline() {
+	rollout := r.rollout
+	switch {
+	case !r.deadlineApplies():
+		rollout.Started = pod.Timestamp{}
+	case rollout.Started.IsZero() || rollout.Started.BootID != r.in.Now.BootID:
+		// A reboot starts the deadline again, because downtime of the node says nothing about the revision.
+		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
+	case !rollout.Tried && r.target.id != r.current.id && r.anyRegular(r.updated):
+		// So does the first update of a regular pod, which may have waited long for an image or an object.
+		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
+		rollout.Tried = true
+	}
+}
+
+// deadlineApplies reports whether the rollout has a progress deadline and is expected to make progress.
+func (r *reconciler) deadlineApplies() bool {
+	if r.deadline == 0 || r.rollout.Complete || r.failed() {
+		return false
+	}
+	return !r.paused && !r.anyRegular(isStopped)
+}
+
+// deadlineExceeded reports whether no pod of the target has become available within the progress deadline. If the
+// deadline lies ahead, it schedules a reconcile for it.
+func (r *reconciler) deadlineExceeded() bool {
+	lastProgress := r.rollout.Started
+	if lastProgress.IsZero() || r.rollout.History.DeadlineRuns() { // a running revision is reported when it fails
+		return false
+	}
+	for _, rep := range r.all() {
+		if rep.Unobserved {
+			return false // it may have become available while the agent was down
+		}
+		if rep.available && r.updated(rep) && lastProgress.Before(rep.ReadySince) {
+			lastProgress = rep.ReadySince
+		}
+	}
+	deadline := lastProgress.Add(r.deadline)
+	if !r.out.reached(deadline, r.in.Now) {
+		return false
+	}
+	// A pod that was ready in time may finish its minReadySeconds.
+	return !slices.ContainsFunc(r.all(), func(rep *replica) bool { return r.becomingAvailable(rep) && rep.ReadySince.Before(deadline) })
+}
+
+// becomingAvailable reports whether a pod is ready with the target, but not yet for long enough.
+func (r *reconciler) becomingAvailable(rep *replica) bool {
+	if rep.Postponed || !rep.RunsCurrentSpec {
+		return false // its readiness is that of an earlier version
+	}
+	return r.updatedButUnavailable(rep) && rep.ready()
+}

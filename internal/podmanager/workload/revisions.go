@@ -1,0 +1,206 @@
+package workload
+
+import (
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+)
+
+// This file connects the reconciler to package revision.
+
+// defaultDeadline applies to the kinds that have no field for it. It is a Deployment's default.
+const defaultDeadline = 10 * time.Minute
+
+// judgeRevisions updates the history, and starts a rollout if another revision is declared or a failed one is retried.
+func (r *reconciler) judgeRevisions() {
+	rollout := r.rollout
+	if rollout.History.Desired.Template == "" {
+		r.initHistory()
+	}
+	r.current = r.in.version(rollout.Current)
+	r.verifyLabelChange()
+
+	before := rollout.History
+	verdict := revision.Judge(before, r.judgeInput(), &r.out.Requeue)
+	rollout.History = verdict.History
+	r.out.Failed = verdict.Failed
+	r.keepGoodTemplates()
+
+	retries := before.Failure != nil && verdict.Since != before.Since
+	if rollout.Declared != r.declared.id || retries {
+		r.startRollout()
+	}
+	if verdict.Failed {
+		rollout.Complete = false
+		rollout.RecordedEvents = []string{eventStarted}
+	}
+}
+
+func (r *reconciler) judgeInput() revision.Input {
+	in := revision.Input{
+		Desired:        revision.Desired{Template: r.declared.id, Values: r.in.Values},
+		Pods:           r.podsToJudge(),
+		Retain:         r.current.id,
+		OnFailure:      r.onFailure(),
+		OthersStarting: r.in.OthersStarting,
+		Now:            r.in.Now,
+	}
+	switch apps.KindOf(r.in.Workload) {
+	case "Deployment":
+		in.Deadline, in.DeadlineRestores = r.deadline, true
+	case "StatefulSet": // a database may take any time to recover
+	default:
+		in.Deadline = defaultDeadline
+	}
+	if r.paused {
+		in.Deadline = 0
+	}
+	return in
+}
+
+func (r *reconciler) onFailure() string {
+	return r.in.Workload.GetAnnotations()[apps.OnFailureAnnotation]
+}
+
+// existing returns all pods that are not terminating, including those that a scale-down is about to remove.
+func (r *reconciler) existing() []*replica {
+	all := r.all()
+	for _, owned := range r.surplus() {
+		if !pod.IsSurge(owned.Pod) {
+			all = append(all, r.in.replica(owned.Pod.Name))
+		}
+	}
+	return slices.DeleteFunc(all, func(rep *replica) bool { return !rep.exists })
+}
+
+func (r *reconciler) podsToJudge() (pods []revision.Pod) {
+	for _, rep := range r.existing() {
+		p := revision.Pod{
+			Readiness:  minready.Readiness{Pod: pod.KeyOf(rep.Pod), InspectedAt: rep.InspectedAt},
+			MinReady:   max(r.minReady, minready.StabilizationPeriod(rep.StartLatency)),
+			UID:        rep.UID,
+			Template:   rep.revision,
+			Reached:    rep.revision == r.declared.id,
+			Unobserved: rep.Unobserved,
+			Suspended:  rep.Suspended,
+			Surge:      rep == r.surge,
+			Gated:      rep.Gated,
+			Containers: rep.Containers,
+		}
+		if rep.RunsCurrentSpec {
+			p.ReadySince = rep.ReadySince
+		}
+		pods = append(pods, p)
+	}
+	return pods
+}
+
+// verifyLabelChange spares the declared revision its trial if it restarts nothing. It then works as well as the pod's
+// revision, even if no pod is ready.
+func (r *reconciler) verifyLabelChange() {
+	r.target = r.declared
+	for _, rep := range r.all() {
+		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
+			r.rollout.History = r.rollout.History.WithAlias(rep.revision, r.declared.id)
+		}
+	}
+}
+
+// keepGoodTemplates stores the template of each good revision, and finds the last one.
+func (r *reconciler) keepGoodTemplates() {
+	var templates map[string]*corev1.PodTemplateSpec
+	r.good = r.current
+	for _, good := range r.rollout.History.Good {
+		if good.Template != r.current.id {
+			templates = withTemplate(templates, good.Template, r.findTemplate(good.Template))
+		}
+	}
+	r.rollout.Templates = templates
+	if last := templates[r.rollout.History.LastGood().Template]; last != nil {
+		r.good = r.in.version(last)
+	}
+	if r.onTrial(r.current.id) { // it has failed during its probation
+		r.setCurrent(r.good)
+	}
+}
+
+func (r *reconciler) findTemplate(id string) *corev1.PodTemplateSpec {
+	if id == r.declared.id {
+		return r.declared.spec
+	}
+	stored := r.rollout.Templates[id]
+	for _, rep := range r.existing() {
+		if stored == nil && rep.revision == id {
+			return templateFrom(rep.Pod)
+		}
+	}
+	return stored
+}
+
+func (r *reconciler) setCurrent(next version) {
+	if next.id != r.current.id && r.verified(r.current.id) {
+		r.rollout.Templates = withTemplate(r.rollout.Templates, r.current.id, r.current.spec)
+	}
+	delete(r.rollout.Templates, next.id)
+	r.current = next
+	r.rollout.Current = next.spec
+}
+
+func withTemplate(all map[string]*corev1.PodTemplateSpec, id string, t *corev1.PodTemplateSpec) map[string]*corev1.PodTemplateSpec {
+	if all == nil {
+		all = map[string]*corev1.PodTemplateSpec{}
+	}
+	if t != nil {
+		all[id] = t
+	}
+	return all
+}
+
+// chooseTarget makes the last good revision the target while the declared one has failed. That is the whole rollback.
+func (r *reconciler) chooseTarget() {
+	if !r.failed() || r.good.id == r.declared.id {
+		return // other images and values of the same template need only pins
+	}
+	r.target = r.good.withStopRequestOf(r.declared)
+	for _, rep := range r.regular {
+		switch {
+		case r.isHeld(r.declared.name(rep.ordinal)):
+			rep.updateDisabled = true
+		case rep.exists && !r.verified(rep.revision):
+			rep.updateDisabled = false // no strategy keeps a pod from going back
+		}
+	}
+}
+
+// isHeld reports whether a pod must start from the declared revision, even if that has failed.
+func (r *reconciler) isHeld(name string) bool {
+	history := &r.rollout.History
+	if r.recreate { // two revisions must not run together
+		return len(history.Held) > 0
+	}
+	return len(history.Held) > 0 && history.Choose(name, false) == revision.UseDesired
+}
+
+// Pins returns the pins for the containers that a pod has from its workload.
+func (r *Rollout) Pins(p *corev1.Pod) pod.Pins {
+	if r.History.IsSettled() {
+		return pod.Pins{}
+	}
+	id := RevisionOf(p)
+	return r.History.Pins(p.Name, id, id == r.History.Desired.Template)
+}
+
+// describeFailure explains why the pods do not run the declared revision.
+func (r *reconciler) describeFailure() string {
+	restart := ""
+	if CannotRestart(r.in.Workload) == "" {
+		restart = "nodelet restart " + apps.KeyOf(r.in.Workload).String()
+	}
+	return r.rollout.History.Describe(r.onFailure(), restart)
+}
