@@ -332,7 +332,7 @@ func (r *webFixture) observedState() map[string]string {
 		created.Envs, created.Linux.Resources, created.Metadata.Attempt, created.LogPath = nil, nil, 0, ""
 		delete(created.Labels, convert.LabelPodUID)
 		// Exclude the agent's internal annotations from the comparison.
-		for _, name := range []string{convert.AnnotationRestartCount, convert.AnnotationResources, convert.AnnotationConfigDataHash, convert.AnnotationHash} {
+		for _, name := range []string{convert.AnnotationRestartCount, convert.AnnotationResources, convert.AnnotationConfigDataHash, "nodelet.dev/inputs", convert.AnnotationHash} {
 			delete(created.Annotations, name)
 		}
 		state[keyPrefix+"config"] = created.String()

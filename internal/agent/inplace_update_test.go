@@ -50,7 +50,8 @@ func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
 		{"smaller memory emptyDir", "mount main memory", lowerLimit, "replace", "gets smaller"},
 		{"lower memory limit", "", lowerLimit, "start main", ""},
 		{"lower memory limit of an init container", "", "limit init memory 64Mi", "replace", "lower memory limit"},
-		{"changed ConfigMap in the updated container", "env main config, mount helper config", "value b, " + image, "start main", ""},
+		{"changed ConfigMap in the updated container", "env main config", "value b, " + image, "start main", ""},
+		{"changed ConfigMap that another container mounts", "mount helper config", "value b, " + image, "start helper, start main", ""},
 		{"outdated ConfigMap", "mount helper config/value", "value b, " + image, "replace", "helper has outdated values"},
 		{"outdated Secret", "env init secret", "value b, " + image, "replace", "init has outdated values"},
 	} {

@@ -180,18 +180,19 @@ func TestRuntimeOutageDoesNotCountAsReadyTime(t *testing.T) {
 
 func TestFailedRevisionStaysBlockedAfterScaleDown(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutFixture) {
+		r.onFailure(apps.OnFailureHold)
 		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-2", r.applyImage("bad"))
 		r.web.Spec.Replicas = new(int32(2))
 		require.Empty(r, r.apply())
 		r.reboot()
-		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1", "web-1=1")
+		r.expect(apps.ReasonRolledBack, "web-0=1", "web-1=1")
 		for _, n := range []int32{0, 1} {
 			r.web.Spec.Replicas = &n
 			r.apply()
 		}
-		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1")
+		r.expect(apps.ReasonRolledBack, "web-0=1")
 		require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 	})
 }
@@ -350,10 +351,10 @@ func TestRollbackAfterSecondBadEdit(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.HostNetwork = true
 		r.apply()
-		require.Equal(r, "-web-0", r.applyImage("bad"))
+		r.mainContainer().Image = "app:bad"
+		require.Equal(r, "-web-0", r.applyFor(10*time.Second))
 		r.setEnvValue("x")
 		r.apply()
-		r.advance(11 * time.Minute)
 		r.expect(apps.ReasonRolledBack, "web-0=1")
 	})
 }
@@ -367,7 +368,7 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 		}
 		apply("log:1", selectedPod("a"), selectedPod("b"))
 		apply("log:bad", selectedPod("a"), selectedPod("b"))
-		require.Equal(s, "main=app:1", s.images("a"))
+		require.Equal(s, "log=log:1 main=app:1", s.images("a"))
 		apply("log:bad", selectedPod("b"), selectedPod("c"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("b"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("c"))

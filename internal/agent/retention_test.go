@@ -77,7 +77,6 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 	for _, order := range []string{"together", "claim first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
-				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
 				r.mountClaim("data")
 				r.apply()
 				switch order {
@@ -88,7 +87,8 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 					r.restart()
 				}
 				r.mountClaim("data2")
-				require.Equal(r, "-web-0", r.applyImage("bad"))
+				r.mainContainer().Image = "app:bad"
+				require.Equal(r, "-web-0", r.applyFor(10*time.Second))
 				list, err := r.a.Claims(r.Context(), false)
 				require.NoError(r, err)
 				require.Equal(r, agentapi.ClaimReleased, list.Items[0].State)
@@ -104,6 +104,7 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 
 				r.set.Pods = nil
 				require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
+				r.advance(10 * time.Minute) // the probation
 				require.NoError(r, r.a.DeleteClaim(r.Context(), dataKey))
 			})
 		})

@@ -11,6 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -73,12 +74,18 @@ func (r *rolloutFixture) setMaxUnavailable(n int32) {
 	r.web.Spec.Strategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(n))
 }
 
+func (r *rolloutFixture) onFailure(policy string) {
+	metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.OnFailureAnnotation, policy)
+}
+
 // apply sends the manifests and returns the process starts and exits of the next 30 seconds.
-func (r *rolloutFixture) apply() string {
+func (r *rolloutFixture) apply() string { return r.applyFor(30 * time.Second) }
+
+func (r *rolloutFixture) applyFor(wait time.Duration) string {
 	set := r.set
 	set.Source, set.Workloads = "file", append([]apps.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
 	r.sendSet(set)
-	r.advance(30 * time.Second)
+	r.advance(wait)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	history := strings.Join(r.processEvents, " ")
@@ -126,6 +133,7 @@ func (r *rolloutFixture) expect(reason string, serving ...string) {
 // A stuck rollout keeps the old revision running across a reboot (INV-32).
 func TestStuckRolloutSurvivesReboot(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
+		r.onFailure(apps.OnFailureHold)
 		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-1", r.applyImage("bad"))
@@ -176,7 +184,7 @@ func TestSurge(t *testing.T) {
 		require.Equal(r, uid, r.uid("web-0"), "updated in place")
 		require.Empty(r, r.applyImage("bad"))
 		r.reboot()
-		r.expect(apps.ReasonUpdating, "web-0=2")
+		r.expect(apps.ReasonRolledBack, "web-0=2")
 		require.Empty(r, r.applyImage("2"))
 		r.expect(apps.ReasonAvailable, "web-0=2")
 		require.Len(r, r.a.Pods(r.Context()).Items, 1)
@@ -208,10 +216,10 @@ func TestRollbackWithoutSurge(t *testing.T) {
 	} {
 		t.Run(why, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
-				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
 				prepare(r)
 				r.apply()
-				require.Equal(r, "-web-0", r.applyImage("bad"))
+				r.mainContainer().Image = "app:bad"
+				require.Equal(r, "-web-0", r.applyFor(10*time.Second))
 				require.Contains(r, r.eventsWithReason("web", "SurgeSkipped")[0], why)
 				r.restart()
 				require.Equal(r, "+web-0=1", r.apply())
@@ -253,6 +261,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 
 func TestRestartOnChangeRespectsMaxUnavailable(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutFixture) {
+		r.onFailure(apps.OnFailureHold)
 		value := func(v string) string { r.setConfig("env", v); return r.apply() }
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.setEnvFrom("env")
@@ -301,16 +310,18 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				r.setEnvFrom("env-b")
 				r.apply()
 				r.reboot()
-				r.expect(apps.ReasonUpdating, "web-0=1a")
+				r.expect(apps.ReasonRolledBack, "web-0=1a")
 
 				r.setConfig("env-c", "c")
 				r.setEnvFrom("env-c")
 				r.apply()
 				r.expect(apps.ReasonAvailable, "web-0=1c")
-				r.advance(time.Minute)
-				left, err := r.a.store.LoadEntries("RetiredObject")
-				require.NoError(r, err)
-				require.Empty(r, left)
+				r.advance(11 * time.Minute) // the probation
+				for _, kind := range []string{"RetiredObject", "ConfigMapVersion"} {
+					left, err := r.a.store.LoadEntries(kind)
+					require.NoError(r, err)
+					require.Empty(r, left)
+				}
 			})
 		})
 	}

@@ -45,6 +45,7 @@ func TestSurgePodKeepsFSGroupOfSharedClaim(t *testing.T) {
 
 func TestScaleDownKeepsServingPod(t *testing.T) {
 	withRollouts(t, 4, func(r *rolloutFixture) {
+		r.onFailure(apps.OnFailureHold)
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
 		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.apply()
@@ -53,7 +54,7 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 		require.Equal(r, "-web-0", r.applyImage("bad"), "the unready pod is updated first")
 		r.web.Spec.Replicas = new(int32(1))
 		r.apply()
-		r.expect(apps.ReasonUpdating, "web-1=1")
+		r.expect(apps.ReasonProgressDeadlineExceeded, "web-1=1")
 		require.Equal(r, "+web-0=1 -web-1", r.applyImage("1"))
 	})
 }
@@ -148,6 +149,7 @@ func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
 
 func TestMaxUnavailableAppliesToRelabeledUnreadyPods(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
+		r.onFailure(apps.OnFailureHold)
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
 		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.setMaxUnavailable(1)

@@ -52,6 +52,7 @@ func (f *proxyFixture) crash(container string) {
 func TestFailingHotUpgrades(t *testing.T) {
 	const (
 		probed   = hotProxy + "readiness" + proxyProbe
+		hold     = "nodelet.dev/on-failure: Hold"
 		rollback = "nodelet.dev/on-failure: Rollback"
 	)
 	for _, c := range []struct {
@@ -63,7 +64,7 @@ func TestFailingHotUpgrades(t *testing.T) {
 		slots, states, interrupted string
 	}{
 		{
-			name: "a pod is added after the new version has failed", fixture: &proxyFixture{fields: hotProxy},
+			name: "a pod is added after the new version has failed", fixture: &proxyFixture{fields: hotProxy, annotations: []string{hold}},
 			story: func(f *proxyFixture) {
 				f.apply("crash", "good", 0)
 				f.awaitPhase("Failed")
@@ -138,7 +139,7 @@ func TestFailingHotUpgrades(t *testing.T) {
 			slots: "proxy:1 proxy:3", states: "Updating,Old,Old", interrupted: "a b c",
 		},
 		{
-			name: "the set is deleted after the new version has failed", fixture: &proxyFixture{fields: hotProxy},
+			name: "the set is deleted after the new version has failed", fixture: &proxyFixture{fields: hotProxy, annotations: []string{hold}},
 			story: func(f *proxyFixture) {
 				f.apply("crash", "good", 0)
 				f.awaitPhase("Failed")

@@ -170,7 +170,7 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 }
 
 func TestOldSlotKeepsServingWhenNewVersionCrashes(t *testing.T) {
-	withProxies(t, &proxyFixture{fields: hotProxy}, func(f *proxyFixture) {
+	withProxies(t, &proxyFixture{fields: hotProxy, annotations: []string{"nodelet.dev/on-failure: Hold"}}, func(f *proxyFixture) {
 		f.apply("crash", "good", 30*time.Second)
 		require.Equal(f, "Failed,Old,Old", f.states())
 		require.Equal(f, "up/0,up/0,up/0", f.availability())
@@ -209,9 +209,11 @@ func TestIdleSlotNeedsNoShell(t *testing.T) {
 
 func TestSidecarConfigurationRollsOut(t *testing.T) {
 	for name, c := range map[string]struct{ fields, policy, failed, fixed string }{
-		"cold":          {"", "Hold", "down/1,up/0,up/0", "up/1,up/1,up/1"},
-		"hot":           {hotProxy, "Hold", "up/0,up/0,up/0", "up/0,up/0,up/0"},
-		"hot, rollback": {hotProxy, "Rollback", "up/0,up/0,up/0", "up/0,up/0,up/0"},
+		"cold":           {"", "Hold", "down/1,up/0,up/0", "up/1,up/1,up/1"},
+		"hot":            {hotProxy, "Hold", "up/0,up/0,up/0", "up/0,up/0,up/0"},
+		"cold, rollback": {"", "Rollback", "up/1,up/0,up/0", "up/2,up/1,up/1"},
+		// Without a network probe, only a restart makes sure that the old slot serves.
+		"hot, rollback": {hotProxy, "Rollback", "up/1,up/0,up/0", "up/1,up/0,up/0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withProxies(t, &proxyFixture{fields: c.fields, annotations: []string{"nodelet.dev/on-failure: " + c.policy}}, func(f *proxyFixture) {
@@ -250,7 +252,7 @@ func TestFailedHotUpgradeWithRebootAndNewPod(t *testing.T) {
 		f.pods = append(f.pods, "d")
 		f.apply("hang", "good", 45*time.Second)
 		require.NotContains(f, f.availability(), "down")
-		require.Equal(f, "RolledBack,Old,Old,RolledBack", f.states())
+		require.Equal(f, "RolledBack,Old,Old,Old", f.states())
 		require.Contains(f, f.sidecarSetState("mesh").Pods[0].Error, "failed its probe after it took over")
 	})
 }

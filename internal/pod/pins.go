@@ -56,6 +56,9 @@ func WithPins(p *corev1.Pod, pins Pins) *corev1.Pod {
 	return &out
 }
 
+// WithoutPins returns the pod as it would start from today's tags and ConfigMaps.
+func WithoutPins(p *corev1.Pod) *corev1.Pod { return WithPins(p, Pins{}) }
+
 // PinOf returns the inputs that a container must start from. They are zero if it follows today's tags and ConfigMaps.
 func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers[container] }
 

@@ -124,7 +124,7 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 	}
 
 	// Only a cold upgrade stops a container before its successor runs.
-	next := &corev1.Pod{ObjectMeta: instance.pod.ObjectMeta}
+	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.pod).ObjectMeta}
 	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes))
 	if len(next.Spec.Containers) == 0 {
 		return ""
@@ -243,7 +243,7 @@ func (s *sidecars) addPrePulls(images map[string]pod.PrePullOptions, set *kruise
 		if !sidecarset.Matches(set, instance.desired, s.node.namespaces) {
 			continue
 		}
-		p := &corev1.Pod{ObjectMeta: instance.pod.ObjectMeta, Spec: *sidecarset.AsPodSpec(set)}
+		p := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.pod).ObjectMeta, Spec: *sidecarset.AsPodSpec(set)}
 		p.Spec.ImagePullSecrets = slices.Concat(instance.desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
 		needed := pod.NeededImages(p)
 		for _, image := range sidecarset.Images(set) {
