@@ -54,9 +54,9 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 	for _, set := range inputs {
 		history := agentState.histories[set.Name]
 		if i := slices.IndexFunc(before, sameName(set)); i >= 0 {
-			history = history.Revise(before[i], time.Time{})
+			history = history.Revise(before[i], pod.Timestamp{})
 		}
-		switch missing := history.Revise(set, time.Time{}).CheckPinned(); {
+		switch missing := history.Revise(set, pod.Timestamp{}).CheckPinned(); {
 		case missing == nil:
 		case agentState.histories == nil && len(history) > 0:
 			plan.Warnings = append(plan.Warnings,

@@ -136,7 +136,8 @@ func TestFailingHotUpgrades(t *testing.T) {
 				f.powerCycle()
 				f.apply("3", "good", 6*time.Minute)
 			},
-			slots: "proxy:1 proxy:3", states: "Updating,Old,Old", interrupted: "a b c",
+			// The old slot has restarted beside a newer peer that cannot start, so the pod goes back. Another one then waits.
+			slots: "proxy:1 empty:1", states: "Old,Updating,Old", interrupted: "a b c",
 		},
 		{
 			name: "the set is deleted after the new version has failed", fixture: &proxyFixture{fields: hotProxy, annotations: []string{hold}},

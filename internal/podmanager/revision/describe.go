@@ -2,22 +2,26 @@ package revision
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// changes lists what distinguishes the desired revision, as the named pod has tried it, from the last good one.
-func (j *judge) changes(podName string) (out []string) {
+// changes lists what distinguishes the desired revision, as the failed pod has tried it, from the last good one.
+func (j *judge) changes(failure *Failure) []string {
+	out := slices.Clone(failure.Changes)
 	good := j.LastGood()
-	for _, p := range j.pods(func(p *Pod) bool { return p.name() == podName }) {
+	for _, p := range j.pods(func(p *Pod) bool { return p.name() == failure.Pod }) {
 		for _, c := range p.Containers {
 			before := good.Containers[c.Name]
 			switch {
 			case before.Image != "" && c.Image != before.Image:
-				out = append(out, fmt.Sprintf("image %s (was %s)", c.Image, before.Image))
+				out = append(out, ImageChange(before.Image, c.Image))
 			case c.ImageDiffers(before.Inputs):
 				out = append(out, "the build of image "+c.Image)
+			case p.Template != good.Template && c.SpecHash != before.SpecHash && c.Name == c.NameInPod:
+				out = append(out, "the spec of container "+c.Name)
 			}
 			tried := c.Inputs
 			if !p.Reached { // a hot upgrade has gone back already
@@ -33,6 +37,9 @@ func (j *judge) changes(podName string) (out []string) {
 	}
 	return union(out, nil)
 }
+
+// ImageChange describes a change of an image's name.
+func ImageChange(before, after string) string { return fmt.Sprintf("image %s (was %s)", after, before) }
 
 // Published returns the failure for the status, or nil. A revision that only waits has not failed.
 func (h *History) Published() *apps.RevisionFailure {

@@ -84,7 +84,7 @@ func (j *judge) countExits() {
 
 func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 	exits := j.Evidence.Exits[exitKey(p, c)]
-	if of := p.Template + " " + c.Hash(); exits.Of != of && c.ID != "" {
+	if of := p.Template + " " + c.ImageID + " " + c.ValuesHash; exits.Of != of && c.ID != "" {
 		exits = exitCount{Of: of, Next: exits.Next}
 	}
 	for _, exit := range c.Exits {

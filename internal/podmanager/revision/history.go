@@ -144,7 +144,10 @@ const releaseWindow = 30 * time.Second
 func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	out := h.clone()
 	out.Desired = desired
-	if h.Desired == desired || h.Desired.Template == "" {
+	// Another application may share a ConfigMap, so only the keys that the revision reads count.
+	before, after := h.Desired.Values, desired.Values
+	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
+	if h.Desired.Template == desired.Template && sameValues || h.Desired.Template == "" {
 		return out
 	}
 	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && h.Since.Age(now) > releaseWindow {

@@ -117,7 +117,7 @@ func (j *judge) fail(failure *Failure) {
 		j.Good = slices.DeleteFunc(j.Good, func(r Revision) bool { return r.Template == j.Desired.Template })
 	}
 	failure.At = j.in.Now
-	failure.Changes = j.changes(failure.Pod)
+	failure.Changes = j.changes(failure)
 	j.Failure = failure
 	j.Failed = true
 	if j.findHeld(); len(j.Held) == 0 {

@@ -17,17 +17,18 @@
 //	handover   nodelet makes the new slot the serving one, and stops the old container
 //	crash      a container exits by itself or runs out of memory; a kill, a failed start or a reboot is no crash
 //
-// The defaults are on-failure Hold, a progress deadline of 600 seconds and a maxUnavailable of 1. The stabilization period
+// The defaults are a progress deadline of 600 seconds and a maxUnavailable of 1. The stabilization period
 // is 3 to 30 seconds, depending on the node's load.
 //
 // # One decision
 //
 // [Decide] runs soon after an edit, a relevant report of a pod, or a timer:
 //
-//  1. Every injected pod takes one step (pod_step.go): its hot upgrades advance, a failed one is rolled back, and the
-//     pod stays ready with its revision or misses the progress deadline.
-//  2. If the latest revision is not verified, and fails in a pod that was ready before, the rollout stops (failure.go).
-//  3. Otherwise the next pods get their target, within maxUnavailable (pick.go, rollout.go).
+//  1. Package revision judges the latest revision in each group of pods (judge.go, groups.go).
+//  2. Every injected pod takes one step (pod_step.go): its hot upgrades advance, it returns to the last good revision, or
+//     it stays ready with its own.
+//  3. Unless the revision has failed, the next pods get their target, within maxUnavailable and the budgets of their
+//     workloads (pick.go, rollout.go).
 //
 // # Hot upgrades
 //
@@ -47,13 +48,11 @@
 // Before the handover, a failure leaves the old container running:
 //
 //	Ready                   StartingAfterTakeover   the new slot is unready again
-//	Starting                Failed                  the deadline passes, or the new slot restarts a third time
+//	Starting                Failed                  the revision fails; see observeStart
 //	StartingAfterTakeover   FailedAfterTakeover     the same, or it crashes while the old slot is unready
 //	Starting*, Failed*      Ready                   the new slot is ready
 //
-// The swap from the empty image is the new slot's first restart, and the count is checked only while the slot is unready.
-//
-// A failed upgrade is rolled back with on-failure Rollback, when the set no longer manages the pod, or after that crash
+// A failed upgrade is rolled back. With on-failure Hold, that needs a set that no longer manages the pod, or that crash
 // beside an unready old slot. A rollback is an edit to the old revision, like a revert by the user. It empties the new
 // slot, and then makes sure that the old one serves:
 //
@@ -67,7 +66,7 @@
 //	Reverting               Stable                  both slots have their final containers
 //	RestartingOld           Stable                  likewise
 //
-// That restart waits for an edit if the old container would get changed ConfigMap or Secret values.
+// That restart waits for an edit if the old container would get changed Secret values.
 //
 // After the handover, a failure is an outage, so it is always rolled back. The previous revision starts in the new slot:
 //
@@ -92,11 +91,7 @@
 //
 // # Ways back
 //
-// rollback.go returns a pod to an earlier revision in three cases:
-//
-//   - A hot upgrade asks for it, as above. All of the set's containers in that pod go back.
-//   - With on-failure Rollback, the pod is not ready at the progress deadline and no hot upgrade is in progress.
-//   - The pod was created with a revision that has since failed in another pod, and has never been ready.
-//
-// The pod then counts against maxUnavailable, and is not updated again until its target changes.
+// When package revision chooses the good revision, a pod that does not serve gets it by an ordinary update (rollback.go).
+// Only a failed hot upgrade goes back by itself, because that must take seconds. All of the set's containers in that pod
+// then go back, and the revision fails unless another pod of the group has completed the upgrade.
 package sidecarset

@@ -73,7 +73,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 		}
 		completed := func(other *PodState) bool { return other.Injection.LastReadyRevision.Equal(d.targetRevision(other)) }
 		if !slices.ContainsFunc(members, completed) {
-			in.Pods[i].HotFailure = hotFailure(p)
+			in.Pods[i].HotFailure = d.hotFailure(p)
 		}
 	}
 	return revision.Judge(h, in, &d.out.Requeue)
@@ -173,15 +173,22 @@ func isRetried(h *revision.History, inj pod.Injection) bool {
 }
 
 // hotFailure describes a hot upgrade that the state machine has just rolled back.
-func hotFailure(p *PodState) *revision.Failure {
+func (d *decider) hotFailure(p *PodState) *revision.Failure {
 	inj := p.Injection
 	var failed revision.Container
+	var changes []string
 	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
 		if slots := inj.HotUpgrades[name]; isEmptyingSlot(slots.State) {
 			failed = p.Describe(kruise.SlotNames(name)[failedSlot(slots)])
 		}
+		restored, tried := kruise.FindContainer(d.Revisions.Of(inj.Revision), name), kruise.FindContainer(d.latest.Set, name)
+		if tried != nil && tried.Image != restored.Image {
+			changes = append(changes, revision.ImageChange(restored.Image, tried.Image))
+		}
 	}
-	return revision.NewFailure(p.Pod.Name, failed, cmp.Or(inj.Cause, "did not become ready"))
+	failure := revision.NewFailure(p.Pod.Name, failed, cmp.Or(inj.Cause, "did not become ready"))
+	failure.Changes = changes
+	return failure
 }
 
 // DescribeFailure explains why the pods of a group do not run the latest revision of a set.

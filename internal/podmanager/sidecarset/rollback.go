@@ -21,12 +21,12 @@ func (s *podStep) followChoice() (changed bool) {
 		inj.RolledBackRevision, inj.Cause = pod.SidecarRevision{}, ""
 		return true
 	}
-	if s.group.Choose(s.pod.Pod.Name, true) == revision.UseDesired || !s.pod.StatusCurrent || hotUpgrading(*inj) || s.isReadyWithRevision() {
+	if s.group.Choose(s.pod.Pod.Name, true) == revision.UseDesired {
 		return false
 	}
 	good := s.lastGoodRevision()
-	if d.Revisions.Of(good) == nil || good.Equal(inj.Revision) || s.group.Proves(new(d.podToJudge(s.pod))) {
-		return false // pins restore other images and values of the same revision
+	if !s.mustReturnTo(good) {
+		return false
 	}
 	if !s.canReturnInPlace(d.Revisions.Of(good)) {
 		s.needsNewPod = runsForever(s.pod.Pod)
@@ -35,6 +35,24 @@ func (s *podStep) followChoice() (changed bool) {
 	s.assignRevision(good)
 	s.warnf(reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good, d.Name)
 	return true
+}
+
+// mustReturnTo reports whether the pod has to get the last good revision now.
+func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
+	d, inj := s.decider, s.injection
+	switch {
+	case d.Revisions.Of(good) == nil, !s.pod.StatusCurrent:
+		return false
+	case hotUpgrading(inj): // the state machine rolls it back
+		return false
+	case s.isReadyWithRevision(), s.group.Proves(new(d.podToJudge(s.pod))):
+		return false
+	case good.Equal(inj.Revision): // pins restore its images and values
+		return false
+	}
+	// A hot upgrade to the good revision can fail too, and is then not repeated at once.
+	failedBefore := inj.RolledBackRevision.Equal(good) || inj.Failed && !d.isReached(s.pod, inj.Revision)
+	return !failedBefore || s.elapsed(inj.AssignedAt, s.options.Deadline)
 }
 
 func (s *podStep) lastGoodRevision() pod.SidecarRevision {
