@@ -85,7 +85,7 @@ func ParseInputs(imageID, annotation string) Inputs {
 // ConfigVersions is a sorted, comma-separated list of NAME@VERSION. It is text so that [Inputs] is comparable.
 type ConfigVersions string
 
-// versionSeparator cannot be part of a name, so no manifest can refer to a version.
+// versionSeparator cannot be part of the name of a ConfigMap.
 const versionSeparator = "@"
 
 // VersionedName returns the name under which an earlier version of a ConfigMap is retained.

@@ -29,15 +29,15 @@ func (n *node) valuesOf(p *corev1.Pod) pod.Inputs {
 const maxDependencyStart = 10 * time.Minute
 
 // othersStarting returns [revision.Input.OthersStarting] for the local pods that are not excluded.
-func (t *podTable) othersStarting(n *node, now pod.Timestamp, excluded func(*entry) bool) func(pod.Timestamp) bool {
+func (w *workloads) othersStarting(now pod.Timestamp, excluded func(*entry) bool) func(pod.Timestamp) bool {
 	return func(since pod.Timestamp) bool {
-		for _, e := range t.entries {
+		for _, e := range w.pods.entries {
 			if e.active == nil || e.desired == nil || e.key.Cluster || excluded(e) {
 				continue
 			}
 			at := e.active.versionAt
 			sameReleaseOrBoot := since.BootID != now.BootID || !at.Before(since)
-			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && e.isStarting(n) {
+			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e) {
 				return true
 			}
 		}
@@ -47,12 +47,15 @@ func (t *podTable) othersStarting(n *node, now pod.Timestamp, excluded func(*ent
 
 // isStarting reports whether the active pod is on its way to being ready or, for a Job, to being complete. A pod that has
 // crashed is not, or two bad workloads would excuse each other.
-func (e *entry) isStarting(n *node) bool {
+func (w *workloads) isStarting(e *entry) bool {
 	instance, kind := e.active, e.owner().Kind
 	if kind == "CronJob" || instance.suspended != nil || instance.terminated() && !instance.deleting {
 		return false
 	}
-	report := instance.containerReport(n)
+	if history := w.states[e.owner()].Rollout.History; history.Published() != nil && history.Failure.At.BootID == instance.versionAt.BootID {
+		return false // it is being rolled back
+	}
+	report := instance.containerReport(w.node)
 	for c := range pod.Containers(&instance.pod.Spec) {
 		if report.Crashed(c) {
 			return false

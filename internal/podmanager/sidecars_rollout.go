@@ -86,7 +86,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		GroupExists:       s.groupExists,
 		Spare:             s.spare,
 		// A pod with the set may be waiting for its sidecars.
-		OthersStarting: s.pods.othersStarting(s.node, now, func(e *entry) bool { return !e.active.sidecars[name].Revision.IsZero() }),
+		OthersStarting: s.workloads.othersStarting(now, func(e *entry) bool { return !e.active.sidecars[name].Revision.IsZero() }),
 	}
 	if set != nil {
 		// Wait for pulls in progress. A failed pull blocks only the pods that need the image.

@@ -244,7 +244,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.StatePersisted = !w.stored.failed
 	in.RunsAsOrphan = w.pods.runsAsOrphan
 	in.Values = w.node.valuesOf(p.templatePod())
-	in.OthersStarting = w.pods.othersStarting(w.node, in.Now, func(e *entry) bool { return e.owner() == p.key })
+	in.OthersStarting = w.othersStarting(in.Now, func(e *entry) bool { return e.owner() == p.key })
 	decision := workload.Decide(in)
 	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])

@@ -94,7 +94,7 @@ func (k Key) inputs(p *corev1.Pod, containers iter.Seq[*corev1.Container], objec
 		if kind == KindSecret {
 			secrets[path] = value
 			delete(u.used, path)
-		} else if !strings.Contains(name, "/") {
+		} else if !strings.ContainsAny(name, "/@,;") { // neither a key, nor a volume's reference to an impossible name
 			configMap, _ := objects.ConfigMap(pod.RefKey(p, name))
 			versions[name] = Version(configMap)
 		}

@@ -15,6 +15,8 @@ const (
 	maxExits = 3
 	// maxBlockedTime is how long a pod may be down while it waits for something that the good revision may not need.
 	maxBlockedTime = 15 * time.Second
+	// dependencyCheckPeriod is how often a container with excused exits checks whether the other workloads have started.
+	dependencyCheckPeriod = 2 * time.Second
 )
 
 // evidence is what has been observed of the revision that is being judged. It is stored, so a reboot resets no count.
@@ -36,6 +38,8 @@ type exitCount struct {
 	Next uint32 `json:"next"`
 	// Reason describes the last exit that counted. It is cleared when the pod is available again.
 	Reason string `json:"reason,omitempty"`
+	// Excused means that it has exited while other workloads were starting.
+	Excused bool `json:"excused,omitempty"`
 }
 
 // reset forgets the evidence, except which exits have been seen. e may be nil.
@@ -84,29 +88,41 @@ func (j *judge) countExits() {
 
 func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 	exits := j.Evidence.Exits[exitKey(p, c)]
-	if of := p.Template + " " + c.ImageID + " " + c.ValuesHash; exits.Of != of && c.ID != "" {
-		exits = exitCount{Of: of, Next: exits.Next}
+	of := p.Template + " " + c.ImageID + " " + c.ValuesHash
+	if exits.Of != of && c.ID != "" {
+		exits = exitCount{Next: exits.Next}
 	}
 	for _, exit := range c.Exits {
-		if exit.Attempt < exits.Next {
-			continue
-		}
-		exits.Next = exit.Attempt + 1
-		// A version that was available is killed for its load or its dependencies, which a rollback does not change.
-		overloaded := exit.Killed && j.Proves(p)
-		if !old && !overloaded && !slices.Contains(j.Outdated, exit.ContainerID) && !j.othersStarting() {
+		switch {
+		case exit.Attempt < exits.Next, old, slices.Contains(j.Outdated, exit.ContainerID):
+		case exit.Killed && j.Proves(p): // for its load or its dependencies, which a rollback does not change
+		case j.othersStarting():
+			exits.Of, exits.Excused = of, true
+		default:
+			exits.Of, exits.Reason = of, exit.Reason
 			exits.Count++
-			exits.Reason = exit.Reason
 		}
+		exits.Next = max(exits.Next, exit.Attempt+1)
 	}
-	if exits.Count == 0 {
-		exits.Of = "" // spares a write for each change
-	}
-	if exits.Reason != "" && j.available(p) {
-		exits.Reason = ""
+	return j.afterRecovery(p, c, exits)
+}
+
+// afterRecovery updates the count of a container whose pod is available again, or whose dependencies have started.
+func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
+	inBackoff := len(c.Exits) > 0 && c.Exits[len(c.Exits)-1].ContainerID == c.ID
+	switch {
+	case exits.Reason == "" && !exits.Excused:
+	case j.available(p):
+		exits.Reason, exits.Excused = "", false
 		if j.Failure != nil && !j.onProbation() { // only a crash loop fails a revision that has served for long
 			exits.Count = 0
 		}
+	case !exits.Excused || !inBackoff:
+	case j.othersStarting():
+		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
+	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
+		j.Outdated = append(j.Outdated, c.ID)
+		exits = exitCount{Next: exits.Next}
 	}
 	return exits
 }

@@ -27,7 +27,7 @@ type History struct {
 	// OnTrial names the pods that are on trial, and Held those that must not go back.
 	OnTrial []string `json:"onTrial,omitempty"`
 	Held    []string `json:"held,omitempty"`
-	// Outdated lists the CRI containers to replace, because they did not start from the revision of their pod.
+	// Outdated lists the CRI containers to replace at once, mostly because they did not start from their pod's revision.
 	Outdated []string `json:"outdated,omitempty"`
 	// Earlier lists the CRI containers that already ran other inputs when their template's revision became good. They are
 	// not on trial, and get the good inputs with their next start.

@@ -100,7 +100,9 @@ type decider struct {
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
 	hashes    map[*kruise.SidecarSet]string // cached
 	verified  map[content]bool              // cached
-	out       Decision
+	// awaitsGoodRevision means that a ready pod has yet to make its revision good.
+	awaitsGoodRevision bool
+	out                Decision
 }
 
 func newDecider(in Input, latest Revision) *decider {

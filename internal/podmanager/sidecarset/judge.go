@@ -76,7 +76,13 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 			in.Pods[i].HotFailure = d.hotFailure(p)
 		}
 	}
-	return revision.Judge(h, in, &d.out.Requeue)
+	verdict := revision.Judge(h, in, &d.out.Requeue)
+	for i, p := range members {
+		if p.Ready && in.Pods[i].Reached && !verdict.Proves(&in.Pods[i]) {
+			d.awaitsGoodRevision = true
+		}
+	}
+	return verdict
 }
 
 // desiredValues returns today's values of the latest revision in a pod, whose volumes a sidecar can mount.

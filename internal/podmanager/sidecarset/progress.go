@@ -57,6 +57,9 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 	if slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == StateNotInjected }) {
 		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
+	if d.awaitsGoodRevision { // the next release would have nothing to return to
+		return Progress{State: StateUpdating, Message: message}
+	}
 	return Progress{State: StateUpdated, Message: message}
 }
 
