@@ -1,0 +1,197 @@
+package revision_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+)
+
+// The outcomes of a release of v2.
+const (
+	continues  = "v2"
+	rolledBack = "RolledBack v1"
+	postponed  = "RolloutPostponed v1"
+	held       = "RolloutFailed v2"
+)
+
+// releaseCases begin when pod a has started from v2, while pod b serves v1.
+type releaseCases map[string]struct {
+	want string
+	act  func(n *fakeNode)
+}
+
+func (cases releaseCases) run(t *testing.T, hasData bool) {
+	t.Helper()
+	for name, tt := range cases {
+		t.Run(name, func(t *testing.T) {
+			n := settledNode(t)
+			n.a.Containers[0].HasData = hasData
+			n.release("v2")
+			tt.act(n)
+			require.Equal(t, tt.want, n.outcome())
+			require.Equal(t, revision.UseGood, n.history.Choose("b", false), "other pods are protected")
+		})
+	}
+}
+
+func TestFailure(t *testing.T) {
+	releaseCases{
+		"two exits":                        {continues, func(n *fakeNode) { n.crash(2); n.judge() }},
+		"three exits":                      {rolledBack, func(n *fakeNode) { n.crash(3) }},
+		"three kills":                      {rolledBack, func(n *fakeNode) { n.kill(3) }},
+		"a reboot keeps the count":         {rolledBack, func(n *fakeNode) { n.crash(2); n.reboot(); n.crash(1) }},
+		"a reboot keeps the failure":       {rolledBack, func(n *fakeNode) { n.crash(3); n.reboot() }},
+		"cannot be created":                {rolledBack, func(n *fakeNode) { n.a.Containers[0].CreateError = "no such user"; n.judge() }},
+		"before the deadline":              {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
+		"deadline":                         {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
+		"no deadline":                      {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
+		"readiness gate":                   {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.Gated = true, true; n.wait(deadline) }},
+		"Hold":                             {held, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
+		"a held pod recovers":              {continues, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3); n.serve(n.a) }},
+		"an edited value retries":          {continues, func(n *fakeNode) { n.crash(3); n.Desired.Values = inputs("", "2"); n.judge() }},
+		"a new template has its own count": {"v3", func(n *fakeNode) { n.crash(3); n.release("v3"); n.crash(2) }},
+	}.run(t, false)
+}
+
+func TestNoNeedlessRollback(t *testing.T) {
+	block := func(n *fakeNode) { n.a.Containers[0].Blocked = "no such image"; n.judge() }
+	releaseCases{
+		"another pod is available":      {continues, func(n *fakeNode) { n.start(n.b, "v2", inputs("v2", "1")); n.serve(n.b); n.crash(3) }},
+		"another revision is unready":   {continues, func(n *fakeNode) { n.a.Containers[0].Ready = true; n.wait(deadline) }},
+		"slow pull":                     {continues, func(n *fakeNode) { n.a.Containers[0].Pulling = true; n.wait(deadline) }},
+		"a surge pod waits":             {continues, func(n *fakeNode) { n.a.Surge = true; block(n); n.wait(deadline) }},
+		"a pod is down while it waits":  {postponed, func(n *fakeNode) { block(n); n.wait(15 * time.Second) }},
+		"a postponed update resumes":    {continues, func(n *fakeNode) { block(n); n.wait(15 * time.Second); n.wait(30 * time.Second) }},
+		"a dependency is starting":      {continues, func(n *fakeNode) { n.dependencyStarting = true; n.crash(3); n.wait(deadline) }},
+		"a dependency has started":      {continues, func(n *fakeNode) { n.dependencyStarting = true; n.crash(3); n.dependencyStarting = false; n.crash(2) }},
+		"downtime of the node":          {continues, func(n *fakeNode) { n.reboot(); n.wait(deadline - time.Second) }},
+		"runtime outage":                {continues, func(n *fakeNode) { n.runtimeDown = true; n.wait(deadline) }},
+		"not inspected yet":             {continues, func(n *fakeNode) { n.b.Unobserved = true; n.crash(3) }},
+		"suspended":                     {continues, func(n *fakeNode) { n.a.Suspended = true; n.wait(deadline) }},
+		"killed after it was available": {continues, func(n *fakeNode) { n.serve(n.a); n.kill(3); n.wait(deadline) }},
+	}.run(t, false)
+}
+
+func TestProbation(t *testing.T) {
+	releaseCases{
+		"crashes every 40 seconds": {rolledBack, func(n *fakeNode) {
+			for range 3 {
+				n.serve(n.a)
+				n.wait(40 * time.Second)
+				n.crash(1)
+			}
+		}},
+		"crashes after nine minutes": {rolledBack, func(n *fakeNode) { n.serve(n.a); n.wait(9 * time.Minute); n.crash(3) }},
+		"crashes after ten minutes":  {continues, func(n *fakeNode) { n.serve(n.a); n.wait(10 * time.Minute); n.crash(3) }},
+		"counts from the last pod": {rolledBack, func(n *fakeNode) {
+			n.serve(n.a)
+			n.wait(time.Hour)
+			n.start(n.b, "v2", inputs("v2", "1"))
+			n.wait(9 * time.Minute)
+			n.crash(3)
+		}},
+		"the next release returns to it": {"RolledBack v2", func(n *fakeNode) { n.serve(n.a); n.release("v3"); n.crash(3) }},
+		"briefly ready is not good":      {rolledBack, func(n *fakeNode) { n.a.ReadySince = n.Now; n.wait(time.Second); n.release("v3"); n.crash(3) }},
+	}.run(t, false)
+}
+
+func TestDataComesFirst(t *testing.T) {
+	migrate := func(n *fakeNode) { n.wait(10 * time.Second); n.crash(3) }
+	addInit := func(n *fakeNode, completed bool) {
+		n.a.Containers = append(n.a.Containers, revision.Container{Name: "init", Start: revision.Start{SpecHash: "new"}, Init: true, Ready: completed})
+	}
+	releaseCases{
+		"short runs":                       {rolledBack, func(n *fakeNode) { n.wait(9 * time.Second); n.crash(3) }},
+		"a run of ten seconds":             {held, migrate},
+		"a long run that has ended":        {held, func(n *fakeNode) { n.a.Containers[0].LongestRun = 10 * time.Second; n.crash(3) }},
+		"a long run before a reboot":       {held, func(n *fakeNode) { n.wait(10 * time.Second); n.reboot(); n.crash(3) }},
+		"a changed init has completed":     {held, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
+		"a changed init has not completed": {rolledBack, func(n *fakeNode) { addInit(n, false); n.crash(3) }},
+		"the next release fails quickly":   {"RolloutFailed v3", func(n *fakeNode) { migrate(n); n.release("v3"); n.crash(3) }},
+		"Rollback":                         {rolledBack, func(n *fakeNode) { migrate(n); n.OnFailure = apps.OnFailureRollback; n.judge() }},
+		"deadline":                         {held, func(n *fakeNode) { n.wait(deadline) }},
+		"a Deployment's deadline":          {rolledBack, func(n *fakeNode) { n.DeadlineRestores = true; migrate(n); n.wait(deadline) }},
+		"a Deployment that has served":     {held, func(n *fakeNode) { n.DeadlineRestores = true; n.serve(n.a); migrate(n); n.judge(); n.wait(deadline) }},
+	}.run(t, true)
+}
+
+func TestFirstInstallNeverFails(t *testing.T) {
+	n := firstInstall(t)
+	n.crash(3)
+	n.wait(deadline)
+	require.Equal(t, "v1", n.outcome())
+	require.Zero(t, n.pins(n.a))
+}
+
+func TestFailingRevisionsAlternateWithBackoff(t *testing.T) {
+	n := settledNode(t)
+	n.Pods = n.Pods[:1]
+	failAndRestore := func() {
+		n.release("v2")
+		n.crash(3)
+		n.start(n.a, "v1", inputs("v1", "1"))
+	}
+	for _, delay := range []time.Duration{30 * time.Second, time.Minute, 2 * time.Minute} {
+		failAndRestore()
+		n.crash(3)
+		require.Equal(t, n.Now.Add(delay).Boot, n.requeue.WakeAt.Boot)
+		n.wait(delay - time.Second)
+		require.Equal(t, rolledBack, n.outcome())
+		n.wait(time.Second)
+		require.Equal(t, continues, n.outcome())
+	}
+	failAndRestore()
+	n.serve(n.a)
+	n.wait(24 * time.Hour)
+	require.Equal(t, rolledBack, n.outcome(), "an available pod ends the retries")
+}
+
+func TestRestartFromOtherInputsIsTrial(t *testing.T) {
+	for change, tried := range map[string]pod.Inputs{"the build of image app:v1": inputs("rebuilt", "1"), "ConfigMap conf": inputs("v1", "2")} {
+		t.Run(change, func(t *testing.T) {
+			n := settledNode(t)
+			n.Desired.Values = inputs("", tried.ValuesHash)
+			n.judge()
+			require.Zero(t, n.pins(n.a), "the next start tries what is new")
+			n.start(n.a, "v1", tried)
+			require.Equal(t, pod.Pins{Unproven: true}, n.pins(n.a))
+			n.crash(3)
+			require.Equal(t, []string{change}, n.history.Published().Changes)
+			for _, p := range []*revision.Pod{n.a, n.b} {
+				require.Equal(t, inputs("v1", "1"), n.pins(p).Containers["main"])
+				require.EqualValues(t, "conf@1", n.pins(p).Mounted)
+			}
+			require.Equal(t, []string{n.a.Containers[0].ID}, n.pins(n.a).Outdated, "only the failed container restarts")
+		})
+	}
+}
+
+func TestPinsDuringRelease(t *testing.T) {
+	n := settledNode(t)
+	n.Desired = revision.Desired{Template: "v2", Values: inputs("", "2")}
+	n.start(n.a, "v2", inputs("v2", "2"))
+	require.Equal(t, pod.Pins{Unproven: true}, n.pins(n.a))
+	old := pod.Pins{Containers: map[string]pod.Inputs{"main": inputs("v1", "1")}, Mounted: "conf@1"}
+	require.Equal(t, old, n.pins(n.b))
+	n.serve(n.a)
+	require.Zero(t, n.pins(n.a))
+	require.Equal(t, old, n.pins(n.b), "the old template keeps its values")
+	n.start(n.b, "v2", inputs("v2", "2"))
+	n.serve(n.b)
+	n.wait(10 * time.Minute)
+	require.True(t, n.history.IsSettled())
+}
+
+func TestSecretsAreNeverPinned(t *testing.T) {
+	n := firstInstall(t)
+	n.a.Containers[0].SecretsHash = "k-old"
+	n.serve(n.a)
+	n.release("v2")
+	n.crash(3)
+	require.Equal(t, inputs("v1", "1"), n.pins(n.b).Containers["main"])
+}
