@@ -50,6 +50,7 @@ func TestBadRevisionRespectsMaxUnavailable(t *testing.T) {
 
 func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
 	w := newFakeNode(t, 3, coldSpec("v1", ""))
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailHold)
 	w.stabilizationPeriod = 3 * time.Second
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
@@ -59,7 +60,7 @@ func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
 		w.crash("p0", "log")
 		w.decide()
 	}
-	require.Equal(t, "3/1/2/0 p0:Updating p1:Old p2:Old", w.formatStatus())
+	require.Equal(t, "3/1/2/0 p0:Failed p1:Old p2:Old", w.formatStatus())
 
 	w.runUntilStable()
 	w.wait(w.stabilizationPeriod)

@@ -182,9 +182,10 @@ func TestRollback(t *testing.T) {
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 }
 
-// Without the policy Rollback, the failure is reported and the pod keeps the new revision.
+// With the policy Hold, the failure is reported and the pod keeps the new revision.
 func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailHold)
 	w.runUntilStable()
 	w.neverReady["v2"] = true
 	w.edit(coldSpec("v2", ""))

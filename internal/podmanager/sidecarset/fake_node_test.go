@@ -11,10 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -43,13 +45,16 @@ type fakeNode struct {
 
 // fakePod holds the desired and actual state of a pod.
 type fakePod struct {
-	declared   *corev1.Pod
-	sidecars   pod.Sidecars
-	effective  *corev1.Pod
-	running    map[string]process
-	configHash string // the configuration hash of the container mesh
-	suspended  bool
-	started    pod.Timestamp
+	declared     *corev1.Pod
+	sidecars     pod.Sidecars
+	effective    *corev1.Pod
+	running      map[string]process
+	configHash   string // the configuration hash of the container mesh
+	suspended    bool
+	started      pod.Timestamp
+	runningSince map[string]time.Time
+	exits        map[string][]revision.Exit // by container hash
+	crashes      uint32
 }
 
 // process is a running container, with the slot versions that it read at startup.
@@ -116,7 +121,7 @@ func (w *fakeNode) add(name string) *fakePod {
 
 // admit adds a pod without sidecars.
 func (w *fakeNode) admit(name string) *fakePod {
-	p := &fakePod{started: w.now, running: map[string]process{}, declared: &corev1.Pod{
+	p := &fakePod{started: w.now, running: map[string]process{}, runningSince: map[string]time.Time{}, exits: map[string][]revision.Exit{}, declared: &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name}},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
 	}}
@@ -163,6 +168,7 @@ func (w *fakeNode) run(name, container string) {
 }
 
 func (w *fakeNode) start(p *fakePod, c *corev1.Container, restarts int32) {
+	p.runningSince[c.Name] = w.now.Wall
 	p.running[c.Name] = process{
 		image: c.Image, hash: pod.ContainerHash(c), restarts: restarts,
 		version:     p.effective.Annotations["version.sidecarset.kruise.io/"+c.Name],
@@ -174,6 +180,11 @@ func (w *fakeNode) start(p *fakePod, c *corev1.Container, restarts int32) {
 func (w *fakeNode) crash(name, container string) {
 	p := w.pods[name]
 	if r, runs := p.running[container]; runs {
+		if !r.crashed {
+			p.crashes++
+			exit := revision.Exit{ContainerID: w.describe(p, container).ID, Attempt: p.crashes, Reason: "code 1 (Error)"}
+			p.exits[r.hash] = append(p.exits[r.hash], exit)
+		}
 		r.crashed = true
 		p.running[container] = r
 	}
@@ -196,6 +207,7 @@ func (w *fakeNode) reboot() {
 			}
 		}
 		p.started = w.now
+		clear(p.exits)
 	}
 }
 
@@ -213,6 +225,8 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	if inj, ok := p.sidecars[setName]; ok {
 		m.Injection = &inj
 	}
+	m.UID = types.UID(p.declared.Name)
+	m.Describe = func(container string) revision.Container { return w.describe(p, container) }
 	standby := pod.Standby(p.effective)
 	for _, c := range p.effective.Spec.Containers {
 		r, runs := p.running[c.Name]
@@ -230,6 +244,32 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 		m.Ready = m.Ready && (seen.Ready || standby[c.Name])
 	}
 	return m
+}
+
+// describe returns the state by which a container's revision is judged.
+func (w *fakeNode) describe(p *fakePod, container string) revision.Container {
+	out := revision.Container{Name: container, NameInPod: container}
+	c, _ := pod.Find(&p.effective.Spec, container)
+	if c == nil {
+		return out
+	}
+	out.Image, out.SpecHash = c.Image, pod.WholeContainerHash(c)
+	r, runs := p.running[container]
+	if !runs || r.hash != pod.ContainerHash(c) {
+		out.Pulling = w.unpullable[c.Image]
+		if out.Pulling && (!runs || r.crashed) {
+			out.Blocked = "no such image"
+		}
+		return out
+	}
+	out.ID, out.ImageID = fmt.Sprint(p.declared.Name, "/", r.hash, "/", r.restarts), "sha256:"+r.image
+	out.Started, out.Ready = true, !r.crashed && !w.neverReady[r.image] && !p.suspended
+	if !r.crashed {
+		out.RunningSince = p.runningSince[container]
+	}
+	exits := p.exits[r.hash]
+	out.Exits = exits[max(0, len(exits)-2):]
+	return out
 }
 
 // probe returns the result of the probe that completes a hot upgrade. Either container can answer it.
@@ -265,7 +305,7 @@ func (w *fakeNode) decide() sidecarset.Decision {
 		w.apply(m)
 	}
 	if len(w.history) > 0 && w.set != nil {
-		w.history[len(w.history)-1].Failure = d.Failure
+		w.history[len(w.history)-1].Groups = d.Groups
 	}
 	w.lastDecision = d
 	return d

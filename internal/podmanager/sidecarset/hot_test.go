@@ -88,9 +88,11 @@ func TestHotRollback(t *testing.T) {
 
 // A bad revision stops at maxUnavailable, and its fix reuses the same slot.
 func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
-	for _, fault := range []string{"never ready", "no such image"} {
+	// Waiting for an image fails nothing.
+	for fault, state := range map[string]string{"never ready": "Failed", "no such image": "Updating"} {
 		t.Run(fault, func(t *testing.T) {
 			w := newFakeNode(t, 2, hotSpec("v1"))
+			w.annotate(kruise.AnnotationOnFailure, kruise.FailHold)
 			w.runUntilStable()
 			w.neverReady["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(hotSpec("bad"))
@@ -100,7 +102,7 @@ func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 			require.True(t, w.podState(w.pods["p0"]).Ready)
 			w.wait(time.Hour)
 			w.runUntilStable()
-			require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.formatStatus())
+			require.Equal(t, "2/1/1/0 p0:"+state+" p1:Old", w.formatStatus())
 			w.edit(hotSpec("v2"))
 			w.runUntilStable()
 			require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -27,6 +28,7 @@ func TestProgressFollowsStrategy(t *testing.T) {
 
 func TestProgressOfRevertIsNotStale(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailHold)
 	w.neverReady["v2"] = true
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))

@@ -11,9 +11,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -70,13 +72,30 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 		if n.ready(p) {
 			owned.ReadySince = n.at(p.changed + n.startDelay)
 		}
-		owned.CrashLoops = n.crashes && strings.Contains(n.broken, p.pod.Spec.Containers[0].Image)
+		owned.UID = types.UID(fmt.Sprint(name, "@", p.created))
+		owned.Containers = []revision.Container{n.describe(p)}
 		if p.ended > 0 {
 			owned.FinishedAt = n.at(p.ended)
 		}
 		out[name] = owned
 	}
 	return out
+}
+
+// describe returns the state of a pod's container. One that crashes exits every second.
+func (n *fakeNode) describe(p *fakePod) revision.Container {
+	spec := &p.pod.Spec.Containers[0]
+	c := revision.Container{
+		Name: spec.Name, NameInPod: spec.Name, ID: fmt.Sprint(p.pod.Name, "@", p.changed), Started: true, Ready: n.ready(p),
+		Start:   revision.Start{Inputs: pod.Inputs{ImageID: "sha256:" + spec.Image}, Image: spec.Image, SpecHash: pod.WholeContainerHash(spec)},
+		HasData: slices.ContainsFunc(p.pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil }),
+	}
+	if n.crashes && strings.Contains(n.broken, spec.Image) {
+		c.Exits = []revision.Exit{{ContainerID: c.ID, Attempt: uint32(n.now.Seconds()), Reason: "code 1 (Error)"}}
+	} else {
+		c.RunningSince = epoch.Add(p.changed)
+	}
+	return c
 }
 
 // step advances the clock by one second.

@@ -100,7 +100,7 @@ func TestPaused(t *testing.T) {
 
 func TestMinReadySeconds(t *testing.T) {
 	w := newFakeNode(t, deployment(2, "a:1", "1"))
-	w.run(5)
+	w.run(6) // until the first revision is good
 	o := deployment(2, "a:2", "1")
 	o.Spec.MinReadySeconds = 10
 	w.workload = o

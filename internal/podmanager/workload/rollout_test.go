@@ -116,10 +116,10 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 	w.run(1)
 	require.Equal(t, apps.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
 	w.workload, w.broken = surgeDeployment(1, "a:2"), "a:2"
-	w.run(20)
+	w.run(21) // the deadline begins when the container has started
 	require.Equal(t, apps.ReasonUpdating, w.status.Reason)
 	w.run(1)
-	require.Equal(t, apps.ReasonProgressDeadlineExceeded, w.status.Reason)
+	require.Equal(t, apps.ReasonRolledBack, w.status.Reason)
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
@@ -146,15 +146,21 @@ func TestSuffixes(t *testing.T) {
 func TestRolloutEvents(t *testing.T) {
 	w := newFakeNode(t, nil)
 	w.broken = "hangs crashes"
+	annotations := map[string]string{}
 	apply := func(replicas int, image string) []string {
 		w.workload, w.crashes, w.events = surgeDeployment(replicas, image), image == "crashes", nil
+		w.workload.SetAnnotations(annotations)
 		w.run(40)
 		return w.events
 	}
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(1, "a:1"))
 	require.Empty(t, apply(2, "a:1"), "scaling is not a rollout")
-	require.Equal(t, []string{"RolloutStarted", apps.ReasonProgressDeadlineExceeded}, apply(2, "hangs"))
-	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonProgressDeadlineExceeded}, apply(2, "crashes"))
+	require.Equal(t, []string{"RolloutStarted", apps.ReasonRolledBack}, apply(2, "hangs"))
+	require.Equal(t, []string{"RolloutStarted", apps.ReasonRolledBack}, apply(2, "crashes"))
+	annotations[apps.OnFailureAnnotation] = apps.OnFailureHold
+	require.Equal(t, []string{"RolloutStarted", "RolloutFailed"}, apply(2, "hangs"))
+	require.Equal(t, apps.ReasonProgressDeadlineExceeded, w.status.Reason)
+	require.Equal(t, []string{"RolloutStarted", "RolloutFailed"}, apply(2, "crashes"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(2, "a:2"))
 	w.state.Rollout.RecordedEvents = nil
 	require.Empty(t, apply(2, "a:2"), "an earlier release completed it")
