@@ -68,11 +68,23 @@ func runFromFiles(t *testing.T, sc *scenario, annotate bool) {
 				s.advance(90 * time.Second)
 			}
 			got := sc.observe(since, lifespansFromCalls(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
-			if want := cmp.Or(step.Nodelet, step.Kubernetes); got != want {
+			if want := sc.expectedAt(i); got != want {
 				s.Errorf("step %d: got %q, want %q", i, got, want)
 			}
 		}
 	})
+}
+
+// expectedAt returns nodelet's observation after a step. Hold leaves the same pods as Kubernetes does, but reports a
+// crashing update at its third exit instead of at a deadline.
+func (sc *scenario) expectedAt(step int) string {
+	const failed = " " + apps.ReasonProgressDeadlineExceeded
+	want := cmp.Or(sc.Steps[step].Nodelet, sc.Steps[step].Kubernetes)
+	isHeldUpdate := sc.holds() && sc.Steps[0].Version != crashingVersion
+	if isHeldUpdate && strings.Contains(want, crashingVersion+":unready") {
+		return strings.TrimSuffix(want, failed) + failed
+	}
+	return want
 }
 
 // manifestDirectory runs the file source outside the synctest bubble, where inotify can block. The returned function

@@ -24,6 +24,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"sigs.k8s.io/yaml"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // crashingVersion is the version whose containers exit before they become ready.
@@ -38,7 +40,9 @@ type scenario struct {
 	Init bool
 	// HostPort must be unique: the scenarios share one node.
 	HostPort int32
-	Steps    []scenarioStep
+	// RollsBack keeps nodelet's default. Other scenarios set on-failure to Hold, which is how Kubernetes behaves.
+	RollsBack bool
+	Steps     []scenarioStep
 }
 
 // scenarioStep is one action and the expected observation once the workload has settled.
@@ -83,6 +87,8 @@ func loadScenarios(t *testing.T) []scenario {
 }
 
 func (sc *scenario) isJobOrCronJob() bool { return strings.HasSuffix(sc.Kind, "Job") }
+
+func (sc *scenario) holds() bool { return !sc.isJobOrCronJob() && !sc.RollsBack }
 
 func apiVersionOf(kind string) string {
 	switch kind {
@@ -147,7 +153,11 @@ func (sc *scenario) manifest(tb testing.TB, step int, due time.Time, annotate bo
 		spec["suspend"] = spec["suspend"] == true
 		delete(spec, "template")
 	}
-	data, err := yaml.Marshal(map[string]any{"apiVersion": apiVersionOf(sc.Kind), "kind": sc.Kind, "metadata": map[string]any{"name": "app"}, "spec": spec})
+	metadata := map[string]any{"name": "app"}
+	if sc.holds() {
+		metadata["annotations"] = map[string]string{apps.OnFailureAnnotation: apps.OnFailureHold}
+	}
+	data, err := yaml.Marshal(map[string]any{"apiVersion": apiVersionOf(sc.Kind), "kind": sc.Kind, "metadata": metadata, "spec": spec})
 	require.NoError(tb, err)
 	return data
 }

@@ -222,6 +222,7 @@
 
 - name: host port with a crashing version
   hostPort: 18082
+  rollsBack: true
   steps:
   - version: v1
     kubernetes: "[v1] started=1 available=0 pods=1"
@@ -243,3 +244,29 @@
     kubernetes: "[v1] started=1 available=0 pods=1"
   - spec: {replicas: 0}
     kubernetes: "[] started=0 available=0 pods=1"
+
+- name: rollback with Recreate
+  rollsBack: true
+  steps:
+  - spec: {replicas: 3, strategy: {type: Recreate}}
+    kubernetes: "[v1 v1 v1] started=3 available=0 pods=3"
+  - version: v2
+    kubernetes: "[v2 v2 v2] started=3 available=0 pods=3"
+  - version: bad
+    kubernetes: "[bad:unready bad:unready bad:unready] started=3 available=0 pods=3"
+    nodelet:    "[v2 v2 v2] started=6 available=0 pods=3 RolledBack"
+    documentedField: progressDeadlineSeconds
+
+- name: rollback of a surge pod
+  rollsBack: true
+  steps:
+  - version: v1
+    kubernetes: "[v1] started=1 available=0 pods=1"
+  - version: v2
+    kubernetes: "[v2] started=1 available=1 pods=2 overlap"
+    nodelet:    "[v2] started=2 available=1 pods=2 overlap"
+    documentedField: maxSurge
+  - version: bad
+    kubernetes: "[bad:unready v2] started=1 available=1 pods=2 overlap"
+    nodelet:    "[v2] started=1 available=1 pods=2 overlap RolledBack"
+    documentedField: progressDeadlineSeconds

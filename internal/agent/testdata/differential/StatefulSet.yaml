@@ -186,3 +186,13 @@
     kubernetes: "[0=v1] started=0 available=1 pods=1 Rejected"
     nodelet:    "[0=v1] started=0 available=1 pods=1"
     documentedField: podManagementPolicy
+
+- name: rollback
+  rollsBack: true
+  steps:
+  - spec: {replicas: 2}
+    kubernetes: "[0=v1 1=v1] started=2 available=0 pods=2 order=0,1"
+  - version: bad
+    kubernetes: "[0=v1 1=bad:unready] started=1 available=1 pods=2 overlap order=1"
+    nodelet:    "[0=v1 1=v1] started=2 available=1 pods=2 overlap order=1 RolledBack"
+    documentedField: updateStrategy
