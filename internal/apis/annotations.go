@@ -82,3 +82,12 @@ func validateOnFailure(workload runtime.Object) field.ErrorList {
 	}
 	return nil
 }
+
+// misplacedOnFailure reports a failure policy in a pod template, where nodelet's other annotations belong.
+func misplacedOnFailure(object runtime.Object) []IgnoredField {
+	if template := TemplateOf(object); template == nil || template.Annotations[apps.OnFailureAnnotation] == "" {
+		return nil
+	}
+	at := field.NewPath(kindNamed(KindOf(object)).template, "metadata", "annotations").Key(apps.OnFailureAnnotation).String()
+	return []IgnoredField{{at, ReasonUnknownAnnotation, at + " has no effect in a template; move it to the workload's own metadata"}}
+}

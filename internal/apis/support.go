@@ -121,7 +121,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 			out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect on a SidecarSet; see nodelet help sidecars"})
 		}
 	}
-	return out
+	return append(out, misplacedOnFailure(object)...)
 }
 
 // unsupportedResources describes the unsupported resource names.

@@ -207,7 +207,7 @@ func workloadTable() map[string]rules {
 		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
 			supportsWithDifference("adds or keeps old pods if the rollout stalled", "replicas"),
 			supportsWithDifference("starts its pods even if created paused", "paused"),
-			supportsWithDifference("rolls back if the surge was skipped", "progressDeadlineSeconds")),
+			supportsWithDifference("rolls back a failed revision", "progressDeadlineSeconds")),
 		"DeploymentStrategy": supports("type", "rollingUpdate"),
 		"RollingUpdateDeployment": merge(supports("maxUnavailable"),
 			supportsWithDifference("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+
@@ -218,7 +218,8 @@ func workloadTable() map[string]rules {
 		"StatefulSetSpec": merge(history,
 			supports("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
 			supportsWithDifference("can be changed", "podManagementPolicy"),
-			supportsWithDifference("a revert replaces failing pods at once; a recreated pod skips a stalled revision", "updateStrategy"),
+			supportsWithDifference("a revert replaces failing pods at once; a recreated pod skips a stalled revision; "+
+				"rolls back a failed revision", "updateStrategy"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
 				support: fieldIgnored, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
 				accepts: onlyRetainPolicy(),

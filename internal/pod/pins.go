@@ -66,3 +66,8 @@ func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers
 func IsOutdated(p *corev1.Pod, containerID string) bool {
 	return slices.Contains(PinsOf(p).Outdated, containerID)
 }
+
+// HasRevision reports whether a container belongs to a local workload or SidecarSet.
+func HasRevision(p *corev1.Pod, c *corev1.Container) bool {
+	return FromWorkload(p) || Injected(c) && !FromCluster(p)
+}

@@ -37,7 +37,7 @@ func (w *workloads) othersStarting(now pod.Timestamp, excluded func(*entry) bool
 			}
 			at := e.active.versionAt
 			sameReleaseOrBoot := since.BootID != now.BootID || !at.Before(since)
-			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e) {
+			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e, now) {
 				return true
 			}
 		}
@@ -45,23 +45,21 @@ func (w *workloads) othersStarting(now pod.Timestamp, excluded func(*entry) bool
 	}
 }
 
-// isStarting reports whether the active pod is on its way to being ready or, for a Job, to being complete. A pod that has
-// crashed is not, or two bad workloads would excuse each other.
-func (w *workloads) isStarting(e *entry) bool {
-	instance, kind := e.active, e.owner().Kind
-	if kind == "CronJob" || instance.suspended != nil || instance.terminated() && !instance.deleting {
+// isStarting reports whether the active pod is on its way to being ready or, for a Job, to being complete.
+func (w *workloads) isStarting(e *entry, now pod.Timestamp) bool {
+	instance, owner := e.active, e.owner()
+	history := w.states[owner].Rollout.History
+	switch {
+	case owner.Kind == "CronJob", instance.suspended != nil, instance.terminated() && !instance.deleting:
 		return false
+	case instance.containerReport(w.node).Crashed(), history.Published() != nil && history.Failure.At.BootID == now.BootID:
+		return false // two bad workloads must not excuse each other
+	case !instance.hasRun() && instance.report.Record.Started.Since(now) > maxDependencyStart:
+		return false // it was stuck before this boot
+	case instance.isPostponed() && instance.isReady():
+		return instance.update.blockedBy.Reason == reasonPulling
 	}
-	if history := w.states[e.owner()].Rollout.History; history.Published() != nil && history.Failure.At.BootID == instance.versionAt.BootID {
-		return false // it is being rolled back
-	}
-	report := instance.containerReport(w.node)
-	for c := range pod.Containers(&instance.pod.Spec) {
-		if report.Crashed(c) {
-			return false
-		}
-	}
-	return kind == "Job" || !instance.isReady() || !instance.isUpToDate(e.desired)
+	return owner.Kind == "Job" || !instance.isReady() || !instance.isUpToDate(e.desired)
 }
 
 func sameHistory(a, b revision.History) bool { return reflect.DeepEqual(a, b) }

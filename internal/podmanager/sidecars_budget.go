@@ -29,8 +29,12 @@ func (s *sidecars) spare(p *corev1.Pod) (pods int, limited bool) {
 	}
 	down := sets.New(plan.Disruption.Pods...)
 	for key := range s.pods.byOwner[owner] {
-		if instance := s.pods.activeInstance(key); instance != nil && instance.suspended == nil && s.takeDown(instance) {
+		switch instance := s.pods.activeInstance(key); {
+		case instance == nil:
+		case instance.suspended == nil && s.takeDown(instance):
 			down.Insert(key.Name)
+		case instance.isPostponed() && !instance.deleting: // the workload decides again before that update applies
+			down.Delete(key.Name)
 		}
 	}
 	return plan.Disruption.Max - down.Len(), !down.Has(p.Name)

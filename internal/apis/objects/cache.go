@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // Kind is the kind of an object, as apis.KindOf returns it.
@@ -50,6 +51,8 @@ type Cache struct {
 	sources map[string]map[Kind]byKey
 	// versions has earlier versions of local ConfigMaps. Only the method ConfigMap finds them.
 	versions map[pod.ObjectKey]*corev1.ConfigMap
+	// removedSecrets is the same for the method Secret.
+	removedSecrets map[pod.ObjectKey]*corev1.Secret
 }
 
 type byKey map[pod.ObjectKey]Object
@@ -185,10 +188,27 @@ func (c *Cache) DropVersion(key types.NamespacedName) {
 	delete(c.versions, pod.ObjectKey{NamespacedName: key})
 }
 
-// Secret returns a Secret by key.
+// Secret returns a Secret, or the last version of a removed one, by key.
 func (c *Cache) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
-	o, ok := c.Get(Secret, key).(*corev1.Secret)
+	if o, ok := c.Get(Secret, key).(*corev1.Secret); ok {
+		return o, true
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	o, ok := c.removedSecrets[key]
 	return o, ok
+}
+
+// SetRemovedSecrets replaces the local Secrets that only stored revisions can use.
+func (c *Cache) SetRemovedSecrets(secrets []*corev1.Secret) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removedSecrets = map[pod.ObjectKey]*corev1.Secret{}
+	for _, secret := range secrets {
+		key := pod.ObjectKey{NamespacedName: pod.KeyOf(secret)}
+		key.Name = pod.VersionedName(key.Name, values.RemovedVersion)
+		c.removedSecrets[key] = secret
+	}
 }
 
 // Claim returns a PersistentVolumeClaim by key.

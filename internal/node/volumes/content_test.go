@@ -298,3 +298,26 @@ func TestTokenSurvivesAgentRestart(t *testing.T) {
 	require.Equal(t, "second", token())
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
+
+func TestPinnedContainerGetsItsOwnCopy(t *testing.T) {
+	objects := newFakeObjects()
+	objects.configMaps["n/settings@good"] = &corev1.ConfigMap{Data: map[string]string{"a": "0"}}
+	m := contentManager(t, objects)
+	p := testPod([]corev1.Volume{volumeOf(t, `configMap: {name: settings}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
+	pinned := pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{"c": {ConfigMaps: "settings@good"}}})
+	read := func(dir string) string {
+		data, err := os.ReadFile(filepath.Join(dir, "a"))
+		require.NoError(t, err)
+		return string(data)
+	}
+	require.NoError(t, m.SetUp(t.Context(), pinned))
+	mounts, err := m.Mounts(t.Context(), Request{Pod: pinned, Container: "c"})
+	require.NoError(t, err)
+	require.Equal(t, "0", read(mounts[0].HostPath))
+	require.Equal(t, "1", read(filepath.Join(m.PodDir(uid), "volumes/kubernetes.io~configmap/v")))
+
+	require.NoError(t, m.Refresh(t.Context(), p))
+	require.Equal(t, "1", read(mounts[0].HostPath), "without the pin, the copy follows the ConfigMap")
+	require.NoError(t, m.TearDown(t.Context(), uid))
+	require.NoDirExists(t, m.PodDir(uid))
+}

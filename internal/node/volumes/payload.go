@@ -95,7 +95,7 @@ func isOptional(v *corev1.Volume) bool {
 
 // payload returns a volume's desired content.
 func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
-	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, configMaps: values.WithVersions(c.objects, shownVersions(p, v)), out: payload{}}
+	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, objects: c.objectsFor(p, v), out: payload{}}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
@@ -122,13 +122,13 @@ func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error)
 
 // payloadBuilder collects the payload of one volume.
 type payloadBuilder struct {
-	plugin     contentPlugin
-	pod        *corev1.Pod
-	volume     string
-	configMaps values.Objects
-	mode       *int32
-	user       *int64
-	out        payload
+	plugin  contentPlugin
+	pod     *corev1.Pod
+	volume  string
+	objects values.Objects
+	mode    *int32
+	user    *int64
+	out     payload
 }
 
 func (f *payloadBuilder) fail(class pod.Class, format string, args ...any) error {
@@ -154,7 +154,7 @@ func firstOf[T any](fallback T, values ...*T) T {
 }
 
 func (f *payloadBuilder) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.configMaps.ConfigMap(pod.RefKey(f.pod, name))
+	o, ok := f.objects.ConfigMap(pod.RefKey(f.pod, name))
 	if !ok {
 		return f.missing("ConfigMap", name, optional)
 	}
@@ -169,9 +169,9 @@ func (f *payloadBuilder) configMap(name string, items []corev1.KeyToPath, option
 }
 
 func (f *payloadBuilder) secret(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, name))
+	o, ok := f.objects.Secret(pod.RefKey(f.pod, name))
 	if !ok {
-		if _, withheld := f.plugin.objects.Secret(pod.UncachedSecretKey(pod.RefKey(f.pod, name))); withheld {
+		if _, withheld := f.objects.Secret(pod.UncachedSecretKey(pod.RefKey(f.pod, name))); withheld {
 			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errNotSynced)
 		}
 		return f.missing("Secret", name, optional)

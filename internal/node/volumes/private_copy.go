@@ -20,16 +20,16 @@ func privateCopy(v *corev1.Volume, container string) *corev1.Volume {
 	return &corev1.Volume{Name: v.Name + copySeparator + container, VolumeSource: v.VolumeSource}
 }
 
-// shownVersions returns the ConfigMap versions for a volume or a private copy.
-func shownVersions(p *corev1.Pod, v *corev1.Volume) pod.ConfigVersions {
+// objectsFor returns the objects as a volume or a private copy must show them.
+func (h *host) objectsFor(p *corev1.Pod, v *corev1.Volume) values.Objects {
 	if _, container, private := strings.Cut(v.Name, copySeparator); private {
-		return pod.PinOf(p, container).ConfigMaps
+		return values.ForContainer(p, container, h.objects)
 	}
-	return pod.PinsOf(p).Mounted
+	return values.ForVolumes(p, h.objects)
 }
 
 func (h *host) needsPrivateCopy(p *corev1.Pod, v *corev1.Volume, container string) bool {
-	shared := values.WithVersions(h.objects, pod.PinsOf(p).Mounted)
+	shared := values.ForVolumes(p, h.objects)
 	own := values.ForContainer(p, container, h.objects)
 	return slices.ContainsFunc(configMapsOf(v), func(name string) bool {
 		a, _ := shared.ConfigMap(pod.RefKey(p, name))

@@ -64,9 +64,8 @@ func (k Key) StartupHash(p *corev1.Pod, c *corev1.Container, objects Objects, pr
 // Inputs returns the values that a container would start from now, given its pin. Unlike StartupHash, it covers all
 // mounted files, because many programs read them only once.
 func Inputs(p *corev1.Pod, c *corev1.Container, objects Objects, key Key) pod.Inputs {
-	pin := pod.PinOf(p, c.Name)
-	inputs := key.inputs(p, slices.Values([]*corev1.Container{c}), WithVersions(objects, pin.ConfigMaps))
-	inputs.PinHash = pin.Hash()
+	inputs := key.inputs(p, slices.Values([]*corev1.Container{c}), ForContainer(p, c.Name, objects))
+	inputs.PinHash = pod.PinOf(p, c.Name).Hash()
 	return inputs
 }
 

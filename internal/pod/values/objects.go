@@ -16,19 +16,26 @@ type Objects interface {
 // absentVersion is the version of a ConfigMap that does not exist. Creating an optional one can break a program too.
 const absentVersion = "absent"
 
+// RemovedVersion is the version under which a Secret is retained after it was removed from the manifests.
+const RemovedVersion = "removed"
+
 // ForContainer returns the objects as a container must see them when it starts.
 func ForContainer(p *corev1.Pod, container string, objects Objects) Objects {
-	return WithVersions(objects, pod.PinOf(p, container).ConfigMaps)
-}
-
-// WithVersions returns a view in which the listed ConfigMaps have the given versions. Secrets are always today's.
-func WithVersions(objects Objects, versions pod.ConfigVersions) Objects {
-	if versions == "" {
-		return objects
+	if pin, pinned := pod.PinsOf(p).Containers[container]; pinned {
+		return versioned{objects, pin.ConfigMaps.ByName()}
 	}
-	return versioned{objects, versions.ByName()}
+	return objects
 }
 
+// ForVolumes returns the objects as the volumes that a pod's containers share must show them.
+func ForVolumes(p *corev1.Pod, objects Objects) Objects {
+	if pins := pod.PinsOf(p); len(pins.Containers) > 0 {
+		return versioned{objects, pins.Mounted.ByName()}
+	}
+	return objects
+}
+
+// versioned is the view of a stored revision.
 type versioned struct {
 	Objects
 	versions map[string]string
@@ -46,6 +53,15 @@ func (v versioned) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
 		return retained, true
 	}
 	return current, exists
+}
+
+// Secret returns today's values, because a rotation may be a revocation. Only a removed Secret keeps its last ones.
+func (v versioned) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+	if current, exists := v.Objects.Secret(key); exists {
+		return current, true
+	}
+	key.Name = pod.VersionedName(key.Name, RemovedVersion)
+	return v.Objects.Secret(key)
 }
 
 // Kinds of the objects that variables come from.

@@ -80,7 +80,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
 	latest, _ := r.Observed.Latest(spec.Name)
 	for _, exit := range []*pod.Exit{record.Previous, record.Exit} {
-		if exit == nil || !pod.SameHash(exit.Hash, pod.ContainerSpecHash(r.Pod, spec)) || exit.Inputs.Differs(latest.Inputs) {
+		if exit == nil || !r.hasSpec(exit.Hash, spec) || exit.Inputs.Differs(latest.Inputs) {
 			continue
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
@@ -99,7 +99,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 	latest, exists := r.Observed.Latest(spec.Name)
 	out.LogPath = latest.LogPath
-	if !exists || !pod.SameHash(latest.Hash, pod.ContainerSpecHash(r.Pod, spec)) {
+	if !exists || !r.hasSpec(latest.Hash, spec) {
 		return
 	}
 	out.ID, out.Inputs = latest.ID, latest.Inputs
@@ -114,11 +114,19 @@ func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 	}
 }
 
-// Crashed reports whether a container has exited by its own fault, with its current spec and in the present sandbox.
-func (r *Report) Crashed(spec *corev1.Container) bool {
-	exit := r.Record.Container(spec.Name).Exit
-	return exit != nil && pod.SameHash(exit.Hash, pod.ContainerSpecHash(r.Pod, spec)) &&
-		r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit)
+// Crashed reports whether some container has exited by its own fault, with its current spec and in the present sandbox.
+func (r *Report) Crashed() bool {
+	for spec := range pod.Containers(&r.Pod.Spec) {
+		exit := r.Record.Container(spec.Name).Exit
+		if exit != nil && r.hasSpec(exit.Hash, spec) && r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *Report) hasSpec(hash string, spec *corev1.Container) bool {
+	return pod.SameHash(hash, pod.ContainerSpecHash(r.Pod, spec))
 }
 
 func (r *Report) isOwnFault(exit *pod.Exit, isInit bool) bool {

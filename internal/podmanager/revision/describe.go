@@ -89,3 +89,15 @@ func (h *History) EventReason() string {
 	}
 	return apps.ReasonRolledBack
 }
+
+// ExcuseNote returns an addition for the status while exits do not count, or "".
+func (h *History) ExcuseNote() string {
+	if h.Evidence != nil {
+		for _, exits := range h.Evidence.Exits {
+			if exits.Excused {
+				return "; exits cause no rollback while other workloads are starting"
+			}
+		}
+	}
+	return ""
+}

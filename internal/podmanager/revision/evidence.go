@@ -184,11 +184,15 @@ func (j *judge) isStarting(p *Pod) bool {
 		return false
 	case has(func(c Container) bool { return len(c.Exits) > 0 }) && j.othersStarting():
 		return false
-	case j.Evidence.WasAvailable && !j.onTrial(p): // a failed probe alone says nothing about a version that was available
+	case j.Proves(p) && has(wasKilled): // like the kill, the back-off after it does not count
+		return false
+	case j.Failure != nil && j.Evidence.WasAvailable && !j.onTrial(p): // a failed probe is no reason to retry a bad release
 		return has(func(c Container) bool { return j.Evidence.Exits[exitKey(p, c)].Reason != "" })
 	}
 	return has(func(c Container) bool { return c.Started })
 }
+
+func wasKilled(c Container) bool { return len(c.Exits) > 0 && c.Exits[len(c.Exits)-1].Killed }
 
 // findBlocked returns a failure that only postpones the revision, if a pod is down while it waits for something.
 func (j *judge) findBlocked(pods []*Pod) *Failure {

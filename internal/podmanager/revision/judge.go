@@ -103,8 +103,9 @@ func (j *judge) judgeFallback() {
 		}
 		return
 	}
+	restored := j.pods(j.runsLastGood)
 	switch {
-	case j.findFailure(j.pods(j.runsLastGood)) == nil:
+	case cmp.Or(j.findFailure(restored), j.findBlocked(restored)) == nil, slices.ContainsFunc(restored, (*Pod).ready):
 	case j.onProbation() && j.Retries > 0: // neither has worked in its turn, but the predecessor may
 		j.revokeLastGood()
 	default: // the good revision fails too, so the change may not be the cause

@@ -195,3 +195,37 @@ func TestSecretsAreNeverPinned(t *testing.T) {
 	n.crash(3)
 	require.Equal(t, inputs("v1", "1"), n.pins(n.b).Containers["main"])
 }
+
+func TestBackoffEndsWhenDependenciesHaveStarted(t *testing.T) {
+	n := settledNode(t)
+	n.dependencyStarting = true
+	n.release("v2")
+	n.crash(5)
+	require.Empty(t, n.pins(n.a).Outdated)
+	n.dependencyStarting = false
+	n.wait(n.requeue.WakeAt.Until(n.Now))
+	require.Equal(t, []string{n.a.Containers[0].ID}, n.pins(n.a).Outdated)
+	require.Equal(t, continues, n.outcome())
+}
+
+func TestEditOfUnreadKeyDoesNotRetry(t *testing.T) {
+	n := settledNode(t)
+	n.release("v2")
+	n.crash(3)
+	n.Desired.Values.ConfigMaps = "conf@2"
+	n.judge()
+	require.Equal(t, rolledBack, n.outcome())
+}
+
+func TestBlockedGoodRevisionGivesUpItsTurn(t *testing.T) {
+	n := settledNode(t)
+	n.b.ReadySince = pod.Timestamp{}
+	n.release("v2")
+	n.crash(3)
+	n.start(n.a, "v1", inputs("v1", "1"))
+	n.a.Containers[0].Blocked = "a key of its Secret does not exist"
+	n.judge()
+	require.Equal(t, rolledBack, n.outcome())
+	n.wait(30 * time.Second)
+	require.Equal(t, continues, n.outcome())
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // A revision that never becomes ready stays within maxUnavailable (INV-32), and a revert needs a single step.
@@ -71,4 +72,21 @@ func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
 	w.edit(coldSpec("v3", ""))
 	w.runUntilStable()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
+}
+
+// d3eb601 stored no groups, and a failure only as the revision for new pods.
+func TestUpgradeKeepsFailure(t *testing.T) {
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
+	w.neverReady["v2"] = true
+	w.runUntilStable()
+	w.history[0].Groups = nil
+	require.Zero(t, w.runUntilStable(), "nothing restarts")
+
+	w.edit(coldSpec("v2", ""))
+	w.runUntilStable()
+	w.history[1].Groups, w.history[1].Fallback = nil, w.history[0].Name
+	w.runUntilStable()
+	require.Equal(t, sidecarset.StateRolledBack, w.lastDecision.Progress.State)
+	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
+	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p1"))
 }

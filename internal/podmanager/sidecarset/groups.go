@@ -54,11 +54,16 @@ func (g Groups) stops(own *revision.History, latest string) bool {
 		return own.Failure != nil
 	}
 	for _, other := range g {
-		if other.Published() != nil && !other.IsGood(latest) {
+		if templateFailed(other) {
 			return true
 		}
 	}
 	return false
+}
+
+// templateFailed reports whether the failure of a group concerns more than its own values.
+func templateFailed(h revision.History) bool {
+	return h.Published() != nil && !h.IsGood(h.Desired.Template)
 }
 
 // declare returns the groups after the set has got another revision. The next decision adds its values.

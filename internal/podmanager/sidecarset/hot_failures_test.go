@@ -160,7 +160,7 @@ func TestHotRollbackFails(t *testing.T) {
 		w.runUntilStable()
 		w.wait(time.Minute)
 	}
-	require.Equal(t, slotVersion, w.slotVersion, "no upgrade is retried")
+	require.Equal(t, slotVersion+15, w.slotVersion, "each attempt takes one deadline, and the next follows after another")
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 	w.edit(hotSpec("v4"))
 	for range 4 {

@@ -25,8 +25,8 @@ func (d *decider) judgeGroups() {
 	}
 	d.out.Groups = Groups{}
 	for key, h := range d.latest.Groups {
-		// A failure outlasts the pod that showed it, and a good revision the replacement of the only pod.
-		if members[key] == nil && (h.Published() != nil || d.GroupExists == nil || d.GroupExists(key)) {
+		// The failure of a template outlasts the pods that showed it, and a good revision the replacement of the only pod.
+		if members[key] == nil && (templateFailed(h) || d.GroupExists == nil || d.GroupExists(key)) {
 			d.out.Groups[key] = h
 		}
 	}

@@ -89,6 +89,7 @@ func (r *reconciler) describeWait(status *apps.Status, progress string) {
 			status.Message += ", which is stopped"
 		}
 	}
+	status.Message += r.rollout.History.ExcuseNote()
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}

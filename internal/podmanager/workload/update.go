@@ -162,14 +162,14 @@ func (r *reconciler) targetFor(rep *replica) *corev1.Pod {
 type Disruption struct {
 	// Max is how many pods they may take down together, or 0 for no limit.
 	Max int
-	// Pods names those that the workload's own rollout has taken down.
+	// Pods names those that the workload's own rollout has taken down, or will once their updates can start.
 	Pods []string
 }
 
 func (r *reconciler) disruption() Disruption {
 	out := Disruption{Max: max(1, r.maxUnavailable)}
 	for _, rep := range r.regular {
-		if r.updatedButUnavailable(rep) && !rep.servesOldVersion && !rep.Stopped && r.updating() {
+		if r.updatedButUnavailable(rep) && !rep.Stopped && r.updating() {
 			out.Pods = append(out.Pods, rep.Pod.Name)
 		}
 	}

@@ -15,6 +15,10 @@ func (b *builder) backoffKey(c *corev1.Container) string {
 	if hash := pod.ContainerSpecHash(b.Pod, c); pod.Injected(c) || hash != pod.ContainerHash(c) {
 		key += " " + hash
 	}
+	// A start from a moved tag or edited values is another revision, whose verdict must not wait for an inherited delay.
+	if exit := lastExit(b.rec.Container(c.Name)); exit != nil && pod.HasRevision(b.Pod, c) {
+		key += exit.Inputs.ImageID + exit.Inputs.ValuesHash
+	}
 	return key
 }
 

@@ -145,10 +145,15 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 
 func (s *Store) cacheRetired() (changed []objects.Ref) {
 	var all []objects.Object
+	var secrets []*corev1.Secret
 	for _, r := range s.retired {
+		if r.Secret != nil {
+			secrets = append(secrets, r.Secret)
+		}
 		if r.Served {
 			all = append(all, r.asList()...)
 		}
 	}
+	s.cache.SetRemovedSecrets(secrets)
 	return s.cache.Replace(retiredSource, all...)
 }

@@ -1,0 +1,143 @@
+package agent
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// After each release, the pod crashes and the node reboots. It must then serve as before, and accept a correction.
+func TestGoodRevisionServesAfterBadRelease(t *testing.T) {
+	recreate := func(r *rolloutFixture) {
+		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+	}
+	for name, c := range map[string]struct {
+		prepare, release func(r *rolloutFixture)
+		reason           string
+	}{
+		"value without a rollout": {
+			release: func(r *rolloutFixture) { r.setConfig("env", "bad") }, reason: apps.ReasonRolledBack,
+		},
+		"value with an image": {
+			release: func(r *rolloutFixture) { r.setConfig("env", "bad"); r.mainContainer().Image = "app:2" }, reason: apps.ReasonRolledBack,
+		},
+		"value while the agent is stopped": {
+			release: func(r *rolloutFixture) { r.restart(); r.setConfig("env", "bad") }, reason: apps.ReasonRolledBack,
+		},
+		"value that an init container has read": {
+			prepare: func(r *rolloutFixture) {
+				r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{
+					Name: "render", Image: "tool:1", Command: []string{"true"}, EnvFrom: r.mainContainer().EnvFrom,
+				}}
+			},
+			release: func(r *rolloutFixture) { r.setConfig("env", "bad"); r.apply(); r.reboot() }, reason: apps.ReasonRolledBack,
+		},
+		"value with a missing image": {
+			release: func(r *rolloutFixture) {
+				r.setConfig("env", "bad")
+				r.mainContainer().Image, r.mainContainer().ImagePullPolicy = "app:missing", corev1.PullNever
+			},
+			prepare: recreate, reason: apps.ReasonUpdating,
+		},
+		"removed Secret with an image": {
+			release: func(r *rolloutFixture) { r.set.Objects = r.set.Objects[:1]; r.mainContainer().Image = "app:2" }, reason: apps.ReasonUpdating,
+		},
+		"removed ConfigMap": {
+			release: func(r *rolloutFixture) { r.set.Objects = r.set.Objects[1:] }, reason: apps.ReasonUpdating,
+		},
+		"container that cannot be created": {
+			release: func(r *rolloutFixture) {
+				r.mainContainer().SecurityContext = &corev1.SecurityContext{RunAsNonRoot: new(true)}
+			},
+			prepare: recreate, reason: apps.ReasonRolledBack,
+		},
+		"readiness gate that nothing sets": {
+			release: func(r *rolloutFixture) {
+				r.web.Spec.Template.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "example.com/registered"}}
+				r.web.Spec.ProgressDeadlineSeconds = new(int32(10))
+			},
+			prepare: recreate, reason: apps.ReasonRolledBack,
+		},
+		"registry outage after a crashing image": {
+			prepare: func(r *rolloutFixture) { recreate(r); r.mainContainer().ImagePullPolicy = corev1.PullAlways },
+			release: func(r *rolloutFixture) {
+				r.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "app:1", Times: -1, Err: errors.New("unreachable")})
+				r.mainContainer().Image = "app:bad"
+			},
+			reason: apps.ReasonRolledBack,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
+				r.setConfig("env", "a")
+				r.setEnvFrom("env")
+				if c.prepare != nil {
+					c.prepare(r)
+				}
+				r.apply()
+				good := r.web.DeepCopy()
+				c.release(r)
+				r.apply()
+				require.NoError(r, r.cri.ExitNamed(fakecri.ContainerKey{UID: string(r.uid("web-0")), Name: "main"}, 1, "Error"))
+				r.advance(40 * time.Second)
+				r.expect(c.reason, "web-0=1a")
+				r.advance(time.Minute)
+				r.reboot()
+				r.expect(c.reason, "web-0=1a")
+
+				r.web = good
+				r.setConfig("env", "b")
+				r.applyImage("2")
+				r.expect(apps.ReasonAvailable, "web-0=2b")
+				require.NotContains(r, r.getPod("web-0").Annotations, pod.PinsAnnotation)
+			})
+		})
+	}
+}
+
+func TestEditedValueBecomesGoodAtNextStart(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setConfig("env", "a")
+		r.setEnvFrom("env")
+		r.apply()
+		r.setConfig("env", "b")
+		require.Empty(r, r.apply(), "an edit restarts nothing")
+		r.reboot()
+		r.setConfig("env", "bad")
+		r.apply()
+		r.reboot()
+		r.expect(apps.ReasonRolledBack, "web-0=1b")
+		require.Equal(r, []string{"ConfigMap env"}, r.a.Status(r.Context()).Workloads[0].Status.Failure.Changes)
+	})
+}
+
+func TestWorkloadAndSidecarSetShareOneBudget(t *testing.T) {
+	for _, image := range []string{"app:1", "app:2"} {
+		withRollouts(t, 3, func(r *rolloutFixture) {
+			setSidecar := func(image string) {
+				r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs",
+					coldUpgradeSpec(image)+"\nupdateStrategy: {maxUnavailable: 3}", "nodelet.dev/on-failure: Hold")}
+			}
+			r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+			r.setMaxUnavailable(1)
+			setSidecar("log:1")
+			r.apply()
+			setSidecar("app:bad")
+			r.mainContainer().Image = image
+			r.applyFor(time.Minute)
+			all := r.images("web-0") + r.images("web-1") + r.images("web-2")
+			require.Equal(r, 2, strings.Count(all, "log=log:1 main=app:1"), all)
+			require.Nil(r, r.a.Status(r.Context()).Workloads[0].Status.Failure, "a bad sidecar does not fail the application")
+		})
+	}
+}

@@ -1,0 +1,19 @@
+package apis
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+)
+
+func TestOnFailureIsNeverIgnoredSilently(t *testing.T) {
+	o := &appsv1.Deployment{}
+	o.Annotations = map[string]string{apps.OnFailureAnnotation: "hold"}
+	require.ErrorContains(t, ValidateObject(o).ToAggregate(), `metadata.annotations[nodelet.dev/on-failure]: Unsupported value: "hold"`)
+
+	o.Spec.Template.Annotations = map[string]string{apps.OnFailureAnnotation: apps.OnFailureHold}
+	require.Equal(t, "spec.template.metadata.annotations[nodelet.dev/on-failure]", IgnoredFields(o)[0].Field)
+}
