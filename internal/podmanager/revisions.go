@@ -52,7 +52,7 @@ func (w *workloads) isStarting(e *entry, now pod.Timestamp) bool {
 	switch {
 	case owner.Kind == "CronJob", instance.suspended != nil, instance.terminated() && !instance.deleting:
 		return false
-	case instance.containerReport(w.node).Crashed(), history.Published() != nil && history.Failure.At.BootID == now.BootID:
+	case instance.containerReport(w.node).Crashed(), history.IsFailing(now):
 		return false // two bad workloads must not excuse each other
 	case !instance.hasRun() && instance.report.Record.Started.Since(now) > maxDependencyStart:
 		return false // it was stuck before this boot

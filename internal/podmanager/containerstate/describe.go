@@ -168,15 +168,15 @@ func cannotBeCreated(f *pod.Failure) bool {
 
 // blocked returns what a container that is not running waits for: its sandbox, a volume, its image or an object.
 func (r *Report) blocked(spec *corev1.Container) string {
-	if latest, _ := r.Observed.Latest(spec.Name); latest.Live() {
+	f := r.Record.Container(spec.Name).Failure
+	if f == nil || f.Class != pod.ClassMissing && !plan.IsPullFailureOf(f, spec.Image) {
+		f = cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
+	}
+	if latest, _ := r.Observed.Latest(spec.Name); latest.Live() || f == nil {
 		return ""
 	}
-	if f := r.Record.Container(spec.Name).Failure; plan.IsPullFailureOf(f, spec.Image) || f != nil && f.Class == pod.ClassMissing {
-		return f.Message
-	}
-	f := cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
-	if f == nil || f.Class == pod.ClassUnavailable || f.Class == pod.ClassNetwork { // these affect every revision alike
-		return ""
+	if runtimeDown := f.Class == pod.ClassUnavailable && f.Reason != "RegistryUnavailable"; runtimeDown || f.Class == pod.ClassNetwork {
+		return "" // this affects every revision alike
 	}
 	return f.Message
 }

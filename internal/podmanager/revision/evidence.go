@@ -96,7 +96,7 @@ func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 		switch {
 		case exit.Attempt < exits.Next, old, slices.Contains(j.Outdated, exit.ContainerID):
 		case exit.Killed && j.Proves(p): // for its load or its dependencies, which a rollback does not change
-		case j.othersStarting():
+		case exits.Excused, j.othersStarting(): // the run after an excused one may have begun too early as well
 			exits.Of, exits.Excused = of, true
 		default:
 			exits.Of, exits.Reason = of, exit.Reason
@@ -122,14 +122,18 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
 	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
 		j.Outdated = append(j.Outdated, c.ID)
-		exits = exitCount{Next: exits.Next}
+		exits.Excused = false
 	}
 	return exits
 }
 
 // othersStarting reports whether a dependency may be the reason why containers exit.
 func (j *judge) othersStarting() bool {
-	return j.in.OthersStarting != nil && j.in.OthersStarting(j.Since.Add(-releaseWindow))
+	release := j.Since.Add(-releaseWindow)
+	if j.Retries > 0 {
+		release = pod.Timestamp{} // Since is the time of the retry
+	}
+	return j.in.OthersStarting != nil && j.in.OthersStarting(release)
 }
 
 // findFailure returns why the revision of some pods has failed, or nil. One available pod outweighs all others.

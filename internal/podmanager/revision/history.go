@@ -137,6 +137,11 @@ func (h *History) IsSettled() bool {
 	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && len(h.OnTrial)+len(h.Outdated) == 0
 }
 
+// IsFailing reports whether the desired revision has failed in this boot, or is being retried without an edit.
+func (h *History) IsFailing(now pod.Timestamp) bool {
+	return h.Published() != nil && h.Failure.At.BootID == now.BootID || h.Retries > 0 && len(h.OnTrial) > 0
+}
+
 // releaseWindow is how far apart the files of one release may arrive.
 const releaseWindow = 30 * time.Second
 
