@@ -89,7 +89,9 @@ func (w *simulation) startAgent() {
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
 		allocatable[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
-		w.updates.node.agentStarts(a, &settings)
+	}
+	if w.objectNode != nil {
+		w.objectNode.agentStarts(a, &settings)
 	}
 	w.cluster.agentStarts(a, &settings)
 	rt := modelRuntime{a.scheduler, a, w.node, w.oracle}
@@ -143,7 +145,7 @@ func (a *agent) sendManifests() {
 	}
 	a.w.oracle.onManifestsDelivered()
 	a.w.commands.deliverManifests(&set)
-	changed := append(a.w.storage.deliverManifests(&set), a.w.updates.deliverManifests(&set)...)
+	changed := slices.Concat(a.w.storage.deliverManifests(&set), a.w.updates.deliverManifests(&set), a.w.releases.deliverManifests(&set))
 	a.handle(podmanager.SourceUpdated{Snapshot: set, Changed: changed})
 	if !a.alive() {
 		return

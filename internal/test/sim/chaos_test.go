@@ -213,7 +213,7 @@ func (c *chaos) crashLosingState(p float64) {
 		w.oracle.stateLost()
 	}
 	// Hashes of another version match every spec, so simulations that expect updates skip the agent upgrade.
-	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
+	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.objectNode == nil && w.commands == nil && w.cluster == nil {
 		c.upgrade()
 	}
 	w.after(w.between(0, 20*time.Second), w.startAgent)

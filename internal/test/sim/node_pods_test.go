@@ -118,7 +118,8 @@ func (m *nodeModel) dropSandbox(sb *sandbox) {
 	m.notifyChange(sb.UID)
 }
 
-func (m *nodeModel) pullImage(s *callScope, uid types.UID, image string, reply func(error)) {
+func (m *nodeModel) pullImage(s *callScope, uid types.UID, name string, reply func(error)) {
+	image := m.resolve(name)
 	latency := m.w.between(20*time.Millisecond, 3*time.Second)
 	if m.presentImages[image] {
 		latency = time.Millisecond
@@ -136,7 +137,7 @@ func (m *nodeModel) pullImage(s *callScope, uid types.UID, image string, reply f
 				finish(pod.Errorf(pod.ClassUnavailable, "RegistryUnavailable", "cannot pull image %s: the registry is unavailable", image))
 				return
 			}
-			m.presentImages[image], m.everPulled[image] = true, true
+			m.presentImages[image], m.everPulled[name] = true, true
 			finish(nil)
 		},
 		reply: reply,
@@ -309,8 +310,9 @@ func (m *nodeModel) startExternalContainer(sb *sandbox, spec *corev1.Container, 
 	}
 	duplicate := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), createdExternally: true, Container: pod.Container{
 		ID: m.id("c"), SandboxID: sb.ID, Name: spec.Name, Kind: pod.KindNormal, Attempt: attempt, State: pod.StateCreated,
-		Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
+		Image: spec.Image, ImageID: imageIDPrefix + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 	}}
+	duplicate.Inputs.ImageID = duplicate.ImageID
 	duplicate.initResources()
 	m.reservedNames[name] = duplicate.ID
 	m.containers = append(m.containers, duplicate)

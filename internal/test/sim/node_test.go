@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // nodeModel models the container runtime and its processes. Slices are in creation order, so iteration is deterministic.
@@ -18,8 +19,9 @@ type nodeModel struct {
 	containers    []*container
 	reservedNames map[string]string // holder of each reserved name
 	starts        map[string]int    // runs so far, by UID and container name
-	presentImages map[string]bool
-	everPulled    map[string]bool // images that were present once
+	tags          map[string]string // the build that the registry has for an image name
+	presentImages map[string]bool   // by build
+	everPulled    map[string]bool   // images that were present once
 	ids           int
 	resizes       int // number of resize requests
 	down          bool
@@ -41,6 +43,7 @@ type container struct {
 	uid    types.UID
 	name   string // the reserved CRI name
 	spec   *corev1.Container
+	value  string // what it read from the ConfigMap of TestReleases
 	script runScript
 	alive  bool
 	// unkillableUntil is the time until which the process survives SIGKILL.
@@ -125,7 +128,9 @@ func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, 
 	})
 }
 
-func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, sandboxID string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createContainer(s *callScope, req runtime.ContainerRequest, in containerInputs, reply func(error)) {
+	p, sandboxID, attempt := req.Pod, req.Sandbox.ID, req.Attempt
+	spec, kind := pod.Find(&p.Spec, req.Name)
 	name := fmt.Sprintf("%s_%s_%d", p.UID, spec.Name, attempt)
 	key := pod.KeyOf(p)
 	m.issue(s, request{
@@ -134,7 +139,7 @@ func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Co
 			if sb := m.sandbox(sandboxID); sb == nil || !sb.Ready {
 				return nil, callError(pod.ClassUnknown, "create container "+name+": its sandbox is not running")
 			}
-			if !m.presentImages[spec.Image] {
+			if !m.presentImages[buildOf(in.ImageID)] {
 				return nil, callError(pod.ClassNotFound, "create container "+name+": there is no image "+spec.Image)
 			}
 			return m.reserve(name)
@@ -146,9 +151,9 @@ func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Co
 				finish(callError(pod.ClassUnknown, "create container "+name+": its sandbox has stopped"))
 				return
 			}
-			created := &container{uid: p.UID, name: name, spec: spec, key: key, Container: pod.Container{
+			created := &container{uid: p.UID, name: name, spec: spec, key: key, value: in.value, Container: pod.Container{
 				ID: m.id("c"), SandboxID: sandboxID, Name: spec.Name, Kind: kind, Attempt: attempt, State: pod.StateCreated,
-				Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
+				Image: spec.Image, ImageID: in.ImageID, Inputs: in.Inputs, Uses: in.configHash, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 			}}
 			if h := pod.HookOf(spec, pod.PreStop); h != nil {
 				created.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
@@ -221,6 +226,7 @@ func (m *nodeModel) startProcess(c *container) {
 	m.w.logs.onStart(c)
 	m.w.rollouts.onStart(c)
 	m.w.workloads.onStart(c)
+	m.w.releases.onStart(c)
 	if m.w.commands != nil {
 		m.w.commands.suspensions.onStart(c)
 	}

@@ -117,6 +117,9 @@ func (t *oracle) checkRestartRequested(c *container, token string) {
 	if t.w.commands != nil {
 		return // see commands.expectRestarts
 	}
+	if r := t.w.releases; r != nil && r.app.restartOnChange && c.Name == r.app.reader {
+		return // the annotation is the request
+	}
 	if name := t.w.user.restarts[token]; name != allContainers && name != c.Name {
 		t.w.violate("INV-21", "%s of %s restarts on request %q, which does not name it", c.Name, c.uid, token)
 	}

@@ -12,7 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // modelRuntime adapts the node model to the runtime, volume and hook interfaces of the production workers and PLEG. Each
@@ -96,7 +95,10 @@ func (r modelRuntime) WatchEvents(ctx context.Context, handle func(pod.Container
 
 func (r modelRuntime) PullImage(ctx context.Context, req runtime.ImageRequest) (runtime.Image, error) {
 	defer r.a.workers[req.Pod.UID].beginWork()()
-	return runtime.Image{Ref: "ref-" + req.Container.Image}, r.await(ctx, func(s *callScope, reply func(error)) {
+	if id := pod.PinOf(req.Pod, req.Container.Name).ImageID; r.m.presentImages[buildOf(id)] {
+		return runtime.Image{Ref: id, Present: true}, r.await(ctx, func(s *callScope, reply func(error)) { r.m.pullImage(s, req.Pod.UID, id, reply) })
+	}
+	return runtime.Image{Ref: imageIDPrefix + r.m.resolve(req.Container.Image)}, r.await(ctx, func(s *callScope, reply func(error)) {
 		r.m.pullImage(s, req.Pod.UID, req.Container.Image, reply)
 	})
 }
@@ -123,14 +125,12 @@ func (r modelRuntime) RemoveSandbox(ctx context.Context, id string) error {
 
 func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (string, error) {
 	r.w.csi.checkCreateContainer(r.check(ctx, r.t.checkMayStart, r.t.checkCreateContainer))
-	if u := r.w.updates; u != nil {
-		if err := convert.CheckEnvSources(req.Pod, u.node.objectCache); err != nil {
-			return "", err
-		}
+	in, err := r.w.resolveInputs(req)
+	if err != nil {
+		return "", err
 	}
-	spec, kind := pod.Find(&req.Pod.Spec, req.Name)
 	return "", r.await(ctx, func(s *callScope, reply func(error)) {
-		r.m.createContainer(s, req.Pod, spec, kind, req.Sandbox.ID, req.Attempt, reply)
+		r.m.createContainer(s, req, in, reply)
 	})
 }
 
@@ -199,7 +199,7 @@ func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*callSc
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // the real volume manager must not race with a cancellation
-	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.updates.setUp(ctx, p), r.w.commands.setUp(p))
+	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.objectNode.setUp(ctx, p), r.w.commands.setUp(p))
 }
 
 func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
@@ -208,7 +208,7 @@ func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // the real volume manager must not race with a cancellation
-	return cmp.Or(r.w.storage.tearDown(ctx, uid), r.w.updates.tearDown(ctx, uid))
+	return cmp.Or(r.w.storage.tearDown(ctx, uid), r.w.objectNode.tearDown(ctx, uid))
 }
 
 // volumeCall takes time, may fail, and calls the CSI driver if the simulation has one.

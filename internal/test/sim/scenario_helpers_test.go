@@ -40,17 +40,25 @@ func (c *chaos) crashKeepingState() { c.crashLosingState(0) }
 
 // converge runs until the node is healthy and mismatch has returned "" for stablePeriod.
 func (w *simulation) converge(mismatch func() string) {
-	deadline := w.now + recoveryBound
+	if text := w.awaitStable(recoveryBound, mismatch); text != "" {
+		w.violate("INV-22", "long after the last fault, %s", text)
+	}
+}
+
+// awaitStable is like converge, but returns the mismatch that remains after the bound, or "".
+func (w *simulation) awaitStable(bound time.Duration, mismatch func() string) string {
+	deadline := w.now + bound
 	for since := w.now; w.now-since < stablePeriod; {
 		w.run(w.now + time.Second)
 		if w.agent == nil || w.node.down || w.disk.full {
 			since = w.now
 		} else if text := mismatch(); text != "" {
 			if since = w.now; since > deadline {
-				w.violate("INV-22", "long after the last fault, %s", text)
+				return text
 			}
 		}
 	}
+	return ""
 }
 
 // runningLocal returns a running container of a local pod, or nil.

@@ -67,7 +67,7 @@ func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure strin
 	if with != nil {
 		with(w, seed)
 	}
-	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
+	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.objectNode == nil && w.commands == nil && w.cluster == nil {
 		w.startLogs(seed)
 	}
 	defer func() {
@@ -92,6 +92,8 @@ func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure strin
 	switch {
 	case w.updates != nil:
 		w.updates.runScenario()
+	case w.releases != nil:
+		w.releases.runScenario()
 	case w.commands != nil:
 		w.commands.runScenario()
 	case w.cluster != nil:

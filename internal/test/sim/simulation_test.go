@@ -44,15 +44,17 @@ type simulation struct {
 	user            *user
 	oracle          *oracle
 	chaos           *chaos
-	logs            *logs      // nil in most runs
-	injector        *injector  // likewise
-	rollouts        *rollouts  // likewise
-	workloads       *workloads // likewise
-	storage         *storage   // likewise
-	csi             *csiNode   // likewise
-	updates         *updates   // likewise
-	commands        *commands  // likewise
-	cluster         *cluster   // likewise
+	logs            *logs       // nil in most runs
+	injector        *injector   // likewise
+	rollouts        *rollouts   // likewise
+	workloads       *workloads  // likewise
+	storage         *storage    // likewise
+	csi             *csiNode    // likewise
+	updates         *updates    // likewise
+	releases        *releases   // likewise
+	objectNode      *objectNode // likewise
+	commands        *commands   // likewise
+	cluster         *cluster    // likewise
 
 	sentEvents map[string]bool // the kinds of events that the pod manager received
 	lines      []string        // the tail of the log
@@ -65,6 +67,7 @@ type violation struct{ text string }
 func newSimulation(seed uint64) *simulation {
 	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a simulation must be reproducible
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
+	w.node.tags = map[string]string{}
 	w.disk = &disk{w: w}
 	w.disk.deleteStateFile()
 	w.user = newUser(w)

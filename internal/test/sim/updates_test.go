@@ -78,7 +78,7 @@ type testWorkload struct {
 // updates models the user who edits the manifests of TestUpdates.
 type updates struct {
 	w                    *simulation
-	node                 *updateNode
+	node                 *objectNode
 	checks               *updateChecks
 	app, db              *testWorkload
 	competingPodMilliCPU int64 // 0 for no neighbor
@@ -89,7 +89,8 @@ type updates struct {
 }
 
 func newUpdates(w *simulation, root string) *updates {
-	u := &updates{w: w, node: newUpdateNode(w, root)}
+	w.objectNode = newObjectNode(w, root)
+	u := &updates{w: w, node: w.objectNode}
 	u.app, u.db, u.checks = u.newWorkload("app"), u.newWorkload("db"), newUpdateChecks(u)
 	u.db.stateful, u.db.writesToVolume, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
 	return u

@@ -58,7 +58,7 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 	o := &observedWorkers{a: a, w: a.w}
 	var err error
 	o.Workers, err = podworkers.Open(context.Background(), podworkers.Config{
-		Settings: podworkers.Settings{Plan: o.plan, HostIPs: []string{"192.0.2.7"}},
+		Settings: podworkers.Settings{Plan: o.plan, Uses: a.w.objectNode.configHash, HostIPs: []string{"192.0.2.7"}},
 		Runtime:  workerRuntime{rt}, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o,
 		Scheduler: a.scheduler, Now: a.w.timestamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
 	})

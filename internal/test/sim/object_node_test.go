@@ -24,9 +24,9 @@ import (
 
 const evictionResumeDelay = 5 * time.Minute
 
-// updateNode adds the dependencies of updates to the agent: the production object store and volume manager on real
+// objectNode adds the dependencies of updates to the agent: the production object store and volume manager on real
 // files, and models of eviction and image garbage collection.
-type updateNode struct {
+type objectNode struct {
 	w           *simulation
 	root        string
 	file        *store.Store // holds only the objects, which no fault reverts
@@ -40,30 +40,31 @@ type updateNode struct {
 	backupRestored bool
 }
 
-func newUpdateNode(w *simulation, root string) *updateNode {
+func newObjectNode(w *simulation, root string) *objectNode {
 	file, err := store.Open(filepath.Join(root, "state.db"))
 	if err != nil {
 		panic(err)
 	}
-	return &updateNode{w: w, root: root, file: file}
+	return &objectNode{w: w, root: root, file: file}
 }
 
-func (n *updateNode) close() {
+func (n *objectNode) close() {
 	if err := n.file.Close(); err != nil {
 		panic(err)
 	}
 }
 
-func (n *updateNode) agentStarts(a *agent, settings *podmanager.Settings) {
+func (n *objectNode) agentStarts(a *agent, settings *podmanager.Settings) {
 	n.objectCache = objects.NewCache()
 	n.objects, n.volumes = checkpoint.Open(n.file, n.objectCache), volumes.New(volumes.Options{Root: n.root, Objects: n.objectCache})
 	settings.CheckObjects = func(p *corev1.Pod) error {
 		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.objectCache))
 	}
+	settings.ConfigHash = func(p *corev1.Pod, container string) string { return n.configHash(p, container, "") }
 	n.housekeep(a)
 }
 
-func (n *updateNode) housekeep(a *agent) {
+func (n *objectNode) housekeep(a *agent) {
 	n.w.after(30*time.Second, func() {
 		if !a.alive() {
 			return
@@ -77,7 +78,7 @@ func (n *updateNode) housekeep(a *agent) {
 }
 
 // storeObjects stores the objects of a set and binds its claims, as the sync loop does.
-func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
+func (n *objectNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
 	needed := n.w.agent.manager.InUseWith(*set)
 	accepted, changes := n.objects.Update(*set, true, func() objects.InUse { return needed })
 	*set, changed = accepted, changes.Objects
@@ -89,30 +90,34 @@ func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
 	return changed
 }
 
-func (u *updates) setUp(ctx context.Context, p *corev1.Pod) error {
-	if u == nil {
+func (n *objectNode) setUp(ctx context.Context, p *corev1.Pod) error {
+	if n == nil {
 		return nil
 	}
-	return u.node.volumes.SetUp(ctx, p)
+	return n.volumes.SetUp(ctx, p)
 }
 
-func (u *updates) tearDown(ctx context.Context, uid types.UID) error {
-	if u == nil {
+func (n *objectNode) tearDown(ctx context.Context, uid types.UID) error {
+	if n == nil {
 		return nil
 	}
-	return u.node.volumes.TearDown(ctx, uid)
+	return n.volumes.TearDown(ctx, uid)
 }
 
 // garbageCollectImages removes and returns the images that neither the agent nor a running container needs.
-func (n *updateNode) garbageCollectImages() (removed []string) {
+func (n *objectNode) garbageCollectImages() (removed []string) {
 	a, m := n.w.agent, n.w.node
 	if a == nil || m.down {
 		return nil
 	}
 	needed := a.manager.InUse()
+	neededBuilds := map[string]bool{}
+	for _, image := range append(sortedKeys(needed.Images), a.pulls.desired...) {
+		neededBuilds[m.resolve(image)] = true
+	}
 	for _, image := range sortedKeys(m.presentImages) {
-		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.Image == image })
-		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.desired, image) {
+		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.build() == image })
+		if needed.ImagesComplete() && !neededBuilds[image] && !used {
 			n.w.logf("image %s is collected", image)
 			delete(m.presentImages, image)
 			removed = append(removed, image)
@@ -121,18 +126,18 @@ func (n *updateNode) garbageCollectImages() (removed []string) {
 	return removed
 }
 
-func (n *updateNode) startRegistryOutage() {
+func (n *objectNode) startRegistryOutage() {
 	n.w.node.registryDownUntil = n.w.now + n.w.between(0, 3*time.Minute)
 	n.w.logf("the registry is unreachable until %v", n.w.node.registryDownUntil)
 }
 
-func (n *updateNode) evict(p *corev1.Pod, signal eviction.Signal) {
+func (n *objectNode) evict(p *corev1.Pod, signal eviction.Signal) {
 	why := podmanager.Eviction{UID: p.UID, Signal: signal, At: n.w.timestamp(), Message: string(signal), GraceSeconds: 1}
 	n.w.agent.handle(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})
 }
 
 // evictSomePod puts the node under disk pressure for a while.
-func (n *updateNode) evictSomePod() {
+func (n *objectNode) evictSomePod() {
 	a := n.w.agent
 	if a == nil || len(a.manager.Evictable()) == 0 {
 		return
@@ -147,7 +152,7 @@ func (n *updateNode) evictSomePod() {
 }
 
 // evictFailing evicts some pods of a bad version for exceeding their own limit.
-func (n *updateNode) evictFailing(s *testWorkload) {
+func (n *objectNode) evictFailing(s *testWorkload) {
 	for _, p := range n.w.agent.manager.Evictable() {
 		if n.w.updates.workloadOf(p.Name) == s && neverServes(imageOf(&p.Spec)) && n.w.chance(0.5) {
 			n.evict(p, eviction.EmptyDirLimit)
@@ -155,18 +160,18 @@ func (n *updateNode) evictFailing(s *testWorkload) {
 	}
 }
 
-func (n *updateNode) backUp() {
+func (n *objectNode) backUp() {
 	n.w.logf("the state file is backed up")
 	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.entries[executor.WorkloadCollection])
 }
 
 // backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
-func (n *updateNode) backupStopsPods() bool {
+func (n *objectNode) backupStopsPods() bool {
 	return slices.ContainsFunc(sortedKeys(n.backupPods), func(uid string) bool { return n.backupPods[uid].decode().Record.Suspension != nil })
 }
 
 // restoreBackup restarts the agent with the last backup, if there is one.
-func (n *updateNode) restoreBackup() {
+func (n *objectNode) restoreBackup() {
 	if n.backupPods == nil {
 		return
 	}

@@ -1,0 +1,212 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestReleases releases images, moved tags and ConfigMap values for one application, under reboots and agent kills. What
+// served before a bad release must serve again, and a good release must end up running. See TestSimulator.
+func TestReleases(t *testing.T) {
+	runSeeds(t, defaultSeeds/2, withReleases(t))
+}
+
+func withReleases(t *testing.T) func(*simulation, uint64) {
+	t.Helper()
+	return func(w *simulation, seed uint64) {
+		w.objectNode = newObjectNode(w, t.TempDir())
+		w.releases = &releases{w: w, app: newApplication(w, appKinds[seed%uint64(len(appKinds))]), backendImage: "good-backend"}
+	}
+}
+
+// A quality is the prefix of the name of a build or a value, and determines what a process does with it.
+const (
+	qualityGood    = "good"
+	qualityCrash   = "crash"   // exits before it is ready
+	qualityUnready = "unready" // runs, but is never ready
+	qualityLate    = "late"    // becomes available, and exits after lateCrashDelay
+)
+
+const (
+	lateCrashDelay = 40 * time.Second
+	// releaseBound covers the default progress deadline, and then the longest back-off for each of two pods.
+	releaseBound = 22 * time.Minute
+)
+
+// release is everything that the user declares or publishes for the application.
+type release struct {
+	image       string // the name in the template
+	build       string // what the registry has under that name
+	value       string // in the ConfigMap
+	restartedAt string // a template annotation, as `kubectl rollout restart` sets it
+}
+
+// releases models the user and the programs of TestReleases.
+type releases struct {
+	w   *simulation
+	app application
+	// served is the last good release.
+	declared, served release
+	backendImage     string
+	edits            int
+	removed          bool
+}
+
+func (r *releases) runScenario() {
+	w := r.w
+	defer w.objectNode.close()
+	w.logf("the application is %+v", r.app)
+	r.served = release{image: "app:0", build: "good-0", value: "good-0"}
+	r.publish(r.served)
+	w.startAgent()
+	r.expectServing("first install")
+	for range rounds {
+		if w.chance(0.4) {
+			r.releaseGood()
+		} else {
+			r.releaseBad()
+		}
+	}
+	r.removed = true
+	w.user.notifyAgent()
+	w.run(w.now + cleanupBound)
+	w.checkNoLeaks()
+}
+
+func (r *releases) releaseGood() {
+	next := r.edit(qualityGood)
+	rollsOut := r.app.rollsOut(r.served, next)
+	r.served = next
+	r.publishUnderFaults(next)
+	if rollsOut {
+		r.expectServing("good release")
+	}
+	if !rollsOut || r.w.chance(0.3) {
+		r.w.chaos.reboot()
+		r.expectServing("good release after a reboot")
+	}
+}
+
+func (r *releases) releaseBad() {
+	r.publishUnderFaults(r.edit(pick(r.w, r.app.recoverableFailures())))
+	r.expectServing("bad release")
+	r.w.objectNode.garbageCollectImages()
+	r.w.chaos.reboot()
+	r.expectServing("bad release after a reboot")
+	if r.w.chance(0.3) {
+		r.publish(r.served)
+		r.expectServing("revert")
+	}
+}
+
+// edit returns the last good release with a new build or value of the given quality.
+func (r *releases) edit(quality string) release {
+	r.edits++
+	numbered := func(prefix string) string { return fmt.Sprint(prefix, r.edits) }
+	next, changed := r.served, numbered(quality+"-")
+	switch r.w.rng.IntN(5) {
+	case 0:
+		next.image, next.build = numbered("app:"), changed
+	case 1:
+		next.build = changed
+	case 2:
+		next.build, next.restartedAt = changed, numbered("edit-")
+	case 3:
+		next.value = changed
+	default:
+		next.image, next.build, next.value = numbered("app:"), numbered("good-"), changed
+	}
+	return next
+}
+
+func (r *releases) publish(next release) {
+	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
+	r.declared = next
+	r.w.node.tags[next.image] = next.build
+	r.w.user.notifyAgent()
+}
+
+// publishUnderFaults publishes a release, sometimes with a new backend, and disturbs its first minutes.
+func (r *releases) publishUnderFaults(next release) {
+	w := r.w
+	w.run(w.now + pick(w, []time.Duration{0, 11 * time.Minute})) // during or after the probation of the last release
+	if r.app.backendStartup > 0 && w.chance(0.5) {
+		r.backendImage = fmt.Sprint("good-backend-", r.edits)
+	}
+	r.publish(next)
+	for range w.rng.IntN(3) {
+		w.run(w.now + w.between(0, pick(w, []time.Duration{10 * time.Second, time.Minute})))
+		pick(w, []func(){w.chaos.reboot, w.chaos.crashKeepingState, w.chaos.crashKeepingState, w.chaos.outage})()
+	}
+	w.run(w.now + 2*time.Minute)
+}
+
+// onStart makes a process behave as its build, its value and the backend dictate.
+func (r *releases) onStart(c *container) {
+	if r == nil {
+		return
+	}
+	w := r.w
+	w.logf("  %s of %s has build %s and value %q", c.ID, c.key.Name, c.build(), c.value)
+	has := func(quality string) bool {
+		return strings.HasPrefix(c.build(), quality) || strings.HasPrefix(c.value, quality)
+	}
+	switch {
+	case c.Name == backendName:
+		c.healthyAt = w.now + r.app.backendStartup
+	case has(qualityCrash), c.Name == releasedContainer && !r.backendReady():
+		c.healthyAt = never
+		w.exitAfter(c, w.between(100*time.Millisecond, 2*time.Second))
+	case has(qualityUnready):
+		c.healthyAt = never
+	case has(qualityLate):
+		w.exitAfter(c, lateCrashDelay)
+	}
+}
+
+func (r *releases) serves(c *container) bool { return c.alive && r.w.now >= c.healthyAt }
+
+func (r *releases) backendReady() bool {
+	return r.app.backendStartup == 0 || slices.ContainsFunc(r.w.node.containers, func(c *container) bool {
+		return c.Name == backendName && r.serves(c) && c.build() == r.backendImage
+	})
+}
+
+// expectServing runs until every pod has served the last good release for stablePeriod.
+func (r *releases) expectServing(check string) {
+	if text := r.w.awaitStable(releaseBound, r.mismatch); text != "" {
+		r.w.violate(check, "%s; want %+v, declared %+v, for %+v", text, r.served, r.declared, r.app)
+	}
+	r.w.logf("check passed: %s", check)
+}
+
+// mismatch returns how the running processes differ from the last good release, or "".
+func (r *releases) mismatch() string {
+	if !r.backendReady() {
+		return "the backend does not serve " + r.backendImage
+	}
+	serving := map[string]int{}
+	for _, c := range r.w.node.containers {
+		if !r.serves(c) {
+			continue
+		}
+		if c.Name == releasedContainer && c.build() != r.served.build {
+			return fmt.Sprintf("%s serves build %s", c.key.Name, c.build())
+		}
+		if c.Name == r.app.reader && c.value != r.served.value {
+			return fmt.Sprintf("%s serves value %s", c.key.Name, c.value)
+		}
+		if !strings.HasSuffix(c.key.Name, "-surge") {
+			serving[c.Name]++
+		}
+	}
+	for _, name := range []string{releasedContainer, otherContainer} {
+		if serving[name] != r.app.replicas {
+			return fmt.Sprintf("container %s serves in %d of %d pods", name, serving[name], r.app.replicas)
+		}
+	}
+	return ""
+}
