@@ -101,7 +101,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 		if _, observed := k.input.Observed.ByID(r.c.ID); r.c.createdExternally && (!observed || t.newerExists(k, r.c)) {
 			continue // the agent detects it by a name conflict or at the next inspection
 		}
-		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only an in-place update creates its container early
+		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) && !k.hasOutdatedInputs(r.c) { // only an in-place update creates its container early
 			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
 		}
 	}
@@ -221,8 +221,8 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true}
 		return
 	}
-	if k.rec().Restart.InProgress(a.Container) {
-		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true} // a requested restart has no back-off
+	if k.rec().Restart.InProgress(a.Container) || k.hasOutdatedInputs(last.c) {
+		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true} // a requested restart has no back-off, nor have other inputs
 		return
 	}
 	if w.lastCounted == last {
@@ -341,7 +341,7 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 	case k.rec().RestartAll != nil:
 	case seen.State == pod.StateUnknown:
 	case t.newerExists(k, c):
-	case !pod.SameHash(c.Hash, pod.ContainerHash(spec)):
+	case !pod.SameHash(c.Hash, pod.ContainerHash(spec)), k.hasOutdatedInputs(c):
 		cr := k.rec().Containers[c.Name]
 		// An unhealthy container is stopped without waiting for the new image or for other in-place updates.
 		unhealthy := c.run.probeFailed || cr.PostStart.Stage == pod.HookFailed

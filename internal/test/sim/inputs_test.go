@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -16,7 +17,7 @@ import (
 // imageIDPrefix and the name of a build form an image ID.
 const imageIDPrefix = "sha256:"
 
-var hashKey = convert.UsesKey("simulator")
+var hashKey = values.Key("simulator")
 
 // resolve returns the build that an image name or ID refers to. Without an entry in tags, a name is its own build.
 func (m *nodeModel) resolve(image string) string { return cmp.Or(m.tags[image], buildOf(image)) }
@@ -34,9 +35,12 @@ type containerInputs struct {
 
 func (w *simulation) resolveInputs(req runtime.ContainerRequest) (in containerInputs, err error) {
 	if n := w.objectNode; n != nil {
-		pinned := n.objectCache
+		pinned := values.ForContainer(req.Pod, req.Name, n.objectCache)
 		if err := convert.CheckEnvSources(req.Pod, pinned); err != nil {
 			return in, err
+		}
+		if c, _ := pod.Find(&req.Pod.Spec, req.Name); pod.FromWorkload(req.Pod) || pod.Injected(c) {
+			in.Inputs = values.Inputs(req.Pod, c, n.objectCache, hashKey)
 		}
 		in.configHash = n.configHash(req.Pod, req.Name, "")
 		if settings, found := pinned.ConfigMap(pod.RefKey(req.Pod, settingsName)); found && req.Name == w.releases.app.reader {
@@ -47,11 +51,18 @@ func (w *simulation) resolveInputs(req runtime.ContainerRequest) (in containerIn
 	return in, nil
 }
 
+// hasOutdatedInputs reports whether the pod manager replaces a container for its build or its value. That is no reason if
+// the user never changes either.
+func (k *worker) hasOutdatedInputs(c *container) bool {
+	r := k.a.w.releases
+	return r != nil && (c.Name == releasedContainer || c.Name == r.app.reader) && pod.IsOutdated(k.input.Pod, c.ID)
+}
+
 // configHash hashes the values for restart-on-change, as the agent does.
 func (n *objectNode) configHash(p *corev1.Pod, container, previous string) string {
 	c, _ := pod.Find(&p.Spec, container)
 	if n == nil || c == nil {
 		return ""
 	}
-	return hashKey.Hash(p, c, n.objectCache, previous)
+	return hashKey.StartupHash(p, c, n.objectCache, previous)
 }

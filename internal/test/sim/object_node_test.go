@@ -60,6 +60,7 @@ func (n *objectNode) agentStarts(a *agent, settings *podmanager.Settings) {
 	settings.CheckObjects = func(p *corev1.Pod) error {
 		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.objectCache))
 	}
+	settings.Objects, settings.HashKey = n.objectCache, hashKey
 	settings.ConfigHash = func(p *corev1.Pod, container string) string { return n.configHash(p, container, "") }
 	n.housekeep(a)
 }
