@@ -135,3 +135,4 @@ func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
 func (executorDeps) CountRejection(string)                            {}
 func (executorDeps) CountResize(_, _ *corev1.Pod)                     {}
 func (executorDeps) DeleteMetrics(types.NamespacedName, types.UID)    {}
+func (executorDeps) LastLogLines(string) []string                     { return nil }
