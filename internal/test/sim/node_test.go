@@ -263,6 +263,9 @@ func (m *nodeModel) exit(c *container, code int32, reason string) {
 	m.w.logf("  %s (%s of %s) exited with code %d", c.ID, c.Name, c.uid, code)
 	m.w.oracle.onExit(c)
 	m.w.rollouts.onExit(c)
+	if u := m.w.updates; u != nil {
+		u.checks.onExit(c)
+	}
 	m.w.logs.onExit(c)
 	m.send(pod.ContainerEvent{UID: c.uid, ID: c.ID, Exited: true})
 }

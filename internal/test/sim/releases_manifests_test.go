@@ -68,13 +68,15 @@ func newApplication(w *simulation, kind appKind) application {
 
 func (a application) hasData() bool { return a.kind == claimDeployment || a.kind == statefulSet }
 
+func (a application) protectsData() bool { return a.hasData() && !a.forcesRollback }
+
 // recoverableFailures returns the qualities of the releases that must be rolled back.
 func (a application) recoverableFailures() []string {
 	list := []string{qualityCrash, qualityCrash}
-	if !a.hasData() || a.forcesRollback { // otherwise a long run may have migrated the data
+	if !a.protectsData() { // otherwise a long run may have migrated the data
 		list = append(list, qualityLate)
 	}
-	if a.kind != statefulSet && a.kind != daemonSet { // they have no deadline
+	if a.kind != statefulSet { // it has no deadline
 		list = append(list, qualityUnready)
 	}
 	return list
@@ -82,8 +84,7 @@ func (a application) recoverableFailures() []string {
 
 // rollsOut reports whether a release restarts containers. Otherwise it takes effect at their next start.
 func (a application) rollsOut(from, to release) bool {
-	restarted := from.restartedAt != to.restartedAt && a.kind != coldSidecar
-	return from.image != to.image || restarted || a.restartOnChange && from.value != to.value
+	return from.image != to.image || from.restartedAt != to.restartedAt || a.restartOnChange && from.value != to.value
 }
 
 func probedContainer(name, image string) corev1.Container {

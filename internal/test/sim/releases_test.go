@@ -44,6 +44,10 @@ type release struct {
 	restartedAt string // a template annotation, as `kubectl rollout restart` sets it
 }
 
+func (v release) sameManifests(other release) bool {
+	return v.image == other.image && v.value == other.value && v.restartedAt == other.restartedAt
+}
+
 // releases models the user and the programs of TestReleases.
 type releases struct {
 	w   *simulation
@@ -51,8 +55,10 @@ type releases struct {
 	// served is the last good release.
 	declared, served release
 	backendImage     string
-	edits            int
-	removed          bool
+	// failed is set if the declared manifests have been part of a bad release.
+	failed  bool
+	edits   int
+	removed bool
 }
 
 func (r *releases) runScenario() {
@@ -70,6 +76,9 @@ func (r *releases) runScenario() {
 			r.releaseBad()
 		}
 	}
+	if r.app.protectsData() {
+		r.releaseMigration()
+	}
 	r.removed = true
 	w.user.notifyAgent()
 	w.run(w.now + cleanupBound)
@@ -78,6 +87,9 @@ func (r *releases) runScenario() {
 
 func (r *releases) releaseGood() {
 	next := r.edit(qualityGood)
+	for r.failed && next.sameManifests(r.declared) {
+		next = r.edit(qualityGood) // a node that has rolled back does not ask the registry, so only an edit announces the fix
+	}
 	rollsOut := r.app.rollsOut(r.served, next)
 	r.served = next
 	r.publishUnderFaults(next)
@@ -102,6 +114,29 @@ func (r *releases) releaseBad() {
 	}
 }
 
+// releaseMigration releases a build that runs long enough to migrate its data. The old build must not get that data.
+func (r *releases) releaseMigration() {
+	w, next := r.w, r.served
+	next.image, next.build = "app:migrates", qualityLate+"-migrates"
+	r.publish(next)
+	w.run(w.now + 5*time.Minute)
+	w.chaos.reboot()
+	w.run(w.now + 3*time.Minute)
+	migrated := map[string]bool{}
+	for _, uid := range w.oracle.order {
+		for _, run := range w.oracle.pod(uid).runsOf(releasedContainer) {
+			if name := run.c.key.Name; run.c.build() == next.build {
+				migrated[name] = true
+			} else if migrated[name] {
+				w.violate("migration", "%s starts %s on the data of %s", name, run.c.build(), next.build)
+			}
+		}
+	}
+	if len(migrated) == 0 {
+		w.violate("migration", "no pod has started %s", next.build)
+	}
+}
+
 // edit returns the last good release with a new build or value of the given quality.
 func (r *releases) edit(quality string) release {
 	r.edits++
@@ -113,17 +148,25 @@ func (r *releases) edit(quality string) release {
 	case 1:
 		next.build = changed
 	case 2:
-		next.build, next.restartedAt = changed, numbered("edit-")
+		next.build = changed
+		if r.app.kind != coldSidecar { // a SidecarSet has no such annotation
+			next.restartedAt = numbered("edit-")
+		}
 	case 3:
 		next.value = changed
 	default:
-		next.image, next.build, next.value = numbered("app:"), numbered("good-"), changed
+		next.value = changed
+		// A new server that runs beside a failing proxy may migrate its data, and then must not go back.
+		if quality == qualityGood || r.app.reader == releasedContainer || !r.app.protectsData() {
+			next.image, next.build = numbered("app:"), numbered("good-")
+		}
 	}
 	return next
 }
 
 func (r *releases) publish(next release) {
 	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
+	r.failed = r.failed && next.sameManifests(r.declared) || next != r.served
 	r.declared = next
 	r.w.node.tags[next.image] = next.build
 	r.w.user.notifyAgent()

@@ -21,7 +21,9 @@ type updateChecks struct {
 	stopping map[*container]bool
 	// replacements holds the replacement for each serving pod that was stopped, by name, until it is admitted.
 	replacements map[string]*corev1.Pod
-	// failed lists, for each image that the agent has seen in a crash loop, the pods that had it by then.
+	// crashes holds the runs whose exits must count against their version.
+	crashes []*run
+	// failed lists, for each image that the agent has seen crash exitsToFail times in one pod, the pods that had it by then.
 	failed map[string][]string
 	// Containers that started before this time must not be stopped.
 	protectedBefore simTime
@@ -193,16 +195,42 @@ func (k *updateChecks) onStart(c *container) {
 	}
 }
 
+// exitsToFail is the number of exits of one container that fails its revision.
+const exitsToFail = 3
+
+// onExit records a crash, unless a fault or a starting pod of another workload may excuse it.
+func (k *updateChecks) onExit(c *container) {
+	if !c.run.selfExited || k.w.agent == nil || k.w.oracle.pod(c.uid).faultsUntil >= k.w.now {
+		return
+	}
+	ready := k.reportedReady()
+	for _, other := range k.w.agent.workers {
+		runsDesired := func(x *container) bool { return x.uid == other.uid && x.Image == imageOf(&other.desired.Spec) }
+		if k.workloadOf(other.desired.Name) != k.workloadOf(c.key.Name) && !slices.ContainsFunc(ready, runsDesired) {
+			return
+		}
+	}
+	k.crashes = append(k.crashes, c.run)
+}
+
+func (k *updateChecks) observedCrashes(uid types.UID, image string) (count int) {
+	for _, r := range k.crashes {
+		if r.c.uid == uid && r.c.Image == image && r.exitSeenAt > 0 {
+			count++
+		}
+	}
+	return count
+}
+
 // recordCrashLoops records the failures that the pod manager has just had the chance to store.
 func (k *updateChecks) recordCrashLoops(a *agent) {
 	if sets, _ := a.manager.SourceSnapshots(); a.pendingReports == 0 && len(sets) > 0 {
-		for _, worker := range a.activeWorkers() {
-			r, image := a.reports[worker.uid], imageOf(&worker.desired.Spec)
-			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
-			if !loops || r.Pod != worker.desired || !neverServes(image) || k.failed[image] != nil {
+		for _, crash := range k.crashes {
+			image := crash.c.Image
+			if k.failed[image] != nil || k.observedCrashes(crash.c.uid, image) < exitsToFail {
 				continue
 			}
-			k.failed[image] = []string{worker.desired.Name} // even if its next version is already desired
+			k.failed[image] = []string{crash.c.key.Name} // even if its next version is already desired
 			for _, p := range sets[0].Pods {
 				if imageOf(&p.Spec) == image {
 					k.failed[image] = append(k.failed[image], p.Name)
