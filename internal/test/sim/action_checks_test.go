@@ -221,8 +221,8 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true}
 		return
 	}
-	if k.rec().Restart.InProgress(a.Container) || k.hasOutdatedInputs(last.c) {
-		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true} // a requested restart has no back-off, nor have other inputs
+	if k.rec().Restart.InProgress(a.Container) || t.backoffWaived(k, last) {
+		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true} // a requested restart has no back-off
 		return
 	}
 	if w.lastCounted == last {
@@ -261,6 +261,21 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 	if got := k.rec().Containers[a.Container].Backoff.Delay; !w.uncertain && !w.mayBeLonger && got > w.delay && !p.startFailed[a.Container] {
 		t.w.violate("INV-14", "%s: the back-off of %s is %v after a restart, want %v", k.uid, a.Container, got, w.delay)
 	}
+}
+
+// maxStartsPerMinute allows for three revisions in a row, with the three starts that a new back-off gives each.
+const maxStartsPerMinute = 9
+
+// backoffWaived reports whether the pod manager restarts a container at once, because its inputs have changed or its
+// dependencies have started. That must not turn a crash loop into a busy loop.
+func (t *oracle) backoffWaived(k *worker, last *run) bool {
+	runs := t.pod(k.uid).runsOf(last.c.Name)
+	busy := len(runs) >= maxStartsPerMinute && t.w.now-runs[len(runs)-maxStartsPerMinute].startedAt < time.Minute
+	waived := pod.IsOutdated(k.input.Pod, last.c.ID)
+	if waived && busy {
+		t.w.violate("INV-14", "%s of %s skips its back-off after %d starts in a minute", last.c.Name, k.uid, maxStartsPerMinute)
+	}
+	return waived
 }
 
 // checkStopContainer checks a container stop: its reason if the pod is active (INV-21), and its grace period (INV-5) and

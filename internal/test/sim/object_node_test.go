@@ -95,7 +95,10 @@ func (n *objectNode) setUp(ctx context.Context, p *corev1.Pod) error {
 	if n == nil {
 		return nil
 	}
-	return n.volumes.SetUp(ctx, p)
+	// As root, the volume manager would mount a tmpfs for a ConfigMap. resolveInputs models its files instead.
+	claimsOnly := *p
+	claimsOnly.Spec.Volumes = slices.DeleteFunc(slices.Clone(p.Spec.Volumes), func(v corev1.Volume) bool { return v.ConfigMap != nil })
+	return n.volumes.SetUp(ctx, &claimsOnly)
 }
 
 func (n *objectNode) tearDown(ctx context.Context, uid types.UID) error {
