@@ -4,10 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -42,7 +39,7 @@ func TestRealBadUpdate(t *testing.T) {
 
 func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	t.Helper()
-	importShopImages(t, c)
+	importShopImages(t, c, "nginx:1", "nginx:2", "nginx:broken", "redis:1", "redis:2", "redis:broken")
 	s := &shopNode{node: newNode(t, bin, c.Endpoint()), acknowledged: sets.New[string]()}
 	all := []string{"front-0", "backend-0", "backend-1", "redis-0", "redis-1"}
 	s.start()
@@ -76,11 +73,7 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	s.eventually("only sandboxes and good containers run", func() bool { // simulatePowerLoss needs a stable list of processes
 		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= len(crashing)+2*len(survivors)
 	})
-	simulatePowerLoss(t, s.node, c)
-	require.NoError(t, c.Restart(t.Context()))
-	require.NoError(t, exec.CommandContext(t.Context(), "nft", "flush", "ruleset").Run()) // in the network namespace of this test
-	s.wrapCommand = withNewBootID
-	s.start()
+	s.cutPowerAndBoot(c)
 	for _, name := range survivors {
 		s.awaitReady(name)
 	}
@@ -103,16 +96,17 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	require.Empty(t, s.acknowledged, "acknowledged writes were lost")
 }
 
-// importShopImages imports the images of testdata/shop.yaml: two good versions of each, and a broken one that lacks the
-// program.
-func importShopImages(t *testing.T, c *testenv.Containerd) {
+// importShopImages imports versions of nginx and Redis, such as nginx:1. An image with the tag broken lacks the program.
+func importShopImages(t *testing.T, c *testenv.Containerd, names ...string) {
 	t.Helper()
+	builders := map[string]func(context.Context, string) (v1.Image, error){"nginx": testenv.Nginx, "redis": testenv.Redis}
 	images := map[string]v1.Image{}
-	for name, build := range map[string]func(context.Context, string) (v1.Image, error){
-		"nginx:1": testenv.Nginx, "nginx:2": testenv.Nginx, "nginx:broken": testenv.Busybox,
-		"redis:1": testenv.Redis, "redis:2": testenv.Redis, "redis:broken": testenv.Busybox,
-	} {
-		_, tag, _ := strings.Cut(name, ":")
+	for _, name := range names {
+		program, tag, _ := strings.Cut(name, ":")
+		build := builders[program]
+		if tag == "broken" {
+			build = testenv.Busybox
+		}
 		image, err := build(t.Context(), tag)
 		require.NoError(t, err)
 		images["nodelet.local/"+name] = image
@@ -133,15 +127,7 @@ type shopNode struct {
 // rollOut runs apply --wait for a version, and returns its output.
 func (s *shopNode) rollOut(tag, deadlineSeconds string, exitCode int) string {
 	s.t.Helper()
-	manifest, err := os.ReadFile("testdata/shop.yaml")
-	require.NoError(s.t, err)
-	cmd := s.command("apply", "--name", "shop", "-f", "-", "--wait", "--timeout", waitTimeout.String(),
-		"--config", s.config(), "--static-pod-path", s.manifests, "--run-dir", filepath.Join(s.dir, "run"))
-	cmd.Stdin = strings.NewReader(strings.NewReplacer("TAG", tag, "DEADLINE", deadlineSeconds).Replace(string(manifest)))
-	out, err := cmd.CombinedOutput()
-	s.t.Logf("release %s:\n%s", tag, out)
-	require.Equal(s.t, exitCode, cmd.ProcessState.ExitCode(), "%v", err)
-	return string(out)
+	return s.applyAndWait("shop", editedFile(s.t, "testdata/shop.yaml", "TAG", tag, "DEADLINE", deadlineSeconds), exitCode)
 }
 
 // requireServing checks that pods are ready with a version now, and that both clients make progress.
@@ -157,7 +143,7 @@ func (s *shopNode) requireServing(tag string, names ...string) {
 	s.eventually("the clients make progress", func() bool { return s.served.Load() > served+50 && s.written.Load() > written+50 })
 	version, err := getPage(time.Minute)
 	require.NoError(s.t, err)
-	require.Equal(s.t, tag+"\n", version)
+	require.Equal(s.t, tag, version)
 }
 
 func (*shopNode) reachable() bool {
@@ -189,19 +175,9 @@ func (s *shopNode) startClients() (stop func()) {
 	return stop
 }
 
-// getPage returns the version of the backend. It uses a new connection, because net/http retries on a reused one.
+// getPage returns the version of the backend.
 func getPage(timeout time.Duration) (string, error) {
-	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://10.96.0.80/")
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("status %s", resp.Status)
-	}
-	body, err := io.ReadAll(resp.Body)
-	return string(body), err
+	return testenv.HTTPGet("http://10.96.0.80/", timeout)(context.Background())
 }
 
 // addOrder reports whether Redis acknowledged a write.

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -136,16 +135,9 @@ func (n *proxyNode) survivesHang() {
 // rollOut runs apply --wait on the example manifest, with an image tag and a value for the X-Config header.
 func (n *proxyNode) rollOut(tag, config string, exitCode int) {
 	n.t.Helper()
-	manifest, err := os.ReadFile(filepath.Join(repoRoot, "testdata", "examples", "proxies", n.name+".yaml"))
-	require.NoError(n.t, err)
-	edit := strings.NewReplacer(n.name+":"+n.initialTag, n.name+":"+tag, "X-Config one", "X-Config "+config)
-	cmd := n.command("apply", "--name", n.name, "-f", "-", "--wait", "--timeout", waitTimeout.String(),
-		"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
-	cmd.Stdin = strings.NewReader(edit.Replace(string(manifest)))
-	start := time.Now()
-	out, err := cmd.CombinedOutput()
-	n.t.Logf("%s:%s with configuration %s, after %s:\n%s", n.name, tag, config, time.Since(start).Round(time.Second), out)
-	require.Equal(n.t, exitCode, cmd.ProcessState.ExitCode(), "%v", err)
+	n.t.Logf("releasing %s:%s with configuration %s", n.name, tag, config)
+	path := filepath.Join(repoRoot, "testdata", "examples", "proxies", n.name+".yaml")
+	n.applyAndWait(n.name, editedFile(n.t, path, n.name+":"+n.initialTag, n.name+":"+tag, "X-Config one", "X-Config "+config), exitCode)
 	if exitCode == 0 {
 		n.lastGoodTag = tag
 	}
