@@ -373,6 +373,11 @@ bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/p
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)' \
 		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)' -chart $(BIN)/bench.svg
 
+bench-alone: deps containerd build ## run the stages of bench that match RUN without the kubelet, podman and crun, as root
+	$(if $(shell grep -E '$(RUN)' <<< cluster),$(MAKE) controlplane)
+	go list -deps -test ./internal/test/sim > /dev/null
+	go run ./internal/test/bench -nodelet $(BIN)/nodelet -run '$(RUN)' -baseline '$(BASELINE)'
+
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite
 	go test ./runtime/convert -count=1 -rewrite
@@ -457,4 +462,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help

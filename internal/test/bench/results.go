@@ -31,10 +31,11 @@ type metric struct {
 
 // Units.
 const (
-	unitTime  = "ns/op"
-	unitBytes = "B"
-	unitCPU   = "core-%"
-	unitRate  = "steps/s"
+	unitTime     = "ns/op"
+	unitBytes    = "B"
+	unitCPU      = "core-%"
+	unitRate     = "steps/s"
+	unitRequests = "requests"
 	// unitFlushes is omitted from the table, because the title names it.
 	unitFlushes = "flushes/op"
 )
@@ -141,7 +142,7 @@ func (m metric) text(samples []float64) string {
 		unit = "%"
 	}
 	digits := 0
-	for limit := 10.0; v/scale < limit && digits < 2; limit /= 10 {
+	for limit := 10.0; m.unit != unitRequests && v/scale < limit && digits < 2; limit /= 10 {
 		digits++
 	}
 	text := fmt.Sprintf("%.*f %s", digits, v/scale, unit)
