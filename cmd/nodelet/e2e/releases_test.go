@@ -77,14 +77,18 @@ func TestRealReleaseRestartsProxyWithNewConfig(t *testing.T) {
 }
 
 // TestRealReleaseRestoresConfigMapValues: after a release of only a bad ConfigMap, pods start with the last good values.
+// One Deployment tries the values in a rollout. The other has no rollout, and first tries them after the power cut.
 func TestRealReleaseRestoresConfigMapValues(t *testing.T) {
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		importShopImages(t, n.runtime, "nginx:1")
 		n.expose("web")
 		web := nginxWorkload{kind: "Deployment", name: "web", spec: "replicas: 2", annotations: "nodelet.dev/restart-on-change: nginx", tag: "1"}
+		subPath := strings.NewReplacer("mountPath: /config", "mountPath: /config/nginx.conf, subPath: nginx.conf")
+		n.expose("plain")
+		plain := nginxWorkload{kind: "Deployment", name: "plain", tag: "1"}
 		n.applyAndWait("config", nginxConfig, 0)
-		n.applyAndWait("web", web.manifest(), 0)
+		n.applyAndWait("web", subPath.Replace(web.manifest())+plain.manifest(), 0)
 		n.startClients()
 
 		out := n.applyAndWait("config", strings.Replace(nginxConfig, "listen", "lisen", 1), exitFailure)
@@ -92,8 +96,8 @@ func TestRealReleaseRestoresConfigMapValues(t *testing.T) {
 		n.awaitRolledBack("web")
 		n.awaitGone("web-surge")
 		n.requireServing("1")
-		n.requireServingAfterPowerCut("1", "web-0", "web-1")
-		n.awaitRolledBack("web")
+		n.requireServingAfterPowerCut("1", "web-0", "web-1", "plain-0")
+		n.awaitRolledBack("web", "plain")
 		require.Contains(t, n.output("status", "deployment/web"), "unknown directive", "the log outlasts the failed pod")
 	})
 }
