@@ -35,6 +35,7 @@ type node struct {
 	client    *client // shared, because each client keeps an idle connection
 	// wrap, if set, transforms the agent's command before it is started.
 	wrapCommand func(t *testing.T, cmd *exec.Cmd) *exec.Cmd
+	dirMounted  bool // whether dir is a mount point
 
 	mu      sync.Mutex // guards process
 	process *exec.Cmd
@@ -81,6 +82,9 @@ func newProxiedNode(t *testing.T, bin string, c *testenv.Containerd) (*node, *te
 func (n *node) removeFiles() {
 	n.t.Helper()
 	testenv.RemoveControlGroups(cgroups.DefaultRoot(filepath.Join(n.dir, "root"), config.Default().RootDirectory))
+	if n.dirMounted {
+		require.NoError(n.t, syscall.Unmount(n.dir, syscall.MNT_DETACH))
+	}
 	require.NoError(n.t, os.RemoveAll(n.dir))
 }
 

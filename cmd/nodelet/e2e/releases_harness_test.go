@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -120,6 +121,11 @@ func (n *node) cutPowerAndBoot(c *testenv.Containerd) {
 	simulatePowerLoss(n.t, n, c)
 	require.NoError(n.t, c.Restart(n.t.Context()))
 	require.NoError(n.t, exec.CommandContext(n.t.Context(), "nft", "flush", "ruleset").Run())
+	require.NoError(n.t, testenv.UnmountBelow(n.dir))
+	// withNewBootID gives the agent its own mount namespace, and the runtime must see the agent's subPath mounts.
+	require.NoError(n.t, unix.Mount(n.dir, n.dir, "", unix.MS_BIND, ""))
+	n.dirMounted = true
+	require.NoError(n.t, unix.Mount("", n.dir, "", unix.MS_SHARED, ""))
 	n.wrapCommand = withNewBootID
 	n.start()
 }
