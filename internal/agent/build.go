@@ -167,14 +167,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	if err != nil {
 		return err
 	}
-	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, SecurityChecker: securityChecker,
-		AccountSecrets: r.Images.AccountSecrets,
-		ConfigHash:     func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") },
-		Objects:        r.Objects,
-		HashKey:        values.Key(r.configHashKey),
-		CheckObjects:   r.checkObjects,
-	})
+	manager := r.newPodManager(overrides.sources, securityChecker)
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
@@ -190,6 +183,17 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		view: view,
 	}
 	return nil
+}
+
+func (r *components) newPodManager(sources []podSource, securityChecker *admission.SecurityChecker) *podmanager.Manager {
+	return podmanager.New(podmanager.Settings{
+		NodeName: r.NodeInfo.Name, Sources: sourceNames(sources), NewUID: newUID, SecurityChecker: securityChecker,
+		AccountSecrets: r.Images.AccountSecrets,
+		ConfigHash:     func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") },
+		Objects:        r.Objects,
+		HashKey:        values.Key(r.configHashKey),
+		CheckObjects:   r.checkObjects,
+	})
 }
 
 func (a *Agent) newSyncLoop(

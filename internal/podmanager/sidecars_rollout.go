@@ -125,7 +125,8 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 
 	// Only a cold upgrade stops a container before its successor runs.
 	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.pod).ObjectMeta}
-	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes))
+	target := pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes)
+	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, target)
 	if len(next.Spec.Containers) == 0 {
 		return ""
 	}

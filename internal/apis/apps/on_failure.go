@@ -1,6 +1,6 @@
 package apps
 
-// OnFailureAnnotation, on a workload or a SidecarSet, says what happens to the pods in which a revision has failed. Without
+// OnFailureAnnotation says what a workload or a SidecarSet does with the pods in which a revision has failed. Without
 // it, they return to the last good revision unless they may have migrated data.
 const OnFailureAnnotation = "nodelet.dev/on-failure"
 

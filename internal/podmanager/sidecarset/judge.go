@@ -94,7 +94,7 @@ func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 	sidecars := &corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: corev1.PodSpec{Volumes: slices.Concat(p.Spec.Volumes, set.Volumes)}}
 	in := injector{declared: p}
 	for _, c := range slices.Concat(set.InitContainers, set.Containers) {
-		built := c.Container.DeepCopy()
+		built := c.DeepCopy()
 		in.shareVolumes(&c, built)
 		built.Env = append(built.Env, in.transferredEnv(&c)...)
 		sidecars.Spec.Containers = append(sidecars.Spec.Containers, *built)
