@@ -105,7 +105,9 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 				state.BlockReason = s.startBlockReason(name, instance, state.ConfigHashes, now)
 			}
 		}
-		in.StabilizationPeriod = max(in.StabilizationPeriod, minready.StabilizationPeriod(instance.startLatency()))
+		if state.Injection != nil { // other pods do not invalidate a completed rollout
+			in.StabilizationPeriod = max(in.StabilizationPeriod, minready.StabilizationPeriod(instance.startLatency()))
+		}
 		in.Pods = append(in.Pods, state)
 	}
 	return in

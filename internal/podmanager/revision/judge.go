@@ -52,7 +52,10 @@ func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 	j.countExits()
 
 	// Step 3: Fail the desired revision, or retry it.
-	j.findHeld()
+	wasHeld := j.Failure != nil && len(j.Held) > 0
+	if j.findHeld(); wasHeld && len(j.Held) == 0 {
+		j.Evidence.reset() // it concerns the failed revision, and not the one that is restored now
+	}
 	if j.Failure == nil {
 		j.judgeRelease()
 	} else {
