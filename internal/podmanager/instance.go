@@ -6,6 +6,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -20,6 +21,9 @@ type podInstance struct {
 	// admitted is the result of admission.NewAdmittedPod for admittedFor. Each admission round needs it for all pods.
 	admitted    admission.AdmittedPod
 	admittedFor *corev1.Pod
+
+	// described holds the results of describeSidecar until the pod or one of its objects changes.
+	described map[string]revision.Container
 
 	podSecurityViolation string // the last reported violation of the Namespace's Pod Security level
 }

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/containerstate"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
@@ -87,6 +88,17 @@ func (i *podInstance) containerReport(n *node) *containerstate.Report {
 	out := &containerstate.Report{Report: i.report, Current: i.report.Pod == i.pod, Objects: n.Objects, HashKey: n.HashKey}
 	out.Pod = i.pod
 	return out
+}
+
+// describeSidecar returns the state of an injected container. Each decision of a SidecarSet needs it for all pods.
+func (i *podInstance) describeSidecar(n *node, name string) revision.Container {
+	if i.described == nil {
+		i.described = map[string]revision.Container{}
+	}
+	if _, known := i.described[name]; !known {
+		i.described[name] = i.containerReport(n).Describe(name)
+	}
+	return i.described[name]
 }
 
 // isGated reports whether only a readiness gate keeps the pod from being ready.

@@ -102,6 +102,7 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 	t.toRollOut.Insert(key)
 	if e.active != nil && e.active.hasRevisions() {
 		t.toPin.Insert(key)
+		e.active.described = nil
 	}
 	if e.hasPendingWork() {
 		t.pendingWork.Insert(key)

@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -161,7 +162,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
-		out.Describe = instance.containerReport(s.node).Describe
+		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}
 	out.Observe(sidecarset.PodView{
 		Pod:            instance.pod,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
@@ -49,6 +50,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.Blocked = r.blocked(spec)
 	if !podutil.IsPodReadyConditionTrue(*r.Status) {
 		out.Next = r.NextInputs(spec)
+		out.SiblingStartingSince = r.siblingStartingSince(name)
 	}
 	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
 		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
@@ -116,13 +118,23 @@ func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 
 // Crashed reports whether some container has exited by its own fault, with its current spec and in the present sandbox.
 func (r *Report) Crashed() bool {
+	return slices.ContainsFunc(slices.Collect(pod.Containers(&r.Pod.Spec)), r.crashed)
+}
+
+func (r *Report) crashed(spec *corev1.Container) bool {
+	exit := r.Record.Container(spec.Name).Exit
+	return exit != nil && r.hasSpec(exit.Hash, spec) && r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit)
+}
+
+func (r *Report) siblingStartingSince(of string) (since time.Time) {
 	for spec := range pod.Containers(&r.Pod.Spec) {
-		exit := r.Record.Container(spec.Name).Exit
-		if exit != nil && r.hasSpec(exit.Hash, spec) && r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit) {
-			return true
+		latest, _ := r.Observed.Latest(spec.Name)
+		record := r.Record.Container(spec.Name)
+		if spec.Name != of && latest.State == pod.StateRunning && !record.IsReady(spec, latest.ID) && !r.crashed(spec) {
+			since = pod.Latest(since, latest.StartedAt)
 		}
 	}
-	return false
+	return since
 }
 
 func (r *Report) hasSpec(hash string, spec *corev1.Container) bool {

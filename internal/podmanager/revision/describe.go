@@ -70,6 +70,8 @@ func (h *History) Describe(onFailure, restart string) string {
 	switch {
 	case f.Waiting:
 		return cause + "; pods start from the last good revision, and the update is retried automatically"
+	case len(h.Held) == 0 && h.lacksValues():
+		return cause + "; pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + retry
 	case len(h.Held) == 0:
 		return cause + "; pods start from the last good revision instead of the manifests; " + retry
 	case onFailure == apps.OnFailureHold:
@@ -95,9 +97,20 @@ func (h *History) ExcuseNote() string {
 	if h.Evidence != nil {
 		for _, exits := range h.Evidence.Exits {
 			if exits.Excused {
-				return "; exits cause no rollback while other workloads are starting"
+				return "; exits cause no rollback while other workloads or containers are starting"
 			}
 		}
 	}
 	return ""
+}
+
+// lacksValues reports whether the ConfigMaps of the last good revision may have changed before nodelet could store them.
+func (h *History) lacksValues() bool {
+	good := h.LastGood()
+	for _, start := range good.Containers {
+		if start.ConfigMaps != "" {
+			return false
+		}
+	}
+	return good.Adopted && h.Desired.Values.ConfigMaps != ""
 }

@@ -15,7 +15,9 @@ const (
 	maxExits = 3
 	// maxBlockedTime is how long a pod may be down while it waits for something that the good revision may not need.
 	maxBlockedTime = 15 * time.Second
-	// dependencyCheckPeriod is how often a container with excused exits checks whether the other workloads have started.
+	// maxSiblingStart is how long a starting container excuses the exits of another in its pod.
+	maxSiblingStart = 2 * time.Minute
+	// dependencyCheckPeriod is how often a container with excused exits checks whether its dependencies have started.
 	dependencyCheckPeriod = 2 * time.Second
 )
 
@@ -38,7 +40,7 @@ type exitCount struct {
 	Next uint32 `json:"next"`
 	// Reason describes the last exit that counted. It is cleared when the pod is available again.
 	Reason string `json:"reason,omitempty"`
-	// Excused means that it has exited while other workloads were starting.
+	// Excused means that it has exited while a possible dependency was starting.
 	Excused bool `json:"excused,omitempty"`
 }
 
@@ -96,7 +98,7 @@ func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 		switch {
 		case exit.Attempt < exits.Next, old, slices.Contains(j.Outdated, exit.ContainerID):
 		case exit.Killed && j.Proves(p): // for its load or its dependencies, which a rollback does not change
-		case exits.Excused, j.othersStarting(): // the run after an excused one may have begun too early as well
+		case exits.Excused, j.awaitsDependency(c): // the run after an excused one may have begun too early as well
 			exits.Of, exits.Excused = of, true
 		default:
 			exits.Of, exits.Reason = of, exit.Reason
@@ -118,7 +120,7 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 			exits.Count = 0
 		}
 	case !exits.Excused || !inBackoff:
-	case j.othersStarting():
+	case j.awaitsDependency(c):
 		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
 	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
 		j.Outdated = append(j.Outdated, c.ID)
@@ -127,8 +129,13 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 	return exits
 }
 
-// othersStarting reports whether a dependency may be the reason why containers exit.
-func (j *judge) othersStarting() bool {
+// awaitsDependency reports whether something that is still starting may be the reason why a container exits.
+func (j *judge) awaitsDependency(c Container) bool {
+	// Another container of its pod is often unready because of the exits. That is an excuse only for a program that is
+	// known to work after exiting.
+	if j.LastGood().Containers[c.Name].Recovered && j.in.Now.Wall.Sub(c.SiblingStartingSince).Abs() < maxSiblingStart {
+		return true
+	}
 	release := j.Since.Add(-releaseWindow)
 	if j.Retries > 0 {
 		release = pod.Timestamp{} // Since is the time of the retry
@@ -186,7 +193,7 @@ func (j *judge) isStarting(p *Pod) bool {
 	switch {
 	case p.Suspended, p.blocked() != "", has(func(c Container) bool { return c.Pulling }):
 		return false
-	case has(func(c Container) bool { return len(c.Exits) > 0 }) && j.othersStarting():
+	case has(func(c Container) bool { return len(c.Exits) > 0 && j.awaitsDependency(c) }):
 		return false
 	case j.Proves(p) && has(wasKilled): // like the kill, the back-off after it does not count
 		return false

@@ -32,7 +32,7 @@ func (j *judge) promote(p *Pod) {
 	for i := range j.Good {
 		j.Good[i].HadSuccessor = true
 	}
-	good := Revision{Template: p.Template, Containers: withStartsOf(p, nil)}
+	good := Revision{Template: p.Template, Containers: j.withStartsOf(p, nil)}
 	j.Good = append(j.Good, good)
 	for _, other := range j.pods(func(other *Pod) bool { return other.Template == p.Template }) {
 		for _, c := range other.Containers {
@@ -50,7 +50,7 @@ func (j *judge) promote(p *Pod) {
 
 // confirm updates a good revision from a pod that runs it. An earlier release stored only its template.
 func (j *judge) confirm(p *Pod, good *Revision) {
-	containers := withStartsOf(p, good.Containers)
+	containers := j.withStartsOf(p, good.Containers)
 	migrated := slices.Contains(good.MigratedIn, p.name())
 	if maps.Equal(containers, good.Containers) && !migrated || !j.available(p) {
 		return
@@ -61,13 +61,14 @@ func (j *judge) confirm(p *Pod, good *Revision) {
 }
 
 // withStartsOf returns known with the inputs of a pod's containers in place of unknown ones.
-func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
+func (j *judge) withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	out := map[string]Start{}
 	maps.Copy(out, known)
 	for _, c := range p.Containers {
 		start := cmp.Or(out[c.Name], c.Start)
 		start.Inputs = start.Or(c.Inputs)
 		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
+		start.Recovered = start.Recovered || len(c.Exits) > 0 || j.LastGood().Containers[c.Name].Recovered
 		if p.Reached { // otherwise today's values may belong to the next revision
 			start.Inputs = start.Or(c.Assumed)
 		}

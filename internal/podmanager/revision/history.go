@@ -45,6 +45,8 @@ type Revision struct {
 	// Template is the ID of the template, which the workload or SidecarSet stores.
 	Template   string           `json:"template"`
 	Containers map[string]Start `json:"containers,omitempty"`
+	// Adopted means that an earlier release of nodelet started it, and stored no values.
+	Adopted bool `json:"adopted,omitempty"`
 	// Mounted has later ConfigMap versions that its running containers have been shown and may have reloaded. Those
 	// containers keep them during a release.
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
@@ -62,6 +64,8 @@ type Start struct {
 	SpecHash string `json:"specHash,omitempty"`
 	// ConfigHash is the entry of [pod.SidecarRevision.ConfigHashes] for a sidecar that restarts on changes.
 	ConfigHash string `json:"configHash,omitempty"`
+	// Recovered means that the container has become available after an exit, in this revision or an earlier one.
+	Recovered bool `json:"recovered,omitempty"`
 }
 
 // differs reports whether two starts of the same template are known to belong to different revisions.
@@ -237,7 +241,7 @@ func FromEarlierRelease(good []string, pods []Pod, failure *Failure) (h History)
 	}
 	for _, template := range good {
 		if !h.IsGood(template) {
-			h.Good = append(h.Good, Revision{Template: template, MigratedIn: unknown})
+			h.Good = append(h.Good, Revision{Template: template, Adopted: true, MigratedIn: unknown})
 			h.Failure = failure
 		}
 	}

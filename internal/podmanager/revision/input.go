@@ -73,6 +73,8 @@ type Container struct {
 	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
 	RunningSince time.Time
 	LongestRun   time.Duration
+	// SiblingStartingSince is the latest start of another container of the pod that is unready and has not crashed, or zero.
+	SiblingStartingSince time.Time
 	// Exits has the last two exits, oldest first, without those that a stop, an eviction, a reboot or the runtime caused.
 	Exits []Exit
 	// CreateError is why repeated attempts to create the container have failed, or "".

@@ -109,7 +109,7 @@ func (j *judge) judgeFallback() {
 	restored := j.pods(j.runsLastGood)
 	switch {
 	case cmp.Or(j.findFailure(restored), j.findBlocked(restored)) == nil, slices.ContainsFunc(restored, (*Pod).ready):
-	case j.onProbation() && j.Retries > 0: // neither has worked in its turn, but the predecessor may
+	case j.onProbation() && (j.Retries > 0 || j.Evidence.WasAvailable): // it crashes late, or neither has worked in its turn
 		j.revokeLastGood()
 	default: // the good revision fails too, so the change may not be the cause
 		j.retryAfterBackoff()

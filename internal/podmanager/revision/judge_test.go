@@ -229,3 +229,35 @@ func TestBlockedGoodRevisionGivesUpItsTurn(t *testing.T) {
 	n.wait(30 * time.Second)
 	require.Equal(t, continues, n.outcome())
 }
+
+func TestStartingSiblingExcusesOnlyProgramsThatRecover(t *testing.T) {
+	for exitsAtInstall, want := range []string{rolledBack, continues} {
+		n := firstInstall(t)
+		n.crash(exitsAtInstall)
+		n.serve(n.a)
+		n.release("v2") // in place, without an exit
+		n.serve(n.a)
+		n.release("v1")
+		n.serve(n.a)
+		n.wait(time.Hour)
+
+		n.release("v2")
+		n.a.Containers[0].SiblingStartingSince = n.Now.Wall
+		n.crash(3)
+		require.Equal(t, want, n.outcome())
+	}
+}
+
+func TestTwoLateCrashesReturnToTheirPredecessor(t *testing.T) {
+	n := settledNode(t)
+	for _, template := range []string{"v2", "v3"} {
+		n.release(template)
+		n.serve(n.a)
+	}
+	n.crash(3)
+	require.Equal(t, "RolledBack v2", n.outcome())
+	n.start(n.a, "v2", inputs("v2", "1"))
+	n.serve(n.a)
+	n.crash(3)
+	require.Equal(t, rolledBack, n.outcome())
+}
