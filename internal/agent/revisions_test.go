@@ -141,3 +141,26 @@ func TestWorkloadAndSidecarSetShareOneBudget(t *testing.T) {
 		})
 	}
 }
+
+func TestSidecarAnswersOnlyForPodsThatItBreaks(t *testing.T) {
+	for brokenBefore, want := range map[bool]string{false: "log=log:1 main=app:1", true: "log=log:2 main=app:1"} {
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			applySidecar := func(image string) {
+				r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", coldUpgradeSpec(image), `nodelet.dev/progress-deadline-seconds: "40"`)}
+				r.apply()
+			}
+			healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
+			r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+			r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+			applySidecar("log:1")
+			if brokenBefore {
+				r.touch("web-0", "main", "/unhealthy")
+				r.advance(10 * time.Second)
+			}
+			applySidecar("log:2")
+			r.touch("web-0", "main", "/unhealthy")
+			r.advance(time.Minute)
+			require.Equal(r, want, r.images("web-0"))
+		})
+	}
+}

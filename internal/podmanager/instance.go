@@ -37,7 +37,8 @@ type instanceState struct {
 	update   pendingUpdate
 	// repinned has the versions that the worker may still report, and that differ from pod only in their pins.
 	repinned []*corev1.Pod
-	// versionAt is when the worker started, or when the pod was last asked to change its containers.
+	// versionAt is when the worker started, or when the pod was last asked to change its containers. It is zero
+	// once the pod has become ready after that, except for a Job's pod.
 	versionAt pod.Timestamp
 
 	deleting          bool

@@ -23,6 +23,10 @@ func (i *podInstance) setReport(report podsync.Report, now pod.Timestamp) {
 			s.repinned = nil
 		}
 		s.readySince, s.endedAt = i.statusTimes(now)
+		startedUp := i.isReady() && i.isReportCurrent() && !s.versionAt.IsZero() && !i.isPostponed()
+		if startedUp && s.pod.Spec.RestartPolicy == corev1.RestartPolicyAlways && i.containersRunCurrentSpec() {
+			s.versionAt = pod.Timestamp{}
+		}
 		if !report.InspectedAt.IsZero() && s.inspectRequestedAt.Reached(report.InspectedAt) {
 			s.inspectRequestedAt = pod.Timestamp{}
 		}
@@ -99,11 +103,6 @@ func (i *podInstance) describeSidecar(n *node, name string) revision.Container {
 		i.described[name] = i.containerReport(n).Describe(name)
 	}
 	return i.described[name]
-}
-
-// isGated reports whether only a readiness gate keeps the pod from being ready.
-func (i *podInstance) isGated() bool {
-	return !i.isReady() && podutil.IsContainersReadyConditionTrue(*i.report.Status)
 }
 
 // startLatency returns the longest time that a running container took to start, not counting the wait for its predecessor.

@@ -48,7 +48,7 @@ type Config struct {
 // Manager decides which pods the node runs. It calls its components in order and collects the effects that they
 // return. It belongs to one goroutine.
 type Manager struct {
-	// A component depends only on those above it.
+	// A component depends only on those above it, except that workloads also read from sidecars.
 	agenda        *agenda        // the steps that are due
 	node          *node          // the node's capacity and policies
 	sources       *sources       // declared objects
@@ -77,7 +77,7 @@ func New(settings Settings) *Manager {
 	m.suspensions = newSuspensions(m.pods)
 	m.workloads = newWorkloads(m.node, m.sources, m.pods, m.suspensions)
 	m.sidecars = newSidecars(m.node, m.sources, m.pods, m.workloads)
-	m.workloads.sidecarsUpdating = m.sidecars.takeDown
+	m.workloads.sidecars = m.sidecars
 	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
 	m.updatePlanner = &updatePlanner{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
 	return m

@@ -100,9 +100,9 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 	t.toReconcile.Insert(key)
 	t.toPublish.Insert(key)
 	t.toRollOut.Insert(key)
-	if e.active != nil && e.active.hasRevisions() {
+	if instance := e.active; instance != nil && instance.hasRevisions() {
 		t.toPin.Insert(key)
-		e.active.described = nil
+		instance.described = nil
 	}
 	if e.hasPendingWork() {
 		t.pendingWork.Insert(key)

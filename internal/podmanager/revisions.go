@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
@@ -37,7 +38,7 @@ func (w *workloads) othersStarting(now pod.Timestamp, excluded func(*entry) bool
 			}
 			at := e.active.versionAt
 			sameReleaseOrBoot := since.BootID != now.BootID || !at.Before(since)
-			if sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e, now) {
+			if !at.IsZero() && sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e, now) {
 				return true
 			}
 		}
@@ -60,6 +61,29 @@ func (w *workloads) isStarting(e *entry, now pod.Timestamp) bool {
 		return instance.update.blockedBy.Reason == reasonPulling
 	}
 	return owner.Kind == "Job" || !instance.isReady() || !instance.isUpToDate(e.desired)
+}
+
+// onTrial reports whether a pod has an unproven revision of a SidecarSet other than the named one.
+func (s *sidecars) onTrial(instance *podInstance, except string) bool {
+	for name := range instance.sidecars {
+		latest, _ := s.histories[name].Latest()
+		if group := latest.Groups[sidecarset.GroupOf(instance.desired)]; name != except && group.IsUnproven(instance.pod.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// isOnlyChange is [revision.Pod.OnlyChange] for a set in a pod that is not ready.
+func (s *sidecars) isOnlyChange(name string, instance *podInstance) bool {
+	if instance.isReady() || s.onTrial(instance, name) {
+		return false
+	}
+	if owner, owned := apps.OwnerOf(instance.desired); owned {
+		history := s.workloads.states[owner].Rollout.History
+		return !history.IsUnproven(instance.pod.Name)
+	}
+	return instance.versionAt.IsZero() && !instance.containerReport(s.node).Crashed() // a bare Pod's own version is not judged
 }
 
 func sameHistory(a, b revision.History) bool { return reflect.DeepEqual(a, b) }

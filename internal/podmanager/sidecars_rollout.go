@@ -162,6 +162,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
+		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}
 	out.Observe(sidecarset.PodView{

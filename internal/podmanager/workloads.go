@@ -26,8 +26,7 @@ type workloads struct {
 	sources     *sources
 	pods        *podTable
 	suspensions *suspensions
-	// sidecarsUpdating reports whether a SidecarSet uses a pod's share of the budget.
-	sidecarsUpdating func(*podInstance) bool
+	sidecars    *sidecars // they update the same pods, so each needs to know what the other does
 
 	states       map[apps.Key]workload.State // may outlast the manifest
 	editedStates sets.Set[apps.Key]          // since the last plan, by something other than a decision
@@ -381,7 +380,7 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	out.Created = instance.report.Record.Started
 	out.FinishedAt = instance.endedAt.at
 	if live {
-		out.SidecarsUpdating = w.sidecarsUpdating(instance)
+		out.SidecarsUpdating = w.sidecars.takeDown(instance)
 		w.addContainers(instance, &out)
 		out.ReadySince = instance.readySince.at
 		out.InspectedAt = instance.inspectedAt()
@@ -400,7 +399,7 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 	}
 	out.UID = instance.pod.UID
 	out.Suspended = instance.suspended != nil
-	out.Gated = instance.isGated()
+	out.OnlyChange = !w.sidecars.onTrial(instance, "")
 	report := instance.containerReport(w.node)
 	for _, c := range ownContainers(instance.desired, instance.pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))

@@ -116,9 +116,11 @@ func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 	}
 }
 
-// Crashed reports whether some container has exited by its own fault, with its current spec and in the present sandbox.
+// Crashed reports whether some container has exited by its own fault, with its current spec and in the present sandbox,
+// or is still in back-off from an earlier one.
 func (r *Report) Crashed() bool {
-	return slices.ContainsFunc(slices.Collect(pod.Containers(&r.Pod.Spec)), r.crashed)
+	inBackoff := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
+	return inBackoff || slices.ContainsFunc(slices.Collect(pod.Containers(&r.Pod.Spec)), r.crashed)
 }
 
 func (r *Report) crashed(spec *corev1.Container) bool {

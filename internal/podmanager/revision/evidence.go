@@ -173,10 +173,10 @@ func (j *judge) findOverdue(pods []*Pod) *Failure {
 	}
 	for _, p := range starting {
 		var unready Container
-		if i := slices.IndexFunc(p.Containers, func(c Container) bool { return c.Started && !c.Ready }); i >= 0 {
+		if i := slices.IndexFunc(p.Containers, isUnready); i >= 0 {
 			unready = p.Containers[i]
-		} else if !p.Gated {
-			continue // it waits for the containers of another revision
+		} else if !p.Down {
+			continue // it only finishes an update, such as by draining a slot
 		}
 		if j.confirmedAfter(p, j.Evidence.StartingSince, j.in.Deadline) {
 			failure := NewFailure(p.name(), unready, fmt.Sprintf("did not become ready within the progress deadline of %s", j.in.Deadline))
@@ -195,6 +195,8 @@ func (j *judge) isStarting(p *Pod) bool {
 		return false
 	case has(func(c Container) bool { return len(c.Exits) > 0 && j.awaitsDependency(c) }):
 		return false
+	case p.Down && !has(isUnready) && !p.OnlyChange: // it waits for the containers of another revision
+		return false
 	case j.Proves(p) && has(wasKilled): // like the kill, the back-off after it does not count
 		return false
 	case j.Failure != nil && j.Evidence.WasAvailable && !j.onTrial(p): // a failed probe is no reason to retry a bad release
@@ -203,6 +205,7 @@ func (j *judge) isStarting(p *Pod) bool {
 	return has(func(c Container) bool { return c.Started })
 }
 
+func isUnready(c Container) bool { return c.Started && !c.Ready }
 func wasKilled(c Container) bool { return len(c.Exits) > 0 && c.Exits[len(c.Exits)-1].Killed }
 
 // findBlocked returns a failure that only postpones the revision, if a pod is down while it waits for something.

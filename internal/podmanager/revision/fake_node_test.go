@@ -71,6 +71,7 @@ func settledNode(t *testing.T) *fakeNode {
 func (n *fakeNode) judge() {
 	for i := range n.Pods {
 		p := &n.Pods[i]
+		p.Down = p.ReadySince.IsZero()
 		p.Reached = p.Template == n.Desired.Template
 		if !n.runtimeDown {
 			p.InspectedAt = n.Now

@@ -141,6 +141,11 @@ func (h *History) IsSettled() bool {
 	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && len(h.OnTrial)+len(h.Outdated) == 0
 }
 
+// IsUnproven reports whether a pod is on trial, or part of a first install that has not been available.
+func (h *History) IsUnproven(podName string) bool {
+	return len(h.Good) == 0 || slices.Contains(h.OnTrial, podName)
+}
+
 // IsFailing reports whether the desired revision has failed in this boot, or is being retried without an edit.
 func (h *History) IsFailing(now pod.Timestamp) bool {
 	return h.Published() != nil && h.Failure.At.BootID == now.BootID || h.Retries > 0 && len(h.OnTrial) > 0

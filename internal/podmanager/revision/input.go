@@ -34,6 +34,8 @@ type Input struct {
 type Pod struct {
 	// Readiness has a zero ReadySince unless the whole pod is ready and runs its template.
 	minready.Readiness
+	// Down means that the pod is not ready, with whatever containers it runs.
+	Down bool
 	// MinReady is how long it must be ready to be available.
 	MinReady time.Duration
 	UID      types.UID
@@ -44,8 +46,9 @@ type Pod struct {
 	Unobserved, Suspended bool
 	// Surge marks an extra pod, which takes nothing down while it waits.
 	Surge bool
-	// Gated means that only a readiness gate keeps the pod from being ready.
-	Gated bool
+	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
+	// revision can also break the containers of another, or add a readiness gate.
+	OnlyChange bool
 	// HotFailure is set if the pod has failed a hot upgrade to the desired revision, and no other pod has completed one.
 	HotFailure *Failure
 	// Containers are those of the workload or the SidecarSet.

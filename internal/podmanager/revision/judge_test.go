@@ -50,7 +50,7 @@ func TestFailure(t *testing.T) {
 		"before the deadline":              {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
 		"deadline":                         {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
 		"no deadline":                      {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
-		"readiness gate":                   {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.Gated = true, true; n.wait(deadline) }},
+		"readiness gate":                   {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.OnlyChange = true, true; n.wait(deadline) }},
 		"Hold":                             {held, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
 		"a held pod recovers":              {continues, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3); n.serve(n.a) }},
 		"an edited value retries":          {continues, func(n *fakeNode) { n.crash(3); n.Desired.Values = inputs("", "2"); n.judge() }},

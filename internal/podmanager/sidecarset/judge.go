@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -127,12 +128,15 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 	out := revision.Pod{
 		Readiness:  minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
 		MinReady:   max(d.options.MinReady, d.StabilizationPeriod),
+		Down:       !p.Ready,
 		UID:        p.UID,
 		Template:   inj.Revision.Name,
 		Reached:    d.isReached(p, inj.Revision),
 		Unobserved: p.InspectedAt.IsZero(),
 		Suspended:  p.Suspended,
 		Surge:      pod.IsSurge(p.Pod),
+		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
+		OnlyChange: p.OnlyChange && p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
 	}
 	readySince := p.Since
 	for _, name := range d.judgedNames(inj) {

@@ -33,6 +33,8 @@ type PodState struct {
 	BlockReason string
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
+	// OnlyChange is [revision.Pod.OnlyChange].
+	OnlyChange bool
 	// Suspended means that the pod must not run now.
 	Suspended bool
 	// SandboxCreated is when the pod last started.

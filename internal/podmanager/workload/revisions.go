@@ -84,13 +84,14 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 		p := revision.Pod{
 			Readiness:  minready.Readiness{Pod: pod.KeyOf(rep.Pod), InspectedAt: rep.InspectedAt},
 			MinReady:   max(r.minReady, minready.StabilizationPeriod(rep.StartLatency)),
+			Down:       !rep.ready(),
 			UID:        rep.UID,
 			Template:   rep.revision,
 			Reached:    rep.revision == r.declared.id,
 			Unobserved: rep.Unobserved,
 			Suspended:  rep.Suspended,
 			Surge:      rep == r.surge,
-			Gated:      rep.Gated,
+			OnlyChange: rep.OnlyChange,
 			Containers: rep.Containers,
 		}
 		if rep.RunsCurrentSpec {

@@ -45,9 +45,9 @@ type OwnedPod struct {
 	Restarts int32
 
 	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
-	UID              types.UID
-	Suspended, Gated bool
-	Containers       []revision.Container
+	UID                   types.UID
+	Suspended, OnlyChange bool
+	Containers            []revision.Container
 }
 
 // SamePods reports whether a decision would be the same for two sets of pods.
