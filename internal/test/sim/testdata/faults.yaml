@@ -310,8 +310,8 @@
 
 - name: sidecarset/failed-slot-not-rolled-back
   file: internal/podmanager/sidecarset/hot_observation.go
-  old: 's.options.OnFailure == kruise.FailRollback ||'
-  new: 's.options.OnFailure == kruise.FailRollback && false ||'
+  old: 'policyRollsBack: s.options.OnFailure != kruise.FailHold ||'
+  new: 'policyRollsBack: false ||'
   test: TestDirected
 
 - name: sidecarset/pre-update-gate-ignored
@@ -337,3 +337,39 @@
   old: 'case awaitsNewSlot(h.slots.State):'
   new: 'case false:'
   test: TestDirected
+
+- name: revision/image-not-pinned
+  file: internal/podmanager/revision/choose.go
+  old: 'pins.Containers[name] = good.Containers[name].Inputs'
+  new: 'pins.Containers[name] = pod.Inputs{ConfigMaps: good.Containers[name].ConfigMaps}'
+  test: TestReleases
+
+- name: revision/values-not-pinned
+  file: internal/podmanager/revision/choose.go
+  old: 'pins.Containers[name] = good.Containers[name].Inputs'
+  new: 'pins.Containers[name] = pod.Inputs{ImageID: good.Containers[name].ImageID}'
+  test: TestReleases
+
+- name: revision/no-probation
+  file: internal/podmanager/revision/judge.go
+  old: 'probationPeriod = 10 * time.Minute'
+  new: 'probationPeriod = time.Second'
+  test: TestReleases
+
+- name: revision/dependency-excuses-nothing
+  file: internal/podmanager/revisions.go
+  old: 'maxDependencyStart = 10 * time.Minute'
+  new: 'maxDependencyStart = 0 * time.Minute'
+  test: TestReleases
+
+- name: revision/migrated-data-ignored
+  file: internal/podmanager/revision/data.go
+  old: 'migrationTime = 10 * time.Second'
+  new: 'migrationTime = 10 * time.Hour'
+  test: TestReleases
+
+- name: revision/rollout-keeps-old-values
+  file: internal/podmanager/pins.go
+  old: 'started.ValuesDiffer(report.NextInputs(c))'
+  new: 'false && started.ValuesDiffer(report.NextInputs(c))'
+  test: TestReleases
