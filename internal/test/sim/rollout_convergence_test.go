@@ -306,7 +306,7 @@ func (r *rollouts) blocksReplacement(p *corev1.Pod) bool {
 func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar string) {
 	pair := slotPairs(p.storedPod)[sidecar]
 	if pair[0].empty == pair[1].empty {
-		holds := s.matches(p.storedPod) && s.annotations[kruise.AnnotationOnFailure] != kruise.FailRollback
+		holds := s.matches(p.storedPod) && s.annotations[kruise.AnnotationOnFailure] == kruise.FailHold
 		if holds && r.hotUpgradeCannotSucceed(p, s) {
 			return // until the next version, which the caller checks
 		}

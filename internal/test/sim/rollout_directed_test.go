@@ -52,7 +52,6 @@ func (d *scriptedScenario) checkRolloutConverges() {
 // One of two new slots never becomes ready. The other must not take the place of its old slot, and both are rolled back once.
 func (d *scriptedScenario) siblingSlotFails() {
 	s := d.startWithHotSidecars("mesh", "proxy")
-	s.annotations[kruise.AnnotationOnFailure] = kruise.FailRollback
 	d.setImages(s, "good-2", "unready-7")
 	d.checkRolloutConverges()
 }

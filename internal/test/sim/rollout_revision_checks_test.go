@@ -5,8 +5,10 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
@@ -20,6 +22,7 @@ type revisionHistory struct {
 	current, previous *desiredSet
 	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
 	rolledBackFrom int
+	rolledBackAt   simTime
 	// failed is set if an update has failed since the last one began.
 	failed bool
 }
@@ -68,6 +71,7 @@ func (r *rollouts) recordRevision(p *rolloutPod, before *corev1.Pod, s *desiredS
 	}
 	if sameContainers(h.previous, newest) {
 		h.rolledBackFrom = newest.generation
+		h.rolledBackAt = r.w.now
 		r.checkRollback(p, before, s)
 	}
 }
@@ -113,6 +117,9 @@ func (r *rollouts) hotUpgrading(p *corev1.Pod, s *desiredSet) bool {
 
 // onEvent follows the events that SidecarSets record for pods. They come after the pod is stored.
 func (r *rollouts) onEvent(e podmanager.RecordEvent) {
+	if r != nil && (e.Reason == "RolloutPostponed" || e.Reason == "RolledBack") {
+		r.postponed[e.Object.Name] = e.Reason == "RolloutPostponed"
+	}
 	if r == nil || r.pods[e.Object.UID].stateUnknown() {
 		return
 	}
@@ -127,6 +134,27 @@ func (r *rollouts) onEvent(e podmanager.RecordEvent) {
 	}
 }
 
+// mayRetry reports whether a pod may get a version again from which it was rolled back: if that only waited for something,
+// or if the restored version has started and does not work either.
+func (r *rollouts) mayRetry(p *rolloutPod, s *desiredSet) bool {
+	return r.postponed[s.name] || !p.available && r.lastStart(p, r.setByName(s.name)) > p.history(s.name).rolledBackAt
+}
+
+// createdWithBrokenSidecar reports whether a pod is down with a broken sidecar that it has had from the start. Its rollback
+// may need a new pod.
+func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
+	if r == nil || r.pods[uid] == nil || r.pods[uid].available {
+		return false
+	}
+	p := r.pods[uid]
+	for c := range pod.Containers(&p.storedPod.Spec) {
+		if r.isBrokenSidecar(c) && p.history(r.setOf(c.Name).name).previous == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // checkUpdateAllowed checks the start of a pod's update to the newest version.
 func (r *rollouts) checkUpdateAllowed(p *rolloutPod, s *desiredSet) {
 	if r.w.disk.failing || !r.agentHasManifests(r.w.now) {
@@ -134,6 +162,9 @@ func (r *rollouts) checkUpdateAllowed(p *rolloutPod, s *desiredSet) {
 	}
 	h := p.history(s.name)
 	h.failed = false
+	if r.mayRetry(p, s) {
+		h.rolledBackFrom = 0
+	}
 	drained := p.storedPod.Labels[drainedLabel] == "yes"
 	switch {
 	case r.rolledBack(p, s):

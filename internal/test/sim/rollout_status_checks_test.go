@@ -31,7 +31,7 @@ func (r *rollouts) checkPodStatus(p *rolloutPod, s *desiredSet, status sidecarse
 	notUpgradable := status.State == sidecarset.StateNotUpgradable
 	wantNotUpgradable := s.strategy.Type != kruise.NotUpdate && s.changesImmutableFields(current)
 	if notUpgradable != wantNotUpgradable {
-		r.w.violate("SidecarSets", "%s is reported as %s; it has %s, and the newest version is %s", p.uid, status.State, current, s)
+		r.w.violate("SidecarSets", "%s is reported as %s (%s); it has %s, and the newest version is %s", p.uid, status.State, status.Error, current, s)
 	}
 	if notUpgradable && (status.Since.IsZero() || status.Error == "") {
 		r.w.violate("SidecarSets", "%s is reported as %s without a time or a reason: %+v", p.uid, status.State, status)

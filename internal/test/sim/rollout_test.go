@@ -37,6 +37,7 @@ type rollouts struct {
 
 	delivered         map[string]*desiredSet // the last delivered manifests, by name
 	byHash            map[string]*desiredSet // all delivered manifests, by the hash in the annotations of pods
+	postponed         map[string]bool        // the SidecarSets whose last rollback was announced as temporary
 	deliveredTo       *agent
 	changeDeliveredAt simTime
 
@@ -55,6 +56,7 @@ func newRollouts(w *simulation, seed uint64) *rollouts {
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 		byHash: map[string]*desiredSet{}, unpullableUntil: map[string]simTime{}, unreadyUntil: map[string]simTime{},
+		postponed: map[string]bool{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
 		[]desiredSidecar{r.hotUpgradeSidecar("mesh")},
@@ -215,7 +217,7 @@ func (r *rollouts) pickAnnotations(s *desiredSet) {
 		{kruise.AnnotationUpdateScope, kruise.ScopeContainer},
 		{kruise.AnnotationExistingPods, kruise.PodsInject},
 		{kruise.AnnotationOnDelete, kruise.DeleteRemove},
-		{kruise.AnnotationOnFailure, kruise.FailRollback},
+		{kruise.AnnotationOnFailure, kruise.FailHold},
 		{kruise.AnnotationMinReady, "20"},
 		{kruise.AnnotationDeadline, "120"},
 	} {
