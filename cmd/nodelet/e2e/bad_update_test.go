@@ -23,9 +23,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealBadUpdate takes nginx, its backend and Redis through a good update, a crashing update, a reboot during the
-// stalled rollout, and a revert. No web request may fail except during the reboot, and no acknowledged write may be
-// lost.
+// TestRealBadUpdate takes nginx, its backend and Redis through a good update, a crashing update, a reboot, and a
+// revert. The Deployments are rolled back, while Redis holds its failed pod. No web request may fail except during the
+// reboot, and no acknowledged write may be lost.
 func TestRealBadUpdate(t *testing.T) {
 	t.Parallel()
 	if !inPrivateNetns(t) {
@@ -43,35 +43,35 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	s := &shopNode{node: newNode(t, bin, c.Endpoint()), acknowledged: sets.New[string]()}
 	all := []string{"front-0", "backend-0", "backend-1", "redis-0", "redis-1"}
 	s.start()
-	s.rollOut("1", "600", 0)
+	s.rollOut("1", 0)
 	s.eventually("the Services are reachable", s.reachable)
 	stop := s.startClients()
 	s.requireServing("1", all...)
 
-	s.rollOut("2", "600", 0)
+	s.rollOut("2", 0)
 	s.requireServing("2", all...)
 	require.Contains(t, s.events(), "front-surge")
 	s.awaitGone("front-surge")
 
-	require.Contains(t, s.rollOut("broken", "5", exitFailure), "deployment/front failed: ProgressDeadlineExceeded")
+	require.Regexp(t, `failed: .* exited \d+ times, last with code 127`, s.rollOut("broken", exitFailure))
+	s.awaitRolledBack("front", "backend")
+	s.awaitGone("front-surge")
+	s.awaitReady("backend-1")
 	s.eventually("the failure shows the log", func() bool {
 		out, err := s.command("rollout", "status", "deployment/front", "--run-dir", filepath.Join(s.dir, "run")).CombinedOutput()
 		return err != nil && strings.Contains(string(out), "nginx: not found")
 	})
-	crashing := []string{"front-surge", "backend-1", "redis-1"}
-	survivors := []string{"front-0", "backend-0", "redis-0"}
-	for _, name := range crashing {
-		s.await(name, "crashes", func(p *corev1.Pod) bool {
-			return len(p.Status.ContainerStatuses) > 0 && p.Status.ContainerStatuses[0].LastTerminationState.Terminated != nil &&
-				p.Status.ContainerStatuses[0].LastTerminationState.Terminated.ExitCode == 127
-		})
-	}
+	s.await("redis-1", "crashes", func(p *corev1.Pod) bool {
+		exit := statusOf(p, "redis").LastTerminationState.Terminated
+		return exit != nil && exit.ExitCode == 127
+	})
+	survivors := []string{"front-0", "backend-0", "backend-1", "redis-0"}
 	s.requireServing("2", survivors...)
 
 	stop()
 	s.kill()
 	s.eventually("only sandboxes and good containers run", func() bool { // simulatePowerLoss needs a stable list of processes
-		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= len(crashing)+2*len(survivors)
+		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= len(all)+len(survivors)
 	})
 	s.cutPowerAndBoot(c)
 	for _, name := range survivors {
@@ -80,8 +80,9 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	s.eventually("the Services are back", s.reachable)
 	stop = s.startClients()
 	s.requireServing("2", survivors...)
+	require.Equal(t, "nodelet.local/redis:broken", s.pods()["redis-1"].Spec.Containers[0].Image, "Hold outlasts the reboot")
 
-	s.rollOut("2", "600", 0)
+	s.rollOut("2", 0)
 	s.awaitGone("front-surge")
 	s.requireServing("2", all...)
 	stop()
@@ -125,9 +126,9 @@ type shopNode struct {
 }
 
 // rollOut runs apply --wait for a version, and returns its output.
-func (s *shopNode) rollOut(tag, deadlineSeconds string, exitCode int) string {
+func (s *shopNode) rollOut(tag string, exitCode int) string {
 	s.t.Helper()
-	return s.applyAndWait("shop", editedFile(s.t, "testdata/shop.yaml", "TAG", tag, "DEADLINE", deadlineSeconds), exitCode)
+	return s.applyAndWait("shop", editedFile(s.t, "testdata/shop.yaml", "TAG", tag), exitCode)
 }
 
 // requireServing checks that pods are ready with a version now, and that both clients make progress.

@@ -162,6 +162,7 @@ func (n *tutorialNode) requireLoadServed() {
 
 // withCanaryLast exchanges the states of the two pods if web-0 was rolled back. A rollout may begin with either.
 func withCanaryLast(out string) string {
+	out = strings.ReplaceAll(out, "of pod web-0 exited", "of pod web-1 exited")
 	return regexp.MustCompile(`(default/web-0)( +RolledBack.*\n)(default/web-1)(.*\n)`).ReplaceAllString(out, "$1$4$3$2")
 }
 
@@ -169,13 +170,14 @@ func withCanaryLast(out string) string {
 type transcriptIDs map[string]string
 
 // match reports whether output is what the page shows, apart from column widths, ages and request counts. A line "..."
-// matches any lines. An ID may differ from the page, but must have the same value wherever the page repeats it.
+// matches any lines, and a trailing "..." the rest of its line. An ID may differ from the page, but must have
+// the same value wherever the page repeats it.
 func (ids transcriptIDs) match(shown, output string) bool {
 	id := regexp.MustCompile(`\d+(?:\.\d+){3}|[0-9a-f-]{36}|proxy-[0-9a-z]{6,}`)
 	shown = maskTranscript(shown)
 	literals := id.Split(shown, -1)
 	for i, literal := range literals {
-		literals[i] = strings.ReplaceAll(regexp.QuoteMeta(literal), `\.\.\.`+"\n", `(?:.*\n)*`)
+		literals[i] = strings.NewReplacer(` \.\.\.`+"\n", ` .*\n`, `\.\.\.`+"\n", `(?:.*\n)*`).Replace(regexp.QuoteMeta(literal))
 	}
 	values := regexp.MustCompile("^" + strings.Join(literals, "("+id.String()+")") + "$").FindStringSubmatch(maskTranscript(output))
 	if values == nil {

@@ -1,4 +1,4 @@
-# The application of TestRealBadUpdate. The test replaces TAG and DEADLINE.
+# The application of TestRealBadUpdate. The test replaces TAG.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: front}
@@ -23,7 +23,6 @@ kind: Deployment
 metadata: {name: front}
 spec:
   replicas: 1
-  progressDeadlineSeconds: DEADLINE
   selector: {matchLabels: {app: front}}
   template:
     metadata: {labels: {app: front}}
@@ -71,7 +70,7 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: redis}
+metadata: {name: redis, annotations: {nodelet.dev/on-failure: Hold}}
 spec:
   replicas: 2 # independent shards
   serviceName: redis
