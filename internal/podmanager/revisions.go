@@ -60,7 +60,8 @@ func (w *workloads) isStarting(e *entry, now pod.Timestamp) bool {
 	case instance.isPostponed() && instance.isReady():
 		return instance.update.blockedBy.Reason == reasonPulling
 	}
-	return owner.Kind == "Job" || !instance.isReady() || !instance.isUpToDate(e.desired)
+	return owner.Kind == "Job" || !instance.isReady() || !instance.isUpToDate(instance.desired) ||
+		instance.hasOwner() && instance.desired != e.desired // an unchanged bare Pod keeps its earlier pointer
 }
 
 // onTrial reports whether a pod has an unproven revision of a SidecarSet other than the named one.

@@ -366,6 +366,7 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 		// An eviction may be the fault of the pod's revision, so it does not excuse the pod from a rollout.
 		Stopped: suspended != nil && suspended.Reason != ReasonEvicted,
 	}
+	out.AwaitsAdmission = instance == nil && len(e.terminating) == 0 && suspended == nil && w.pods.runtimeListed
 	if instance == nil || instance.report.Status == nil {
 		return out
 	}

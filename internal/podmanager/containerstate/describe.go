@@ -186,7 +186,7 @@ func (r *Report) blocked(spec *corev1.Container) string {
 	if f == nil || f.Class != pod.ClassMissing && !plan.IsPullFailureOf(f, spec.Image) {
 		f = cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
 	}
-	if latest, _ := r.Observed.Latest(spec.Name); latest.Live() || f == nil {
+	if latest, exists := r.Observed.Latest(spec.Name); exists && latest.Live() || f == nil {
 		return ""
 	}
 	if runtimeDown := f.Class == pod.ClassUnavailable && f.Reason != "RegistryUnavailable"; runtimeDown || f.Class == pod.ClassNetwork {

@@ -47,7 +47,9 @@ func (j *judge) mayHaveMigrated(p *Pod, good *Revision) bool {
 		case !c.HasData:
 			return false
 		}
-		return c.LongestRun >= migrationTime || !c.RunningSince.IsZero() && j.elapsed(pod.FromWallTime(c.RunningSince, j.in.Now), migrationTime)
+		// The event of an exit may be late, so an inspection must confirm that the container still runs.
+		return c.LongestRun >= migrationTime ||
+			!c.RunningSince.IsZero() && j.confirmedAfter(p, pod.FromWallTime(c.RunningSince, j.in.Now), migrationTime)
 	})
 }
 

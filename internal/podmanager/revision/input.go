@@ -44,6 +44,8 @@ type Pod struct {
 	Reached  bool
 	// Unobserved means that the runtime has not been inspected yet, and Suspended that the pod must not run.
 	Unobserved, Suspended bool
+	// Unadmitted means that the pod waits for admission, such as for room on the node.
+	Unadmitted bool
 	// Surge marks an extra pod, which takes nothing down while it waits.
 	Surge bool
 	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
@@ -102,6 +104,9 @@ func (p *Pod) ready() bool  { return !p.ReadySince.IsZero() }
 
 // blocked returns why a container of the pod is blocked, or "".
 func (p *Pod) blocked() (why string) {
+	if p.Unadmitted {
+		return "the node has not admitted it"
+	}
 	for _, c := range p.Containers {
 		why = cmp.Or(why, c.Blocked)
 	}

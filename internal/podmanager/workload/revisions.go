@@ -92,6 +92,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Suspended:  rep.Suspended,
 			Surge:      rep == r.surge,
 			OnlyChange: rep.OnlyChange,
+			Unadmitted: rep.AwaitsAdmission,
 			Containers: rep.Containers,
 		}
 		if rep.RunsCurrentSpec {

@@ -26,6 +26,8 @@ type OwnedPod struct {
 	Terminating bool
 	// Admitted means that the pod has a worker and is not being deleted.
 	Admitted bool
+	// AwaitsAdmission means that nothing but admission keeps the pod from getting a worker.
+	AwaitsAdmission bool
 	// Stopped means that a user or a shutdown keeps the pod from running.
 	Stopped bool
 	// Unobserved means that the status is the stored one: the runtime has not been inspected yet.
