@@ -19,6 +19,8 @@ type Inputs struct {
 	// PinHash is the [Inputs.Hash] of the pin that the container was created with. The other fields differ from that
 	// pin if its image or values were lost.
 	PinHash string `json:"pinHash,omitempty"`
+	// Incomplete means that a required ConfigMap or key does not exist, so that no new pod can start from these values.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // Hash identifies the image and the ConfigMap versions. It is empty if there are none.
@@ -71,6 +73,9 @@ func (in Inputs) Or(fallback Inputs) Inputs {
 
 // Annotation returns the value to record on a CRI container, or "". It omits the image, which the runtime reports.
 func (in Inputs) Annotation() string {
+	if in.Incomplete { // the container starts with the files that its volume has kept, whose version is unknown
+		in.ConfigMaps, in.ValuesHash = "", ""
+	}
 	return strings.TrimRight(strings.Join([]string{string(in.ConfigMaps), in.ValuesHash, in.SecretsHash, in.PinHash}, ";"), ";")
 }
 

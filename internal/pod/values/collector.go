@@ -2,6 +2,7 @@ package values
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,6 +16,8 @@ type collector struct {
 	objects Objects
 	used    map[string][]byte // by KIND/NAME/KEY; KIND/NAME marks the object itself
 	missing bool
+	// incomplete means that a required ConfigMap or one of its required keys does not exist.
+	incomplete bool
 }
 
 func (u *collector) env(c *corev1.Container) {
@@ -22,6 +25,7 @@ func (u *collector) env(c *corev1.Container) {
 		switch e := &c.EnvFrom[i]; {
 		case e.ConfigMapRef != nil:
 			u.object(KindConfigMap, e.ConfigMapRef.Name, e.ConfigMapRef.Optional, nil)
+			u.require(e.ConfigMapRef.Name, e.ConfigMapRef.Optional, nil)
 		case e.SecretRef != nil:
 			u.object(KindSecret, e.SecretRef.Name, e.SecretRef.Optional, nil)
 		}
@@ -32,6 +36,7 @@ func (u *collector) env(c *corev1.Container) {
 		case from.ConfigMapKeyRef != nil:
 			ref := from.ConfigMapKeyRef
 			u.object(KindConfigMap, ref.Name, ref.Optional, keyEquals(ref.Key))
+			u.require(ref.Name, ref.Optional, []corev1.KeyToPath{{Key: ref.Key}})
 		case from.SecretKeyRef != nil:
 			ref := from.SecretKeyRef
 			u.object(KindSecret, ref.Name, ref.Optional, keyEquals(ref.Key))
@@ -49,12 +54,18 @@ func (u *collector) volume(name, path string) {
 		case v.Name != name:
 		case v.ConfigMap != nil:
 			u.object(KindConfigMap, v.ConfigMap.Name, v.ConfigMap.Optional, keysUnder(path, v.ConfigMap.Items))
+			items := v.ConfigMap.Items
+			if len(items) == 0 && path != "" && path != "." {
+				items = []corev1.KeyToPath{{Key: path}}
+			}
+			u.require(v.ConfigMap.Name, v.ConfigMap.Optional, items)
 		case v.Secret != nil:
 			u.object(KindSecret, v.Secret.SecretName, v.Secret.Optional, keysUnder(path, v.Secret.Items))
 		case v.Projected != nil:
 			for _, s := range v.Projected.Sources {
 				if s.ConfigMap != nil {
 					u.object(KindConfigMap, s.ConfigMap.Name, s.ConfigMap.Optional, keysUnder(path, s.ConfigMap.Items))
+					u.require(s.ConfigMap.Name, s.ConfigMap.Optional, s.ConfigMap.Items)
 				}
 				if s.Secret != nil {
 					u.object(KindSecret, s.Secret.Name, s.Secret.Optional, keysUnder(path, s.Secret.Items))
@@ -98,4 +109,17 @@ func (u *collector) object(kind, name string, optional *bool, filter func(string
 			}
 		}
 	}
+}
+
+// require checks that a ConfigMap has the keys of items, unless it is optional.
+func (u *collector) require(name string, optional *bool, items []corev1.KeyToPath) {
+	if optional != nil && *optional {
+		return
+	}
+	configMap, exists := u.objects.ConfigMap(pod.RefKey(u.pod, name))
+	u.incomplete = u.incomplete || !exists || slices.ContainsFunc(items, func(item corev1.KeyToPath) bool {
+		_, isText := configMap.Data[item.Key]
+		_, isBinary := configMap.BinaryData[item.Key]
+		return !isText && !isBinary
+	})
 }

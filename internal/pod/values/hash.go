@@ -100,6 +100,7 @@ func (k Key) inputs(p *corev1.Pod, containers iter.Seq[*corev1.Container], objec
 	}
 	if len(versions) > 0 {
 		out.ConfigMaps = pod.NewConfigVersions(versions)
+		out.Incomplete = u.incomplete
 		out.ValuesHash = shortHex(digest(u.used))
 	}
 	if len(secrets) > 0 {

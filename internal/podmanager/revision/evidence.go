@@ -98,7 +98,7 @@ func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 		switch {
 		case exit.Attempt < exits.Next, old, slices.Contains(j.Outdated, exit.ContainerID):
 		case exit.Killed && j.Proves(p): // for its load or its dependencies, which a rollback does not change
-		case exits.Excused, j.awaitsDependency(c): // the run after an excused one may have begun too early as well
+		case exits.Excused, j.awaitsDependency(p, c): // the run after an excused one may have begun too early as well
 			exits.Of, exits.Excused = of, true
 		default:
 			exits.Of, exits.Reason = of, exit.Reason
@@ -120,7 +120,7 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 			exits.Count = 0
 		}
 	case !exits.Excused || !inBackoff:
-	case j.awaitsDependency(c):
+	case j.awaitsDependency(p, c):
 		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
 	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
 		j.Outdated = append(j.Outdated, c.ID)
@@ -130,10 +130,11 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 }
 
 // awaitsDependency reports whether something that is still starting may be the reason why a container exits.
-func (j *judge) awaitsDependency(c Container) bool {
+func (j *judge) awaitsDependency(p *Pod, c Container) bool {
 	// Another container of its pod is often unready because of the exits. That is an excuse only for a program that is
-	// known to work after exiting.
-	if j.LastGood().Containers[c.Name].Recovered && j.in.Now.Wall.Sub(c.SiblingStartingSince).Abs() < maxSiblingStart {
+	// known to work after exiting, or beside another new revision.
+	mayNeedSibling := j.LastGood().Containers[c.Name].Recovered || !p.OnlyChange
+	if mayNeedSibling && j.in.Now.Wall.Sub(c.SiblingStartingSince).Abs() < maxSiblingStart {
 		return true
 	}
 	release := j.Since.Add(-releaseWindow)
@@ -193,7 +194,7 @@ func (j *judge) isStarting(p *Pod) bool {
 	switch {
 	case p.Suspended, p.blocked() != "", has(func(c Container) bool { return c.Pulling }):
 		return false
-	case has(func(c Container) bool { return len(c.Exits) > 0 && j.awaitsDependency(c) }):
+	case has(func(c Container) bool { return len(c.Exits) > 0 && j.awaitsDependency(p, c) }):
 		return false
 	case p.Down && !has(isUnready) && !p.OnlyChange: // it waits for the containers of another revision
 		return false

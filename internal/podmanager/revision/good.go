@@ -69,7 +69,7 @@ func (j *judge) withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 		start.Inputs = start.Or(c.Inputs)
 		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
 		start.Recovered = start.Recovered || len(c.Exits) > 0 || j.LastGood().Containers[c.Name].Recovered
-		if p.Reached { // otherwise today's values may belong to the next revision
+		if p.Reached && !c.Assumed.Incomplete { // otherwise today's values may belong to the next revision
 			start.Inputs = start.Or(c.Assumed)
 		}
 		out[c.Name] = start

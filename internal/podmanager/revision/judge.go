@@ -130,6 +130,9 @@ func (j *judge) fail(failure *Failure) {
 }
 
 func (j *judge) retryAfterBackoff() {
+	if j.Desired.Values.Incomplete {
+		return // only an edit can help
+	}
 	if !j.elapsed(j.Failure.At, backoff.Delay(j.Retries+1, retryInitial, retryMax)) {
 		return
 	}

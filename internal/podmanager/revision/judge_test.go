@@ -242,6 +242,7 @@ func TestStartingSiblingExcusesOnlyProgramsThatRecover(t *testing.T) {
 		n.wait(time.Hour)
 
 		n.release("v2")
+		n.a.OnlyChange = true
 		n.a.Containers[0].SiblingStartingSince = n.Now.Wall
 		n.crash(3)
 		require.Equal(t, want, n.outcome())
@@ -260,4 +261,15 @@ func TestTwoLateCrashesReturnToTheirPredecessor(t *testing.T) {
 	n.serve(n.a)
 	n.crash(3)
 	require.Equal(t, rolledBack, n.outcome())
+}
+
+func TestRevisionThatLacksAKeyIsNotRetried(t *testing.T) {
+	n := settledNode(t)
+	n.Desired.Values.Incomplete = true
+	n.release("v2")
+	n.a.Containers[0].Blocked = "the key does not exist"
+	n.judge()
+	n.wait(15 * time.Second)
+	n.wait(time.Hour)
+	require.Equal(t, postponed, n.outcome())
 }
