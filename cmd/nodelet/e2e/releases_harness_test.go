@@ -76,8 +76,8 @@ func (n *releaseNode) startClients() {
 // stops it. Since the clients started, only the Services named by interrupted may have failed requests.
 func (n *releaseNode) requireServing(answer string, interrupted ...string) {
 	n.t.Helper()
-	// make bench measures the outage. This limit allows for a busy machine, but not for a progress deadline.
-	const maxOutage = 2 * time.Minute
+	// make bench measures the outage. This limit allows for a busy machine, but not for rollbacks that wait for one another.
+	const maxOutage = time.Minute
 	for name, client := range n.clients {
 		mayFail := slices.Contains(interrupted, name)
 		awaitAnswers := func(count int) testenv.Counts {
