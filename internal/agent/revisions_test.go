@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -163,4 +165,24 @@ func TestSidecarAnswersOnlyForPodsThatItBreaks(t *testing.T) {
 			require.Equal(r, want, r.images("web-0"))
 		})
 	}
+}
+
+func TestRecreateWaitsForSlowOldPod(t *testing.T) {
+	slow := func(_ context.Context, p *fakecri.Process) int {
+		if <-p.Terminated(); p.Pod == "web-0" {
+			p.Sleep(25 * time.Second)
+		}
+		return 0
+	}
+	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:1": slow}}, fileSource, func(s *testAgent) {
+		for _, image := range []string{"app:1", "app:2"} {
+			web := deploymentOf(2, image).(*appsv1.Deployment)
+			web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+			web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(30))
+			s.sendSet(objects.Set{Source: objects.FileSource, Workloads: []apps.Object{web}})
+			s.advance(40 * time.Second)
+		}
+		require.Empty(s, s.eventsWithReason("web", "RolloutPostponed"))
+		require.Equal(s, "main=app:2", s.images("web-1"))
+	})
 }

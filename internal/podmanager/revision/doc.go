@@ -15,5 +15,5 @@
 // (evidence.go). [History.Choose] then says whether a pod starts from the desired or the good revision (choose.go).
 //
 // A rollback is no mechanism of its own. The choice changes, the workload or SidecarSet gives the pod the good template
-// by an ordinary update, and [History.Pins] gives it that revision's images and values.
+// by an ordinary update, and [History.Pins] gives it that revision's images and values (INV-44).
 package revision

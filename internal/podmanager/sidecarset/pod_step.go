@@ -214,9 +214,11 @@ func (s *podStep) trackReadiness() (changed bool) {
 	return changed
 }
 
-// awaitsVerdict reports whether the deadline of the revision, which begins a little later, has yet to pass.
+// awaitsVerdict reports whether the deadline of the revision has yet to pass. It begins only when the containers start.
 func (s *podStep) awaitsVerdict() bool {
-	return s.group.DeadlineRuns() && !s.elapsed(s.group.Evidence.StartingSince, s.options.Deadline)
+	d := s.decider
+	aboutToStart := !d.runsCurrentSpec(s.pod, s.injection) && d.waitMessage(s.pod, s.injection) == ""
+	return s.group.Failure == nil && (s.group.DeadlineRuns() || aboutToStart && slices.Contains(s.group.OnTrial, s.pod.Pod.Name))
 }
 
 // isReadyWithRevision reports whether the whole pod is ready, and the update of the set's containers is complete.

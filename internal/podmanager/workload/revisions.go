@@ -80,6 +80,7 @@ func (r *reconciler) existing() []*replica {
 }
 
 func (r *reconciler) podsToJudge() (pods []revision.Pod) {
+	awaitsOldPods := r.recreate && r.hasOldPods()
 	for _, rep := range r.existing() {
 		p := revision.Pod{
 			Readiness:  minready.Readiness{Pod: pod.KeyOf(rep.Pod), InspectedAt: rep.InspectedAt},
@@ -92,7 +93,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Suspended:  rep.Suspended,
 			Surge:      rep == r.surge,
 			OnlyChange: rep.OnlyChange,
-			Unadmitted: rep.AwaitsAdmission,
+			Unadmitted: rep.AwaitsAdmission && !awaitsOldPods,
 			Containers: rep.Containers,
 		}
 		if rep.RunsCurrentSpec {
@@ -101,6 +102,16 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 		pods = append(pods, p)
 	}
 	return pods
+}
+
+// hasOldPods reports whether some pod is stopping, or has yet to get its update.
+func (r *reconciler) hasOldPods() bool {
+	for _, owned := range r.in.OwnedPods {
+		if owned.Postponed || !owned.Admitted && !owned.AwaitsAdmission {
+			return true
+		}
+	}
+	return false
 }
 
 // verifyLabelChange spares the declared revision its trial if it restarts nothing. It then works as well as the pod's
