@@ -215,5 +215,11 @@ func (r *reconciler) describeFailure() string {
 	if CannotRestart(r.in.Workload) == "" {
 		restart = "nodelet restart " + apps.KeyOf(r.in.Workload).String()
 	}
-	return r.rollout.History.Describe(r.onFailure(), restart)
+	history := &r.rollout.History
+	text := history.Describe(r.onFailure(), restart)
+	heldForData := len(history.Held) > 0 && r.onFailure() == ""
+	if heldForData && apps.KindOf(r.in.Workload) == "Deployment" && !history.LastGood().HadSuccessor {
+		text += "; it also goes back at the progress deadline, unless that annotation is Hold"
+	}
+	return text
 }
