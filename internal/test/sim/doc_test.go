@@ -25,6 +25,9 @@
 //   - TestCluster: pods of an API server.
 //   - TestDirected: scripted cases that random runs rarely reach.
 //
+// A container reads its image and its ConfigMap values through the pod's pins when it is created. The model has no
+// mounted files, so it does not cover a program that reloads them, nor Secrets or Services.
+//
 // The sync loop's select statement, the API handlers, the sources, the prober, the evictor and the cluster reporter are
 // modelled. INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches.
 package sim

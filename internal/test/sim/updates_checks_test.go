@@ -210,6 +210,13 @@ func (k *updateChecks) onExit(c *container) {
 			return
 		}
 	}
+	for _, s := range k.allWorkloads() {
+		pullable := !strings.HasPrefix(s.observedImage, "bad") && slices.Contains(k.w.agent.pulls.desired, s.observedImage)
+		young := k.pods(s, func(x *container) bool { return x.alive && k.w.now-x.run.startedAt < availableAfter })
+		if s != k.workloadOf(c.key.Name) && (pullable || len(young) > 0) {
+			return // its rollout is under way
+		}
+	}
 	k.crashes = append(k.crashes, c.run)
 }
 
