@@ -212,13 +212,18 @@ func wasKilled(c Container) bool { return len(c.Exits) > 0 && c.Exits[len(c.Exit
 // findBlocked returns a failure that only postpones the revision, if a pod is down while it waits for something.
 func (j *judge) findBlocked(pods []*Pod) *Failure {
 	i := slices.IndexFunc(pods, func(p *Pod) bool { return p.blocked() != "" && !p.Suspended && !p.Surge })
-	blocked := i >= 0 && j.in.OnFailure != apps.OnFailureHold && len(j.Held) == 0
+	blocked := i >= 0 && j.in.OnFailure != apps.OnFailureHold
+	held, limit := len(j.Held) > 0, maxBlockedTime
+	if held { // only a Deployment's deadline overrides the rule for data
+		limit = j.in.Deadline
+		blocked = blocked && limit > 0 && j.in.DeadlineRestores && !j.LastGood().HadSuccessor
+	}
 	j.runTimer(&j.Evidence.BlockedSince, blocked)
-	if !blocked || !j.elapsed(j.Evidence.BlockedSince, maxBlockedTime) {
+	if !blocked || !j.elapsed(j.Evidence.BlockedSince, limit) {
 		return nil
 	}
 	failure := NewFailure(pods[i].name(), Container{}, "cannot start: "+pods[i].blocked())
-	failure.Waiting = true
+	failure.Waiting, failure.Overdue = true, held
 	return failure
 }
 
