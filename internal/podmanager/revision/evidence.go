@@ -216,7 +216,7 @@ func (j *judge) findBlocked(pods []*Pod) *Failure {
 	held, limit := len(j.Held) > 0, maxBlockedTime
 	if held { // only a Deployment's deadline overrides the rule for data
 		limit = j.in.Deadline
-		blocked = blocked && limit > 0 && j.in.DeadlineRestores && !j.LastGood().HadSuccessor
+		blocked = blocked && limit > 0 && j.deadlineEndsHold()
 	}
 	j.runTimer(&j.Evidence.BlockedSince, blocked)
 	if !blocked || !j.elapsed(j.Evidence.BlockedSince, limit) {

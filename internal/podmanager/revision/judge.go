@@ -23,8 +23,8 @@ const (
 // Verdict is the result of [Judge].
 type Verdict struct {
 	History
-	// Failed means that the desired revision has failed in this call, and Retried that its failure has ended by itself.
-	Failed, Retried bool
+	// Failed means that the desired revision has failed in this call.
+	Failed bool
 }
 
 // judge holds the state of one call of Judge.
@@ -137,7 +137,6 @@ func (j *judge) retryAfterBackoff() {
 		return
 	}
 	j.Retries++
-	j.Retried = true
 	j.beginTrial(j.in.Now)
 	// Pods with another template get the desired one from the rollout. The others only lose their pins.
 	for _, p := range j.pods(func(p *Pod) bool { return p.Reached && !p.ready() }) {
@@ -158,11 +157,14 @@ func (j *judge) findHeld() {
 	case j.in.OnFailure == apps.OnFailureRollback:
 	case j.in.OnFailure == apps.OnFailureHold && j.Failure != nil:
 		j.Held = union(good.MigratedIn, names(j.pods(j.onTrial)))
-	case overdue && j.in.DeadlineRestores && !good.HadSuccessor:
+	case overdue && j.deadlineEndsHold():
 	default:
 		j.Held = good.MigratedIn // an old program may not read migrated data
 	}
 }
+
+// deadlineEndsHold is false once a later revision has served with the data.
+func (j *judge) deadlineEndsHold() bool { return j.in.DeadlineRestores && !j.LastGood().HadSuccessor }
 
 // findOutdated lists the containers that must restart because their pod's revision has the same template, but other inputs.
 func (j *judge) findOutdated() {
