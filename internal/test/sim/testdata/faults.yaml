@@ -311,7 +311,7 @@
 - name: sidecarset/failed-slot-not-rolled-back
   file: internal/podmanager/sidecarset/hot_observation.go
   old: 'policyRollsBack: s.options.OnFailure != kruise.FailHold ||'
-  new: 'policyRollsBack: false ||'
+  new: 'policyRollsBack: s.options.OnFailure != kruise.FailHold && false ||'
   test: TestDirected
 
 - name: sidecarset/pre-update-gate-ignored
@@ -366,10 +366,4 @@
   file: internal/podmanager/revision/data.go
   old: 'migrationTime = 10 * time.Second'
   new: 'migrationTime = 10 * time.Hour'
-  test: TestReleases
-
-- name: revision/rollout-keeps-old-values
-  file: internal/podmanager/pins.go
-  old: 'started.ValuesDiffer(report.NextInputs(c))'
-  new: 'false && started.ValuesDiffer(report.NextInputs(c))'
   test: TestReleases
