@@ -102,7 +102,7 @@ func (w *simulation) startAgent() {
 	a.handle(podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
 	w.commands.agentStarts()
 	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sidecarSets))
-	w.after(w.between(time.Millisecond, time.Second), a.sendManifests)
+	w.after(w.releases.delaySource(a)+w.between(time.Millisecond, time.Second), a.sendManifests)
 	a.after(w.between(time.Millisecond, time.Second), a.listRuntimePods)
 	w.after(gcPeriod, a.collectGarbage)
 	a.after(resyncPeriod, a.resync)

@@ -34,6 +34,7 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 		runScenario(firstSeed+i, withCommands)
 		runScenario(firstSeed+i, withCluster)
 		runScenario(firstSeed+i, withUpdates(t))
+		runScenario(firstSeed+i, withReleases(t))
 	}
 	require.Empty(t, missing, "no default seed sends these events")
 	require.True(t, clusterPodRan, "no default seed runs a cluster pod")

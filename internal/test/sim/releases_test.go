@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // TestReleases releases images, moved tags and ConfigMap values for one application, under reboots and agent kills. What
@@ -187,6 +189,19 @@ func (r *releases) publishUnderFaults(next release) {
 	w.run(w.now + 2*time.Minute)
 }
 
+// delaySource returns how long a new agent waits for its manifests. It falls back to the stored workloads meanwhile.
+func (r *releases) delaySource(a *agent) time.Duration {
+	if r == nil || !r.w.chance(0.2) {
+		return 0
+	}
+	a.after(15*time.Second, func() {
+		if inUse := a.manager.InUse(); inUse.RuntimeListed && inUse.UnsyncedLocalSource() != "" {
+			a.handle(podmanager.SourcesTimedOut{Workloads: r.w.objectNode.objects.Workloads()})
+		}
+	})
+	return 30 * time.Second
+}
+
 // onStart makes a process behave as its build, its value and the backend dictate.
 func (r *releases) onStart(c *container) {
 	if r == nil {
@@ -194,6 +209,7 @@ func (r *releases) onStart(c *container) {
 	}
 	w := r.w
 	w.logf("  %s of %s has build %s and value %q", c.ID, c.key.Name, c.build(), c.value)
+	c.LogPath = c.ID + ".log" // so that a failure requests its last lines
 	has := func(quality string) bool {
 		return strings.HasPrefix(c.build(), quality) || strings.HasPrefix(c.value, quality)
 	}

@@ -165,7 +165,7 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 			old++
 		}
 		// A rolled-back pod keeps its share of the budget, or a bad version would visit every pod in turn.
-		if other.disruptedBy[s.name] || r.rolledBack(other, s) && r.w.oracle.pod(k.uid).stop == nil {
+		if other.disruptedBy[s.name] || r.rolledBack(other, s) && !r.postponed[s.name] && r.w.oracle.pod(k.uid).stop == nil {
 			unavailable++
 		}
 	}
@@ -307,7 +307,11 @@ func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar
 	pair := slotPairs(p.storedPod)[sidecar]
 	if pair[0].empty == pair[1].empty {
 		holds := s.matches(p.storedPod) && s.annotations[kruise.AnnotationOnFailure] == kruise.FailHold
-		if holds && r.hotUpgradeCannotSucceed(p, s) {
+		// Waiting for an image fails nothing, whatever the policy.
+		awaitsImage := s.matches(p.storedPod) && slices.ContainsFunc(p.storedPod.Spec.Containers, func(c corev1.Container) bool {
+			return s.injects(c.Name) && strings.HasPrefix(c.Image, "bad")
+		})
+		if (holds || awaitsImage) && r.hotUpgradeCannotSucceed(p, s) {
 			return // until the next version, which the caller checks
 		}
 		r.w.violate("SidecarSets", "%s: a hot upgrade of %s does not complete: %+v", k.uid, sidecar, pair)
