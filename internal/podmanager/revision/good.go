@@ -86,7 +86,8 @@ func (j *judge) trackProbation() {
 		j.Probation = probation{Since: j.in.Now, Pods: pods}
 	}
 	j.Probation.Since = j.Probation.Since.AdjustedForClockSteps(j.in.Now)
-	if !j.onProbation() || !j.DeadlineRuns() && j.elapsed(j.Probation.Since, probationPeriod) {
+	// elapsed comes first, because it schedules the decision that ends the probation.
+	if !j.onProbation() || j.elapsed(j.Probation.Since, probationPeriod) && !j.DeadlineRuns() {
 		j.Probation.Since = pod.Timestamp{}
 	}
 	var kept []Revision
