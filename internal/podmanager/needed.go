@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -222,7 +221,7 @@ func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for _, set := range s.active {
 		latest, _ := s.histories[set.Name].Latest()
 		for key, group := range latest.Groups {
-			namespace, _, _ := strings.Cut(key, "/")
+			namespace := sidecarset.NamespaceOfGroup(key)
 			c.addHistory(objects.Referrer{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, group)
 		}
 	}

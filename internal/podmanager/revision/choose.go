@@ -36,7 +36,7 @@ func (h *History) Choose(podName string, reached bool) Choice {
 // Pins returns the pins that carry out the choice for a pod with the given template.
 func (h *History) Pins(podName, template string, reached bool) pod.Pins {
 	i := h.find(template)
-	pins := pod.Pins{Outdated: h.Outdated, Unproven: len(h.Good) > 0 && (i < 0 || slices.Contains(h.OnTrial, podName))}
+	pins := pod.Pins{Outdated: h.Outdated, Unproven: len(h.Good) > 0 && (i < 0 || h.IsOnTrial(podName))}
 	if i < 0 || reached && h.Choose(podName, reached) == UseDesired {
 		return pins
 	}

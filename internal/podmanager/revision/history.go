@@ -141,9 +141,12 @@ func (h *History) IsSettled() bool {
 	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && len(h.OnTrial)+len(h.Outdated) == 0
 }
 
+// IsOnTrial reports whether the last call of [Judge] found a pod on trial.
+func (h *History) IsOnTrial(podName string) bool { return slices.Contains(h.OnTrial, podName) }
+
 // IsUnproven reports whether a pod is on trial, or part of a first install that has not been available.
 func (h *History) IsUnproven(podName string) bool {
-	return len(h.Good) == 0 || slices.Contains(h.OnTrial, podName)
+	return len(h.Good) == 0 || h.IsOnTrial(podName)
 }
 
 // IsFailing reports whether the desired revision has failed in this boot, or is being retried without an edit.

@@ -23,6 +23,12 @@ func GroupOf(p *corev1.Pod) string { return p.Namespace + "/" + p.Annotations[po
 // GroupOfWorkload is GroupOf for the pods of a workload.
 func GroupOfWorkload(key apps.Key) string { return key.Namespace + "/" + key.Kind + "/" + key.Name }
 
+// NamespaceOfGroup returns the namespace of a group's pods.
+func NamespaceOfGroup(key string) string {
+	namespace, _, _ := strings.Cut(key, "/")
+	return namespace
+}
+
 // historyFor returns the history of a pod's group. A new group inherits one, preferably from its own namespace.
 func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	if own, exists := g[GroupOf(p)]; exists {
@@ -32,7 +38,7 @@ func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	bestRank := 0
 	for _, key := range slices.Sorted(maps.Keys(g)) {
 		other := g[key]
-		sameNamespace := strings.HasPrefix(key, p.Namespace+"/")
+		sameNamespace := NamespaceOfGroup(key) == p.Namespace
 		rank := 1
 		if other.Failure != nil {
 			rank++

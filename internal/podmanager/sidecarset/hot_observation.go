@@ -42,7 +42,7 @@ func (s *podStep) observeStart(h *hotSidecar) startFacts {
 
 	// These limits are for upgrades that are no trial, such as a way back. A trial fails by the rule for all revisions.
 	failed := overdue || keepsRestarting || stuck
-	if !s.unmanaged && slices.Contains(s.group.OnTrial, s.pod.Pod.Name) {
+	if !s.unmanaged && s.group.IsOnTrial(s.pod.Pod.Name) {
 		failed = s.group.Failure != nil
 	}
 	return startFacts{

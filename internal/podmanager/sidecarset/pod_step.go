@@ -218,7 +218,7 @@ func (s *podStep) trackReadiness() (changed bool) {
 func (s *podStep) awaitsVerdict() bool {
 	d := s.decider
 	aboutToStart := !d.runsCurrentSpec(s.pod, s.injection) && d.waitMessage(s.pod, s.injection) == ""
-	return s.group.Failure == nil && (s.group.DeadlineRuns() || aboutToStart && slices.Contains(s.group.OnTrial, s.pod.Pod.Name))
+	return s.group.Failure == nil && (s.group.DeadlineRuns() || aboutToStart && s.group.IsOnTrial(s.pod.Pod.Name))
 }
 
 // isReadyWithRevision reports whether the whole pod is ready, and the update of the set's containers is complete.

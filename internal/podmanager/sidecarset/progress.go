@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -88,12 +87,11 @@ func (d *decider) failedProgress() Progress {
 		if group.Failure == nil {
 			continue
 		}
-		namespace, _, _ := strings.Cut(key, "/")
 		status := d.out.Status
 		out := Progress{
 			State:   StateRolledBack,
 			Message: fmt.Sprintf("%s; %d of %d pods ready", DescribeFailure(d.latest.Set, group), status.ReadyPods, status.MatchedPods),
-			Pod:     types.NamespacedName{Namespace: namespace, Name: group.Failure.Pod},
+			Pod:     types.NamespacedName{Namespace: NamespaceOfGroup(key), Name: group.Failure.Pod},
 			Failure: group.Published(),
 		}
 		switch {

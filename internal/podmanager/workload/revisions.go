@@ -24,6 +24,7 @@ func (r *reconciler) judgeRevisions() {
 		r.initHistory()
 	}
 	r.current = r.in.version(rollout.Current)
+	r.target = r.declared // chooseTarget changes this after a failure
 	r.verifyLabelChange()
 
 	before := rollout.History
@@ -117,7 +118,6 @@ func (r *reconciler) hasOldPods() bool {
 // verifyLabelChange spares the declared revision its trial if it restarts nothing. It then works as well as the pod's
 // revision, even if no pod is ready.
 func (r *reconciler) verifyLabelChange() {
-	r.target = r.declared
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
 			r.rollout.History = r.rollout.History.WithAlias(rep.revision, r.declared.id)
@@ -147,13 +147,15 @@ func (r *reconciler) findTemplate(id string) *corev1.PodTemplateSpec {
 	if id == r.declared.id {
 		return r.declared.spec
 	}
-	stored := r.rollout.Templates[id]
+	if stored := r.rollout.Templates[id]; stored != nil {
+		return stored
+	}
 	for _, rep := range r.existing() {
-		if stored == nil && rep.revision == id {
+		if rep.revision == id {
 			return templateFrom(rep.Pod)
 		}
 	}
-	return stored
+	return nil
 }
 
 func (r *reconciler) setCurrent(next version) {

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -71,7 +70,7 @@ func (r *reconciler) observe() {
 // stabilization period, because its availability lets the rollout take down working pods.
 func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 	known := r.verified(rep.revision) || rep.revision == r.current.id
-	if known && !slices.Contains(r.rollout.History.OnTrial, rep.Pod.Name) {
+	if known && !r.rollout.History.IsOnTrial(rep.Pod.Name) {
 		return r.minReady
 	}
 	return max(r.minReady, minready.StabilizationPeriod(rep.StartLatency))
