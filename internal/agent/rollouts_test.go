@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
@@ -61,8 +62,15 @@ func (r *rolloutFixture) program(tag string) fakecri.Program {
 
 func withRollouts(t *testing.T, replicas int32, test func(r *rolloutFixture)) {
 	t.Helper()
+	withRolloutsOf(t, replicas, nil, test)
+}
+
+// withRolloutsOf is withRollouts with further programs, by image.
+func withRolloutsOf(t *testing.T, replicas int32, more map[string]fakecri.Program, test func(r *rolloutFixture)) {
+	t.Helper()
 	r := &rolloutFixture{web: deploymentOf(replicas, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
 	programs := map[string]fakecri.Program{"app:1": r.program("1"), "app:2": r.program("2"), "app:bad": r.program("bad")}
+	maps.Copy(programs, more)
 	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) { r.testAgent = s; test(r) })
 }
 

@@ -211,18 +211,17 @@ func (c *referenceCollector) addVersions(user objects.Referrer, namespace string
 func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for _, snapshot := range from.sorted() {
 		for _, set := range snapshot.SidecarSets {
-			c.declare(sidecarSetOwner(set), set)
+			c.declare(sidecarSetKey(set.Name), set)
 			c.addInSelectedNamespaces(set, set, objects.InManifest, s.node.namespaces)
 			for _, revision := range s.histories[set.Name].Injectable(set) {
 				c.addInSelectedNamespaces(set, revision, objects.InRevision, s.node.namespaces)
 			}
 		}
 	}
-	for _, set := range s.active {
-		latest, _ := s.histories[set.Name].Latest()
-		for key, group := range latest.Groups {
-			namespace := sidecarset.NamespaceOfGroup(key)
-			c.addHistory(objects.Referrer{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, group)
+	required := s.requiredSets()
+	for name := range s.histories {
+		if s.find(name) != nil || required.Has(name) {
+			c.addGoodSidecars(s, name)
 		}
 	}
 	byNamespace := map[string][]pod.Sidecars{}
@@ -232,7 +231,22 @@ func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for namespace, all := range byNamespace {
 		for name := range sidecarset.RevisionsInUse(all) {
 			if set := s.revisions[name]; set != nil {
-				c.addSpec(objects.Referrer{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
+				c.addSpec(objects.Referrer{Owner: sidecarSetKey(set.Name), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
+			}
+		}
+	}
+}
+
+// addGoodSidecars adds the good revisions of a set in each group of pods.
+func (c *referenceCollector) addGoodSidecars(s *sidecars, name string) {
+	user := objects.Referrer{Owner: sidecarSetKey(name), Use: objects.InRevision}
+	latest, _ := s.histories[name].Latest()
+	for key, group := range latest.Groups {
+		namespace := sidecarset.NamespaceOfGroup(key)
+		c.addHistory(user, namespace, group)
+		for _, good := range group.Good {
+			if set := s.revisions[good.Template]; set != nil {
+				c.addSpec(user, namespace, sidecarset.AsPodSpec(set))
 			}
 		}
 	}
@@ -242,7 +256,7 @@ func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 func (c *referenceCollector) addInSelectedNamespaces(
 	set, revision *kruise.SidecarSet, use objects.ReferenceKind, labels sidecarset.Namespaces,
 ) {
-	user := objects.Referrer{Owner: sidecarSetOwner(set), Use: use}
+	user := objects.Referrer{Owner: sidecarSetKey(set.Name), Use: use}
 	spec := sidecarset.AsPodSpec(revision)
 	c.addImages(user, imagesOf(spec)...)
 	for namespace := range c.namespaces {
@@ -252,8 +266,8 @@ func (c *referenceCollector) addInSelectedNamespaces(
 	}
 }
 
-func sidecarSetOwner(set *kruise.SidecarSet) apps.Key {
-	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: set.Name}}
+func sidecarSetKey(name string) apps.Key {
+	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: name}}
 }
 
 func (c *referenceCollector) addPod(p *corev1.Pod, use objects.ReferenceKind) {

@@ -8,7 +8,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -22,10 +21,13 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 		pins = rollout.Pins(desired)
 	}
 	for _, name := range slices.Sorted(maps.Keys(injections)) {
-		if set := s.find(name); set == nil || !sidecarset.Matches(set, desired, s.node.namespaces) {
-			continue
+		var ofSet pod.Pins
+		switch {
+		case s.selects(name, desired):
+			ofSet = s.histories[name].Pins(desired, injections[name], s.latestConfigHashes(name, desired, injections), s.revisions)
+		case s.pinnedSets(desired).Requires(name):
+			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)
 		}
-		ofSet := s.histories[name].Pins(desired, injections[name], s.latestConfigHashes(name, desired, injections), s.revisions)
 		if ofSet.Containers != nil {
 			maps.Copy(ofSet.Containers, pins.Containers)
 			pins.Containers = ofSet.Containers
@@ -119,9 +121,12 @@ func (m *Manager) updatePins() {
 		return
 	}
 	for _, instance := range m.pods.liveByKeys(sortedKeys(takeAll(&m.pods.toPin))) {
+		m.restoreSidecarSets(instance)
 		next := m.sidecars.withPins(instance.pod, instance, instance.desired, instance.sidecars)
 		switch name := instance.outdatedInitContainer(next); {
-		case instance.terminated():
+		case instance.terminated(), instance.deleting:
+		case !instance.isReady() && m.workloads.history(m.pods.entries[instance.key].owner()).MustReplace(instance.pod.UID):
+			m.replaceForRevision(instance, "the failed revision may have left files in an emptyDir")
 		case name != "":
 			m.replaceForRevision(instance, "init container "+name+" must run again with another image or other values")
 		case next != instance.pod:

@@ -3,7 +3,6 @@ package podmanager
 import (
 	"maps"
 	"reflect"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -26,49 +25,40 @@ func (n *node) valuesOf(p *corev1.Pod) pod.Inputs {
 	return values.OfPod(p, n.Objects, n.HashKey)
 }
 
-// maxDependencyStart is how long a starting pod excuses the exits of others.
-const maxDependencyStart = 10 * time.Minute
-
-// othersStarting returns [revision.Input.OthersStarting] for the local pods that are not excluded.
-func (w *workloads) othersStarting(now pod.Timestamp, excluded func(*entry) bool) func(pod.Timestamp) bool {
-	return func(since pod.Timestamp) bool {
-		for _, e := range w.pods.entries {
-			if e.active == nil || e.desired == nil || e.key.Cluster || excluded(e) {
-				continue
-			}
-			at := e.active.versionAt
-			sameReleaseOrBoot := since.BootID != now.BootID || !at.Before(since)
-			if !at.IsZero() && sameReleaseOrBoot && at.Since(now) < maxDependencyStart && w.isStarting(e, now) {
-				return true
-			}
-		}
-		return false
-	}
+// history returns a copy of the history of a workload, which is empty for a Job or an unknown key.
+func (w *workloads) history(key apps.Key) *revision.History {
+	return new(w.states[key].Rollout.History)
 }
 
-// isStarting reports whether the active pod is on its way to being ready or, for a Job, to being complete.
-func (w *workloads) isStarting(e *entry, now pod.Timestamp) bool {
-	instance, owner := e.active, e.owner()
-	history := w.states[owner].Rollout.History
-	switch {
-	case owner.Kind == "CronJob", instance.suspended != nil, instance.terminated() && !instance.deleting:
-		return false
-	case instance.containerReport(w.node).Crashed(), history.IsFailing(now):
-		return false // two bad workloads must not excuse each other
-	case !instance.hasRun() && instance.report.Record.Started.Since(now) > maxDependencyStart:
-		return false // it was stuck before this boot
-	case instance.isPostponed() && instance.isReady():
-		return instance.update.blockedBy.Reason == reasonPulling
+// group returns a copy of the history of a set in one group of pods.
+func (s *sidecars) group(name, key string) *revision.History {
+	latest, _ := s.histories[name].Latest()
+	return new(latest.Groups[key])
+}
+
+// unjudged returns the value of [revision.Pod.Sidecars].
+func (s *sidecars) unjudged(instance *podInstance) (out []revision.Container) {
+	for _, name := range setNames(instance.sidecars) {
+		injection := instance.sidecars[name]
+		if !s.selects(name, instance.desired) || s.revisions.Of(injection.Revision) == nil {
+			continue
+		}
+		options := kruise.ExtensionOf(s.find(name))
+		if options.OnFailure == apps.OnFailureHold || s.group(name, sidecarset.GroupOf(instance.desired)).CanFail(instance.pod.Name) {
+			continue
+		}
+		for _, c := range s.revisions.Describe(injection, func(c string) revision.Container { return instance.describeSidecar(s.node, c) }) {
+			c.Set, c.Deadline = name, options.Deadline
+			out = append(out, c)
+		}
 	}
-	return owner.Kind == "Job" || !instance.isReady() || !instance.isUpToDate(instance.desired) ||
-		instance.hasOwner() && instance.desired != e.desired // an unchanged bare Pod keeps its earlier pointer
+	return out
 }
 
 // onTrial reports whether a pod has an unproven revision of a SidecarSet other than the named one.
 func (s *sidecars) onTrial(instance *podInstance, except string) bool {
 	for name := range instance.sidecars {
-		latest, _ := s.histories[name].Latest()
-		if group := latest.Groups[sidecarset.GroupOf(instance.desired)]; name != except && group.IsUnproven(instance.pod.Name) {
+		if name != except && s.group(name, sidecarset.GroupOf(instance.desired)).IsUnproven(instance.pod.Name) {
 			return true
 		}
 	}
@@ -81,8 +71,7 @@ func (s *sidecars) isOnlyChange(name string, instance *podInstance) bool {
 		return false
 	}
 	if owner, owned := apps.OwnerOf(instance.desired); owned {
-		history := s.workloads.states[owner].Rollout.History
-		return !history.IsUnproven(instance.pod.Name)
+		return !s.workloads.history(owner).IsUnproven(instance.pod.Name)
 	}
 	return instance.versionAt.IsZero() && !instance.containerReport(s.node).Crashed() // a bare Pod's own version is not judged
 }
@@ -120,7 +109,7 @@ func (s *sidecars) reportFailures(name string, d sidecarset.Decision) (out []Eff
 		message := "Revision " + d.Status.LatestRevision + ": " + sidecarset.DescribeFailure(set, group)
 		out = append(out, sidecarSetEvent(name, corev1.EventTypeWarning, group.EventReason(), message))
 		if path := group.Failure.LogPath; path != "" {
-			out = append(out, ReadFailureLog{Owner: sidecarSetOwner(set), Group: key, Path: path})
+			out = append(out, ReadFailureLog{Owner: sidecarSetKey(name), Group: key, Path: path})
 		}
 	}
 	return out

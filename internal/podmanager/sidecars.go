@@ -136,13 +136,13 @@ func (s *sidecars) updateHistories(revised map[string]sidecarset.History) {
 			all = append(all, e.active.sidecars)
 		}
 	}
-	used := sidecarset.RevisionsInUse(all)
+	used, required := sidecarset.RevisionsInUse(all), s.requiredSets()
 	// An unsynced source may still declare a set, and an unlisted pod may still run it.
 	deletionCertain := s.pods.runtimeListed && s.sources.allSynced()
 	s.editHistories(func(state *historyState) {
 		maps.Copy(state.histories, revised)
 		for name, h := range state.histories {
-			if s.find(name) != nil {
+			if s.find(name) != nil || required.Has(name) {
 				h = h.Trim(used)
 			} else {
 				h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return deletionCertain && !used[r.Name] })

@@ -5,7 +5,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // A workload and its SidecarSets share one budget of pods to take down. Each sees here what the others use of it.
@@ -13,7 +12,7 @@ import (
 // takeDown reports whether a SidecarSet's rollout has taken a pod down, or is about to.
 func (s *sidecars) takeDown(instance *podInstance) bool {
 	for name, injection := range instance.sidecars {
-		if set := s.find(name); set != nil && s.revisions.TakesDown(injection) && sidecarset.Matches(set, instance.desired, s.node.namespaces) {
+		if s.revisions.TakesDown(injection) && s.selects(name, instance.desired) {
 			return true
 		}
 	}

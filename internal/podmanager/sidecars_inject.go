@@ -3,6 +3,7 @@ package podmanager
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -37,9 +38,10 @@ func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1
 
 // chooseRevisions returns the sidecars that a new pod would get.
 func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
+	pinned := s.pinnedSets(desired)
 	var matching []*kruise.SidecarSet
 	for _, set := range s.active {
-		if sidecarset.Matches(set, desired, s.node.namespaces) && !set.Spec.InjectionStrategy.Paused {
+		if sidecarset.Matches(set, desired, s.node.namespaces) && !set.Spec.InjectionStrategy.Paused && !pinned.Excludes(set.Name) {
 			matching = append(matching, set)
 		}
 	}
@@ -50,6 +52,11 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 			return nil, err
 		}
 		versions = append(versions, v)
+	}
+	for name, history := range s.histories {
+		if pinned.Requires(name) && !slices.ContainsFunc(versions, func(v sidecarset.Version) bool { return v.Set.Name == name }) {
+			versions = append(versions, history.Retained(desired))
+		}
 	}
 	return sidecarset.DeriveResourcesAndEnv(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
 }

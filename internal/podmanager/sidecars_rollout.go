@@ -86,8 +86,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		Values:            s.node.valuesOf,
 		GroupExists:       s.groupExists,
 		Spare:             s.spare,
-		// A pod with the set may be waiting for its sidecars.
-		OthersStarting: s.workloads.othersStarting(now, func(e *entry) bool { return !e.active.sidecars[name].Revision.IsZero() }),
+		Neighbours:        neighbours{s.workloads, sidecarSetKey(name), now},
 	}
 	if set != nil {
 		// Wait for pulls in progress. A failed pull blocks only the pods that need the image.
@@ -159,6 +158,11 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		Terminated:    instance.terminated() || instance.report.Record.Stop != nil,
 		Suspended:     instance.suspended != nil,
 		Created:       instance.pod.CreationTimestamp.Time,
+	}
+	pinned := s.pinnedSets(instance.desired)
+	out.Required = pinned.Requires(name)
+	if pinned.Excludes(name) {
+		out.Excluded = s.exclusion(name, instance.desired)
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection

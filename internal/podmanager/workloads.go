@@ -158,7 +158,9 @@ func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Time
 	}
 	all := w.agenda.take(stepPlanAllWorkloads) || w.clockJumped(now)
 	for _, p := range w.order {
-		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
+		history := &p.State.Rollout.History
+		suspectEdited := history.Failure != nil && history.SuspectEdited(neighbours{w, p.key, now})
+		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) || suspectEdited {
 			outdated.Insert(p.key)
 		}
 	}
@@ -243,10 +245,12 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.StatePersisted = !w.stored.failed
 	in.RunsAsOrphan = w.pods.runsAsOrphan
 	in.Values = w.node.valuesOf(p.templatePod())
-	in.OthersStarting = w.othersStarting(in.Now, func(e *entry) bool { return e.owner() == p.key })
+	in.Neighbours = neighbours{w, p.key, in.Now}
 	decision := workload.Decide(in)
 	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
+		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
+		w.agenda.record(podProgressed) // the history decides which SidecarSets its pods get
 		if decision.Failed && history.Failure.LogPath != "" {
 			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
 		}
@@ -393,7 +397,7 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	return out
 }
 
-// addContainers adds what the pod's revision is judged by: its own containers, without its sidecars.
+// addContainers adds what the pod's revision is judged by.
 func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod) {
 	if instance.desired != out.Pod || instance.pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 		return
@@ -401,6 +405,7 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 	out.UID = instance.pod.UID
 	out.Suspended = instance.suspended != nil
 	out.OnlyChange = !w.sidecars.onTrial(instance, "")
+	out.Sets, out.Sidecars = setNames(instance.sidecars), w.sidecars.unjudged(instance)
 	report := instance.containerReport(w.node)
 	for _, c := range ownContainers(instance.desired, instance.pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))

@@ -37,7 +37,12 @@ func (r *Report) Describe(name string) revision.Container {
 	out.Image = spec.Image
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
-	out.HasData = writesData(&r.Pod.Spec, spec)
+	for _, v := range r.Pod.Spec.Volumes {
+		if writesTo(spec, v.Name) {
+			out.HasData = out.HasData || pod.DurableVolumeKind(&v) != ""
+			out.HasScratch = out.HasScratch || v.EmptyDir != nil
+		}
+	}
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
 
@@ -195,11 +200,7 @@ func (r *Report) blocked(spec *corev1.Container) string {
 	return f.Message
 }
 
-// writesData reports whether a container can write to a volume that outlasts its pod.
-func writesData(spec *corev1.PodSpec, c *corev1.Container) bool {
-	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
-		writes := slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }) ||
-			slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
-		return writes && pod.DurableVolumeKind(&v) != ""
-	})
+func writesTo(c *corev1.Container, volume string) bool {
+	return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == volume && !m.ReadOnly }) ||
+		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == volume })
 }

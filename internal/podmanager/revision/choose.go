@@ -49,3 +49,14 @@ func (h *History) Pins(podName, template string, reached bool) pod.Pins {
 	}
 	return pins
 }
+
+// SidecarSets returns the sets that carry out the choice for a workload's pod, or nil if it gets those that select it.
+func (h *History) SidecarSets(podName, template string, reached bool) *SidecarSets {
+	switch i := h.find(template); {
+	case i >= 0 && (!reached || h.Choose(podName, reached) == UseGood):
+		return h.Good[i].Sets
+	case h.Failure != nil && h.Failure.Set != "" && slices.Contains(h.Held, podName):
+		return h.LastGood().Sets // migrated data holds the program, but not a new sidecar that has failed
+	}
+	return nil
+}

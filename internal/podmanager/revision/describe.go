@@ -2,6 +2,7 @@ package revision
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,6 +14,13 @@ func (j *judge) changes(failure *Failure) []string {
 	out := slices.Clone(failure.Changes)
 	good := j.LastGood()
 	for _, p := range j.pods(func(p *Pod) bool { return p.name() == failure.Pod }) {
+		gained, lost := good.Sets.Changes(p.Sets)
+		for _, name := range gained {
+			out = append(out, "SidecarSet "+name+" (added)")
+		}
+		for _, name := range lost {
+			out = append(out, "SidecarSet "+name+" (removed)")
+		}
 		for _, c := range p.Containers {
 			before := good.Containers[c.Name]
 			switch {
@@ -49,10 +57,8 @@ func (h *History) Published() *apps.RevisionFailure {
 	return &h.Failure.RevisionFailure
 }
 
-// Describe explains the failure: why, what differs, what the pods run, and how to go on. It does not claim that they serve.
-// restart is the command that retries the revision, or "".
-func (h *History) Describe(onFailure, restart string) string {
-	f := h.Failure
+// Summary says what has failed, and how.
+func (f *Failure) Summary() string {
 	cause := "pod " + f.Pod + " " + f.Cause
 	if f.Container != "" {
 		cause = "container " + f.Container + " of " + cause
@@ -60,6 +66,14 @@ func (h *History) Describe(onFailure, restart string) string {
 	if f.Pod == "" {
 		cause = "a pod " + f.Cause
 	}
+	return cause
+}
+
+// Describe explains the failure: why, what differs, what the pods run, and how to go on. It does not claim that they serve.
+// restart is the command that retries the revision, or "".
+func (h *History) Describe(onFailure, restart string) string {
+	f := h.Failure
+	cause := f.Summary()
 	if len(f.Changes) > 0 {
 		cause += "; changed: " + strings.Join(f.Changes, ", ")
 	}
@@ -95,9 +109,9 @@ func (h *History) EventReason() string {
 // ExcuseNote returns an addition for the status while exits do not count, or "".
 func (h *History) ExcuseNote() string {
 	if h.Evidence != nil {
-		for _, exits := range h.Evidence.Exits {
-			if exits.Excused {
-				return "; exits cause no rollback while other workloads or containers are starting"
+		for _, key := range slices.Sorted(maps.Keys(h.Evidence.Exits)) {
+			if excuse := h.Evidence.Exits[key].Excuse; excuse != "" {
+				return "; exits cause no rollback while " + excuse + " is starting"
 			}
 		}
 	}

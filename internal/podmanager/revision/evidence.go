@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -40,8 +41,8 @@ type exitCount struct {
 	Next uint32 `json:"next"`
 	// Reason describes the last exit that counted. It is cleared when the pod is available again.
 	Reason string `json:"reason,omitempty"`
-	// Excused means that it has exited while a possible dependency was starting.
-	Excused bool `json:"excused,omitempty"`
+	// Excuse names the possible dependency that was starting when it exited.
+	Excuse string `json:"excuse,omitempty"`
 }
 
 // reset forgets the evidence, except which exits have been seen. e may be nil.
@@ -74,9 +75,9 @@ func (j *judge) countExits() {
 	var all map[string]exitCount
 	for i := range j.in.Pods {
 		p := &j.in.Pods[i]
-		for _, c := range p.Containers {
+		for _, c := range j.judged(p) {
 			// Exits from before the release do not count, except those that have started it.
-			old := begins && !c.differs(j.LastGood().Containers[c.Name])
+			old := begins && !c.differs(j.LastGood().Containers[c.Name]) && !j.isAdded(c)
 			if exits := j.addExits(p, c, old); exits.Next > 0 {
 				if all == nil {
 					all = map[string]exitCount{}
@@ -97,9 +98,9 @@ func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 	for _, exit := range c.Exits {
 		switch {
 		case exit.Attempt < exits.Next, old, slices.Contains(j.Outdated, exit.ContainerID):
-		case exit.Killed && j.Proves(p): // for its load or its dependencies, which a rollback does not change
-		case exits.Excused, j.awaitsDependency(p, c): // the run after an excused one may have begun too early as well
-			exits.Of, exits.Excused = of, true
+		case exit.Killed && (j.Proves(p) || c.Set != "" && !j.isAdded(c)): // for its load or its dependencies, which a rollback does not change
+		case exits.Excuse != "", j.awaitsDependency(p, c): // the run after an excused one may have begun too early as well
+			exits.Of, exits.Excuse = of, cmp.Or(j.awaitedDependency(p, c), exits.Excuse)
 		default:
 			exits.Of, exits.Reason = of, exit.Reason
 			exits.Count++
@@ -113,35 +114,20 @@ func (j *judge) addExits(p *Pod, c Container, old bool) exitCount {
 func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 	inBackoff := len(c.Exits) > 0 && c.Exits[len(c.Exits)-1].ContainerID == c.ID
 	switch {
-	case exits.Reason == "" && !exits.Excused:
+	case exits.Reason == "" && exits.Excuse == "":
 	case j.available(p):
-		exits.Reason, exits.Excused = "", false
+		exits.Reason, exits.Excuse = "", ""
 		if j.Failure != nil && !j.onProbation() { // only a crash loop fails a revision that has served for long
 			exits.Count = 0
 		}
-	case !exits.Excused || !inBackoff:
+	case exits.Excuse == "" || !inBackoff:
 	case j.awaitsDependency(p, c):
 		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
 	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
 		j.Outdated = append(j.Outdated, c.ID)
-		exits.Excused = false
+		exits.Excuse = ""
 	}
 	return exits
-}
-
-// awaitsDependency reports whether something that is still starting may be the reason why a container exits.
-func (j *judge) awaitsDependency(p *Pod, c Container) bool {
-	// Another container of its pod is often unready because of the exits. That is an excuse only for a program that is
-	// known to work after exiting, or beside another new revision.
-	mayNeedSibling := j.LastGood().Containers[c.Name].Recovered || !p.OnlyChange
-	if mayNeedSibling && j.in.Now.Wall.Sub(c.SiblingStartingSince).Abs() < maxSiblingStart {
-		return true
-	}
-	release := j.Since.Add(-releaseWindow)
-	if j.Retries > 0 {
-		release = pod.Timestamp{} // Since is the time of the retry
-	}
-	return j.in.OthersStarting != nil && j.in.OthersStarting(release)
 }
 
 // findFailure returns why the revision of some pods has failed, or nil. One available pod outweighs all others.
@@ -152,7 +138,7 @@ func (j *judge) findFailure(pods []*Pod) *Failure {
 		return nil
 	}
 	for _, p := range pods {
-		for _, c := range p.Containers {
+		for _, c := range j.judged(p) {
 			switch exits := j.Evidence.Exits[exitKey(p, c)]; {
 			case p.Suspended:
 			case c.CreateError != "":
@@ -167,20 +153,20 @@ func (j *judge) findFailure(pods []*Pod) *Failure {
 
 // findOverdue returns a failure if pods have been starting for longer than the deadline.
 func (j *judge) findOverdue(pods []*Pod) *Failure {
-	starting := slices.DeleteFunc(slices.Clone(pods), func(p *Pod) bool { return !j.isStarting(p) })
-	j.runTimer(&j.Evidence.StartingSince, j.in.Deadline > 0 && len(starting) > 0)
+	starting := slices.DeleteFunc(slices.Clone(pods), func(p *Pod) bool { return !j.isStarting(p) || j.deadline(p) == 0 })
+	j.runTimer(&j.Evidence.StartingSince, len(starting) > 0)
 	if !j.DeadlineRuns() || slices.ContainsFunc(pods, (*Pod).ready) { // a ready pod may finish its minReadySeconds
 		return nil
 	}
 	for _, p := range starting {
 		var unready Container
-		if i := slices.IndexFunc(p.Containers, isUnready); i >= 0 {
-			unready = p.Containers[i]
+		if i := slices.IndexFunc(j.judged(p), isUnready); i >= 0 {
+			unready = j.judged(p)[i]
 		} else if !p.Down {
 			continue // it only finishes an update, such as by draining a slot
 		}
-		if j.confirmedAfter(p, j.Evidence.StartingSince, j.in.Deadline) {
-			failure := NewFailure(p.name(), unready, fmt.Sprintf("did not become ready within the progress deadline of %s", j.in.Deadline))
+		if j.confirmedAfter(p, j.Evidence.StartingSince, j.deadline(p)) {
+			failure := NewFailure(p.name(), unready, fmt.Sprintf("did not become ready within the progress deadline of %s", j.deadline(p)))
 			failure.Overdue = true
 			return failure
 		}
@@ -188,11 +174,21 @@ func (j *judge) findOverdue(pods []*Pod) *Failure {
 	return nil
 }
 
+// deadline returns how long a pod may take to start, zero for no limit. If it waits only for a sidecar, the deadline of
+// that set applies, unless the set is an old one and the workload has its own.
+func (j *judge) deadline(p *Pod) time.Duration {
+	all := j.judged(p)
+	if i := slices.IndexFunc(all, isUnready); i >= 0 && (j.isAdded(all[i]) || j.in.Deadline == 0) {
+		return all[i].Deadline
+	}
+	return j.in.Deadline
+}
+
 // isStarting reports whether time counts against a pod's revision. It does not while the pod waits for something else.
 func (j *judge) isStarting(p *Pod) bool {
-	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.Containers, is) }
+	has := func(is func(Container) bool) bool { return slices.ContainsFunc(j.judged(p), is) }
 	switch {
-	case p.Suspended, p.blocked() != "", has(func(c Container) bool { return c.Pulling }):
+	case p.Suspended, j.blocked(p) != "", has(func(c Container) bool { return c.Pulling }):
 		return false
 	case has(func(c Container) bool { return len(c.Exits) > 0 && j.awaitsDependency(p, c) }):
 		return false
@@ -211,7 +207,7 @@ func wasKilled(c Container) bool { return len(c.Exits) > 0 && c.Exits[len(c.Exit
 
 // findBlocked returns a failure that only postpones the revision, if a pod is down while it waits for something.
 func (j *judge) findBlocked(pods []*Pod) *Failure {
-	i := slices.IndexFunc(pods, func(p *Pod) bool { return p.blocked() != "" && !p.Suspended && !p.Surge })
+	i := slices.IndexFunc(pods, func(p *Pod) bool { return j.blocked(p) != "" && !p.Suspended && !p.Surge })
 	blocked := i >= 0 && j.in.OnFailure != apps.OnFailureHold
 	held, limit := len(j.Held) > 0, maxBlockedTime
 	if held { // only a Deployment's deadline overrides the rule for data
@@ -222,9 +218,20 @@ func (j *judge) findBlocked(pods []*Pod) *Failure {
 	if !blocked || !j.elapsed(j.Evidence.BlockedSince, limit) {
 		return nil
 	}
-	failure := NewFailure(pods[i].name(), Container{}, "cannot start: "+pods[i].blocked())
+	failure := NewFailure(pods[i].name(), Container{}, "cannot start: "+j.blocked(pods[i]))
 	failure.Waiting, failure.Overdue = true, held
 	return failure
+}
+
+// blocked returns what a pod waits for, or "".
+func (j *judge) blocked(p *Pod) (why string) {
+	if p.Unadmitted {
+		return "the node has not admitted it"
+	}
+	for _, c := range j.judged(p) {
+		why = cmp.Or(why, c.Blocked)
+	}
+	return why
 }
 
 // runTimer starts or stops a timer. A reboot starts it again, because downtime of the node says nothing about a revision.
@@ -244,5 +251,7 @@ func (j *judge) confirmedAfter(p *Pod, since pod.Timestamp, period time.Duration
 
 // NewFailure returns the failure of a container, or of the whole pod if c is zero.
 func NewFailure(podName string, c Container, cause string) *Failure {
-	return &Failure{RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause}, LogPath: c.LogPath}
+	return &Failure{
+		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause}, Set: c.Set, LogPath: c.LogPath,
+	}
 }

@@ -28,7 +28,7 @@ type fakeNode struct {
 	requeue  minready.Requeue
 	a, b     *revision.Pod
 	attempts uint32
-	// runtimeDown stops the inspections, and dependencyStarting is the result of OthersStarting.
+	// runtimeDown stops the inspections, and dependencyStarting makes a neighbour start.
 	runtimeDown, dependencyStarting bool
 }
 
@@ -44,7 +44,7 @@ func firstInstall(t *testing.T) *fakeNode {
 		Desired: revision.Desired{Template: "v1", Values: inputs("", "1")}, Deadline: deadline,
 		Now: pod.Timestamp{Wall: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 	}}
-	n.OthersStarting = func(pod.Timestamp) bool { return n.dependencyStarting }
+	n.Neighbours = n
 	for _, name := range []string{"a", "b"} {
 		n.Pods = append(n.Pods, revision.Pod{
 			Readiness: minready.Readiness{Pod: types.NamespacedName{Name: name}}, UID: types.UID(name), MinReady: minReady,
@@ -155,3 +155,13 @@ func (n *fakeNode) outcome() string {
 func (n *fakeNode) pins(p *revision.Pod) pod.Pins {
 	return n.history.Pins(p.Pod.Name, p.Template, p.Reached)
 }
+
+func (n *fakeNode) Starting(pod.Timestamp) string {
+	if n.dependencyStarting {
+		return "pod default/db-0"
+	}
+	return ""
+}
+
+func (n *fakeNode) Suspects(*revision.Pod, pod.Timestamp) []string { return nil }
+func (n *fakeNode) Version(string) string                          { return "" }

@@ -33,6 +33,10 @@ func (j *judge) promote(p *Pod) {
 		j.Good[i].HadSuccessor = true
 	}
 	good := Revision{Template: p.Template, Containers: j.withStartsOf(p, nil)}
+	if last := j.LastGood(); last.Template == p.Template { // the other pods stay as they are
+		good.Sets = last.Sets
+	}
+	good.Sets = good.Sets.with(p.Sets)
 	j.Good = append(j.Good, good)
 	for _, other := range j.pods(func(other *Pod) bool { return other.Template == p.Template }) {
 		for _, c := range other.Containers {
@@ -77,7 +81,7 @@ func (j *judge) withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	return out
 }
 
-func (j *judge) onProbation() bool { return !j.Probation.Since.IsZero() && len(j.Good) > 1 }
+func (h *History) onProbation() bool { return !h.Probation.Since.IsZero() && len(h.Good) > 1 }
 
 // trackProbation starts the probation again whenever another pod gets the last good revision, and drops the revisions that
 // are no longer needed.

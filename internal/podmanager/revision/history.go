@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -40,11 +42,18 @@ type Desired struct {
 	Values   pod.Inputs `json:"values,omitzero"`
 }
 
+// ID changes with every edit of the revision.
+func (d Desired) ID() string {
+	return d.Template + " " + d.Values.ValuesHash + " " + d.Values.SecretsHash
+}
+
 // Revision is a good revision.
 type Revision struct {
 	// Template is the ID of the template, which the workload or SidecarSet stores.
 	Template   string           `json:"template"`
 	Containers map[string]Start `json:"containers,omitempty"`
+	// Sets is nil in the revision of a SidecarSet, and until the pods of an earlier release have been ready.
+	Sets *SidecarSets `json:"sidecarSets,omitempty"`
 	// Adopted means that an earlier release of nodelet started it, and stored no values.
 	Adopted bool `json:"adopted,omitempty"`
 	// Mounted has later ConfigMap versions that its running containers have been shown and may have reloaded. Those
@@ -89,6 +98,14 @@ type Failure struct {
 	Overdue bool `json:"overdue,omitempty"`
 	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
 	Waiting bool `json:"waiting,omitempty"`
+	// Set names the SidecarSet of the container, if a workload's revision has failed by a sidecar.
+	Set string `json:"sidecarSet,omitempty"`
+	// Suspects has the versions of the neighbours that may be the real cause. An edit of one retries the revision.
+	Suspects map[string]string `json:"suspects,omitempty"`
+	// Tainted lists the pods in which the revision could write to an emptyDir. ReplaceTainted means that the restored
+	// revision has failed too, perhaps because of those files.
+	Tainted        []types.UID `json:"tainted,omitempty"`
+	ReplaceTainted bool        `json:"replaceTainted,omitempty"`
 	// LogPath is the file from which the pod manager fills Log.
 	LogPath string `json:"-"`
 }
@@ -125,14 +142,15 @@ func (h *History) InputsOf(template, container string) pod.Inputs {
 // Proves reports whether a pod runs a good revision, though not necessarily the last one.
 func (h *History) Proves(p *Pod) bool {
 	i := h.find(p.Template)
-	return i >= 0 && !slices.ContainsFunc(p.Containers, func(c Container) bool {
+	return i >= 0 && h.Good[i].Sets.Covers(p.Sets) && !slices.ContainsFunc(p.Containers, func(c Container) bool {
 		return c.differs(h.Good[i].Containers[c.Name]) && !slices.Contains(h.Earlier, c.ID)
 	})
 }
 
 // runs reports whether a pod runs exactly this revision.
 func (p *Pod) runs(r Revision) bool {
-	return p.Template == r.Template && !slices.ContainsFunc(p.Containers, func(c Container) bool { return c.differs(r.Containers[c.Name]) })
+	return p.Template == r.Template && r.Sets.Covers(p.Sets) &&
+		!slices.ContainsFunc(p.Containers, func(c Container) bool { return c.differs(r.Containers[c.Name]) })
 }
 
 // IsSettled reports whether all pods simply follow the manifests, so that none has pins.
@@ -147,6 +165,14 @@ func (h *History) IsOnTrial(podName string) bool { return slices.Contains(h.OnTr
 // IsUnproven reports whether a pod is on trial, or part of a first install that has not been available.
 func (h *History) IsUnproven(podName string) bool {
 	return len(h.Good) == 0 || h.IsOnTrial(podName)
+}
+
+// CanFail reports whether the exits of a pod's containers count against a revision that has a predecessor.
+func (h *History) CanFail(podName string) bool { return h.IsOnTrial(podName) || h.onProbation() }
+
+// MustReplace reports whether a pod has to be replaced, to get rid of the files that the failed revision has left.
+func (h *History) MustReplace(uid types.UID) bool {
+	return h.Failure != nil && h.Failure.ReplaceTainted && slices.Contains(h.Failure.Tainted, uid)
 }
 
 // IsFailing reports whether the desired revision has failed in this boot, or is being retried without an edit.

@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"cmp"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -24,10 +23,9 @@ type Input struct {
 	Deadline         time.Duration
 	DeadlineRestores bool
 
-	// OthersStarting reports whether a pod of another workload that got its version after the given time, or since the
-	// agent started, is still starting. It visits all pods, so it is called only after an exit. It may be nil.
-	OthersStarting func(since pod.Timestamp) bool
-	Now            pod.Timestamp
+	// Neighbours may be nil.
+	Neighbours Neighbours
+	Now        pod.Timestamp
 }
 
 // Pod is the state of one pod with regard to one workload or SidecarSet.
@@ -48,6 +46,8 @@ type Pod struct {
 	Unadmitted bool
 	// Surge marks an extra pod, which takes nothing down while it waits.
 	Surge bool
+	// Irreplaceable marks a bare Pod with an emptyDir of its own, whose files are meant to outlast every update.
+	Irreplaceable bool
 	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
 	// revision can also break the containers of another, or add a readiness gate.
 	OnlyChange bool
@@ -55,12 +55,19 @@ type Pod struct {
 	HotFailure *Failure
 	// Containers are those of the workload or the SidecarSet.
 	Containers []Container
+	// Sets names the SidecarSets in a workload's pod, and is nil if they are unknown. Sidecars has the containers of those
+	// that have no revision of their own to fail.
+	Sets     []string
+	Sidecars []Container
 }
 
 // Container is the state of one container. It describes only instances that have the container's current spec.
 type Container struct {
 	// Name is the name in the template, and NameInPod differs from it for a slot of a hot upgrade.
 	Name, NameInPod string
+	// Set and Deadline are the name and the progress deadline of its SidecarSet, for one of [Pod.Sidecars].
+	Set      string
+	Deadline time.Duration
 	// ID is that of the latest instance, or "". Start is what it started from or, if the container cannot be created, what
 	// the next one would start from.
 	ID string
@@ -71,8 +78,8 @@ type Container struct {
 	Assumed pod.Inputs
 
 	// Init marks a regular init container, which is Ready when it has completed. HasData means that the container can
-	// write to a claim or a host path.
-	Init, HasData bool
+	// write to a claim or a host path, and HasScratch to an emptyDir.
+	Init, HasData, HasScratch bool
 	// Started means that an instance has run in the pod's present sandbox. Pulling means that the first is being prepared.
 	Started, Pulling, Ready bool
 	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
@@ -101,14 +108,3 @@ type Exit struct {
 
 func (p *Pod) name() string { return p.Pod.Name }
 func (p *Pod) ready() bool  { return !p.ReadySince.IsZero() }
-
-// blocked returns why a container of the pod is blocked, or "".
-func (p *Pod) blocked() (why string) {
-	if p.Unadmitted {
-		return "the node has not admitted it"
-	}
-	for _, c := range p.Containers {
-		why = cmp.Or(why, c.Blocked)
-	}
-	return why
-}

@@ -40,11 +40,17 @@ func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 	if slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		return j.Verdict // a pod may have become available while the agent was down
 	}
+	if j.SuspectEdited(in.Neighbours) {
+		j.Retries = 0
+		j.beginTrial(in.Now)
+	}
+
 	// Step 1: An available pod makes its revision the last good one.
 	j.recordAvailablePods()
 	if len(j.Good) == 0 {
 		return j.Verdict
 	}
+	j.recordSidecarSets()
 	j.trackProbation()
 
 	// Step 2: Collect the evidence.
@@ -107,8 +113,12 @@ func (j *judge) judgeFallback() {
 		return
 	}
 	restored := j.pods(j.runsLastGood)
-	switch {
-	case cmp.Or(j.findFailure(restored), j.findBlocked(restored)) == nil, slices.ContainsFunc(restored, (*Pod).ready):
+	tainted := slices.ContainsFunc(restored, func(p *Pod) bool { return slices.Contains(j.Failure.Tainted, p.UID) })
+	switch failure := cmp.Or(j.findFailure(restored), j.findBlocked(restored)); {
+	case failure == nil, slices.ContainsFunc(restored, (*Pod).ready):
+	case tainted && !failure.Waiting && !j.Evidence.WasAvailable && !j.Failure.ReplaceTainted:
+		j.Failure.ReplaceTainted = true
+		j.Evidence.reset()
 	case j.onProbation() && (j.Retries > 0 || j.Evidence.WasAvailable): // it crashes late, or neither has worked in its turn
 		j.revokeLastGood()
 	default: // the good revision fails too, so the change may not be the cause
@@ -122,6 +132,15 @@ func (j *judge) fail(failure *Failure) {
 	}
 	failure.At = j.in.Now
 	failure.Changes = j.changes(failure)
+	failure.Suspects = j.suspects(failure)
+	for _, p := range j.pods(func(p *Pod) bool { return j.onTrial(p) || p.HotFailure != nil }) {
+		if !p.Irreplaceable && slices.ContainsFunc(j.judged(p), func(c Container) bool { return c.HasScratch }) {
+			failure.Tainted = append(failure.Tainted, p.UID)
+		}
+	}
+	if j.in.OnFailure == apps.OnFailureHold {
+		failure.Set = "" // not even the set is removed
+	}
 	j.Failure = failure
 	j.Failed = true
 	if j.findHeld(); len(j.Held) == 0 {
@@ -171,10 +190,10 @@ func (j *judge) findOutdated() {
 	var outdated, earlier []string
 	for i := range j.in.Pods {
 		p := &j.in.Pods[i]
-		for _, c := range p.Containers {
+		for _, c := range j.judged(p) {
 			switch {
 			case c.ID == "":
-			case slices.Contains(j.Outdated, c.ID), !j.Proves(p) && j.isOutdated(p, c):
+			case slices.Contains(j.Outdated, c.ID), c.Set == "" && !j.Proves(p) && j.isOutdated(p, c):
 				outdated = append(outdated, c.ID)
 			case slices.Contains(j.Earlier, c.ID):
 				earlier = append(earlier, c.ID)

@@ -10,9 +10,11 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -37,9 +39,8 @@ type Input struct {
 	Now               pod.Timestamp
 
 	// These may be nil. Values returns today's values of a pod's containers.
-	Values func(*corev1.Pod) pod.Inputs `json:"-"`
-	// OthersStarting is [revision.Input.OthersStarting].
-	OthersStarting func(since pod.Timestamp) bool `json:"-"`
+	Values     func(*corev1.Pod) pod.Inputs `json:"-"`
+	Neighbours revision.Neighbours          `json:"-"`
 	// GroupExists reports whether a group without pods may get some again.
 	GroupExists func(key string) bool `json:"-"`
 	// Spare returns how many more pods of a pod's workload may be taken down. limited is false if this one is down already,
@@ -102,7 +103,9 @@ type decider struct {
 	verified  map[content]bool              // cached
 	// awaitsGoodRevision means that a ready pod has yet to make its revision good.
 	awaitsGoodRevision bool
-	out                Decision
+	// workloadFailure is that of a workload which has gone back to running without the set.
+	workloadFailure *apps.RevisionFailure
+	out             Decision
 }
 
 func newDecider(in Input, latest Revision) *decider {
@@ -170,6 +173,9 @@ func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
 
 // syncUninjected handles a pod that was running before the set was created.
 func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
+	if p.Excluded != nil {
+		return d.syncExcluded(p)
+	}
 	if d.options.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
 		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: p.key(), State: StateNotInjected})
 		return RolloutPod{}, false
@@ -187,10 +193,22 @@ func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
 	return out, true
 }
 
+// syncExcluded handles a pod whose workload keeps the set out. A failure uses up maxUnavailable, so that it does not spread.
+func (d *decider) syncExcluded(p *PodState) (out RolloutPod, counts bool) {
+	status := PodUpdateStatus{Key: p.key(), State: StateNotInjected, Error: p.Excluded.Reason}
+	out = newRolloutPod(p)
+	if p.Excluded.Failure != nil {
+		status.State, out.RolledBack = StateRolledBack, true
+		d.workloadFailure = p.Excluded.Failure
+	}
+	d.out.PodStatuses = append(d.out.PodStatuses, status)
+	return out, out.RolledBack
+}
+
 // removeSidecars removes the sidecars from a pod that the set no longer manages, if its delete policy requires that.
 func (d *decider) removeSidecars(p *PodState) {
 	busy := d.hasUpdate[p.key()] || hotUpgrading(*p.Injection)
-	if d.optionsFor(p).OnDelete == kruise.DeleteRemove && !busy {
+	if d.optionsFor(p).OnDelete == kruise.DeleteRemove && !busy && !p.Required {
 		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
 		d.addPodUpdate(p, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}

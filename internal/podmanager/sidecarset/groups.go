@@ -82,16 +82,39 @@ func (g Groups) declare(latest string, now pod.Timestamp) Groups {
 }
 
 // Pins returns the pins for the containers that a set has injected into a pod. today is the result of ConfigHashesFor.
-func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, revisions RevisionIndex) (out pod.Pins) {
+func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, revisions RevisionIndex) pod.Pins {
 	latest, _ := h.Latest()
 	group := latest.Groups.historyFor(p)
-	if group.IsSettled() && len(today) == 0 || revisions.Of(inj.Revision) == nil {
-		return out
+	if group.IsSettled() && len(today) == 0 {
+		return pod.Pins{}
 	}
 	d := newDecider(Input{Revisions: revisions}, latest)
 	state := &PodState{Injection: &inj, ConfigHashes: today}
-	pinsOf := func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, d.isReached(state, r)) }
+	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, d.isReached(state, r)) })
+}
 
+// RetainedPins is Pins for a pod that the set no longer selects, but whose workload requires it.
+func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions RevisionIndex) pod.Pins {
+	latest, _ := h.Latest()
+	group := revision.History{Good: latest.Groups.historyFor(p).Good} // nothing judges the group any more
+	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, false) })
+}
+
+// Retained returns the revision for such a pod: the last good one. The history must not be empty.
+func (h History) Retained(p *corev1.Pod) Version {
+	chosen := h[len(h)-1]
+	group := chosen.Groups.historyFor(p)
+	if at := h.index(group.LastGood().Template); at >= 0 {
+		chosen = h[at]
+	}
+	return Version{Set: chosen.Set, Revision: chosen.Name}
+}
+
+// pins gives each container of an injection the pin of its own revision, because the slots of a hot upgrade differ.
+func (index RevisionIndex) pins(inj pod.Injection, pinsOf func(pod.SidecarRevision) pod.Pins) (out pod.Pins) {
+	if index.Of(inj.Revision) == nil {
+		return out
+	}
 	whole := pinsOf(inj.Revision)
 	out.Mounted = whole.Mounted
 	if !hotUpgrading(inj) { // otherwise the old slot serves, and the state machine replaces containers
@@ -104,7 +127,7 @@ func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, 
 			out.Mounted = out.Mounted.Or(pins.Mounted)
 		}
 	}
-	for _, name := range d.judgedNames(inj) {
+	for _, name := range index.judgedNames(inj) {
 		slots, hot := inj.HotUpgrades[name]
 		if !hot {
 			add(name, name, whole)

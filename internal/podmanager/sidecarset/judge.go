@@ -54,11 +54,11 @@ func runsForever(p *corev1.Pod) bool {
 
 func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	in := revision.Input{
-		Desired:        revision.Desired{Template: d.latest.Name, Values: d.desiredValues(members[0].Pod)},
-		OnFailure:      d.options.OnFailure,
-		Deadline:       d.options.Deadline,
-		OthersStarting: d.OthersStarting,
-		Now:            d.Now,
+		Desired:    revision.Desired{Template: d.latest.Name, Values: d.desiredValues(members[0].Pod)},
+		OnFailure:  d.options.OnFailure,
+		Deadline:   d.options.Deadline,
+		Neighbours: d.Neighbours,
+		Now:        d.Now,
 	}
 	for _, p := range members {
 		in.Pods = append(in.Pods, d.podToJudge(p))
@@ -86,12 +86,17 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	return verdict
 }
 
-// desiredValues returns today's values of the latest revision in a pod, whose volumes a sidecar can mount.
+// desiredValues returns today's values of the latest revision in a pod.
 func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 	if d.Values == nil {
 		return pod.Inputs{}
 	}
-	set := &d.latest.Set.Spec
+	return d.Values(OnlySidecars(d.latest.Set, p))
+}
+
+// OnlySidecars returns a pod that reads the same values as the sidecars of a set in p, whose volumes they can mount.
+func OnlySidecars(of *kruise.SidecarSet, p *corev1.Pod) *corev1.Pod {
+	set := &of.Spec
 	sidecars := &corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: corev1.PodSpec{Volumes: slices.Concat(p.Spec.Volumes, set.Volumes)}}
 	in := injector{declared: p}
 	for _, c := range slices.Concat(set.InitContainers, set.Containers) {
@@ -100,7 +105,7 @@ func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 		built.Env = append(built.Env, in.transferredEnv(&c)...)
 		sidecars.Spec.Containers = append(sidecars.Spec.Containers, *built)
 	}
-	return d.Values(sidecars)
+	return sidecars
 }
 
 // firstHistory returns the history of a new group, or of one that an earlier release has injected.
@@ -126,28 +131,22 @@ func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revisio
 func (d *decider) podToJudge(p *PodState) revision.Pod {
 	inj := *p.Injection
 	out := revision.Pod{
-		Readiness:  minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
-		MinReady:   max(d.options.MinReady, d.StabilizationPeriod),
-		Down:       !p.Ready,
-		UID:        p.UID,
-		Template:   inj.Revision.Name,
-		Reached:    d.isReached(p, inj.Revision),
-		Unobserved: p.InspectedAt.IsZero(),
-		Suspended:  p.Suspended,
-		Surge:      pod.IsSurge(p.Pod),
+		Readiness:     minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
+		MinReady:      max(d.options.MinReady, d.StabilizationPeriod),
+		Down:          !p.Ready,
+		UID:           p.UID,
+		Template:      inj.Revision.Name,
+		Reached:       d.isReached(p, inj.Revision),
+		Unobserved:    p.InspectedAt.IsZero(),
+		Suspended:     p.Suspended,
+		Surge:         pod.IsSurge(p.Pod),
+		Containers:    d.Revisions.Describe(inj, p.Describe),
+		Irreplaceable: !pod.FromWorkload(p.Pod) && slices.ContainsFunc(p.Pod.Spec.Volumes, isEmptyDir),
 		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
 		OnlyChange: p.OnlyChange && p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
 	}
 	readySince := p.Since
-	for _, name := range d.judgedNames(inj) {
-		nameInPod := name
-		if slots, hot := inj.HotUpgrades[name]; hot {
-			nameInPod = kruise.SlotNames(name)[slots.Working()]
-		}
-		c := p.Describe(nameInPod)
-		c.Name = name
-		c.ConfigHash = inj.Revision.ConfigHashes[name]
-		out.Containers = append(out.Containers, c)
+	for _, c := range out.Containers {
 		readySince = pod.Latest(readySince, c.RunningSince) // a quick restart may never show in the condition
 	}
 	if p.StatusCurrent && p.Ready && stayedReady(inj) && !hotUpgrading(inj) && d.runsCurrentSpec(p, inj) {
@@ -159,10 +158,27 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 	return out
 }
 
+func isEmptyDir(v corev1.Volume) bool { return v.EmptyDir != nil }
+
+// Describe returns the state of the containers that a pod has from a set, without the idle slots.
+func (index RevisionIndex) Describe(inj pod.Injection, describe func(string) revision.Container) (out []revision.Container) {
+	for _, name := range index.judgedNames(inj) {
+		nameInPod := name
+		if slots, hot := inj.HotUpgrades[name]; hot {
+			nameInPod = kruise.SlotNames(name)[slots.Working()]
+		}
+		c := describe(nameInPod)
+		c.Name = name
+		c.ConfigHash = inj.Revision.ConfigHashes[name]
+		out = append(out, c)
+	}
+	return out
+}
+
 // judgedNames returns the set's names for the containers that a pod has from its revision. An update does not replace
 // regular init containers.
-func (d *decider) judgedNames(inj pod.Injection) (names []string) {
-	set := d.Revisions.Of(inj.Revision)
+func (index RevisionIndex) judgedNames(inj pod.Injection) (names []string) {
+	set := index.Of(inj.Revision)
 	for _, c := range set.Spec.InitContainers {
 		if !kruise.IsNative(c) && inj.Base.Name == inj.Revision.Name && !inj.IntoRunningPod {
 			names = append(names, c.Name)

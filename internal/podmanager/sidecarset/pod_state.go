@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
@@ -31,6 +32,10 @@ type PodState struct {
 	ConfigHashes pod.ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
+	// Required and Excluded override the selectors while the pod keeps a good revision of its workload, which ran with or
+	// without the set.
+	Required bool
+	Excluded *Exclusion
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
 	// OnlyChange is [revision.Pod.OnlyChange].
@@ -45,6 +50,13 @@ type PodState struct {
 	Since    time.Time
 	Restarts int32
 	Created  time.Time
+}
+
+// Exclusion is why a pod that a set selects runs without it.
+type Exclusion struct {
+	Reason string
+	// Failure is set if the pod's workload has failed with the set.
+	Failure *apps.RevisionFailure
 }
 
 // ContainerState is the observed state of one container.

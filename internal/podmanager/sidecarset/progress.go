@@ -64,7 +64,7 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 
 // progressAt describes a rollout in terms of the pod that failed or that blocks it.
 func (d *decider) progressAt(state string, status PodUpdateStatus, message string) Progress {
-	out := Progress{State: state, Message: message, Pod: status.Key}
+	out := Progress{State: state, Message: message, Pod: status.Key, Failure: d.workloadFailure}
 	switch {
 	case state == stateStopped:
 		out.State = StateOld

@@ -42,8 +42,8 @@ func (r *reconciler) deadlineExceeded() bool {
 		if rep.Unobserved {
 			return false // it may have become available while the agent was down
 		}
-		if rep.available && r.updated(rep) && lastProgress.Before(rep.ReadySince) {
-			lastProgress = rep.ReadySince
+		if availableSince := rep.ReadySince.Add(r.minReady); rep.available && r.updated(rep) && lastProgress.Before(availableSince) {
+			lastProgress = availableSince
 		}
 	}
 	deadline := lastProgress.Add(r.deadline)

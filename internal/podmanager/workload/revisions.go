@@ -45,12 +45,12 @@ func (r *reconciler) judgeRevisions() {
 
 func (r *reconciler) judgeInput() revision.Input {
 	in := revision.Input{
-		Desired:        revision.Desired{Template: r.declared.id, Values: r.in.Values},
-		Pods:           r.podsToJudge(),
-		Retain:         r.current.id,
-		OnFailure:      r.onFailure(),
-		OthersStarting: r.in.OthersStarting,
-		Now:            r.in.Now,
+		Desired:    revision.Desired{Template: r.declared.id, Values: r.in.Values},
+		Pods:       r.podsToJudge(),
+		Retain:     r.current.id,
+		OnFailure:  r.onFailure(),
+		Neighbours: r.in.Neighbours,
+		Now:        r.in.Now,
 	}
 	switch apps.KindOf(r.in.Workload) {
 	case "Deployment":
@@ -96,6 +96,8 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			OnlyChange: rep.OnlyChange,
 			Unadmitted: rep.AwaitsAdmission && !awaitsOldPods,
 			Containers: rep.Containers,
+			Sets:       rep.Sets,
+			Sidecars:   rep.Sidecars,
 		}
 		if rep.RunsCurrentSpec {
 			p.ReadySince = rep.ReadySince
@@ -209,6 +211,15 @@ func (r *Rollout) Pins(p *corev1.Pod) pod.Pins {
 	}
 	id := RevisionOf(p)
 	return r.History.Pins(p.Name, id, id == r.History.Desired.Template)
+}
+
+// SidecarSets returns the sets of the revision that a pod starts from, or nil if it gets those that select it.
+func (r *Rollout) SidecarSets(p *corev1.Pod) *revision.SidecarSets {
+	if r.History.IsSettled() {
+		return nil
+	}
+	id := RevisionOf(p)
+	return r.History.SidecarSets(p.Name, id, id == r.History.Desired.Template)
 }
 
 // describeFailure explains why the pods do not run the declared revision.

@@ -49,7 +49,8 @@ type OwnedPod struct {
 	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
 	UID                   types.UID
 	Suspended, OnlyChange bool
-	Containers            []revision.Container
+	Containers, Sidecars  []revision.Container
+	Sets                  []string
 }
 
 // SamePods reports whether a decision would be the same for two sets of pods.
@@ -78,8 +79,8 @@ type Input struct {
 	PodNameSuffix string
 	// Values are those that the declared template reads today.
 	Values pod.Inputs
-	// OthersStarting is [revision.Input.OthersStarting].
-	OthersStarting func(since pod.Timestamp) bool
+	// Neighbours may be nil.
+	Neighbours revision.Neighbours
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
 	ConfigHash pod.ConfigHashFunc
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".

@@ -1,0 +1,113 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// setNeighbour declares a second Deployment, db, with one pod. edit may be nil.
+func (r *rolloutFixture) setNeighbour(image string, edit func(*corev1.Container)) {
+	db := deploymentOf(1, image).(*appsv1.Deployment)
+	db.ObjectMeta = metaOf("db")
+	db.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+	if edit != nil {
+		edit(&db.Spec.Template.Spec.Containers[0])
+	}
+	r.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
+}
+
+// serveIf returns a program that exits at once unless a condition holds.
+func serveIf(works func(*fakecri.Process) bool) fakecri.Program {
+	return func(ctx context.Context, p *fakecri.Process) int {
+		if !works(p) {
+			return 1
+		}
+		select {
+		case <-ctx.Done():
+		case <-p.Terminated():
+		}
+		return 0
+	}
+}
+
+func TestReleaseIsRetriedWhenItsFailedDependencyIsFixed(t *testing.T) {
+	for name, setDependency := range map[string]func(r *rolloutFixture, image string){
+		"sidecar": func(r *rolloutFixture, image string) { r.setSidecarSet("logs", coldUpgradeSpec(image)) },
+		"backend": func(r *rolloutFixture, image string) { r.setNeighbour(image, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var fixed atomic.Bool
+			programs := map[string]fakecri.Program{"app:2": serveIf(func(*fakecri.Process) bool { return fixed.Load() })}
+			withRecreatedPod(t, programs, func(r *rolloutFixture) {
+				setDependency(r, "log:1")
+				r.apply()
+				setDependency(r, "app:bad")
+				r.applyImage("2")
+				r.advance(time.Minute)
+				r.reboot()
+				require.Equal(r, apps.ReasonRolledBack, r.rollout("web").Reason)
+
+				fixed.Store(true)
+				setDependency(r, "log:2")
+				r.applyFor(time.Minute)
+				require.Equal(r, apps.ReasonAvailable, r.rollout("web").Reason)
+				require.Contains(r, r.images("web-0"), "main=app:2")
+			})
+		})
+	}
+}
+
+func TestEditOfHealthyNeighbourRetriesNothing(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.setNeighbour("log:1", nil)
+		r.setSidecarSet("logs", coldUpgradeSpec("log:1"))
+		r.apply()
+		r.setNeighbour("log:2", nil)
+		r.applyImage("bad")
+		r.setNeighbour("log:3", nil)
+		r.setSidecarSet("logs", coldUpgradeSpec("log:3"))
+		require.Empty(r, r.apply())
+	})
+}
+
+func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
+	for name, setImage := range map[string]func(r *rolloutFixture, image string){
+		"sidecar": func(r *rolloutFixture, image string) {
+			r.setSidecarSet("logs", "selector: {matchLabels: {app: web}}\nvolumes: [{name: run, emptyDir: {}}]\n"+
+				"containers: [{name: log, image: '"+image+"', volumeMounts: [{name: run, mountPath: /run}]}]")
+		},
+		"application": func(r *rolloutFixture, image string) {
+			r.web.Spec.Strategy = deploymentOf(1, "").(*appsv1.Deployment).Spec.Strategy
+			r.setMaxUnavailable(1)
+			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "run"}}
+			r.mainContainer().Image, r.mainContainer().VolumeMounts = image, []corev1.VolumeMount{{Name: "run", MountPath: "/run"}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var damaged sync.Map // by pod UID
+			programs := map[string]fakecri.Program{
+				"cache:1": serveIf(func(p *fakecri.Process) bool { _, is := damaged.Load(p.UID); return !is }),
+				"cache:2": serveIf(func(p *fakecri.Process) bool { damaged.Store(p.UID, true); return false }),
+			}
+			withRecreatedPod(t, programs, func(r *rolloutFixture) {
+				setImage(r, "cache:1")
+				r.apply()
+				setImage(r, "cache:2")
+				r.applyFor(45 * time.Second)
+				require.Contains(r, r.images("web-0"), "cache:1")
+				require.True(r, r.ready("web-0"))
+			})
+		})
+	}
+}

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+const (
+	injectExisting = "nodelet.dev/existing-pods: Inject"
+	removeOnDelete = "nodelet.dev/on-delete: Remove"
+)
+
+// withRecreatedPod runs a test on a Deployment whose only pod is replaced by every release, and selected by coldUpgradeSpec.
+func withRecreatedPod(t *testing.T, programs map[string]fakecri.Program, test func(r *rolloutFixture)) {
+	t.Helper()
+	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		test(r)
+	})
+}
+
+func (r *rolloutFixture) setSidecarSet(name, spec string, annotations ...string) {
+	r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet(name, spec, annotations...)}
+}
+
+// expectPod requires that the pod is ready with the given containers, also after a reboot.
+func (r *rolloutFixture) expectPod(reason, images string) {
+	r.Helper()
+	for _, disturb := range []func(){func() {}, r.reboot} {
+		disturb()
+		workloads := r.a.Status(r.Context()).Workloads
+		status := workloads[len(workloads)-1].Status
+		require.Equal(r, images, r.images("web-0"), status.Message)
+		require.True(r, r.ready("web-0"), status.Message)
+		require.Equal(r, reason, status.Reason, status.Message)
+	}
+}
+
+func TestRestoredPodGetsTheSidecarSetsThatItHad(t *testing.T) {
+	for name, c := range map[string]struct {
+		release   func(r *rolloutFixture)
+		corrected string
+	}{
+		"deleted": {func(r *rolloutFixture) { r.set.SidecarSets = nil }, "main=app:2"},
+		"renamed": {func(r *rolloutFixture) { r.setSidecarSet("other", coldUpgradeSpec("log:2")) }, "log=log:2 main=app:2"},
+		"other selector": {func(r *rolloutFixture) {
+			r.web.Spec.Template.Labels = map[string]string{"app": "next"}
+			r.setSidecarSet("logs", "selector: {matchLabels: {app: next}}\ncontainers: [{name: log, image: 'log:2'}]", removeOnDelete)
+		}, "log=log:2 main=app:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRecreatedPod(t, nil, func(r *rolloutFixture) {
+				r.setSidecarSet("logs", coldUpgradeSpec("log:1"), removeOnDelete)
+				r.apply()
+				c.release(r)
+				r.applyImage("bad")
+				r.expectPod(apps.ReasonRolledBack, "log=log:1 main=app:1")
+				r.applyImage("2")
+				r.expectPod(apps.ReasonAvailable, c.corrected)
+			})
+		})
+	}
+}
+
+func TestNewSidecarSetIsATrialOfTheWorkload(t *testing.T) {
+	const neverReady = "selector: {matchLabels: {app: web}}\n" +
+		"containers: [{name: log, image: 'log:1', readinessProbe: {exec: {command: ['false']}}}]"
+	for name, c := range map[string]struct{ spec, app string }{
+		"crashes in a running pod":       {coldUpgradeSpec("app:bad"), "1"},
+		"crashes with a good release":    {coldUpgradeSpec("app:bad"), "2"},
+		"stays unready in a running pod": {neverReady, "1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRecreatedPod(t, nil, func(r *rolloutFixture) {
+				r.apply()
+				before := r.containerID("web-0", "main")
+				r.setSidecarSet("logs", c.spec, injectExisting, `nodelet.dev/progress-deadline-seconds: "20"`)
+				r.applyImage(c.app)
+				require.Equal(r, c.app == "1", before == r.containerID("web-0", "main"), "only a release restarts the application")
+				r.expectPod(apps.ReasonRolledBack, "main=app:1")
+				require.Equal(r, sidecarset.StateRolledBack, r.rollout("logs").Reason)
+
+				r.setSidecarSet("logs", coldUpgradeSpec("log:2"), injectExisting)
+				r.apply()
+				r.expectPod(apps.ReasonAvailable, "log=log:2 main=app:"+c.app)
+			})
+		})
+	}
+}
+
+func TestReleaseAnswersForTheUnchangedSidecarThatItBreaks(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.mainContainer().Image = "log:1"
+		r.setSidecarSet("proxy", "selector: {matchLabels: {app: web}}\n"+
+			"containers: [{name: proxy, image: 'app:1', transferEnv: [{sourceContainerName: main, envName: VALUE}]}]")
+		r.apply()
+		r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: "bad"}}
+		r.applyFor(40 * time.Second)
+		r.expectPod(apps.ReasonRolledBack, "main=log:1 proxy=app:1")
+	})
+}

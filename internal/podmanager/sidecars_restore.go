@@ -1,0 +1,77 @@
+package podmanager
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// A pod that starts from a good revision of its workload gets the SidecarSets of that revision, whatever selects it today.
+
+// pinnedSets returns those sets, or nil if the pod follows the manifests.
+func (s *sidecars) pinnedSets(desired *corev1.Pod) *revision.SidecarSets {
+	owner, owned := apps.OwnerOf(desired)
+	if !owned || pod.FromCluster(desired) || len(s.histories) == 0 {
+		return nil
+	}
+	rollout := s.workloads.states[owner].Rollout
+	return rollout.SidecarSets(desired)
+}
+
+// requiredSets returns the sets that some workload can return to. They are kept after their deletion.
+func (s *sidecars) requiredSets() sets.Set[string] {
+	out := sets.New[string]()
+	for owner := range s.workloads.states {
+		maps.Copy(out, s.workloads.history(owner).RequiredSidecarSets())
+	}
+	return out
+}
+
+// selects reports whether a set is active and matches a pod.
+func (s *sidecars) selects(name string, desired *corev1.Pod) bool {
+	set := s.find(name)
+	return set != nil && sidecarset.Matches(set, desired, s.node.namespaces)
+}
+
+// exclusion returns why the workload of a pod keeps a set out of it.
+func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclusion {
+	owner, _ := apps.OwnerOf(desired)
+	history := s.workloads.history(owner)
+	out := &sidecarset.Exclusion{Reason: "the last good revision of " + owner.String() + " runs without it"}
+	if failure := history.Published(); failure != nil && history.Failure.Suspects[sidecarSetKey(name).String()] != "" {
+		out.Failure = failure
+		out.Reason = history.Failure.Summary() + "; " + out.Reason
+	}
+	return out
+}
+
+// setNames returns the sorted names of the injected sets. The result is never nil.
+func setNames(injections pod.Sidecars) []string { return sets.List(sets.KeySet(injections)) }
+
+// restoreSidecarSets gives a pod that is down the sets of its revision.
+func (m *Manager) restoreSidecarSets(instance *podInstance) {
+	if instance.isReady() || !instance.isObserved() || instance.suspended != nil {
+		return
+	}
+	pinned := m.sidecars.pinnedSets(instance.desired)
+	gained, lost := pinned.Changes(setNames(instance.sidecars))
+	// A new pod would lack a set whose revisions are unreadable too.
+	lost = slices.DeleteFunc(lost, func(name string) bool { return m.sidecars.histories[name] == nil })
+	if len(gained)+len(lost) == 0 {
+		return
+	}
+	// A set that came with the pod may have run init containers, or replaced one of the pod's own.
+	cameWithPod := func(name string) bool { return !instance.sidecars[name].IntoRunningPod }
+	remaining := maps.Clone(instance.sidecars)
+	maps.DeleteFunc(remaining, func(name string, _ pod.Injection) bool { return pinned.Excludes(name) })
+	if len(lost) > 0 || slices.ContainsFunc(gained, cameWithPod) || m.updateTo(instance, instance.desired, remaining) != nil {
+		m.replaceForRevision(instance, "its last good revision has other SidecarSets")
+	}
+}
