@@ -223,7 +223,7 @@ func (a *Agent) newSyncLoop(
 func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	sink := workerdeps.Sink{
 		Pods: r.Pods, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, UserNamespaces: r.UserNamespaces,
-		Devices: r.Devices,
+		Devices: r.Devices, Ports: ports,
 	}
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{

@@ -111,3 +111,45 @@ func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
+	port := func(n int32) func(*corev1.Container) {
+		return func(c *corev1.Container) { c.Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: n}} }
+	}
+	cpu := func(amount string) func(*corev1.Container) {
+		return func(c *corev1.Container) { requestCPU(c, amount) }
+	}
+	for name, c := range map[string]struct {
+		wanted, other func(*corev1.Container)
+		dbBefore      string
+	}{
+		"port to a new workload": {port(18001), port(18002), ""},
+		"exchanged ports":        {port(18001), port(18002), "main=log:1"},
+		"CPU to a new workload":  {cpu("2"), cpu("1"), ""},
+		"exchanged CPU":          {cpu("2"), cpu("1"), "main=log:1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRecreatedPod(t, nil, func(r *rolloutFixture) {
+				r.withCPUs("3")
+				c.wanted(r.mainContainer())
+				if c.dbBefore != "" {
+					r.setNeighbour("log:1", c.other)
+				}
+				r.applyFor(time.Minute)
+
+				c.other(r.mainContainer())
+				r.setNeighbour("log:2", c.wanted)
+				r.applyImage("bad")
+				r.advance(time.Minute)
+				require.Equal(r, c.dbBefore, r.images("db-0"))
+				r.expectPod(apps.ReasonRolledBack, "main=app:1")
+				require.Equal(r, c.dbBefore, r.images("db-0"))
+
+				r.applyImage("2")
+				r.advance(time.Minute)
+				r.expectPod(apps.ReasonAvailable, "main=app:2")
+				require.Equal(r, "main=log:2", r.images("db-0"))
+			})
+		})
+	}
+}

@@ -14,6 +14,7 @@ func (m *Manager) admit() {
 	if !m.pods.runtimeListed {
 		return // unknown pods may hold resources
 	}
+	m.emit(m.queue.reclaim(m.now)...)
 	candidates := m.queue.nextRound()
 	if len(candidates) == 0 {
 		return

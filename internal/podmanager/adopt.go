@@ -80,7 +80,7 @@ func (e RuntimePodsListed) apply(m *Manager) {
 		o := e.Pods[uid]
 		RuntimeStatusChanged{uid, o}.apply(m)
 		instance := m.pods.instances[uid]
-		if instance != nil && instance.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
+		if instance != nil && instance.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 && !instance.isSuspendedFor(ReasonPreempting) {
 			m.emit(ClaimPorts{instance.pod}) // the agent may have crashed before it checkpointed the pod's start
 		}
 	}

@@ -45,6 +45,7 @@ type instanceState struct {
 	failing           bool                // stopping permanently, without being deleted
 	graceSeconds      *int64              // for the deletion, if the source specifies it
 	suspended         *pod.SuspendRequest // nil if the pod may run
+	displacedBy       string              // describes the restored pod that has preempted it
 	releasesResources bool                // frees its resources once it has stopped, and needs admission to resume
 
 	report             podsync.Report // the worker's latest report

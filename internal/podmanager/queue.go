@@ -21,6 +21,7 @@ type queue struct {
 	pods        *podTable
 	suspensions *suspensions
 	sidecars    *sidecars
+	workloads   *workloads
 
 	waiting map[pod.ObjectKey]*queueEntry // pods without a worker
 	round   int
@@ -34,7 +35,10 @@ type queueEntry struct {
 }
 
 func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, injector *sidecars) *queue {
-	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: injector, waiting: map[pod.ObjectKey]*queueEntry{}}
+	return &queue{
+		node: n, sources: from, pods: pods, suspensions: suspended, sidecars: injector, workloads: injector.workloads,
+		waiting: map[pod.ObjectKey]*queueEntry{},
+	}
 }
 
 func (q *queue) add(key pod.ObjectKey) {
@@ -74,6 +78,7 @@ type candidate struct {
 // nextRound drops obsolete queue entries and returns the candidates in admission order.
 func (q *queue) nextRound() (out []candidate) {
 	q.round++
+	restored := q.workloads.restoredPods()
 	for key, waiting := range q.waiting {
 		e := q.pods.entries[key]
 		if e == nil || !e.needsInstance() {
@@ -81,14 +86,15 @@ func (q *queue) nextRound() (out []candidate) {
 			continue
 		}
 		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.desired)), rank: rankNew, round: waiting.round}
-		if waiting.replacement {
+		if waiting.replacement || slices.Contains(restored, e) {
 			c.rank = rankReplacement
 			waiting.replacement = false
 		}
 		out = append(out, c)
 	}
 	for _, instance := range q.pods.liveWithPendingWork() {
-		if instance.releasesResources && q.pods.entries[instance.key].desired != nil {
+		portReclaimed := slices.ContainsFunc(restored, func(e *entry) bool { return e.needsPortOf(instance) })
+		if instance.releasesResources && q.pods.entries[instance.key].desired != nil && !portReclaimed {
 			out = append(out, candidate{key: instance.key, suspended: instance, priority: pod.Priority(instance.pod), rank: rankSuspended})
 		}
 	}
@@ -144,7 +150,7 @@ func (q *queue) readmit(instance *podInstance, admittedPods []admission.Admitted
 	}
 	refusal := admission.Admit(q.node.forAdmission(instance.pod), admittedPods, instance.pod)
 	if refusal == nil || !refusal.MayFitLater {
-		instance.edit(func(s *instanceState) { s.releasesResources = false })
+		instance.edit(func(s *instanceState) { s.releasesResources, s.displacedBy = false, "" })
 		return new(instance.checkpoint()), instance.setSuspended(otherSuspension)
 	}
 	if otherSuspension == nil {

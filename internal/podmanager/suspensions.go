@@ -100,11 +100,11 @@ func (s *suspensions) recoverPod(instance *podInstance, rec pod.Record) {
 
 // ReleasesResources reports whether a suspension, which may be nil, makes a pod give up its resources.
 func ReleasesResources(s *pod.Suspension) bool {
-	if s == nil {
-		return false
-	}
-	return s.Reason == ReasonStopped || s.Reason == ReasonPreempting || admission.IsOutOfResource(s.Reason)
+	return s != nil && (s.Reason == ReasonStopped || IsPreemption(s) || admission.IsOutOfResource(s.Reason))
 }
+
+// IsPreemption reports whether a suspension, which may be nil, makes way for another pod.
+func IsPreemption(s *pod.Suspension) bool { return s != nil && s.Reason == ReasonPreempting }
 
 func (s Stopped) request(key pod.ObjectKey) *pod.SuspendRequest {
 	return &pod.SuspendRequest{

@@ -403,7 +403,7 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 		return
 	}
 	out.UID = instance.pod.UID
-	out.Suspended = instance.suspended != nil
+	out.Suspended, out.DisplacedBy = instance.suspended != nil, instance.displacedBy
 	out.OnlyChange = !w.sidecars.onTrial(instance, "")
 	out.Sets, out.Sidecars = setNames(instance.sidecars), w.sidecars.unjudged(instance)
 	report := instance.containerReport(w.node)

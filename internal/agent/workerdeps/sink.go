@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/devices"
@@ -27,12 +28,16 @@ type Sink struct {
 	Logs           *logs.Manager
 	UserNamespaces *node.UserRanges
 	Devices        *devices.Manager
+	Ports          *network.HostPorts
 }
 
 // Publish passes a pod's status to the cache, the metrics and the Service proxy.
 func (s Sink) Publish(r podworkers.Report) {
 	// This precedes the report to the sync loop, so the devices are free when it admits a replacement pod.
 	s.Devices.Observe(r.Pod, r.Observed, releasesDevices(r))
+	if podmanager.IsPreemption(r.Record.Suspension) && releasesDevices(r) { // a stopped pod keeps its ports
+		s.Ports.Release(r.Pod.UID)
+	}
 	published := r
 	published.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
 	before := s.Pods.Put(published)

@@ -17,6 +17,8 @@ type History struct {
 	// Desired is the desired revision, and Since when it was declared or last retried.
 	Desired Desired       `json:"desired,omitzero"`
 	Since   pod.Timestamp `json:"since,omitzero"`
+	// ReleasedAt is the first edit since the desired template was last good. Later edits are attempts to fix that release.
+	ReleasedAt pod.Timestamp `json:"releasedAt,omitzero"`
 	// Good ends with the last good revision. Earlier ones stay during its probation, and while a pod has their template.
 	Good      []Revision `json:"good,omitempty"`
 	Probation probation  `json:"probation,omitzero"`
@@ -170,6 +172,11 @@ func (h *History) IsUnproven(podName string) bool {
 // CanFail reports whether the exits of a pod's containers count against a revision that has a predecessor.
 func (h *History) CanFail(podName string) bool { return h.IsOnTrial(podName) || h.onProbation() }
 
+// CanGoBack reports whether a pod has a previous revision that can read its data.
+func (h *History) CanGoBack(podName string) bool {
+	return h.CanFail(podName) && !slices.ContainsFunc(h.Good, func(r Revision) bool { return slices.Contains(r.MigratedIn, podName) })
+}
+
 // MustReplace reports whether a pod has to be replaced, to get rid of the files that the failed revision has left.
 func (h *History) MustReplace(uid types.UID) bool {
 	return h.Failure != nil && h.Failure.ReplaceTainted && slices.Contains(h.Failure.Tainted, uid)
@@ -183,6 +190,11 @@ func (h *History) IsFailing(now pod.Timestamp) bool {
 // releaseWindow is how far apart the files of one release may arrive.
 const releaseWindow = 30 * time.Second
 
+// ReleaseIncludes reports whether a change of something else came with the release of the desired template, or later.
+func (h *History) ReleaseIncludes(change pod.Timestamp) bool {
+	return !h.ReleasedAt.IsZero() && !change.Before(h.ReleasedAt.Add(-releaseWindow))
+}
+
 // Declare returns the history with a desired revision. Any edit may be the fix, so it ends a failure.
 func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	out := h.clone()
@@ -195,6 +207,9 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	}
 	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && h.Since.Age(now) > releaseWindow {
 		out.Good[i].Mounted = h.Desired.Values.ConfigMaps
+	}
+	if h.IsGood(h.Desired.Template) {
+		out.ReleasedAt = now
 	}
 	out.Retries = 0
 	out.beginTrial(now)

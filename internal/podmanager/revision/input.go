@@ -51,8 +51,9 @@ type Pod struct {
 	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
 	// revision can also break the containers of another, or add a readiness gate.
 	OnlyChange bool
-	// HotFailure is set if the pod has failed a hot upgrade to the desired revision, and no other pod has completed one.
-	HotFailure *Failure
+	// Failure needs no further evidence: the pod has failed a hot upgrade that no other pod has completed, or has been
+	// preempted for the rollback of another workload.
+	Failure *Failure
 	// Containers are those of the workload or the SidecarSet.
 	Containers []Container
 	// Sets names the SidecarSets in a workload's pod, and is nil if they are unknown. Sidecars has the containers of those

@@ -77,11 +77,14 @@ func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 
 // judgeRelease judges the pods on trial or, if there are none, a good revision on probation.
 func (j *judge) judgeRelease() {
-	failedHot := j.pods(func(p *Pod) bool { return p.HotFailure != nil })
+	failed := j.pods(func(p *Pod) bool { return p.Failure != nil })
 	trial := j.pods(j.onTrial)
 	switch {
-	case len(failedHot) > 0:
-		j.fail(new(*failedHot[0].HotFailure))
+	case len(failed) > 0:
+		if failed[0].Failure.Waiting && j.onProbation() && j.runsLastGood(failed[0]) {
+			j.revokeLastGood()
+		}
+		j.fail(new(*failed[0].Failure))
 	case len(trial) > 0:
 		if failure := cmp.Or(j.findFailure(trial), j.findBlocked(trial)); failure != nil {
 			j.fail(failure)
@@ -133,7 +136,7 @@ func (j *judge) fail(failure *Failure) {
 	failure.At = j.in.Now
 	failure.Changes = j.changes(failure)
 	failure.Suspects = j.suspects(failure)
-	for _, p := range j.pods(func(p *Pod) bool { return j.onTrial(p) || p.HotFailure != nil }) {
+	for _, p := range j.pods(func(p *Pod) bool { return j.onTrial(p) || p.Failure != nil }) {
 		if !p.Irreplaceable && slices.ContainsFunc(j.judged(p), func(c Container) bool { return c.HasScratch }) {
 			failure.Tainted = append(failure.Tainted, p.UID)
 		}

@@ -74,7 +74,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 		}
 		completed := func(other *PodState) bool { return other.Injection.LastReadyRevision.Equal(d.targetRevision(other)) }
 		if !slices.ContainsFunc(members, completed) {
-			in.Pods[i].HotFailure = d.hotFailure(p)
+			in.Pods[i].Failure = d.hotFailure(p)
 		}
 	}
 	verdict := revision.Judge(h, in, &d.out.Requeue)

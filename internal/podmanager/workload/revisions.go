@@ -99,6 +99,10 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
 		}
+		if rep.DisplacedBy != "" && p.Reached && r.rollout.History.CanGoBack(rep.Pod.Name) {
+			p.Failure = revision.NewFailure(rep.Pod.Name, revision.Container{}, "had to give way to "+rep.DisplacedBy)
+			p.Failure.Waiting = true
+		}
 		if rep.RunsCurrentSpec {
 			p.ReadySince = rep.ReadySince
 		}

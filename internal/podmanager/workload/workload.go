@@ -48,6 +48,7 @@ type OwnedPod struct {
 
 	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
 	UID                   types.UID
+	DisplacedBy           string
 	Suspended, OnlyChange bool
 	Containers, Sidecars  []revision.Container
 	Sets                  []string
