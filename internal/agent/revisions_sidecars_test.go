@@ -109,3 +109,13 @@ func TestReleaseAnswersForTheUnchangedSidecarThatItBreaks(t *testing.T) {
 		r.expectPod(apps.ReasonRolledBack, "main=log:1 proxy=app:1")
 	})
 }
+
+func TestNewSidecarSetWaitsOutsideRunningPodForItsImage(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.apply()
+		r.setSidecarSet("logs", "selector: {matchLabels: {app: web}}\n"+
+			"containers: [{name: log, image: 'log:missing', imagePullPolicy: Never}]", injectExisting)
+		r.applyFor(5 * time.Second)
+		r.expectPod(apps.ReasonAvailable, "main=app:1")
+	})
+}

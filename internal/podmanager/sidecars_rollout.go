@@ -113,25 +113,15 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 	return in
 }
 
-// startBlockReason returns why the newest revision of a set cannot replace the working sidecars of a pod, or "".
+// startBlockReason returns why the newest revision of a set cannot start in a working pod, or "".
 // hashes is the configuration that the pod would get with it.
 func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes pod.ConfigHashes, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
-	injection := instance.sidecars[name]
-	// Sidecars that were never ready are replaced at once, so that a fix or a revert does not wait.
-	working := s.revisions.Of(injection.Revision) != nil && injection.LastReadyRevision.Equal(injection.Revision)
-	updatable := !injection.Revision.Equal(pod.SidecarRevision{Name: latest.Name}) && len(injection.ImmutableChanges) == 0
-	if !working || !updatable {
+	containers := s.disruptiveContainers(latest, instance, hashes)
+	if len(containers) == 0 {
 		return ""
 	}
-
-	// Only a cold upgrade stops a container before its successor runs.
-	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.pod).ObjectMeta}
-	target := pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes)
-	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, target)
-	if len(next.Spec.Containers) == 0 {
-		return ""
-	}
+	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.pod).ObjectMeta, Spec: corev1.PodSpec{Containers: containers}}
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(instance.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -144,6 +134,23 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 		s.retryLater(now)
 	}
 	return missing.sidecarBlockReason(next)
+}
+
+// disruptiveContainers returns the containers of a revision that keep a working pod unready until they run.
+func (s *sidecars) disruptiveContainers(latest sidecarset.Revision, instance *podInstance, hashes pod.ConfigHashes) []corev1.Container {
+	set := latest.Set
+	injection, injected := instance.sidecars[set.Name]
+	if !injected && set.Annotations[kruise.AnnotationExistingPods] == kruise.PodsInject && s.selects(set.Name, instance.desired) {
+		return sidecarset.AsPodSpec(set).Containers
+	}
+	// Sidecars that were never ready are replaced at once, so that a fix or a revert does not wait.
+	working := s.revisions.Of(injection.Revision) != nil && injection.LastReadyRevision.Equal(injection.Revision)
+	updatable := !injection.Revision.Equal(pod.SidecarRevision{Name: latest.Name}) && len(injection.ImmutableChanges) == 0
+	if !working || !updatable {
+		return nil
+	}
+	// Only a cold upgrade stops a container before its successor runs.
+	return s.revisions.ColdUpgradedContainers(injection.Revision, pod.SidecarRevision{Name: latest.Name}.WithConfigHashes(hashes))
 }
 
 // podState returns the state of a pod as input for a SidecarSet rollout.

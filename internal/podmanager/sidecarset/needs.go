@@ -33,7 +33,7 @@ func AsPodSpec(set *kruise.SidecarSet) *corev1.PodSpec {
 	for _, c := range slices.Concat(set.Spec.InitContainers, set.Spec.Containers) {
 		out.Containers = append(out.Containers, c.Container)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
-			idle := corev1.Container{Image: c.UpgradeStrategy.HotUpgradeEmptyImage, ImagePullPolicy: c.ImagePullPolicy}
+			idle := corev1.Container{Name: c.Name, Image: c.UpgradeStrategy.HotUpgradeEmptyImage, ImagePullPolicy: c.ImagePullPolicy}
 			out.Containers = append(out.Containers, idle)
 		}
 	}
