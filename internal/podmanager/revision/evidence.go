@@ -120,9 +120,7 @@ func (j *judge) afterRecovery(p *Pod, c Container, exits exitCount) exitCount {
 		if j.Failure != nil && !j.onProbation() { // only a crash loop fails a revision that has served for long
 			exits.Count = 0
 		}
-	case exits.Excuse == "" || !inBackoff:
-	case j.awaitsDependency(p, c):
-		j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
+	case exits.Excuse == "" || !inBackoff || j.awaitsDependency(p, c):
 	default: // the back-off that it has built up meanwhile would delay its recovery, or the verdict
 		j.Outdated = append(j.Outdated, c.ID)
 		exits.Excuse = ""

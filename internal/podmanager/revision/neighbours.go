@@ -41,7 +41,14 @@ func (j *judge) awaitedDependency(p *Pod, c Container) string {
 	return j.in.Neighbours.Starting(j.release())
 }
 
-func (j *judge) awaitsDependency(p *Pod, c Container) bool { return j.awaitedDependency(p, c) != "" }
+// awaitsDependency reports whether there is such a dependency. Its end causes no event, so it is polled.
+func (j *judge) awaitsDependency(p *Pod, c Container) bool {
+	if j.awaitedDependency(p, c) == "" {
+		return false
+	}
+	j.requeue.WakeAt = pod.Earliest(j.requeue.WakeAt, j.in.Now.Add(dependencyCheckPeriod))
+	return true
+}
 
 // suspects returns the value of [Failure.Suspects].
 func (j *judge) suspects(failure *Failure) (versions map[string]string) {

@@ -32,6 +32,7 @@ var appKinds = []appKind{surgeDeployment, recreateDeployment, claimDeployment, s
 const (
 	releasedContainer = "server" // gets the new builds
 	otherContainer    = "proxy"  // its image never changes
+	helperContainer   = "helper" // comes and goes with its SidecarSet
 	backendName       = "backend"
 	settingsName      = "settings" // the ConfigMap and its volume
 	settingsKey       = "VALUE"
@@ -46,6 +47,8 @@ type application struct {
 	mounted, restartOnChange bool
 	// forcesRollback overrides the rule that protects data.
 	forcesRollback bool
+	// changesSets means that releases also change [release.helper].
+	changesSets bool
 	// backendStartup is how long the backend takes to become ready, or 0 without one. Until then, the server exits.
 	backendStartup time.Duration
 }
@@ -176,8 +179,15 @@ func (r *releases) deliverManifests(set *objects.Set) []objects.Ref {
 	}
 	if r.app.kind == coldSidecar {
 		set.SidecarSets = []*kruise.SidecarSet{r.app.sidecarSet(r.declared)}
-		r.w.disk.sidecarSets = set.SidecarSets
 	}
+	if name := r.declared.helper; name != "" {
+		helper := desiredSet{
+			name: name, label: "app", annotations: map[string]string{},
+			containers: []desiredSidecar{{Container: probedContainer(helperContainer, name)}},
+		}
+		set.SidecarSets = []*kruise.SidecarSet{kruise.WithDefaults(helper.manifest())}
+	}
+	r.w.disk.sidecarSets = set.SidecarSets
 	if r.app.backendStartup > 0 {
 		backend := &appsv1.Deployment{ObjectMeta: fileMeta(backendName)}
 		backend.Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType

@@ -16,6 +16,18 @@ func TestReleases(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withReleases(t))
 }
 
+// TestReleasesThatChangeSidecarSets also adds, deletes and renames a SidecarSet with each release.
+func TestReleasesThatChangeSidecarSets(t *testing.T) {
+	runSeeds(t, defaultSeeds/4, func(w *simulation, seed uint64) {
+		withReleases(t)(w, seed)
+		app := &w.releases.app
+		if app.kind == coldSidecar {
+			app.kind = surgeDeployment
+		}
+		app.forcesRollback, app.changesSets = app.hasData(), true
+	})
+}
+
 func withReleases(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
 	return func(w *simulation, seed uint64) {
@@ -44,10 +56,18 @@ type release struct {
 	build       string // what the registry has under that name
 	value       string // in the ConfigMap
 	restartedAt string // a template annotation, as `kubectl rollout restart` sets it
+	helper      string // the name of a further SidecarSet and of its build, or ""
 }
 
 func (v release) sameManifests(other release) bool {
 	return v.image == other.image && v.value == other.value && v.restartedAt == other.restartedAt
+}
+
+func (v release) containers() []string {
+	if v.helper != "" {
+		return []string{releasedContainer, otherContainer, helperContainer}
+	}
+	return []string{releasedContainer, otherContainer}
 }
 
 // releases models the user and the programs of TestReleases.
@@ -144,6 +164,14 @@ func (r *releases) edit(quality string) release {
 	r.edits++
 	numbered := func(prefix string) string { return fmt.Sprint(prefix, r.edits) }
 	next, changed := r.served, numbered(quality+"-")
+	if r.app.changesSets {
+		next.image, next.build = numbered("app:"), changed
+		next.helper = pick(r.w, []string{"", next.helper, numbered("good-helper-")})
+		if r.w.chance(0.5) {
+			next.build, next.helper = numbered("good-"), numbered(quality+"-helper-")
+		}
+		return next
+	}
 	switch r.w.rng.IntN(5) {
 	case 0:
 		next.image, next.build = numbered("app:"), changed
@@ -258,11 +286,14 @@ func (r *releases) mismatch() string {
 		if c.Name == r.app.reader && c.value != r.served.value {
 			return fmt.Sprintf("%s serves value %s", c.key.Name, c.value)
 		}
+		if c.Name == helperContainer && c.build() != r.served.helper {
+			return fmt.Sprintf("%s has helper %s", c.key.Name, c.build())
+		}
 		if !strings.HasSuffix(c.key.Name, "-surge") {
 			serving[c.Name]++
 		}
 	}
-	for _, name := range []string{releasedContainer, otherContainer} {
+	for _, name := range r.served.containers() {
 		if serving[name] != r.app.replicas {
 			return fmt.Sprintf("container %s serves in %d of %d pods", name, serving[name], r.app.replicas)
 		}
