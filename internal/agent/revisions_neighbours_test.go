@@ -153,3 +153,14 @@ func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusNamesTheNeighbourThatExcusesExits(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.apply()
+		r.setNeighbour("log:1", func(c *corev1.Container) {
+			c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		})
+		r.applyImage("bad")
+		require.Contains(r, r.rollout("web").Message, "exits cause no rollback while pod shop/db-0 is starting")
+	})
+}

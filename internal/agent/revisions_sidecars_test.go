@@ -119,3 +119,17 @@ func TestNewSidecarSetWaitsOutsideRunningPodForItsImage(t *testing.T) {
 		r.expectPod(apps.ReasonAvailable, "main=app:1")
 	})
 }
+
+func TestPodThatIsHeldForItsDataLosesFailedNewSidecar(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{
+			{Name: "data", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}}},
+		}
+		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+		r.apply()
+		r.setSidecarSet("logs", coldUpgradeSpec("app:bad"))
+		require.NotContains(r, r.applyImage("2")+r.apply(), "+web-0=1")
+		require.Equal(r, "main=app:2", r.images("web-0"))
+		require.True(r, r.ready("web-0"))
+	})
+}

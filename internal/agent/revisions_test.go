@@ -186,3 +186,16 @@ func TestRecreateWaitsForSlowOldPod(t *testing.T) {
 		require.Equal(s, "main=app:2", s.images("web-1"))
 	})
 }
+
+func TestPodThatBecomesAvailableIsProgress(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.web.Spec.MinReadySeconds, r.web.Spec.ProgressDeadlineSeconds = 30, new(int32(35))
+		r.applyFor(time.Minute)
+		r.applyImage("2")
+		for range 60 {
+			r.advance(time.Second)
+			require.NotEqual(r, apps.ReasonProgressDeadlineExceeded, r.rollout("web").Reason)
+		}
+		r.expect(apps.ReasonAvailable, "web-0=2")
+	})
+}
