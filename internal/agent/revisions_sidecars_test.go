@@ -133,3 +133,24 @@ func TestPodThatIsHeldForItsDataLosesFailedNewSidecar(t *testing.T) {
 		require.True(r, r.ready("web-0"))
 	})
 }
+
+func TestRenamedSidecarSetIsExchangedPodByPod(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		r.setSidecarSet("a", coldUpgradeSpec("log:1"), injectExisting, removeOnDelete)
+		r.apply()
+		sidecars := func() []string { return []string{r.containerID("web-0", "log"), r.containerID("web-1", "log")} }
+		before := sidecars()
+
+		r.setSidecarSet("b", coldUpgradeSpec("app:bad"), injectExisting, removeOnDelete)
+		r.apply()
+		require.Equal(r, "log=log:1 main=app:1", r.images("web-1"))
+		require.True(r, before[0] == sidecars()[0] || before[1] == sidecars()[1], "one pod keeps its sidecar")
+		r.expectPod(apps.ReasonRolledBack, "log=log:1 main=app:1")
+
+		r.setSidecarSet("b", coldUpgradeSpec("log:2"), injectExisting, removeOnDelete)
+		r.apply()
+		require.Equal(r, "log=log:2 main=app:1", r.images("web-1"))
+		r.expectPod(apps.ReasonAvailable, "log=log:2 main=app:1")
+	})
+}

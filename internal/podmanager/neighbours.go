@@ -30,7 +30,7 @@ func (n neighbours) Starting(release pod.Timestamp) (first string) {
 			continue
 		}
 		if at := e.active.versionAt; n.belongsTo(release, at) && at.Since(n.now) < maxDependencyStart && n.isStarting(e) {
-			name := "pod " + e.key.NamespacedName.String()
+			name := "pod " + e.key.String()
 			first = min(cmp.Or(first, name), name)
 		}
 	}

@@ -36,7 +36,7 @@ func (w *workloads) restoredPods() (out []*entry) {
 func (q *queue) reclaim(now pod.Timestamp) (out []Effect) {
 	for _, e := range q.workloads.restoredPods() {
 		for _, uid := range q.obstacles(e, now) {
-			victim, restored := q.pods.instances[uid], "the restored pod "+e.key.NamespacedName.String()
+			victim, restored := q.pods.instances[uid], "the restored pod "+e.key.String()
 			victim.edit(func(s *instanceState) { s.releasesResources, s.displacedBy = true, restored })
 			out = append(out, victim.setSuspended(&pod.SuspendRequest{
 				Reason: ReasonPreempting, Disrupts: true,

@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -137,4 +138,25 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 		return desired, nil, []Effect{podEvent(desired, corev1.EventTypeWarning, reasonInjection, message)}
 	}
 	return out, injections, nil
+}
+
+// A set that leaves a running pod while another arrives may have been renamed. They are exchanged in one step, so that the
+// pods lose the sidecar one by one, and a rollback does not end between the two.
+
+// awaitsInjection reports whether an active set is yet to be added to a running pod.
+func (s *sidecars) awaitsInjection(set *kruise.SidecarSet, instance *podInstance) bool {
+	_, injected := instance.sidecars[set.Name]
+	return !injected && sidecarset.InjectsRunningPods(set) && sidecarset.Matches(set, instance.desired, s.node.namespaces) &&
+		!sidecarset.ReplacedByCanary(set, s.active, instance.desired, s.node.namespaces)
+}
+
+func (s *sidecars) awaitsAnyInjection(instance *podInstance) bool {
+	return slices.ContainsFunc(s.active, func(set *kruise.SidecarSet) bool { return s.awaitsInjection(set, instance) })
+}
+
+// isLeaving reports whether a set no longer selects a pod, and asks to be removed from it.
+func (s *sidecars) isLeaving(name string, instance *podInstance) bool {
+	set := cmp.Or(s.find(name), s.revisions.Of(instance.sidecars[name].Revision))
+	return set != nil && kruise.ExtensionOf(set).OnDelete == kruise.DeleteRemove && !s.selects(name, instance.desired) &&
+		!s.pinnedSets(instance.desired).Requires(name)
 }

@@ -138,11 +138,10 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 
 // disruptiveContainers returns the containers of a revision that keep a working pod unready until they run.
 func (s *sidecars) disruptiveContainers(latest sidecarset.Revision, instance *podInstance, hashes pod.ConfigHashes) []corev1.Container {
-	set := latest.Set
-	injection, injected := instance.sidecars[set.Name]
-	if !injected && set.Annotations[kruise.AnnotationExistingPods] == kruise.PodsInject && s.selects(set.Name, instance.desired) {
-		return sidecarset.AsPodSpec(set).Containers
+	if s.awaitsInjection(latest.Set, instance) {
+		return sidecarset.AsPodSpec(latest.Set).Containers
 	}
+	injection := instance.sidecars[latest.Set.Name]
 	// Sidecars that were never ready are replaced at once, so that a fix or a revert does not wait.
 	working := s.revisions.Of(injection.Revision) != nil && injection.LastReadyRevision.Equal(injection.Revision)
 	updatable := !injection.Revision.Equal(pod.SidecarRevision{Name: latest.Name}) && len(injection.ImmutableChanges) == 0
@@ -167,12 +166,12 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		Created:       instance.pod.CreationTimestamp.Time,
 	}
 	pinned := s.pinnedSets(instance.desired)
-	out.Required = pinned.Requires(name)
 	if pinned.Excludes(name) {
 		out.Excluded = s.exclusion(name, instance.desired)
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
+		out.Required = pinned.Requires(name) || s.awaitsAnyInjection(instance)
 		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}
@@ -205,12 +204,12 @@ func (s *sidecars) preparePodUpdate(
 	if injections == nil {
 		injections = pod.Sidecars{}
 	}
-	delete(injections, name)
+	_, had := injections[name]
+	maps.DeleteFunc(injections, func(other string, _ pod.Injection) bool { return other == name || !had && s.isLeaving(other, instance) })
 	if update.To != nil {
 		injections[name] = *update.To
 	}
 	injections = sidecarset.DeriveResourcesAndEnv(instance.desired, injections, s.revisions)
-	_, had := instance.sidecars[name]
 	if _, willHave := injections[name]; had || !willHave {
 		return injections, nil
 	}

@@ -37,12 +37,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.Image = spec.Image
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
-	for _, v := range r.Pod.Spec.Volumes {
-		if writesTo(spec, v.Name) {
-			out.HasData = out.HasData || pod.DurableVolumeKind(&v) != ""
-			out.HasScratch = out.HasScratch || v.EmptyDir != nil
-		}
-	}
+	out.HasData, out.HasScratch = writableVolumes(&r.Pod.Spec, spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
 
@@ -200,7 +195,13 @@ func (r *Report) blocked(spec *corev1.Container) string {
 	return f.Message
 }
 
-func writesTo(c *corev1.Container, volume string) bool {
-	return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == volume && !m.ReadOnly }) ||
-		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == volume })
+// writableVolumes reports whether a container can write to a volume that outlasts its pod, and to an emptyDir.
+func writableVolumes(spec *corev1.PodSpec, c *corev1.Container) (durable, scratch bool) {
+	for _, v := range spec.Volumes {
+		writes := slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }) ||
+			slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+		durable = durable || writes && pod.DurableVolumeKind(&v) != ""
+		scratch = scratch || writes && v.EmptyDir != nil
+	}
+	return durable, scratch
 }

@@ -62,3 +62,9 @@ func (index RevisionIndex) TakesDown(inj pod.Injection) bool {
 	}
 	return len(index.ColdUpgradedContainers(inj.LastReadyRevision, inj.Revision)) > 0
 }
+
+// InjectsRunningPods reports whether the rollout of a set adds it to the running pods that it selects.
+func InjectsRunningPods(set *kruise.SidecarSet) bool {
+	return set.Annotations[kruise.AnnotationExistingPods] == kruise.PodsInject && !set.Spec.InjectionStrategy.Paused &&
+		set.Spec.UpdateStrategy.Type != kruise.NotUpdate && len(newInitContainers(nil, set)) == 0
+}

@@ -32,8 +32,7 @@ type PodState struct {
 	ConfigHashes pod.ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
-	// Required and Excluded override the selectors while the pod keeps a good revision of its workload, which ran with or
-	// without the set.
+	// Required keeps the set in a pod that it no longer selects, and Excluded keeps it out of one that it does.
 	Required bool
 	Excluded *Exclusion
 	// Terminated means that the pod has completed or is terminating.
