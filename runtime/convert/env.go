@@ -164,6 +164,9 @@ func (in ContainerInput) key(field, kind, name, key string, optional *bool) (val
 	if optional != nil && *optional {
 		return "", false, nil
 	}
+	if value, ok := values.RemovedKey(values.ForContainer(in.Pod, in.Container.Name, in.Objects), kind, pod.RefKey(in.Pod, name), key); ok {
+		return string(value), true, nil
+	}
 	return "", false, in.missing(field, "refers to key %s of %s %s/%s, which does not exist; the container starts once it does",
 		key, kind, in.Pod.Namespace, name)
 }

@@ -94,7 +94,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot mount volume %q in container %q: pod %s has no such volume", vm.Name, c.Name, pod.KeyOf(p))
 	}
-	src, err := m.sourceFor(ctx, p, v, c.Name)
+	src, err := m.sourceForMount(ctx, p, v, c, index)
 	if err != nil {
 		return pod.Mount{}, err
 	}

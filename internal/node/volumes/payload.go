@@ -197,11 +197,14 @@ func (f *payloadBuilder) keys(kind, name string, data map[string][]byte, items [
 	}
 	for _, item := range items {
 		value, ok := data[item.Key]
+		required := optional == nil || !*optional
+		if !ok && required {
+			value, ok = values.RemovedKey(f.objects, kind, pod.RefKey(f.pod, name), item.Key)
+		}
 		switch {
 		case ok:
 			f.put(item.Path, value, item.Mode, item.User)
-		case optional != nil && *optional:
-		default:
+		case required:
 			return f.fail(pod.ClassMissing, "key %s of %s %s/%s not found", item.Key, kind, f.pod.Namespace, name)
 		}
 	}

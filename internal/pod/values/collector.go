@@ -39,7 +39,7 @@ func (u *collector) env(c *corev1.Container) {
 			u.require(ref.Name, ref.Optional, []corev1.KeyToPath{{Key: ref.Key}})
 		case from.SecretKeyRef != nil:
 			ref := from.SecretKeyRef
-			u.object(KindSecret, ref.Name, ref.Optional, keyEquals(ref.Key))
+			u.secret(ref.Name, ref.Optional, "", []corev1.KeyToPath{{Key: ref.Key}})
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (u *collector) volume(name, path string) {
 			}
 			u.require(v.ConfigMap.Name, v.ConfigMap.Optional, items)
 		case v.Secret != nil:
-			u.object(KindSecret, v.Secret.SecretName, v.Secret.Optional, keysUnder(path, v.Secret.Items))
+			u.secret(v.Secret.SecretName, v.Secret.Optional, path, v.Secret.Items)
 		case v.Projected != nil:
 			for _, s := range v.Projected.Sources {
 				if s.ConfigMap != nil {
@@ -68,7 +68,7 @@ func (u *collector) volume(name, path string) {
 					u.require(s.ConfigMap.Name, s.ConfigMap.Optional, s.ConfigMap.Items)
 				}
 				if s.Secret != nil {
-					u.object(KindSecret, s.Secret.Name, s.Secret.Optional, keysUnder(path, s.Secret.Items))
+					u.secret(s.Secret.Name, s.Secret.Optional, path, s.Secret.Items)
 				}
 			}
 		}
@@ -91,6 +91,17 @@ func keysUnder(path string, items []corev1.KeyToPath) func(string) bool {
 		}
 		return false
 	}
+}
+
+// secret adds the keys of a Secret at or under path, including the removed ones that a stored revision gets.
+func (u *collector) secret(name string, optional *bool, path string, items []corev1.KeyToPath) {
+	reads := keysUnder(path, items)
+	for _, key := range namedKeys(items, path) {
+		if value, found := RemovedKey(u.objects, KindSecret, pod.RefKey(u.pod, name), key); found && reads(key) && isRequired(optional) {
+			u.used[KindSecret+"/"+name+"/"+key] = value
+		}
+	}
+	u.object(KindSecret, name, optional, reads)
 }
 
 // object adds the keys of an object that match. A nil filter matches all.

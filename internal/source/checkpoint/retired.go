@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"bytes"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -9,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -19,7 +22,8 @@ const (
 	retiredEntryKind = "RetiredObject"
 )
 
-// retiredObject is a ConfigMap, Secret or PriorityClass that was removed from the manifests while pods still use it.
+// retiredObject is a ConfigMap, Secret or PriorityClass that was removed from the manifests while pods still use it. A
+// removed key is a Secret with a [values.KeyName].
 type retiredObject struct {
 	ConfigMap     *corev1.ConfigMap           `json:"configMap,omitempty"`
 	Secret        *corev1.Secret              `json:"secret,omitempty"`
@@ -65,6 +69,10 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		if declared[ref] != nil {
 			continue
 		}
+		if secret, key, isKey := values.SplitKeyName(ref.Name); isKey && ref.Kind == objects.Secret {
+			s.retireKey(from, ref, secret, key)
+			continue
+		}
 		r, known := s.retired[ref]
 		if !known {
 			if r = s.cachedFrom(from, ref); r == (retiredObject{}) {
@@ -72,19 +80,52 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 			}
 		}
 		if r.Served = visibleToPods(users, r.Served); r != s.retired[ref] {
-			s.retired[ref] = r
-			if err := s.disk.Async().PutEntry(retiredEntryKind, retiredEntryKey(ref), r); err != nil {
-				klog.ErrorS(err, "Cannot store an object of an old revision", "object", retiredEntryKey(ref))
-			}
+			s.putRetired(ref, r)
 		}
 	}
 	return s.cacheRetired()
 }
 
-// removesRetainable reports whether a change removes a ConfigMap, Secret or PriorityClass without replacing it.
+// retireKey keeps the last value of a key. It is never Served, so it stays revoked for the pods that follow the manifests.
+func (s *Store) retireKey(from string, ref objects.Ref, secret, key string) {
+	whole := ref
+	whole.Name = secret
+	last := s.cachedFrom(from, whole).Secret
+	if last == nil {
+		return
+	}
+	value, had := last.Data[key]
+	if known := s.retired[ref].Secret; had && (known == nil || !bytes.Equal(known.Data[key], value)) {
+		kept := &corev1.Secret{Data: map[string][]byte{key: value}}
+		kept.Namespace, kept.Name = ref.Namespace, ref.Name
+		s.putRetired(ref, retiredObject{Secret: kept})
+	}
+}
+
+func (s *Store) putRetired(ref objects.Ref, r retiredObject) {
+	s.retired[ref] = r
+	if err := s.disk.Async().PutEntry(retiredEntryKind, retiredEntryKey(ref), r); err != nil {
+		klog.ErrorS(err, "Cannot store an object of an old revision", "object", retiredEntryKey(ref))
+	}
+}
+
+// withSecretKeys is like byRef, but also lists each Secret under the [values.KeyName] of its keys.
+func withSecretKeys(list []objects.Object) map[objects.Ref]objects.Object {
+	out := byRef(list)
+	for _, secret := range objects.OfType[*corev1.Secret](list) {
+		ref := objects.Ref{Kind: objects.Secret, NamespacedName: pod.KeyOf(secret)}
+		for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(secret.Data)), maps.Keys(secret.StringData)) {
+			ref.Name = values.KeyName(secret.Name, key)
+			out[ref] = secret
+		}
+	}
+	return out
+}
+
+// removesRetainable reports whether a change removes a ConfigMap, Secret, Secret key or PriorityClass without replacing it.
 func removesRetainable(removed, added []objects.Object) bool {
-	stays := byRef(added)
-	for ref := range byRef(removed) {
+	stays := withSecretKeys(added)
+	for ref := range withSecretKeys(removed) {
 		if stays[ref] == nil && (ref.Kind == objects.ConfigMap || ref.Kind == objects.Secret || ref.Kind == objects.PriorityClass) {
 			return true
 		}

@@ -224,7 +224,7 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 		s.localSets[set.Source], c.Storage = set, !known
 		c.classify(&before, &set)
 		if !known || len(s.retired) > 0 || removesRetainable(removed, added) {
-			declared := byRef(set.Objects)
+			declared := withSecretKeys(set.Objects)
 			c.Objects = s.retire(set.Source, declared, needed())
 			defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
 		}
