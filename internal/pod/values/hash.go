@@ -128,3 +128,8 @@ func digest[V string | []byte](data map[string]V) []byte {
 }
 
 func shortHex(sum []byte) string { return hex.EncodeToString(sum[:8]) }
+
+// ReadsRemovedSecrets reports whether a pod would get a removed Secret or key if it started from a stored revision.
+func ReadsRemovedSecrets(p *corev1.Pod, objects Objects) bool {
+	return OfPod(p, versioned{Objects: objects}, nil).SecretsHash != OfPod(p, objects, nil).SecretsHash
+}
