@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
@@ -66,6 +68,11 @@ func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration
 	if err != nil {
 		return err
 	}
+	c.RevisionOwners = sync.OnceValue(func() map[string][]string {
+		var images agentapi.RevisionImages
+		_ = newClient(l.Config.RunDirectory).get(cmd.Context(), "/revisions/images", &images) // these commands need no agent
+		return images.Owners
+	})
 	return errors.Join(f(cmd.Context(), l.Config, c), c.Close())
 }
 
@@ -211,7 +218,7 @@ func imagesRemoveCommand() *cobra.Command {
 		Short:   "Remove images",
 		Long: `Remove image names. An image is deleted with its last name. An image ID, or at least its first
 12 characters, selects all names. Removing an image that is pinned, or used by a running or
-exited container, requires --force.
+exited container, requires --force. While the agent runs, so does one that a rollback needs.
 
 An image from the agent's images directory is imported again until you remove its archive.`,
 		Example: "  nodelet images rm busybox:1.36",

@@ -22,6 +22,7 @@ func imagesListCommand() *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "List the images of this machine",
 		Long: `List each image name with its download size and the pods that use it, running or not.
+If there are none, a running agent names the workloads that need it for a rollback.
 
 If prepullImages is configured, the PREPULLED column marks those images. Missing ones are
 listed below the table, with the reason if the agent is running.`,

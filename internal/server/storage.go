@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// Storage serves the state that outlives manifests: PersistentVolumeClaim data and Job results.
+// Storage serves the state that outlives manifests: PersistentVolumeClaim data, Job results and the images of revisions.
 type Storage interface {
 	// Claims returns the PVCs of a standalone node, ordered by namespace and name. measure adds their disk usage.
 	Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error)
@@ -17,6 +17,8 @@ type Storage interface {
 	DeleteClaim(ctx context.Context, key types.NamespacedName) error
 	// ForgetJob drops the result of a Job, unless a source declares the Job.
 	ForgetJob(ctx context.Context, key types.NamespacedName) (agentapi.ForgottenJob, error)
+	// RevisionImages returns the images that stored revisions need.
+	RevisionImages(ctx context.Context) (agentapi.RevisionImages, error)
 }
 
 func storageRoutes(mux *http.ServeMux, s Storage) {
@@ -25,6 +27,9 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	}
 	mux.HandleFunc("GET /claims", jsonHandler(func(r *http.Request) (agentapi.ClaimList, error) {
 		return s.Claims(r.Context(), r.URL.Query().Get("size") != "false")
+	}))
+	mux.HandleFunc("GET /revisions/images", jsonHandler(func(r *http.Request) (agentapi.RevisionImages, error) {
+		return s.RevisionImages(r.Context())
 	}))
 	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		return emptyResponse{}, s.DeleteClaim(r.Context(), key(r))

@@ -88,6 +88,11 @@ func (r unavailableAPI) Claims(context.Context, bool) (agentapi.ClaimList, error
 	return agentapi.ClaimList{}, r.unavailable()
 }
 
+// RevisionImages implements server.Storage.
+func (r unavailableAPI) RevisionImages(context.Context) (agentapi.RevisionImages, error) {
+	return agentapi.RevisionImages{}, r.unavailable()
+}
+
 // DeleteClaim implements server.Storage.
 func (r unavailableAPI) DeleteClaim(context.Context, types.NamespacedName) error {
 	return r.unavailable()

@@ -99,6 +99,9 @@ func (i *Image) removable(nameOrID string) error {
 		pods = append(pods, u.String())
 	}
 	switch pods = slices.Compact(pods); {
+	case len(pods) > 0 && i.UsedBy[0].Workload != "":
+		return fmt.Errorf("cannot remove image %q: a good revision of %s needs it for a rollback; use --force to remove it anyway",
+			nameOrID, strings.Join(pods, ", "))
 	case len(pods) > 0:
 		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force", nameOrID, strings.Join(pods, ", "))
 	case i.Pinned:

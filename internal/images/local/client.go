@@ -41,6 +41,9 @@ const (
 
 // Client is a containerd client. It is safe for concurrent use.
 type Client struct {
+	// RevisionOwners returns the workloads whose good revisions need an image, by its ID or digest. It may be nil.
+	RevisionOwners func() map[string][]string
+
 	endpoint    string
 	client      *containerd.Client
 	runtime     runtimeapi.RuntimeServiceClient

@@ -38,10 +38,15 @@ type User struct {
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
 	Container string `json:"container"`
+	// Workload is set instead of the other fields if only a good revision needs the image.
+	Workload string `json:"workload,omitempty"`
 }
 
-// String returns the pod's namespace/name.
+// String returns the pod's namespace/name, or the workload.
 func (u User) String() string {
+	if u.Workload != "" {
+		return u.Workload
+	}
 	if u.Pod == "" {
 		return "a container outside any pod"
 	}
@@ -76,6 +81,9 @@ func (c *Client) List(ctx context.Context) ([]Image, error) {
 	out := make([]Image, 0, len(byID))
 	for _, image := range byID {
 		image.sort()
+		if c.RevisionOwners != nil && len(image.UsedBy) == 0 {
+			image.addRevisions(c.RevisionOwners())
+		}
 		out = append(out, *image)
 	}
 	slices.SortFunc(out, func(a, b Image) int {
@@ -158,6 +166,17 @@ func (c *Client) addUsers(ctx context.Context, byID map[string]*Image, idOf map[
 		}
 	}
 	return nil
+}
+
+// addRevisions adds the workloads that need an image to UsedBy. Tags do not count, because they may have moved.
+func (i *Image) addRevisions(owners map[string][]string) {
+	for _, ref := range append([]string{i.ID}, i.RepoDigests...) {
+		for _, owner := range owners[ref] {
+			if user := (User{Workload: owner}); !slices.Contains(i.UsedBy, user) {
+				i.UsedBy = append(i.UsedBy, user)
+			}
+		}
+	}
 }
 
 func userOf(labels map[string]string) User {
