@@ -1,7 +1,7 @@
 package apis
 
 import (
-	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -58,7 +58,6 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 		{pod.RestartAnnotation, func(value string) error { _, err := pod.ParseRestart(value); return err }},
 		{pod.RestartOnChangeAnnotation, func(value string) error { _, err := pod.ParseRestartOnChange(&p.Spec, value); return err }},
 		{pod.InPlaceGraceAnnotation, func(value string) error { _, err := pod.ParseInPlaceGrace(p, value); return err }},
-		{pod.PinsAnnotation, func(string) error { return errors.New("only nodelet sets it; remove it from the manifest") }},
 		{pod.StandbyAnnotation, func(value string) error { _, err := pod.ParseStandby(value); return err }},
 	} {
 		if value, given := p.Annotations[a.name]; given {
@@ -70,24 +69,30 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	return append(all, validateEnvVars(p)...)
 }
 
-// validateOnFailure validates the failure policy of a workload. A misspelt Hold must not allow a rollback.
-func validateOnFailure(workload runtime.Object) field.ErrorList {
-	o, ok := workload.(metav1.Object)
-	if !ok {
-		return nil
+// ignoredAnnotations reports the annotations for revisions that have no effect. They are no errors, because earlier
+// releases accepted them.
+func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
+	warn := func(parent *field.Path, annotations map[string]string, key, why string) {
+		if _, given := annotations[key]; given {
+			at := parent.Child("metadata", "annotations").Key(key).String()
+			out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect" + why})
+		}
 	}
-	allowed := []string{apps.OnFailureHold, apps.OnFailureRollback}
-	if value, given := o.GetAnnotations()[apps.OnFailureAnnotation]; given && !slices.Contains(allowed, value) {
-		return field.ErrorList{field.NotSupported(field.NewPath("metadata", "annotations").Key(apps.OnFailureAnnotation), value, allowed)}
+	const reserved = ": only nodelet sets it; remove it from the manifest"
+	if p, ok := object.(*corev1.Pod); ok {
+		warn(nil, p.Annotations, pod.PinsAnnotation, reserved)
 	}
-	return nil
-}
-
-// misplacedOnFailure reports a failure policy in a pod template, where nodelet's other annotations belong.
-func misplacedOnFailure(object runtime.Object) []IgnoredField {
-	if template := TemplateOf(object); template == nil || template.Annotations[apps.OnFailureAnnotation] == "" {
-		return nil
+	template := TemplateOf(object)
+	workload, ok := object.(metav1.Object)
+	if !ok || template == nil {
+		return out
 	}
-	at := field.NewPath(kindNamed(KindOf(object)).template, "metadata", "annotations").Key(apps.OnFailureAnnotation).String()
-	return []IgnoredField{{at, ReasonUnknownAnnotation, at + " has no effect in a template; move it to the workload's own metadata"}}
+	path := field.NewPath(kindNamed(KindOf(object)).template)
+	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
+	warn(path, template.Annotations, apps.OnFailureAnnotation, " in a template; move it to the workload's own metadata")
+	own := workload.GetAnnotations()
+	if value := own[apps.OnFailureAnnotation]; value != apps.OnFailureHold && value != apps.OnFailureRollback {
+		warn(nil, own, apps.OnFailureAnnotation, fmt.Sprintf(": %q is neither Hold nor Rollback, so a failure may be rolled back", value))
+	}
+	return out
 }

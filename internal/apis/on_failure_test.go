@@ -12,7 +12,7 @@ import (
 func TestOnFailureIsNeverIgnoredSilently(t *testing.T) {
 	o := &appsv1.Deployment{}
 	o.Annotations = map[string]string{apps.OnFailureAnnotation: "hold"}
-	require.ErrorContains(t, ValidateObject(o).ToAggregate(), `metadata.annotations[nodelet.dev/on-failure]: Unsupported value: "hold"`)
+	require.Contains(t, IgnoredFields(o)[0].Message, `metadata.annotations[nodelet.dev/on-failure] has no effect: "hold" is neither`)
 
 	o.Spec.Template.Annotations = map[string]string{apps.OnFailureAnnotation: apps.OnFailureHold}
 	require.Equal(t, "spec.template.metadata.annotations[nodelet.dev/on-failure]", IgnoredFields(o)[0].Field)

@@ -121,7 +121,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 			out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect on a SidecarSet; see nodelet help sidecars"})
 		}
 	}
-	return append(out, misplacedOnFailure(object)...)
+	return append(out, ignoredAnnotations(object)...)
 }
 
 // unsupportedResources describes the unsupported resource names.

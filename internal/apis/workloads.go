@@ -160,7 +160,7 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		e.Field = path + "." + e.Field
 		errs = append(errs, e)
 	}
-	return slices.Concat(errs, validateOnFailure(object), unsupported(reflect.ValueOf(object)))
+	return append(errs, unsupported(reflect.ValueOf(object))...)
 }
 
 // validateReplicationController adds the rules that upstream has moved to declarative validation.

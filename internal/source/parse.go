@@ -193,6 +193,8 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 	if apis.TemplateOf(d.Object) != nil {
 		object.SetOwnerReferences(nil) // its pods would be attributed to an owner that does not run here
 	}
+	warnings := ignoredFields(origin, it.id, d)
+	dropPins(d.Object)
 	var problems []objects.Problem
 	report := func(reason string, errs field.ErrorList) {
 		for _, e := range errs {
@@ -206,7 +208,7 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 	if p, ok := d.Object.(*corev1.Pod); ok {
 		report("Invalid", apis.Validate(apis.Default(p)))
 		report("Unsupported", apis.Unsupported(p))
-		return it, append(problems, ignoredFields(origin, it.id, d)...)
+		return it, append(problems, warnings...)
 	}
 	full := apis.DefaultObject(d.Object)
 	if apis.TemplateOf(full) != nil || d.Kind == apis.KindSidecarSet {
@@ -224,7 +226,16 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 	if it.key.Name == "" && len(problems) == 0 {
 		report("Invalid", field.ErrorList{field.Required(field.NewPath("metadata", "name"), "")})
 	}
-	return it, append(problems, ignoredFields(origin, it.id, d)...)
+	return it, append(problems, warnings...)
+}
+
+// dropPins keeps a manifest from choosing the images and values of a stored revision.
+func dropPins(object runtime.Object) {
+	if p, ok := object.(*corev1.Pod); ok {
+		delete(p.Annotations, pod.PinsAnnotation)
+	} else if template := apis.TemplateOf(object); template != nil {
+		delete(template.Annotations, pod.PinsAnnotation)
+	}
 }
 
 // ignoredFields returns a warning or an informational problem for each ignored field of an object.
