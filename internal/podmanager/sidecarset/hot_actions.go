@@ -65,6 +65,8 @@ func (h *hotSidecar) do(a action, cause string) {
 	case markSuperseded:
 		h.slots.TakeoverVersion = h.slots.SupersededVersion
 		h.slots.SupersededVersion = 0
+	case markTakeover:
+		h.slots.TakeoverVersion = h.standbySlot().Version
 	case handOver:
 		h.handOver()
 	case promoteNew:
@@ -139,9 +141,6 @@ func (h *hotSidecar) startProbeRound() {
 }
 
 func (h *hotSidecar) emptyNew() {
-	if h.oldMayNotServe() { // the effect is that of a takeover
-		h.slots.TakeoverVersion = h.standbySlot().Version
-	}
 	h.slots.OldRun = h.serving().run()
 	h.servingSlot().AltVersion = 0
 	*h.standbySlot() = pod.Slot{

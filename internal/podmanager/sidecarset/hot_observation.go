@@ -115,8 +115,20 @@ func (s *podStep) observeEdit(h *hotSidecar) edit {
 		standbyMatches: matches(h.standbySlot()),
 		newHealthy:     s.pod.isObservable() && h.working().healthy(),
 		oldMayNotServe: h.oldMayNotServe(),
+		newMayServe:    s.newMayServe(h),
+		oldCanBeProbed: h.observeRollback().oldCanBeProbed,
 		justRestored:   slices.Contains(s.restored, h.name),
 	}
+}
+
+// newMayServe reports whether the new container has started with a postStart hook, and has not crashed.
+func (s *podStep) newMayServe(h *hotSidecar) bool {
+	set, newSlot := s.decider.Revisions[h.standbySlot().Revision.Name], h.standby()
+	if set == nil || !newSlot.RunsCurrentSpec || newSlot.Crashed {
+		return false
+	}
+	spec, _ := pod.Find(AsPodSpec(set), h.name)
+	return spec != nil && pod.HookOf(spec, pod.PostStart) != nil
 }
 
 // oldMayNotServe reports whether the old container has started since the upgrade began, or has yet to start.

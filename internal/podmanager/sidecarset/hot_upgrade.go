@@ -29,6 +29,7 @@ const (
 	retryNew                        // count the crashes of the new slot from zero again
 	markReady                       // note that the new slot may have taken over, and start its ready time again
 	markSuperseded                  // note that a superseded version in the new slot may have taken over
+	markTakeover                    // note that the old slot may be without traffic, although the new one was never ready
 	handOver                        // make the new slot the serving one, and empty the old one
 	promoteNew                      // make the new slot the serving one, so that the old one can get the next revision
 
@@ -259,6 +260,8 @@ type edit struct {
 	// oldMayNotServe means that the old container has started since the upgrade began, or has yet to. It then sees a newer
 	// peer, and does not take the traffic.
 	oldMayNotServe bool
+	newMayServe    bool // the new container may have taken the traffic in its postStart hook, before it was ready
+	oldCanBeProbed bool // a check of the old slot needs no restart
 	justRestored   bool // restorePrevious has run in this step
 }
 
@@ -297,14 +300,16 @@ func onEdit(state pod.HotState, e edit) transition {
 
 	case pod.HotStarting, pod.HotFailed:
 		switch {
-		case e.servingMatches && e.oldMayNotServe:
-			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
+		case e.servingMatches && (e.oldMayNotServe || e.newMayServe || e.oldCanBeProbed):
+			return to(pod.HotRevertingAfterTakeover, markTakeover, relabelServing, emptyNew)
 		case e.servingMatches:
 			return to(pod.HotReverting, relabelServing, emptyNew)
 		case e.standbyMatches && state == pod.HotFailed:
 			return to(pod.HotStarting, relabelStandby, retryNew)
 		case e.standbyMatches:
 			return to(state, relabelStandby)
+		case e.newMayServe:
+			return to(pod.HotStartingAfterTakeover, markTakeover, startNew)
 		}
 		return to(pod.HotStarting, startNew)
 

@@ -73,7 +73,7 @@ func TestEveryTransition(t *testing.T) {
 		pod.HotStable: {"edit": {pod.HotStarting}},
 		pod.HotStarting: {
 			"observed":   {pod.HotFailed, pod.HotReady},
-			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover},
+			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotStartingAfterTakeover},
 			"superseded": {pod.HotStartingAfterTakeover},
 		},
 		pod.HotReady: {
@@ -87,7 +87,7 @@ func TestEveryTransition(t *testing.T) {
 		},
 		pod.HotFailed: {
 			"observed":   {pod.HotReady},
-			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotStarting},
+			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotStarting, pod.HotStartingAfterTakeover},
 			"abandoned":  {pod.HotReverting, pod.HotRevertingAfterTakeover},
 			"superseded": {pod.HotFailedAfterTakeover},
 		},
