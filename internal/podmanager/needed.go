@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
@@ -291,6 +292,9 @@ func (c *referenceCollector) addSpec(user objects.Referrer, namespace string, sp
 func (c *referenceCollector) addObjects(user objects.Referrer, namespace string, spec *corev1.PodSpec) {
 	for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec}) {
 		c.addObject(user, ref.Kind, namespace, ref.Name)
+	}
+	for _, name := range values.RequiredKeys(spec) {
+		c.addObject(user, objects.Secret, namespace, name)
 	}
 }
 
