@@ -56,11 +56,18 @@ func (r *Report) Describe(name string) revision.Container {
 		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
 		out.ID, out.LongestRun = "", 0
 		out.Inputs = out.Next
+		out.TagLost = r.hasLostTag(spec)
 		if out.CreateError != "" {
 			out.ImageID = record.Pulled.Ref
 		}
 	}
 	return out
+}
+
+// hasLostTag is false if a pin would bring back a revoked Secret along with the image.
+func (r *Report) hasLostTag(spec *corev1.Container) bool {
+	return plan.IsPullFailureOf(r.Record.Container(spec.Name).Failure, spec.Image) && pod.PinOf(r.Pod, spec.Name).ImageID == "" &&
+		(r.Objects == nil || !values.ReadsRemovedSecrets(r.Pod, r.Objects))
 }
 
 func (r *Report) waitsFor(container, reason, message string) bool {

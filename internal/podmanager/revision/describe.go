@@ -26,6 +26,8 @@ func (j *judge) changes(failure *Failure) []string {
 			switch {
 			case before.Image != "" && c.Image != before.Image:
 				out = append(out, ImageChange(before.Image, c.Image))
+			case c.TagLost:
+				out = append(out, "the tag of image "+c.Image)
 			case c.ImageDiffers(before.Inputs):
 				out = append(out, "the build of image "+c.Image)
 			case p.Template != good.Template && c.SpecHash != before.SpecHash && c.Name == c.NameInPod:

@@ -94,6 +94,8 @@ type Container struct {
 	CreateError string
 	// Blocked is why it cannot start although its revision is not at fault, such as a failed pull or a missing object.
 	Blocked string
+	// TagLost means that it is blocked because its tag yields no image. Like a moved tag, that is a trial.
+	TagLost bool
 	LogPath string
 }
 

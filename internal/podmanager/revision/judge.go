@@ -218,7 +218,8 @@ func (j *judge) isOutdated(p *Pod, c Container) bool {
 
 func (j *judge) onTrial(p *Pod) bool {
 	reverted := p.Template == j.Desired.Template && p.Template != j.LastGood().Template
-	return p.Reached && (reverted || !j.Proves(p))
+	tagLost := slices.ContainsFunc(p.Containers, func(c Container) bool { return c.TagLost })
+	return p.Reached && (reverted || tagLost || !j.Proves(p))
 }
 
 func (j *judge) runsLastGood(p *Pod) bool { return p.runs(j.LastGood()) }
