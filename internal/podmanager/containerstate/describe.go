@@ -64,10 +64,11 @@ func (r *Report) Describe(name string) revision.Container {
 	return out
 }
 
-// hasLostTag is false if a pin would bring back a revoked Secret along with the image.
+// hasLostTag is false if a pin would bring back a revoked Secret along with the image. With the pull policy Always, the
+// pull fallback decides instead.
 func (r *Report) hasLostTag(spec *corev1.Container) bool {
 	return plan.IsPullFailureOf(r.Record.Container(spec.Name).Failure, spec.Image) && pod.PinOf(r.Pod, spec.Name).ImageID == "" &&
-		(r.Objects == nil || !values.ReadsRemovedSecrets(r.Pod, r.Objects))
+		spec.ImagePullPolicy != corev1.PullAlways && (r.Objects == nil || !values.ReadsRemovedSecrets(r.Pod, r.Objects))
 }
 
 func (r *Report) waitsFor(container, reason, message string) bool {

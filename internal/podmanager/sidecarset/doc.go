@@ -56,8 +56,8 @@
 // beside an unready old slot. A rollback is an edit to the old revision, like a revert by the user. It empties the new
 // slot, and then makes sure that the old one serves:
 //
-//	Starting, Failed        Reverting               the old container has run throughout
-//	Starting, Failed        RevertingAfterTakeover  it has restarted, and has seen a newer peer
+//	Starting, Failed        RevertingAfterTakeover  the old slot can be probed or has restarted, or a hook may have taken over
+//	Starting, Failed        Reverting               otherwise
 //	*AfterTakeover          RevertingAfterTakeover  always
 //	RevertingAfterTakeover  ProbingOld              the old slot has a network probe, and is ready
 //	RevertingAfterTakeover  Reverting               otherwise: restart it, which is a short outage

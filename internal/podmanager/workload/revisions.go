@@ -234,7 +234,7 @@ func (r *reconciler) describeFailure() string {
 	}
 	history := &r.rollout.History
 	text := history.Describe(r.onFailure(), restart)
-	heldForData := len(history.Held) > 0 && r.onFailure() == ""
+	heldForData := len(history.Held) > 0 && r.onFailure() != apps.OnFailureHold && history.Failure.Set == ""
 	if heldForData && apps.KindOf(r.in.Workload) == "Deployment" && !history.LastGood().HadSuccessor {
 		text += "; it also goes back at the progress deadline, unless that annotation is Hold"
 	}

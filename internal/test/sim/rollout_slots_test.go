@@ -160,18 +160,9 @@ func (r *rollouts) onExit(c *container) {
 		if s.ready {
 			s.readyUntil = r.w.now
 		}
-		if p := r.pods[c.uid]; p != nil && c.run.stopping && s.serving && s.altVersion > 0 && r.inPostStart(c) {
-			p.mayLackServingSlot[s.sidecar] = true // it took over, and was stopped before it was ready
-		}
 		s.serving, s.ready = false, false
 		r.failDependentPeer(c)
 	}
-}
-
-// inPostStart reports whether a container is too young for its postStart hook to have completed.
-func (r *rollouts) inPostStart(c *container) bool {
-	hook := pod.HookOf(c.spec, pod.PostStart)
-	return hook != nil && r.w.now-c.run.startedAt < parseRunScript(hook.Exec.Command[0]).after
 }
 
 // updateReadiness updates a slot's readiness.
