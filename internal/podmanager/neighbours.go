@@ -25,11 +25,17 @@ const maxDependencyStart = 10 * time.Minute
 
 // Starting implements [revision.Neighbours]. It names the same pod every time, because the name is stored.
 func (n neighbours) Starting(release pod.Timestamp) (first string) {
+	for key := range n.states {
+		// After a restart of the agent, a pod that was being replaced is missing until its source has synced.
+		if at := n.history(key).Since; n.plans[key] == nil && n.isRecent(release, at) {
+			return "a source of manifests"
+		}
+	}
 	for _, e := range n.pods.entries {
 		if e.active == nil || e.desired == nil || e.key.Cluster || n.isOwn(e) {
 			continue
 		}
-		if at := e.active.versionAt; n.belongsTo(release, at) && at.Since(n.now) < maxDependencyStart && n.isStarting(e) {
+		if n.isRecent(release, e.active.versionAt) && n.isStarting(e) {
 			name := "pod " + e.key.String()
 			first = min(cmp.Or(first, name), name)
 		}
@@ -41,6 +47,10 @@ func (n neighbours) Starting(release pod.Timestamp) (first string) {
 func (n neighbours) isOwn(e *entry) bool {
 	_, injected := e.active.sidecars[n.self.Name]
 	return e.owner() == n.self || n.self.Kind == kruise.Kind && injected
+}
+
+func (n neighbours) isRecent(release, at pod.Timestamp) bool {
+	return n.belongsTo(release, at) && at.Age(n.now) < maxDependencyStart
 }
 
 // belongsTo reports whether a change is part of a release. After a reboot, all are.

@@ -89,9 +89,9 @@ func (j *judge) trackProbation() {
 	if pods := len(j.pods(j.runsLastGood)); pods > j.Probation.Pods {
 		j.Probation = probation{Since: j.in.Now, Pods: pods}
 	}
-	j.Probation.Since = j.Probation.Since.AdjustedForClockSteps(j.in.Now)
+	j.runTimer(&j.Probation.Since, j.onProbation())
 	// elapsed comes first, because it schedules the decision that ends the probation.
-	if !j.onProbation() || j.elapsed(j.Probation.Since, probationPeriod) && !j.DeadlineRuns() {
+	if j.onProbation() && j.elapsed(j.Probation.Since, probationPeriod) && !j.DeadlineRuns() {
 		j.Probation.Since = pod.Timestamp{}
 	}
 	var kept []Revision
