@@ -113,9 +113,6 @@ func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
 }
 
 func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
-	port := func(n int32) func(*corev1.Container) {
-		return func(c *corev1.Container) { c.Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: n}} }
-	}
 	cpu := func(amount string) func(*corev1.Container) {
 		return func(c *corev1.Container) { requestCPU(c, amount) }
 	}
@@ -123,8 +120,8 @@ func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
 		wanted, other func(*corev1.Container)
 		dbBefore      string
 	}{
-		"port to a new workload": {port(18001), port(18002), ""},
-		"exchanged ports":        {port(18001), port(18002), "main=log:1"},
+		"port to a new workload": {hostPort(18001), hostPort(18002), ""},
+		"exchanged ports":        {hostPort(18001), hostPort(18002), "main=log:1"},
 		"CPU to a new workload":  {cpu("2"), cpu("1"), ""},
 		"exchanged CPU":          {cpu("2"), cpu("1"), "main=log:1"},
 	} {
@@ -163,4 +160,20 @@ func TestStatusNamesTheNeighbourThatExcusesExits(t *testing.T) {
 		r.applyImage("bad")
 		require.Contains(r, r.rollout("web").Message, "exits cause no rollback while pod shop/db-0 is starting")
 	})
+}
+
+func TestUpdateWaitsForPortWhoseHolderCannotMove(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		hostPort(18003)(r.addBarePod("fixed", "1m"))
+		r.setNeighbour("log:1", hostPort(18002))
+		hostPort(18001)(r.mainContainer())
+		r.apply()
+		r.setNeighbour("log:1", hostPort(18003))
+		hostPort(18002)(r.mainContainer())
+		require.Empty(r, r.apply(), "the pod keeps running")
+	})
+}
+
+func hostPort(n int32) func(*corev1.Container) {
+	return func(c *corev1.Container) { c.Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: n}} }
 }

@@ -3,10 +3,12 @@ package podmanager
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -206,24 +208,45 @@ func (p *updatePlanner) checkResources(e *entry, update *updatePlan, now pod.Tim
 	return why
 }
 
-// checkPorts rejects an update that needs a host port which another pod holds and is not about to give up.
+// checkPorts rejects an update that needs a host port which another pod holds. Pods that exchange their ports must not wait
+// for each other.
 func (p *updatePlanner) checkPorts(instance *podInstance, next *corev1.Pod) *rejection {
-	for _, port := range pod.HostPorts(&next.Spec) {
-		if slices.Contains(pod.HostPorts(&instance.pod.Spec), port) {
-			continue
-		}
+	for holder, port := range p.portHolders(instance, next) {
 		binds := func(other *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&other.Spec), port.Conflicts) }
-		for _, e := range p.pods.updatable() {
-			other := e.active
-			holdsPort := other != instance && other.holdsResources() && binds(other.pod)
-			// Two pods that exchange their ports must not wait for each other.
-			givesUpPort := binds(other.desired) && !binds(e.desired)
-			if holdsPort && !givesUpPort {
-				return newRejection(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(other.pod), port))
-			}
+		givesUpPort := binds(holder.active.desired) && !binds(holder.desired)
+		if !givesUpPort || !p.awaitsPortOf(holder, instance, sets.New[*entry]()) {
+			return newRejection(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(holder.active.pod), port))
 		}
 	}
 	return nil
+}
+
+// portHolders yields the pods that hold a host port which next adds to a pod.
+func (p *updatePlanner) portHolders(instance *podInstance, next *corev1.Pod) iter.Seq2[*entry, pod.HostPort] {
+	return func(yield func(*entry, pod.HostPort) bool) {
+		for _, port := range pod.HostPorts(&next.Spec) {
+			if slices.Contains(pod.HostPorts(&instance.pod.Spec), port) {
+				continue
+			}
+			for _, e := range p.pods.updatable() {
+				holds := e.active.holdsResources() && slices.ContainsFunc(pod.HostPorts(&e.active.pod.Spec), port.Conflicts)
+				if e.active != instance && holds && !yield(e, port) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// awaitsPortOf reports whether the update of e waits for a port of target, directly or through other pods.
+func (p *updatePlanner) awaitsPortOf(e *entry, target *podInstance, seen sets.Set[*entry]) bool {
+	seen.Insert(e)
+	for holder := range p.portHolders(e.active, e.desired) {
+		if holder.active == target || !seen.Has(holder) && p.awaitsPortOf(holder, target, seen) {
+			return true
+		}
+	}
+	return false
 }
 
 // neededImages returns the images that must be pulled before the update stops a container.
