@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -152,5 +154,20 @@ func TestRenamedSidecarSetIsExchangedPodByPod(t *testing.T) {
 		r.apply()
 		require.Equal(r, "log=log:2 main=app:1", r.images("web-1"))
 		r.expectPod(apps.ReasonAvailable, "log=log:2 main=app:1")
+	})
+}
+
+func TestRenamedSidecarSetIsHeldForItsData(t *testing.T) {
+	migrate := func(_ context.Context, p *fakecri.Process) int { p.Sleep(13 * time.Second); return 1 }
+	withRecreatedPod(t, map[string]fakecri.Program{"log:2": migrate}, func(r *rolloutFixture) {
+		spec := "selector: {matchLabels: {app: web}}\nvolumes: [{name: data, hostPath: {path: " + r.TempDir() + "}}]\n" +
+			"containers: [{name: log, image: 'log:%d', volumeMounts: [{name: data, mountPath: /data}]}]"
+		r.setSidecarSet("a", fmt.Sprintf(spec, 1))
+		r.apply()
+		r.setSidecarSet("b", fmt.Sprintf(spec, 2))
+		r.applyImage("2")
+		r.advance(2 * time.Minute)
+		require.NotEmpty(r, r.eventsWithReason("web", "RolloutFailed"))
+		require.NotContains(r, r.images("web-0"), "log:1")
 	})
 }

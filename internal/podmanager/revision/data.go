@@ -36,11 +36,11 @@ func (j *judge) trackMigrations() {
 
 // mayHaveMigrated reports whether a container that differs from a good revision has had the time to change a pod's data.
 func (j *judge) mayHaveMigrated(p *Pod, good *Revision) bool {
-	return slices.ContainsFunc(p.Containers, func(c Container) bool {
+	return slices.ContainsFunc(slices.Concat(p.Containers, p.successors(good)), func(c Container) bool {
 		before := good.Containers[c.Name]
 		sameSpec := p.Template == good.Template || c.SpecHash == before.SpecHash
 		switch {
-		case sameSpec && !c.Differs(before.Inputs):
+		case c.Set == "" && sameSpec && !c.Differs(before.Inputs):
 			return false
 		case c.Init && c.Ready:
 			return true
@@ -53,6 +53,21 @@ func (j *judge) mayHaveMigrated(p *Pod, good *Revision) bool {
 	})
 }
 
+// successors returns the added sidecars with data, if they may have taken it over from a set or a container that is gone.
+func (p *Pod) successors(good *Revision) []Container {
+	_, gone := good.Sets.Changes(p.Sets)
+	for name := range good.Containers {
+		if !slices.ContainsFunc(p.Containers, func(c Container) bool { return c.Name == name }) {
+			gone = append(gone, name)
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Sidecars), func(c Container) bool { return !c.HasData || !good.Sets.Excludes(c.Set) })
+}
+
 func (p *Pod) hasData() bool {
-	return slices.ContainsFunc(p.Containers, func(c Container) bool { return c.HasData })
+	hasData := func(c Container) bool { return c.HasData }
+	return slices.ContainsFunc(p.Containers, hasData) || slices.ContainsFunc(p.Sidecars, hasData)
 }

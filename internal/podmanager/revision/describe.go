@@ -90,7 +90,7 @@ func (h *History) Describe(onFailure, restart string) string {
 		return cause + "; pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + retry
 	case len(h.Held) == 0:
 		return cause + "; pods start from the last good revision instead of the manifests; " + retry
-	case f.Set != "" && h.LastGood().Sets.Excludes(f.Set):
+	case f.Set != "":
 		return cause + "; pods start without SidecarSet " + f.Set + ", but keep the new template, because it may have migrated data"
 	case onFailure == apps.OnFailureHold:
 		return cause + "; not rolled back, because " + apps.OnFailureAnnotation + " is Hold; " + retry

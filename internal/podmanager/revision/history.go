@@ -100,7 +100,7 @@ type Failure struct {
 	Overdue bool `json:"overdue,omitempty"`
 	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
 	Waiting bool `json:"waiting,omitempty"`
-	// Set names the SidecarSet of the container, if a workload's revision has failed by a sidecar.
+	// Set names the new SidecarSet of the container, if even a held pod goes without it.
 	Set string `json:"sidecarSet,omitempty"`
 	// Suspects has the versions of the neighbours that may be the real cause. An edit of one retries the revision.
 	Suspects map[string]string `json:"suspects,omitempty"`

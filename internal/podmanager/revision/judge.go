@@ -141,8 +141,9 @@ func (j *judge) fail(failure *Failure) {
 			failure.Tainted = append(failure.Tainted, p.UID)
 		}
 	}
-	if j.in.OnFailure == apps.OnFailureHold {
-		failure.Set = "" // not even the set is removed
+	inheritsData := len(j.pods(func(p *Pod) bool { return len(p.successors(new(j.LastGood()))) > 0 })) > 0
+	if j.in.OnFailure == apps.OnFailureHold || inheritsData || !j.LastGood().Sets.Excludes(failure.Set) {
+		failure.Set = ""
 	}
 	j.Failure = failure
 	j.Failed = true
