@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -87,9 +88,16 @@ func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
 			r.setSidecarSet("logs", "selector: {matchLabels: {app: web}}\nvolumes: [{name: run, emptyDir: {}}]\n"+
 				"containers: [{name: log, image: '"+image+"', volumeMounts: [{name: run, mountPath: /run}]}]")
 		},
+		"application, by its sidecar": func(r *rolloutFixture, image string) {
+			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "run"}}
+			r.mainContainer().Image, r.mainContainer().VolumeMounts = "cache:1", []corev1.VolumeMount{{Name: "run", MountPath: "/run"}}
+			r.setSidecarSet("logs", "selector: {matchLabels: {app: web}}\n"+
+				"containers: [{name: log, image: '"+strings.Replace(image, "cache:1", "log:1", 1)+"', shareVolumePolicy: {type: enabled}}]")
+		},
 		"application": func(r *rolloutFixture, image string) {
 			r.web.Spec.Strategy = deploymentOf(1, "").(*appsv1.Deployment).Spec.Strategy
 			r.setMaxUnavailable(1)
+			r.web.Spec.Template.Annotations = map[string]string{"nodelet.dev/keep-empty-dirs": "true"}
 			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "run"}}
 			r.mainContainer().Image, r.mainContainer().VolumeMounts = image, []corev1.VolumeMount{{Name: "run", MountPath: "/run"}}
 		},
@@ -104,7 +112,9 @@ func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
 				setImage(r, "cache:1")
 				r.apply()
 				setImage(r, "cache:2")
-				r.applyFor(45 * time.Second)
+				r.apply()
+				require.True(r, r.ready("web-0"))
+				r.reboot()
 				require.Contains(r, r.images("web-0"), "cache:1")
 				require.True(r, r.ready("web-0"))
 			})

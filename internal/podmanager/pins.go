@@ -8,6 +8,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -125,8 +127,8 @@ func (m *Manager) updatePins() {
 		next := m.sidecars.withPins(instance.pod, instance, instance.desired, instance.sidecars)
 		switch name := instance.outdatedInitContainer(next); {
 		case instance.terminated(), instance.deleting:
-		case !instance.isReady() && m.workloads.history(m.pods.entries[instance.key].owner()).MustReplace(instance.pod.UID):
-			m.replaceForRevision(instance, "the failed revision may have left files in an emptyDir")
+		case m.mayBeDamaged(instance):
+			m.replaceForRevision(instance, "a failed revision may have left files in an emptyDir")
 		case name != "":
 			m.replaceForRevision(instance, "init container "+name+" must run again with another image or other values")
 		case next != instance.pod:
@@ -150,6 +152,30 @@ func (i *podInstance) outdatedInitContainer(next *corev1.Pod) string {
 		}
 	}
 	return ""
+}
+
+// mayBeDamaged applies [revision.History.MayBeDamaged] to a pod that is down although all its revisions are good. The
+// emptyDirs that a bare Pod declares are meant to outlast every update, so it is never replaced for this.
+func (m *Manager) mayBeDamaged(instance *podInstance) bool {
+	hasEmptyDir := slices.ContainsFunc(instance.desired.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil })
+	if instance.isReady() || !instance.isReportCurrent() || instance.suspended != nil || hasEmptyDir && !instance.hasOwner() {
+		return false
+	}
+	owner := m.pods.entries[instance.key].owner()
+	histories := []*revision.History{m.workloads.history(owner)}
+	for name := range instance.sidecars {
+		histories = append(histories, m.sidecars.group(name, sidecarset.GroupOf(instance.desired)))
+	}
+	damaged := false
+	for _, h := range histories {
+		if h.IsOnTrial(instance.key.Name) {
+			return false
+		}
+		for c := range pod.Containers(&instance.pod.Spec) {
+			damaged = damaged || len(h.Tainted) > 0 && h.MayBeDamaged(instance.pod.UID, instance.containerReport(m.node).Describe(c.Name))
+		}
+	}
+	return damaged && neighbours{m.workloads, owner, m.now}.Starting(pod.Timestamp{}) == ""
 }
 
 // replaceForRevision replaces a pod that is down, because only a new one can start from the chosen revision.

@@ -88,6 +88,7 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 // addExits adds the recorded exits that have the container's spec, and the inputs of its latest instance.
 func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
+	out.InBackoff = slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Container == spec.Name && w.Reason == "CrashLoopBackOff" })
 	latest, _ := r.Observed.Latest(spec.Name)
 	for _, exit := range []*pod.Exit{record.Previous, record.Exit} {
 		if exit == nil || !r.hasSpec(exit.Hash, spec) || exit.Inputs.Differs(latest.Inputs) {
@@ -173,7 +174,7 @@ func describeExit(exit *pod.Exit) revision.Exit {
 	}
 	return revision.Exit{
 		ContainerID: exit.ContainerID, Attempt: exit.Attempt, Killed: exit.Unhealthy || exit.Reason == "OOMKilled",
-		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason),
+		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), StartedAt: exit.StartedAt,
 	}
 }
 

@@ -28,6 +28,9 @@ type History struct {
 	Failure *Failure `json:"failure,omitempty"`
 	Retries int      `json:"retries,omitempty"`
 
+	// Tainted has the pods in which a failed revision could write to an emptyDir, with the time of that failure.
+	Tainted map[types.UID]time.Time `json:"tainted,omitempty"`
+
 	// OnTrial names the pods that are on trial, and Held those that must not go back.
 	OnTrial []string `json:"onTrial,omitempty"`
 	Held    []string `json:"held,omitempty"`
@@ -104,10 +107,6 @@ type Failure struct {
 	Set string `json:"sidecarSet,omitempty"`
 	// Suspects has the versions of the neighbours that may be the real cause. An edit of one retries the revision.
 	Suspects map[string]string `json:"suspects,omitempty"`
-	// Tainted lists the pods in which the revision could write to an emptyDir. ReplaceTainted means that the restored
-	// revision has failed too, perhaps because of those files.
-	Tainted        []types.UID `json:"tainted,omitempty"`
-	ReplaceTainted bool        `json:"replaceTainted,omitempty"`
 	// LogPath is the file from which the pod manager fills Log.
 	LogPath string `json:"-"`
 }
@@ -175,11 +174,6 @@ func (h *History) CanFail(podName string) bool { return h.IsOnTrial(podName) || 
 // CanGoBack reports whether a pod has a previous revision that can read its data.
 func (h *History) CanGoBack(podName string) bool {
 	return h.CanFail(podName) && !slices.ContainsFunc(h.Good, func(r Revision) bool { return slices.Contains(r.MigratedIn, podName) })
-}
-
-// MustReplace reports whether a pod has to be replaced, to get rid of the files that the failed revision has left.
-func (h *History) MustReplace(uid types.UID) bool {
-	return h.Failure != nil && h.Failure.ReplaceTainted && slices.Contains(h.Failure.Tainted, uid)
 }
 
 // IsFailing reports whether the desired revision has failed in this boot, or is being retried without an edit.
@@ -268,6 +262,7 @@ func (h *History) clone() History {
 	out := *h
 	out.Good = slices.Clone(h.Good)
 	out.Outdated = slices.Clone(h.Outdated)
+	out.Tainted = maps.Clone(h.Tainted)
 	out.Earlier = slices.Clone(h.Earlier)
 	if h.Evidence != nil {
 		out.Evidence = new(*h.Evidence)

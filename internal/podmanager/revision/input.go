@@ -46,8 +46,6 @@ type Pod struct {
 	Unadmitted bool
 	// Surge marks an extra pod, which takes nothing down while it waits.
 	Surge bool
-	// Irreplaceable marks a bare Pod with an emptyDir of its own, whose files are meant to outlast every update.
-	Irreplaceable bool
 	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
 	// revision can also break the containers of another, or add a readiness gate.
 	OnlyChange bool
@@ -90,6 +88,8 @@ type Container struct {
 	SiblingStartingSince time.Time
 	// Exits has the last two exits, oldest first, without those that a stop, an eviction, a reboot or the runtime caused.
 	Exits []Exit
+	// InBackoff means that it waits before its next restart.
+	InBackoff bool
 	// CreateError is why repeated attempts to create the container have failed, or "".
 	CreateError string
 	// Blocked is why it cannot start although its revision is not at fault, such as a failed pull or a missing object.
@@ -103,6 +103,7 @@ type Container struct {
 type Exit struct {
 	ContainerID string
 	Attempt     uint32
+	StartedAt   time.Time
 	// Killed means that it ran out of memory or failed a probe.
 	Killed bool
 	// Reason is, for example, "code 1 (Error)".

@@ -71,6 +71,7 @@ func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 	// Step 4: Find the pods that must not go back, and the containers that must restart.
 	j.findHeld()
 	j.findOutdated()
+	j.trackTaints()
 	j.OnTrial = names(j.pods(j.onTrial))
 	return j.Verdict
 }
@@ -116,12 +117,8 @@ func (j *judge) judgeFallback() {
 		return
 	}
 	restored := j.pods(j.runsLastGood)
-	tainted := slices.ContainsFunc(restored, func(p *Pod) bool { return slices.Contains(j.Failure.Tainted, p.UID) })
-	switch failure := cmp.Or(j.findFailure(restored), j.findBlocked(restored)); {
-	case failure == nil, slices.ContainsFunc(restored, (*Pod).ready):
-	case tainted && !failure.Waiting && !j.Evidence.WasAvailable && !j.Failure.ReplaceTainted:
-		j.Failure.ReplaceTainted = true
-		j.Evidence.reset()
+	switch {
+	case cmp.Or(j.findFailure(restored), j.findBlocked(restored)) == nil, slices.ContainsFunc(restored, (*Pod).ready):
 	case j.onProbation() && (j.Retries > 0 || j.Evidence.WasAvailable): // it crashes late, or neither has worked in its turn
 		j.revokeLastGood()
 	default: // the good revision fails too, so the change may not be the cause
@@ -136,11 +133,6 @@ func (j *judge) fail(failure *Failure) {
 	failure.At = j.in.Now
 	failure.Changes = j.changes(failure)
 	failure.Suspects = j.suspects(failure)
-	for _, p := range j.pods(func(p *Pod) bool { return j.onTrial(p) || p.Failure != nil }) {
-		if !p.Irreplaceable && slices.ContainsFunc(j.judged(p), func(c Container) bool { return c.HasScratch }) {
-			failure.Tainted = append(failure.Tainted, p.UID)
-		}
-	}
 	inheritsData := len(j.pods(func(p *Pod) bool { return len(p.successors(new(j.LastGood()))) > 0 })) > 0
 	if j.in.OnFailure == apps.OnFailureHold || inheritsData || !j.LastGood().Sets.Excludes(failure.Set) {
 		failure.Set = ""

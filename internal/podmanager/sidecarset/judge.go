@@ -131,17 +131,16 @@ func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revisio
 func (d *decider) podToJudge(p *PodState) revision.Pod {
 	inj := *p.Injection
 	out := revision.Pod{
-		Readiness:     minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
-		MinReady:      max(d.options.MinReady, d.StabilizationPeriod),
-		Down:          !p.Ready,
-		UID:           p.UID,
-		Template:      inj.Revision.Name,
-		Reached:       d.isReached(p, inj.Revision),
-		Unobserved:    p.InspectedAt.IsZero(),
-		Suspended:     p.Suspended,
-		Surge:         pod.IsSurge(p.Pod),
-		Containers:    d.Revisions.Describe(inj, p.Describe),
-		Irreplaceable: !pod.FromWorkload(p.Pod) && slices.ContainsFunc(p.Pod.Spec.Volumes, isEmptyDir),
+		Readiness:  minready.Readiness{Pod: p.key(), InspectedAt: p.InspectedAt},
+		MinReady:   max(d.options.MinReady, d.StabilizationPeriod),
+		Down:       !p.Ready,
+		UID:        p.UID,
+		Template:   inj.Revision.Name,
+		Reached:    d.isReached(p, inj.Revision),
+		Unobserved: p.InspectedAt.IsZero(),
+		Suspended:  p.Suspended,
+		Surge:      pod.IsSurge(p.Pod),
+		Containers: d.Revisions.Describe(inj, p.Describe),
 		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
 		OnlyChange: p.OnlyChange && p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
 	}
@@ -157,8 +156,6 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 	}
 	return out
 }
-
-func isEmptyDir(v corev1.Volume) bool { return v.EmptyDir != nil }
 
 // Describe returns the state of the containers that a pod has from a set, without the idle slots.
 func (index RevisionIndex) Describe(inj pod.Injection, describe func(string) revision.Container) (out []revision.Container) {

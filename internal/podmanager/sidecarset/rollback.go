@@ -24,10 +24,6 @@ func (s *podStep) followChoice() (changed bool) {
 	if s.group.Choose(s.pod.Pod.Name, true) == revision.UseDesired {
 		return false
 	}
-	if s.group.MustReplace(s.pod.UID) && !s.pod.Ready {
-		s.needsNewPod = true
-		return false
-	}
 	good := s.lastGoodRevision()
 	if !s.mustReturnTo(good) {
 		return false
