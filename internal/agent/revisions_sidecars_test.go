@@ -171,3 +171,25 @@ func TestRenamedSidecarSetIsHeldForItsData(t *testing.T) {
 		require.NotContains(r, r.images("web-0"), "log:1")
 	})
 }
+
+func TestRemovalOfSidecarIsTriedInOnePod(t *testing.T) {
+	for needed, want := range map[bool]string{true: "log=log:1 main=app:1", false: "main=app:1"} {
+		withRollouts(t, 2, func(r *rolloutFixture) {
+			r.web.Spec.Template.Labels, r.web.Spec.ProgressDeadlineSeconds = map[string]string{"app": "web"}, new(int32(60))
+			healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
+			r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+			r.setSidecarSet("logs", coldUpgradeSpec("log:1"), removeOnDelete)
+			r.apply()
+			r.set.SidecarSets = nil
+			r.applyFor(2 * time.Second)
+			require.Equal(r, "main=app:1", r.images("web-1"))
+			if needed {
+				r.touch("web-1", "main", "/unhealthy")
+			}
+			r.advance(45 * time.Second)
+			require.Equal(r, want, r.images("web-0"))
+			r.advance(time.Minute)
+			require.Equal(r, want, r.images("web-1"))
+		})
+	}
+}

@@ -34,6 +34,22 @@ func (s *sidecars) requiredSets() sets.Set[string] {
 	return out
 }
 
+// awaitsTrialOfRemoval reports whether a pod keeps a set until another pod of its workload has been available without it.
+func (s *sidecars) awaitsTrialOfRemoval(name string, instance *podInstance) bool {
+	owner, _ := apps.OwnerOf(instance.desired)
+	if !s.workloads.history(owner).LastGood().Sets.Requires(name) {
+		return false
+	}
+	for key := range s.pods.byOwner[owner] {
+		if other := s.pods.activeInstance(key); other != nil && other.suspended == nil && !s.selects(name, other.desired) {
+			if _, has := other.sidecars[name]; !has || key.Compare(instance.key) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // selects reports whether a set is active and matches a pod.
 func (s *sidecars) selects(name string, desired *corev1.Pod) bool {
 	set := s.find(name)

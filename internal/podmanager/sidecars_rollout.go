@@ -171,7 +171,8 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 	}
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
-		out.Required = pinned.Requires(name) || s.awaitsAnyInjection(instance)
+		out.Required = !s.selects(name, instance.desired) &&
+			(pinned.Requires(name) || s.awaitsAnyInjection(instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}

@@ -93,6 +93,9 @@ func (m *Manager) updateTo(instance *podInstance, desired *corev1.Pod, injection
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
 	instance.edit(func(s *instanceState) {
+		if len(injections) < len(s.sidecars) && !s.readySince.at.IsZero() {
+			s.readySince.at = m.now // its workload has to see it work without the sidecar
+		}
 		s.desired = desired
 		s.sidecars = injections
 	})

@@ -85,7 +85,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 	for _, rep := range r.existing() {
 		p := revision.Pod{
 			Readiness:  minready.Readiness{Pod: pod.KeyOf(rep.Pod), InspectedAt: rep.InspectedAt},
-			MinReady:   max(r.minReady, minready.StabilizationPeriod(rep.StartLatency)),
+			MinReady:   r.trialPeriod(rep),
 			Down:       !rep.ready(),
 			UID:        rep.UID,
 			Template:   rep.revision,

@@ -73,7 +73,24 @@ func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 	if known && !r.rollout.History.IsOnTrial(rep.Pod.Name) {
 		return r.minReady
 	}
-	return max(r.minReady, minready.StabilizationPeriod(rep.StartLatency))
+	return r.trialPeriod(rep)
+}
+
+// trialPeriod returns how long a pod must be ready to make its revision good. A pod that has lost a sidecar stays ready until
+// its probes have had the time to fail.
+func (r *reconciler) trialPeriod(rep *replica) time.Duration {
+	period := minready.StabilizationPeriod(rep.StartLatency)
+	good := r.rollout.History.LastGood()
+	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {
+		var longest time.Duration
+		for c := range pod.Containers(&rep.Pod.Spec) {
+			if probe := c.ReadinessProbe; probe != nil {
+				longest = max(longest, time.Duration(probe.FailureThreshold)*time.Duration(probe.PeriodSeconds)*time.Second)
+			}
+		}
+		period += longest
+	}
+	return max(r.minReady, period)
 }
 
 // wasReadyFor reports whether a pod is confirmed to have been ready for the given time. If not, it schedules the
