@@ -27,7 +27,7 @@ func (r *rolloutFixture) startAndLoseTag(policy corev1.PullPolicy) {
 }
 
 func TestGoodRevisionStartsWithoutItsTag(t *testing.T) {
-	for _, policy := range []corev1.PullPolicy{corev1.PullNever, corev1.PullIfNotPresent, corev1.PullAlways} {
+	for _, policy := range []corev1.PullPolicy{corev1.PullNever, corev1.PullIfNotPresent} {
 		t.Run(string(policy), func(t *testing.T) {
 			withRollouts(t, 2, func(r *rolloutFixture) {
 				r.startAndLoseTag(policy)
@@ -50,5 +50,13 @@ func TestLostTagRestoresNoRevokedSecret(t *testing.T) {
 		r.apply()
 		require.NoError(r, r.cri.ExitNamed(containerKey(r.testAgent, "web-0", "main"), 1, "Error"))
 		require.Equal(r, "-web-0", r.applyFor(5*time.Minute))
+	})
+}
+
+func TestRefusedPullWithPolicyAlwaysStartsNoLocalImage(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.startAndLoseTag(corev1.PullAlways)
+		require.NoError(r, r.cri.ExitNamed(containerKey(r.testAgent, "web-0", "main"), 1, "Error"))
+		require.Equal(r, "-web-0", r.apply())
 	})
 }

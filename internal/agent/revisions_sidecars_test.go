@@ -193,3 +193,30 @@ func TestRemovalOfSidecarIsTriedInOnePod(t *testing.T) {
 		})
 	}
 }
+
+func TestSetThatIsDeletedDuringItsTrialLeavesNoPodDown(t *testing.T) {
+	for _, images := range [][]string{{"app:bad"}, {"log:1", "app:bad"}} {
+		withRecreatedPod(t, nil, func(r *rolloutFixture) {
+			for _, image := range images {
+				r.apply()
+				r.setSidecarSet("logs", coldUpgradeSpec(image), injectExisting)
+			}
+			r.applyFor(2 * time.Second)
+			r.set.SidecarSets = nil
+			r.apply()
+			r.expectPod(apps.ReasonAvailable, "main=app:1")
+		})
+	}
+}
+
+func TestRecreatedPodStartsWithoutNewSetThatCannotBeInjected(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.apply()
+		r.setSidecarSet("clash", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: 'log:1'}]")
+		for _, replicas := range []int32{0, 1} {
+			r.web.Spec.Replicas = &replicas
+			r.apply()
+		}
+		require.Equal(r, "main=app:1", r.images("web-0"))
+	})
+}

@@ -28,6 +28,7 @@ const (
 	sidecarSetsChanged     // the SidecarSets or their revisions
 	sidecarSetsSaved       // their save succeeded
 	sidecarSetsSaveFailed  // their save failed
+	historyChanged         // the revisions of a workload, which decide what SidecarSets its pods get
 	workloadStorageChanged // saves of workload states began to fail, or succeed again
 
 	checkPeriodElapsed
@@ -98,6 +99,8 @@ func (c change) invalidates() step {
 		return stepAdmit | stepRollOut
 	case sidecarSetsSaveFailed:
 		return stepAdmit // pods without sidecars can still start
+	case historyChanged:
+		return stepAdmit | stepRollOutIfSidecarSets
 	case workloadStorageChanged:
 		return stepRollOut | stepPlanAllWorkloads
 

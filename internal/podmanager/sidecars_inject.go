@@ -37,8 +37,8 @@ func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1
 	return pod.WithPins(out, pins), injections, nil
 }
 
-// chooseRevisions returns the sidecars that a new pod would get.
-func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
+// setsForNewPod returns the sorted names of the sets that a new pod would get. The result is never nil.
+func (s *sidecars) setsForNewPod(desired *corev1.Pod) []string {
 	pinned := s.pinnedSets(desired)
 	var matching []*kruise.SidecarSet
 	for _, set := range s.active {
@@ -46,18 +46,31 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 			matching = append(matching, set)
 		}
 	}
-	var versions []sidecarset.Version
+	names := sets.New[string]()
 	for _, set := range sidecarset.PreferCanaries(matching) {
-		v, err := s.histories[set.Name].RevisionForNewPod(desired)
+		names.Insert(set.Name)
+	}
+	for name := range s.histories {
+		if pinned.Requires(name) {
+			names.Insert(name)
+		}
+	}
+	return sets.List(names)
+}
+
+// chooseRevisions returns the sidecars that a new pod would get.
+func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
+	var versions []sidecarset.Version
+	for _, name := range s.setsForNewPod(desired) {
+		if !s.selects(name, desired) {
+			versions = append(versions, s.histories[name].Retained(desired))
+			continue
+		}
+		v, err := s.histories[name].RevisionForNewPod(desired)
 		if err != nil {
 			return nil, err
 		}
 		versions = append(versions, v)
-	}
-	for name, history := range s.histories {
-		if pinned.Requires(name) && !slices.ContainsFunc(versions, func(v sidecarset.Version) bool { return v.Set.Name == name }) {
-			versions = append(versions, history.Retained(desired))
-		}
 	}
 	return sidecarset.DeriveResourcesAndEnv(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
 }

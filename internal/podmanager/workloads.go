@@ -129,6 +129,11 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 	w.plannedAt = in.Now
 	w.wakeAt = pod.Timestamp{}
 	for _, p := range w.order {
+		// An edit is known only after its own decision. The retry must not wait, or clients would see the old failure.
+		if history := &p.State.Rollout.History; history.Failure != nil && history.SuspectEdited(neighbours{w, p.key, in.Now}) {
+			p.justDecided = true
+			out = append(out, w.decide(p, in)...)
+		}
 		w.wakeAt = pod.Earliest(w.wakeAt, p.WakeAt)
 	}
 	if w.sources.allSynced() { // until then, any workload may still be declared
@@ -158,9 +163,7 @@ func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Time
 	}
 	all := w.agenda.take(stepPlanAllWorkloads) || w.clockJumped(now)
 	for _, p := range w.order {
-		history := &p.State.Rollout.History
-		suspectEdited := history.Failure != nil && history.SuspectEdited(neighbours{w, p.key, now})
-		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) || suspectEdited {
+		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
 			outdated.Insert(p.key)
 		}
 	}
@@ -250,7 +253,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
 		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
-		w.agenda.record(podProgressed) // the history decides which SidecarSets its pods get
+		w.agenda.record(historyChanged)
 		if decision.Failed && history.Failure.LogPath != "" {
 			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
 		}
@@ -371,6 +374,9 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 		Stopped: suspended != nil && suspended.Reason != ReasonEvicted,
 	}
 	out.AwaitsAdmission = instance == nil && len(e.terminating) == 0 && suspended == nil && w.pods.runtimeListed
+	if out.AwaitsAdmission && e.desired != nil { // a new set may be why it waits
+		out.Sets = w.sidecars.setsForNewPod(e.desired)
+	}
 	if instance == nil || instance.report.Status == nil {
 		return out
 	}

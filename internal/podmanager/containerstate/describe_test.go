@@ -52,6 +52,9 @@ func TestDescribeExits(t *testing.T) {
 		r, exit := newReport(), tt.exit
 		exit.SandboxID, exit.StartedAt, exit.FinishedAt = cmp.Or(exit.SandboxID, "live"), startedAt, startedAt.Add(time.Minute)
 		r.Record.SetContainer("main", pod.ContainerRecord{Exit: &exit})
+		for i := range tt.want {
+			tt.want[i].StartedAt = startedAt
+		}
 		assert.Equal(t, tt.want, r.Describe("main").Exits, name)
 		assert.Equal(t, tt.run, r.Describe("main").LongestRun, name)
 	}

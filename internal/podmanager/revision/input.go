@@ -99,6 +99,9 @@ type Container struct {
 	LogPath string
 }
 
+// CrashLoops reports whether the container waits for a restart after its second exit in a row.
+func (c Container) CrashLoops() bool { return c.InBackoff && len(c.Exits) > 1 }
+
 // Exit is one exit of a container.
 type Exit struct {
 	ContainerID string

@@ -33,6 +33,6 @@ func (j *judge) trackTaints() {
 // twice in a row since the failure, or the good revision has failed before in its turn.
 func (h *History) MayBeDamaged(uid types.UID, c Container) bool {
 	since, tainted := h.Tainted[uid]
-	crashLoops := c.InBackoff && len(c.Exits) > 1 && c.Exits[0].StartedAt.After(since) && c.SiblingStartingSince.IsZero()
+	crashLoops := c.CrashLoops() && c.Exits[0].StartedAt.After(since) && c.SiblingStartingSince.IsZero()
 	return tainted && c.HasScratch && (crashLoops || h.Published() != nil && h.Retries > 0 && !c.Ready)
 }

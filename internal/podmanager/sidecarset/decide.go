@@ -164,7 +164,7 @@ func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
 		d.out.PodsToReplace = append(d.out.PodsToReplace, p.key())
 	}
 	if !managed {
-		d.removeSidecars(p)
+		d.removeSidecars(p, step.isAbandoned())
 		return RolloutPod{}, false
 	}
 	d.out.PodStatuses = append(d.out.PodStatuses, d.podStatus(p, step.injection))
@@ -205,10 +205,12 @@ func (d *decider) syncExcluded(p *PodState) (out RolloutPod, counts bool) {
 	return out, out.RolledBack
 }
 
-// removeSidecars removes the sidecars from a pod that the set no longer manages, if its delete policy requires that.
-func (d *decider) removeSidecars(p *PodState) {
+// removeSidecars removes the sidecars from a pod that the set no longer manages, if its delete policy requires that or
+// they are abandoned.
+func (d *decider) removeSidecars(p *PodState, abandoned bool) {
 	busy := d.hasUpdate[p.key()] || hotUpgrading(*p.Injection)
-	if d.optionsFor(p).OnDelete == kruise.DeleteRemove && !busy && !p.Required {
+	requested := d.optionsFor(p).OnDelete == kruise.DeleteRemove && !p.Required
+	if (requested || abandoned) && !busy {
 		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
 		d.addPodUpdate(p, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}

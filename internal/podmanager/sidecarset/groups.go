@@ -100,11 +100,11 @@ func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions Revisi
 	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, false) })
 }
 
-// Retained returns the revision for such a pod: the last good one. The history must not be empty.
+// Retained returns the revision for such a pod: the last good one, unless the pod is held. The history must not be empty.
 func (h History) Retained(p *corev1.Pod) Version {
 	chosen := h[len(h)-1]
 	group := chosen.Groups.historyFor(p)
-	if at := h.index(group.LastGood().Template); at >= 0 {
+	if at := h.index(group.LastGood().Template); at >= 0 && group.Choose(p.Name, false) == revision.UseGood {
 		chosen = h[at]
 	}
 	return Version{Set: chosen.Set, Revision: chosen.Name}

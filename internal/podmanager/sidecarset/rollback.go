@@ -7,6 +7,7 @@ import (
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
@@ -75,6 +76,21 @@ func (s *podStep) canReturnInPlace(good *kruise.SidecarSet) bool {
 	}
 	sameInits := apiequality.Semantic.DeepEqual(regularInits(d.Revisions.Of(inj.Base)), regularInits(good))
 	return sameInits && d.updatesPods() && len(d.blockingFields(s.pod, inj, good)) == 0
+}
+
+// isAbandoned reports whether an unproven revision keeps a pod down that its set no longer manages. Neither a rollback nor a
+// fix would ever reach it.
+func (s *podStep) isAbandoned() bool {
+	d := s.decider
+	group, wasJudged := d.latest.Groups[GroupOf(s.pod.Pod)]
+	unproven := !stayedReady(s.injection) || wasJudged && (len(group.Good) == 0 || group.CanFail(s.pod.Pod.Name))
+	if s.pod.Ready || !s.pod.isObservable() || !unproven || !runsForever(s.pod.Pod) || s.options.OnFailure == apps.OnFailureHold {
+		return false
+	}
+	return slices.ContainsFunc(d.Revisions.Describe(s.injection, s.pod.Describe), func(c revision.Container) bool {
+		hangs := c.Started && !c.Ready && !stayedReady(s.injection)
+		return c.CrashLoops() || c.CreateError != "" || hangs && s.deadlinePassed(s.injection.AssignedAt)
+	})
 }
 
 // rollBackHotUpgrade returns the pod to the revision of its serving slots after a hot upgrade has failed. That includes

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
@@ -83,7 +84,7 @@ func (r *reconciler) trialPeriod(rep *replica) time.Duration {
 	good := r.rollout.History.LastGood()
 	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {
 		var longest time.Duration
-		for c := range pod.Containers(&rep.Pod.Spec) {
+		for c := range pod.Containers(&apis.Default(rep.Pod).Spec) {
 			if probe := c.ReadinessProbe; probe != nil {
 				longest = max(longest, time.Duration(probe.FailureThreshold)*time.Duration(probe.PeriodSeconds)*time.Second)
 			}
