@@ -220,6 +220,9 @@ func (c *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 		}
 	}
 	required := s.requiredSets()
+	for _, instance := range s.pods.instances {
+		required.Insert(setNames(instance.sidecars)...)
+	}
 	for name := range s.histories {
 		if s.find(name) != nil || required.Has(name) {
 			c.addGoodSidecars(s, name)

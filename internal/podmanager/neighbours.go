@@ -66,6 +66,8 @@ func (n neighbours) isStarting(e *entry) bool {
 		return false
 	case instance.containerReport(n.node).Crashed(), n.history(owner).IsFailing(n.now):
 		return false // two bad workloads must not excuse each other
+	case instance.report.Record.Sandbox.Failure != nil && instance.report.Record.Sandbox.Failure.Class == pod.ClassConflict:
+		return false // it waits for a host port
 	case !instance.hasRun() && instance.report.Record.Started.Since(n.now) > maxDependencyStart:
 		return false // it was stuck before this boot
 	case instance.isPostponed() && instance.isReady():

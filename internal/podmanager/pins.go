@@ -24,10 +24,9 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 	}
 	for _, name := range slices.Sorted(maps.Keys(injections)) {
 		var ofSet pod.Pins
-		switch {
-		case s.selects(name, desired):
+		if s.selects(name, desired) {
 			ofSet = s.histories[name].Pins(desired, injections[name], s.latestConfigHashes(name, desired, injections), s.revisions)
-		case s.pinnedSets(desired).Requires(name):
+		} else {
 			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)
 		}
 		if ofSet.Containers != nil {

@@ -68,6 +68,26 @@ func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclu
 	return out
 }
 
+// breaksRestoredPod returns a failure if a workload's restored revision keeps crashing beside a new revision of a set from
+// the same release. The set then goes back too, because only that pair is known to work.
+func (s *sidecars) breaksRestoredPod(name string, instance *podInstance, now pod.Timestamp) *revision.Failure {
+	owner, owned := apps.OwnerOf(instance.desired)
+	if !owned || instance.isReady() || !instance.isReportCurrent() {
+		return nil
+	}
+	history, group, podName := s.workloads.history(owner), s.group(name, sidecarset.GroupOf(instance.desired)), instance.key.Name
+	if history.Published() == nil || history.IsOnTrial(podName) || !group.CanFail(podName) || !history.ReleaseIncludes(group.Since) {
+		return nil
+	}
+	for _, own := range ownContainers(instance.desired, instance.pod) {
+		c := instance.containerReport(s.node).Describe(own.Name)
+		if c.CrashLoops() && c.SiblingStartingSince.IsZero() && (neighbours{s.workloads, owner, now}).Starting(pod.Timestamp{}) == "" {
+			return revision.NewFailure(podName, c, "keeps exiting after the rollback of "+owner.String())
+		}
+	}
+	return nil
+}
+
 // setNames returns the sorted names of the injected sets. The result is never nil.
 func setNames(injections pod.Sidecars) []string { return sets.List(sets.KeySet(injections)) }
 

@@ -174,6 +174,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		out.Required = !s.selects(name, instance.desired) &&
 			(pinned.Requires(name) || s.awaitsAnyInjection(instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.OnlyChange = s.isOnlyChange(name, instance)
+		out.Failure = s.breaksRestoredPod(name, instance, now)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}
 	out.Observe(sidecarset.PodView{

@@ -11,6 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/minready"
 )
 
+// DefaultDeadline applies where no field sets one. It is a Deployment's default.
+const DefaultDeadline = 10 * time.Minute
+
 const (
 	// maxExits is the number of exits of one container that fails its revision.
 	maxExits = 3
@@ -178,6 +181,9 @@ func (j *judge) deadline(p *Pod) time.Duration {
 	all := j.judged(p)
 	if i := slices.IndexFunc(all, isUnready); i >= 0 && (j.isAdded(all[i]) || j.in.Deadline == 0) {
 		return all[i].Deadline
+	}
+	if good := j.LastGood(); p.Template == good.Template && !good.Sets.Covers(p.Sets) { // only its sets have changed
+		return cmp.Or(j.in.Deadline, DefaultDeadline)
 	}
 	return j.in.Deadline
 }

@@ -82,7 +82,7 @@ func (j *judge) judgeRelease() {
 	trial := j.pods(j.onTrial)
 	switch {
 	case len(failed) > 0:
-		if failed[0].Failure.Waiting && j.onProbation() && j.runsLastGood(failed[0]) {
+		if failed[0].Reached && j.onProbation() && j.runsLastGood(failed[0]) {
 			j.revokeLastGood()
 		}
 		j.fail(new(*failed[0].Failure))

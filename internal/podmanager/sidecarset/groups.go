@@ -93,14 +93,15 @@ func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, 
 	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, d.isReached(state, r)) })
 }
 
-// RetainedPins is Pins for a pod that the set no longer selects, but whose workload requires it.
+// RetainedPins is Pins for a pod that the set no longer selects. Nothing would roll back a start from other values.
 func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions RevisionIndex) pod.Pins {
 	latest, _ := h.Latest()
-	group := revision.History{Good: latest.Groups.historyFor(p).Good} // nothing judges the group any more
+	group := revision.History{Good: latest.Groups.historyFor(p).Good}
 	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, false) })
 }
 
-// Retained returns the revision for such a pod: the last good one, unless the pod is held. The history must not be empty.
+// Retained returns the revision for such a pod if its workload requires the set: the last good one, unless the pod is held.
+// The history must not be empty.
 func (h History) Retained(p *corev1.Pod) Version {
 	chosen := h[len(h)-1]
 	group := chosen.Groups.historyFor(p)

@@ -39,6 +39,8 @@ type PodState struct {
 	Terminated bool
 	// OnlyChange is [revision.Pod.OnlyChange].
 	OnlyChange bool
+	// Failure is [revision.Pod.Failure], apart from hot upgrades.
+	Failure *revision.Failure
 	// Suspended means that the pod must not run now.
 	Suspended bool
 	// SandboxCreated is when the pod last started.

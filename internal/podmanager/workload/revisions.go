@@ -2,7 +2,6 @@ package workload
 
 import (
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -13,9 +12,6 @@ import (
 )
 
 // This file connects the reconciler to package revision.
-
-// defaultDeadline applies to the kinds that have no field for it. It is a Deployment's default.
-const defaultDeadline = 10 * time.Minute
 
 // judgeRevisions updates the history, and starts a rollout if another revision is declared or a failed one is retried.
 func (r *reconciler) judgeRevisions() {
@@ -57,7 +53,7 @@ func (r *reconciler) judgeInput() revision.Input {
 		in.Deadline, in.DeadlineRestores = r.deadline, true
 	case "StatefulSet": // a database may take any time to recover
 	default:
-		in.Deadline = defaultDeadline
+		in.Deadline = revision.DefaultDeadline
 	}
 	if r.paused {
 		in.Deadline = 0

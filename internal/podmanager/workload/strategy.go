@@ -13,6 +13,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // strategy holds the replica and update settings that all long-running workload kinds share.
@@ -108,7 +109,7 @@ func daemonSetStrategy(daemonSet *appsv1.DaemonSet, node *corev1.Node) strategy 
 	hasMaxSurge := rolling != nil && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0
 	if hasMaxSurge && !s.onDelete {
 		s.maxUnavailable = 0
-		s.deadline = defaultDeadline
+		s.deadline = revision.DefaultDeadline
 	}
 	s.nodeMismatch = nodeMismatch(&spec.Template.Spec, node)
 	if s.nodeMismatch != "" {

@@ -14,18 +14,22 @@ import (
 // served before a bad release must serve again, and a good release must end up running. See TestSimulator.
 func TestReleases(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withReleases(t))
+	runSeed(t, t.Name(), 9049, withReleases(t)) // a long power cut during the probation
+	runSeed(t, t.Name(), 9185, withReleases(t)) // the agent restarts while the backend is replaced, and its source is late
 }
 
 // TestReleasesThatChangeSidecarSets also adds, deletes and renames a SidecarSet with each release.
 func TestReleasesThatChangeSidecarSets(t *testing.T) {
-	runSeeds(t, defaultSeeds/4, func(w *simulation, seed uint64) {
+	with := func(w *simulation, seed uint64) {
 		withReleases(t)(w, seed)
 		app := &w.releases.app
 		if app.kind == coldSidecar {
 			app.kind = surgeDeployment
 		}
 		app.forcesRollback, app.changesSets = app.hasData(), true
-	})
+	}
+	runSeeds(t, defaultSeeds/4, with)
+	runSeed(t, t.Name(), 34, with) // a new sidecar hangs beside an application that has exited before
 }
 
 func withReleases(t *testing.T) func(*simulation, uint64) {
