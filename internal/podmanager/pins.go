@@ -26,7 +26,7 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 		var ofSet pod.Pins
 		if s.selects(name, desired) {
 			ofSet = s.histories[name].Pins(desired, injections[name], s.latestConfigHashes(name, desired, injections), s.revisions)
-		} else {
+		} else if pod.FromWorkload(desired) {
 			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)
 		}
 		if ofSet.Containers != nil {

@@ -377,10 +377,15 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	if out.AwaitsAdmission && e.desired != nil { // a new set may be why it waits
 		out.Sets = w.sidecars.setsForNewPod(e.desired)
 	}
-	if instance == nil || instance.report.Status == nil {
-		return out
+	if instance != nil && instance.report.Status != nil {
+		w.addStatus(instance, &out)
 	}
-	staysActive := live && !out.Terminating
+	return out
+}
+
+// addStatus adds what the pod's worker has reported.
+func (w *workloads) addStatus(instance *podInstance, out *workload.OwnedPod) {
+	staysActive := out.Admitted && !out.Terminating
 	if staysActive && instance.isPostponed() && sameOwner(instance.desired, out.Pod) {
 		out.Postponed = true
 		out.Pod = instance.desired
@@ -390,9 +395,9 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	out.Phase = instance.report.Status.Phase
 	out.Created = instance.report.Record.Started
 	out.FinishedAt = instance.endedAt.at
-	if live {
+	if out.Admitted {
 		out.SidecarsUpdating = w.sidecars.takeDown(instance)
-		w.addContainers(instance, &out)
+		w.addContainers(instance, out)
 		out.ReadySince = instance.readySince.at
 		out.InspectedAt = instance.inspectedAt()
 		out.StartLatency = instance.startLatency()
@@ -400,7 +405,6 @@ func (w *workloads) ownedPod(e *entry) workload.OwnedPod {
 	for _, status := range slices.Concat(instance.report.Status.InitContainerStatuses, instance.report.Status.ContainerStatuses) {
 		out.Restarts += status.RestartCount
 	}
-	return out
 }
 
 // addContainers adds what the pod's revision is judged by.
