@@ -146,7 +146,7 @@ func (n *fakeNode) outcome() string {
 	if n.history.Failure != nil {
 		reason = n.history.EventReason()
 	}
-	if n.history.Choose("a", true) == revision.UseGood {
+	if n.history.Choose("a", revision.Reached) == revision.UseGood {
 		template = n.history.LastGood().Template
 	}
 	return strings.TrimSpace(reason + " " + template)

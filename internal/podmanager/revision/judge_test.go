@@ -34,7 +34,7 @@ func (cases releaseCases) run(t *testing.T, hasData bool) {
 			n.release("v2")
 			tt.act(n)
 			require.Equal(t, tt.want, n.outcome())
-			require.Equal(t, revision.UseGood, n.history.Choose("b", false), "other pods are protected")
+			require.Equal(t, revision.UseGood, n.history.Choose("b", revision.Pending), "other pods are protected")
 		})
 	}
 }

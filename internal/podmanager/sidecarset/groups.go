@@ -53,18 +53,18 @@ func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	return inherited
 }
 
-// stops reports whether a failure keeps the latest revision from a group. A template that has failed in one group is not
-// tried in another.
-func (g Groups) stops(own *revision.History, latest string) bool {
-	if own.Failure != nil || own.Retries > 0 || own.IsGood(latest) {
-		return own.Failure != nil
+// progress returns whether the rollout may give the latest revision to a group. A template that has failed in one group is
+// not tried in another.
+func (g Groups) progress(own *revision.History, latest string) revision.Progress {
+	if own.Retries > 0 || own.IsGood(latest) {
+		return revision.Reached
 	}
 	for _, other := range g {
 		if templateFailed(other) {
-			return true
+			return revision.Pending
 		}
 	}
-	return false
+	return revision.Reached
 }
 
 // templateFailed reports whether the failure of a group concerns more than its own values.
@@ -103,11 +103,7 @@ func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions Revisi
 // Retained returns the revision for such a pod if its workload requires the set: the last good one, unless the pod is held.
 // The history must not be empty.
 func (h History) Retained(p *corev1.Pod) Version {
-	chosen := h[len(h)-1]
-	group := chosen.Groups.historyFor(p)
-	if at := h.index(group.LastGood().Template); at >= 0 && group.Choose(p.Name, false) == revision.UseGood {
-		chosen = h[at]
-	}
+	chosen := h.choose(p, revision.Pending)
 	return Version{Set: chosen.Set, Revision: chosen.Name}
 }
 

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -45,7 +46,7 @@ func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
 	out.CurrentVerified = p.Injection == nil || d.isVerified(p.Injection.Revision)
 	out.TargetVerified = d.isVerified(target)
-	if group := d.out.Groups.historyFor(p.Pod); d.out.Groups.stops(&group, d.latest.Name) {
+	if group := d.out.Groups.historyFor(p.Pod); group.Failure != nil || d.out.Groups.progress(&group, d.latest.Name) != revision.Reached {
 		out.Updatable = false
 	}
 	if d.Spare == nil || !out.Updatable || out.Updated {

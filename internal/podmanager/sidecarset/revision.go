@@ -200,12 +200,17 @@ func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 	return Version{Set: pinned.Set, Revision: pinned.Name}, nil
 }
 
-// newestUsable returns the newest revision or, if that has failed, the last good one. The history must not be empty.
+// newestUsable returns the revision that the rollout would give to a new pod. The history must not be empty.
 func (h History) newestUsable(p *corev1.Pod) Revision {
 	latest := h[len(h)-1]
+	return h.choose(p, latest.Groups.progress(new(latest.Groups.historyFor(p)), latest.Name))
+}
+
+// choose returns the revision that package revision chooses for a new pod. The history must not be empty.
+func (h History) choose(p *corev1.Pod, progress revision.Progress) Revision {
+	latest := h[len(h)-1]
 	group := latest.Groups.historyFor(p)
-	reached := !latest.Groups.stops(&group, latest.Name)
-	if at := h.index(group.LastGood().Template); at >= 0 && group.Choose(p.Name, reached) == revision.UseGood {
+	if at := h.index(group.LastGood().Template); at >= 0 && group.Choose(p.Name, progress) == revision.UseGood {
 		return h[at]
 	}
 	return latest

@@ -179,29 +179,34 @@ func withTemplate(all map[string]*corev1.PodTemplateSpec, id string, t *corev1.P
 	return all
 }
 
+// choose returns the revision for the named pod.
+func (r *reconciler) choose(name string, progress revision.Progress) revision.Choice {
+	history := &r.rollout.History
+	if r.recreate && len(history.Held) > 0 {
+		name = history.Held[0] // two revisions must not run together, so one held pod holds all
+	}
+	return history.Choose(name, progress)
+}
+
 // chooseTarget makes the last good revision the target while the declared one has failed. That is the whole rollback.
 func (r *reconciler) chooseTarget() {
-	if !r.failed() || r.good.id == r.declared.id {
-		return // other images and values of the same template need only pins
+	if r.good.id == r.declared.id {
+		r.good = r.declared // other images and values of the same template need only pins
+		return
 	}
-	r.target = r.good.withStopRequestOf(r.declared)
+	if !r.failed() {
+		return
+	}
+	r.good = r.good.withStopRequestOf(r.declared)
+	r.target = r.good
 	for _, rep := range r.regular {
 		switch {
-		case r.isHeld(r.declared.name(rep.ordinal)):
+		case r.choose(r.declared.name(rep.ordinal), revision.Reached) == revision.UseDesired:
 			rep.updateDisabled = true
 		case rep.exists && !r.verified(rep.revision):
 			rep.updateDisabled = false // no strategy keeps a pod from going back
 		}
 	}
-}
-
-// isHeld reports whether a pod must start from the declared revision, even if that has failed.
-func (r *reconciler) isHeld(name string) bool {
-	history := &r.rollout.History
-	if r.recreate { // two revisions must not run together
-		return len(history.Held) > 0
-	}
-	return len(history.Held) > 0 && history.Choose(name, false) == revision.UseDesired
 }
 
 // Pins returns the pins for the containers that a pod has from its workload.

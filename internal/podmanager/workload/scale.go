@@ -5,6 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // assignMissingPods chooses the revision of each missing pod. updatePods can still move it to the target.
@@ -29,25 +30,29 @@ func (r *reconciler) assignMissingPods() {
 
 // versionForMissingPod returns the version with which the missing pod of r.regular[i] is created.
 func (r *reconciler) versionForMissingPod(i int) version {
-	switch rep := r.regular[i]; {
-	case r.isHeld(r.declared.name(rep.ordinal)):
-		return r.declared
+	versions := [...]version{revision.UseDesired: r.declared, revision.UseGood: r.good, revision.UseCurrent: r.current}
+	return versions[r.choose(r.declared.name(r.regular[i].ordinal), r.progressOfMissingPod(i))]
+}
+
+// progressOfMissingPod returns whether the strategy lets the rollout reach the missing pod of r.regular[i].
+func (r *reconciler) progressOfMissingPod(i int) revision.Progress {
+	switch {
 	case r.onDelete:
-		return r.target // deleting a pod is how the user updates it
-	case rep.updateDisabled:
-		return r.current // paused, or below the partition
+		return revision.Reached // deleting a pod is how the user updates it
+	case r.regular[i].updateDisabled:
+		return revision.LeftOut
 	case r.rollout.Postponed:
-		return r.good // the target cannot start
+		return revision.Pending // the target cannot start
 	case r.recreate:
-		return r.target // two revisions must not run together
+		return revision.Reached // two revisions must not run together
 	case !r.onTrial(r.target.id) || r.rollout.Replicas == 0:
-		return r.target // it is verified, or no pod served before
+		return revision.Reached // it is verified, or no pod served before
 	case i < r.rollout.Replicas:
-		return r.good // deleting pods must not spread an update that may be bad
+		return revision.Pending // deleting pods must not spread an update that may be bad
 	case apps.KindOf(r.in.Workload) == "Deployment":
-		return r.good // in a scale-up during a trial, only a Deployment adds old pods, as it does in Kubernetes
+		return revision.Pending // in a scale-up during a trial, only a Deployment adds old pods, as it does in Kubernetes
 	}
-	return r.target
+	return revision.Reached
 }
 
 // addRegularPods adds the regular pods to the decision. An ordered workload starts a pod only when its predecessors are

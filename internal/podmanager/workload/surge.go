@@ -4,6 +4,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // admissionCheckPeriod is how often a surge pod that has not started is checked again: another pod may have taken its resources.
@@ -45,8 +47,8 @@ func (r *reconciler) addSurgePod() {
 	switch {
 	case r.surgeCoversReplica():
 		// Updating or removing it would take down the pod that serves.
-	case r.failed() && r.surge.exists && r.isHeld(r.surge.Pod.Name):
-		// It stays for inspection.
+	case r.failed() && r.surge.exists && r.choose(r.surge.Pod.Name, revision.Reached) == revision.UseDesired:
+		// It is held, and stays for inspection.
 	case r.rolloutNeedsSurge():
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
