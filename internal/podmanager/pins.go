@@ -22,10 +22,13 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 		rollout := s.workloads.states[owner].Rollout
 		pins = rollout.Pins(desired)
 	}
-	for _, name := range slices.Sorted(maps.Keys(injections)) {
+	for _, name := range setNames(injections) {
 		var ofSet pod.Pins
 		if s.selects(name, desired) {
-			ofSet = s.histories[name].Pins(desired, injections[name], s.latestConfigHashes(name, desired, injections), s.revisions)
+			ofSet = s.histories[name].Pins(&sidecarset.PodState{
+				Pod: desired, Injection: new(injections[name]),
+				ConfigHashes: s.latestConfigHashes(name, desired, injections), Release: s.pendingRelease(name, desired),
+			}, s.revisions)
 		} else if pod.FromWorkload(desired) {
 			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)
 		}

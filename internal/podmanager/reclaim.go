@@ -8,8 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -45,6 +47,16 @@ func (q *queue) reclaim(now pod.Timestamp) (out []Effect) {
 		}
 	}
 	return out
+}
+
+// failureOfDisplaced returns the failure that postpones the revision of a preempted pod, if it can go back.
+func (w *workloads) failureOfDisplaced(instance *podInstance) *revision.Failure {
+	if owner, _ := apps.OwnerOf(instance.desired); instance.displacedBy == "" || !w.history(owner).CanGoBack(instance.key.Name) {
+		return nil
+	}
+	failure := revision.NewFailure(instance.key.Name, revision.Container{}, "had to give way to "+instance.displacedBy)
+	failure.Waiting = true
+	return failure
 }
 
 // obstacles returns the pods to preempt for a restored one.

@@ -87,6 +87,14 @@ func (s *sidecars) storeGroups(name string, groups sidecarset.Groups) {
 	})
 }
 
+// storeGroup stores the history of a set in one group.
+func (s *sidecars) storeGroup(name, key string, group revision.History) {
+	latest, _ := s.histories[name].Latest()
+	groups := maps.Clone(latest.Groups)
+	groups[key] = group
+	s.storeGroups(name, groups)
+}
+
 // groupExists is [sidecarset.Input.GroupExists].
 func (s *sidecars) groupExists(key string) bool {
 	for owner := range s.workloads.states {
@@ -129,8 +137,6 @@ func (e FailureLogRead) apply(m *Manager) {
 	}
 	latest, _ := m.sidecars.histories[e.Owner.Name].Latest()
 	if group, exists := latest.Groups[e.Group]; exists {
-		groups := maps.Clone(latest.Groups)
-		groups[e.Group] = group.WithLog(e.Lines)
-		m.sidecars.storeGroups(e.Owner.Name, groups)
+		m.sidecars.storeGroup(e.Owner.Name, e.Group, group.WithLog(e.Lines))
 	}
 }

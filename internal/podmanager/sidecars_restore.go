@@ -25,6 +25,59 @@ func (s *sidecars) pinnedSets(desired *corev1.Pod) *revision.SidecarSets {
 	return rollout.SidecarSets(desired)
 }
 
+// pendingRelease returns the release of a pod's workload that the configuration of a set may have to wait for, or nil.
+func (s *sidecars) pendingRelease(name string, desired *corev1.Pod) *sidecarset.Release {
+	if s.pinnedSets(desired) == nil {
+		return nil
+	}
+	owner, _ := apps.OwnerOf(desired)
+	history, plan := s.workloads.history(owner), s.workloads.plans[owner]
+	if history.Failure == nil && (history.IsGood(history.Desired.Template) || plan != nil && plan.Paused) {
+		return nil
+	}
+	out := &sidecarset.Release{Workload: owner.String(), Failed: history.Published() != nil, Suspected: suspects(history, name)}
+	out.From, out.Until = history.ReleasePeriod()
+	return out
+}
+
+// suspects reports whether a set may have caused the failure of a workload.
+func suspects(history *revision.History, set string) bool {
+	return history.Failure != nil && history.Failure.Suspects[sidecarSetKey(set).String()] != ""
+}
+
+// revokeConfiguration applies [sidecarset.History.WithoutConfigurationOnProbation] to all sets of a workload.
+func (s *sidecars) revokeConfiguration(owner apps.Key) {
+	key := sidecarset.GroupOfWorkload(owner)
+	for _, set := range s.active {
+		if group, changed := s.histories[set.Name].WithoutConfigurationOnProbation(key); changed {
+			s.storeGroup(set.Name, key, group)
+		}
+	}
+}
+
+// failureOfMovedContainer returns a failure if a release has moved a container into a set that goes back without it. The
+// workload then goes back too, because otherwise its pod would lack the container.
+func (s *sidecars) failureOfMovedContainer(instance *podInstance) *revision.Failure {
+	owner, _ := apps.OwnerOf(instance.desired)
+	history, key := s.workloads.history(owner), sidecarset.GroupOf(instance.desired)
+	if !history.CanFail(instance.key.Name) {
+		return nil
+	}
+	existedBefore := func(container string) bool {
+		return history.HasContainer(container) ||
+			slices.ContainsFunc(slices.Collect(maps.Keys(s.histories)), func(set string) bool { return s.group(set, key).HasContainer(container) })
+	}
+	for _, name := range setNames(instance.sidecars) {
+		for _, container := range s.histories[name].AddedContainers(s.group(name, key)) {
+			if own, _ := pod.Find(&instance.desired.Spec, container); own == nil && existedBefore(container) {
+				cause := "needs container " + container + ", which has moved to SidecarSet " + name + ", and that has failed"
+				return revision.NewFailure(instance.key.Name, revision.Container{}, cause)
+			}
+		}
+	}
+	return nil
+}
+
 // requiredSets returns the sets that some workload can return to. They are kept after their deletion.
 func (s *sidecars) requiredSets() sets.Set[string] {
 	out := sets.New[string]()
@@ -61,7 +114,7 @@ func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclu
 	owner, _ := apps.OwnerOf(desired)
 	history := s.workloads.history(owner)
 	out := &sidecarset.Exclusion{Reason: "the last good revision of " + owner.String() + " runs without it"}
-	if failure := history.Published(); failure != nil && history.Failure.Suspects[sidecarSetKey(name).String()] != "" {
+	if failure := history.Published(); failure != nil && suspects(history, name) {
 		out.Failure = failure
 		out.Reason = history.Failure.Summary() + "; " + out.Reason
 	}

@@ -173,6 +173,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		out.Injection = &injection
 		out.Required = !s.selects(name, instance.desired) &&
 			(pinned.Requires(name) || s.awaitsAnyInjection(instance) || s.awaitsTrialOfRemoval(name, instance))
+		out.Release = s.pendingRelease(name, instance.desired)
 		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.Failure = s.breaksRestoredPod(name, instance, now)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }

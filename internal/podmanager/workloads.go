@@ -250,10 +250,13 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.Values = w.node.valuesOf(p.templatePod())
 	in.Neighbours = neighbours{w, p.key, in.Now}
 	decision := workload.Decide(in)
-	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) {
+	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
 		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
 		w.agenda.record(historyChanged)
+		if decision.Revoked && len(history.Held) == 0 {
+			w.sidecars.revokeConfiguration(p.key)
+		}
 		if decision.Failed && history.Failure.LogPath != "" {
 			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
 		}
@@ -413,7 +416,8 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 		return
 	}
 	out.UID = instance.pod.UID
-	out.Suspended, out.DisplacedBy = instance.suspended != nil, instance.displacedBy
+	out.Suspended = instance.suspended != nil
+	out.Failure = cmp.Or(w.failureOfDisplaced(instance), w.sidecars.failureOfMovedContainer(instance))
 	out.OnlyChange = !w.sidecars.onTrial(instance, "")
 	out.Sets, out.Sidecars = setNames(instance.sidecars), w.sidecars.unjudged(instance)
 	report := instance.containerReport(w.node)

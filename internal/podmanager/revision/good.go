@@ -105,9 +105,24 @@ func (j *judge) trackProbation() {
 	j.Good = kept
 }
 
-// revokeLastGood makes the predecessor the last good revision again.
+// Predecessor returns the revision before the last good one, while that is on probation.
+func (h *History) Predecessor() (previous Revision, onProbation bool) {
+	if !h.onProbation() {
+		return Revision{}, false
+	}
+	return h.Good[len(h.Good)-2], true
+}
+
+// WithoutLastGood returns the history in which the predecessor is the last good revision again.
+func (h *History) WithoutLastGood() History {
+	out := h.clone()
+	out.Good = out.Good[:len(out.Good)-1]
+	out.Probation.Pods = 0
+	out.Evidence.reset()
+	return out
+}
+
 func (j *judge) revokeLastGood() {
-	j.Good = j.Good[:len(j.Good)-1]
-	j.Probation.Pods = 0
-	j.Evidence.reset()
+	j.History = j.WithoutLastGood()
+	j.Revoked = true
 }

@@ -49,8 +49,8 @@ type Pod struct {
 	// OnlyChange means that nothing else is on trial in the pod. The deadline then applies to the whole pod, because a
 	// revision can also break the containers of another, or add a readiness gate.
 	OnlyChange bool
-	// Failure needs no further evidence: the pod has failed a hot upgrade that no other pod has completed, or its
-	// revision is in the way of the rollback of a workload.
+	// Failure needs no further evidence: the pod has failed a hot upgrade that no other pod has completed, or the
+	// rollback of another revision needs this one to go back too.
 	Failure *Failure
 	// Containers are those of the workload or the SidecarSet.
 	Containers []Container

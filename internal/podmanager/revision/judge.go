@@ -23,8 +23,8 @@ const (
 // Verdict is the result of [Judge].
 type Verdict struct {
 	History
-	// Failed means that the desired revision has failed in this call.
-	Failed bool
+	// Failed means that the desired revision has failed in this call, and Revoked that a good one has.
+	Failed, Revoked bool
 }
 
 // judge holds the state of one call of Judge.

@@ -100,5 +100,6 @@ func (j *judge) judged(p *Pod) []Container {
 
 // isAdded reports whether a container belongs to a set that a rollback would remove.
 func (j *judge) isAdded(c Container) bool {
-	return c.Set != "" && (j.LastGood().Sets.Excludes(c.Set) || j.onProbation() && j.Good[len(j.Good)-2].Sets.Excludes(c.Set))
+	previous, _ := j.Predecessor()
+	return c.Set != "" && (j.LastGood().Sets.Excludes(c.Set) || previous.Sets.Excludes(c.Set))
 }

@@ -103,6 +103,8 @@ type decider struct {
 	verified  map[content]bool              // cached
 	// awaitsGoodRevision means that a ready pod has yet to make its revision good.
 	awaitsGoodRevision bool
+	// awaitsFailedRelease means that some pod gets the latest revision only when its workload has been corrected.
+	awaitsFailedRelease bool
 	// workloadFailure is that of a workload which has gone back to running without the set.
 	workloadFailure *apps.RevisionFailure
 	out             Decision

@@ -111,7 +111,7 @@ func (w *fakeNode) annotate(key, value string) {
 // add admits a pod and starts it.
 func (w *fakeNode) add(name string) *fakePod {
 	p := w.admit(name)
-	version, err := w.history.RevisionForNewPod(p.declared)
+	version, err := w.history.RevisionForNewPod(p.declared, nil)
 	require.NoError(w.t, err)
 	p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, w.now)
 	w.injectSidecars(p)

@@ -81,16 +81,18 @@ func (g Groups) declare(latest string, now pod.Timestamp) Groups {
 	return out
 }
 
-// Pins returns the pins for the containers that a set has injected into a pod. today is the result of ConfigHashesFor.
-func (h History) Pins(p *corev1.Pod, inj pod.Injection, today pod.ConfigHashes, revisions RevisionIndex) pod.Pins {
+// Pins returns the pins for the containers that a set has injected into a pod. It needs no observed state.
+func (h History) Pins(p *PodState, revisions RevisionIndex) pod.Pins {
 	latest, _ := h.Latest()
-	group := latest.Groups.historyFor(p)
-	if group.IsSettled() && len(today) == 0 {
+	group := latest.Groups.historyFor(p.Pod)
+	if group.IsSettled() && len(p.ConfigHashes) == 0 && p.Release == nil {
 		return pod.Pins{}
 	}
-	d := newDecider(Input{Revisions: revisions}, latest)
-	state := &PodState{Injection: &inj, ConfigHashes: today}
-	return revisions.pins(inj, func(r pod.SidecarRevision) pod.Pins { return group.Pins(p.Name, r.Name, d.isReached(state, r)) })
+	d := newDecider(Input{History: h, Revisions: revisions}, latest)
+	mayStart := d.progressOf(p, &group) == revision.Reached
+	return revisions.pins(*p.Injection, func(r pod.SidecarRevision) pod.Pins {
+		return group.Pins(p.Pod.Name, r.Name, mayStart && d.isReached(p, r))
+	})
 }
 
 // RetainedPins is Pins for a pod that the set no longer selects. Nothing would roll back a start from other values.

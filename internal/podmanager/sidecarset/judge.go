@@ -69,6 +69,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	}
 	h = h.Declare(in.Desired, d.Now)
 	for i, p := range members {
+		in.Pods[i].Reached = in.Pods[i].Reached && d.progressOf(p, &h) == revision.Reached
 		if !d.targetWasRolledBack(p, *p.Injection) || isRetried(&h, *p.Injection) {
 			continue
 		}

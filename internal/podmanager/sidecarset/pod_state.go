@@ -35,6 +35,8 @@ type PodState struct {
 	// Required keeps the set in a pod that it no longer selects, and Excluded keeps it out of one that it does.
 	Required bool
 	Excluded *Exclusion
+	// Release is nil unless the pod has the set, and its workload has a release that the pod does not get yet.
+	Release *Release
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
 	// OnlyChange is [revision.Pod.OnlyChange].

@@ -24,6 +24,10 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	case d.failureState(p) != "":
 		status.State = d.failureState(p)
 		status.Error = fmt.Sprintf("revision %s %s", d.targetRevision(p), d.out.Groups[GroupOf(p.Pod)].Failure.Cause)
+	case d.awaitsRelease(p):
+		status.State = StateOld
+		status.Error = "its new configuration waits for the release of " + p.Release.Workload
+		d.awaitsFailedRelease = d.awaitsFailedRelease || p.Release.Failed
 	case len(inj.ImmutableChanges) > 0:
 		status.State = StateNotUpgradable
 		status.Error = strings.Join(inj.ImmutableChanges, ", ")

@@ -74,7 +74,7 @@ func (d *decider) progressAt(state string, status PodUpdateStatus, message strin
 	case status.Error != "":
 		out.Message += "; " + status.Error
 	}
-	if state == StateOld && d.updatesPods() && !d.latest.Set.Spec.UpdateStrategy.Paused {
+	if state == StateOld && d.updatesPods() && !d.latest.Set.Spec.UpdateStrategy.Paused && !d.awaitsFailedRelease {
 		out.State = d.waitingState(status)
 	}
 	return out

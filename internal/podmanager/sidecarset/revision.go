@@ -183,13 +183,13 @@ func (h History) CheckPinned() error {
 }
 
 // RevisionForNewPod returns the revision to inject into a new pod. A percentage partition splits pods by a hash of their names, so
-// that every attempt has the same result.
-func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
+// that every attempt has the same result. release may be nil.
+func (h History) RevisionForNewPod(p *corev1.Pod, release *Release) (Version, error) {
 	latest, ok := h.Latest()
 	if !ok {
 		return Version{}, fmt.Errorf("the SidecarSet has no revision")
 	}
-	newest := h.newestUsable(p)
+	newest := h.newestUsable(p, release)
 	pinned, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision)
 	switch {
 	case err != nil:
@@ -201,9 +201,13 @@ func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 }
 
 // newestUsable returns the revision that the rollout would give to a new pod. The history must not be empty.
-func (h History) newestUsable(p *corev1.Pod) Revision {
+func (h History) newestUsable(p *corev1.Pod, release *Release) Revision {
 	latest := h[len(h)-1]
-	return h.choose(p, latest.Groups.progress(new(latest.Groups.historyFor(p)), latest.Name))
+	group := latest.Groups.historyFor(p)
+	if h.awaits(release, &group, p.Name) {
+		return h.choose(p, revision.Pending)
+	}
+	return h.choose(p, latest.Groups.progress(&group, latest.Name))
 }
 
 // choose returns the revision that package revision chooses for a new pod. The history must not be empty.
@@ -227,11 +231,11 @@ func (h History) isGood(name string) bool {
 }
 
 // WillUpdate reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
-func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet) bool {
+func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet, release *Release) bool {
 	latest, _ := h.Latest()
 	strategy := &latest.Set.Spec.UpdateStrategy
 	switch {
-	case strategy.Type == kruise.NotUpdate, strategy.Paused, h.newestUsable(p).Name != latest.Name: // the rollout is not running
+	case strategy.Type == kruise.NotUpdate, strategy.Paused, h.newestUsable(p, release).Name != latest.Name: // the rollout is not running
 		return false
 	case !inRollout(strategy, p.Labels), Partition(strategy.Partition, 1) > 0: // it may skip this pod
 		return false

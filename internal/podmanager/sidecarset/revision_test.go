@@ -33,7 +33,7 @@ func revisionNumbers(h sidecarset.History) []int64 {
 func TestHistory(t *testing.T) {
 	var h sidecarset.History
 	require.Equal(t, h, h.Trim(nil))
-	_, err := h.RevisionForNewPod(&corev1.Pod{})
+	_, err := h.RevisionForNewPod(&corev1.Pod{}, nil)
 	require.Error(t, err)
 	for i := range 15 {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+1), "")).Trim(nil)
@@ -96,7 +96,7 @@ func TestRevisionForNewPod(t *testing.T) {
 			var got []string
 			for _, name := range []string{"a", "b"} {
 				p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"name": name}}}
-				v, err := h.RevisionForNewPod(p)
+				v, err := h.RevisionForNewPod(p, nil)
 				if err != nil {
 					require.ErrorContains(t, err, c.want)
 					require.ErrorContains(t, h.CheckPinned(), c.want)
@@ -117,9 +117,9 @@ func TestRevisionForNewPodWithPercentPartition(t *testing.T) {
 	old := 0
 	for i := range 1000 {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: fmt.Sprintf("p%d", i)}}
-		v, err := h.RevisionForNewPod(p)
+		v, err := h.RevisionForNewPod(p, nil)
 		require.NoError(t, err)
-		again, err := h.RevisionForNewPod(p)
+		again, err := h.RevisionForNewPod(p, nil)
 		require.NoError(t, err)
 		require.Equal(t, v, again)
 		if v.Set.Spec.Containers[0].Image == "v1" {

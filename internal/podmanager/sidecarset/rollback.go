@@ -22,7 +22,7 @@ func (s *podStep) followChoice() (changed bool) {
 		inj.RolledBackRevision, inj.Cause = pod.SidecarRevision{}, ""
 		return true
 	}
-	if s.group.Choose(s.pod.Pod.Name, revision.Reached) == revision.UseDesired {
+	if s.group.Choose(s.pod.Pod.Name, d.progressOf(s.pod, &s.group)) == revision.UseDesired {
 		return false
 	}
 	good := s.lastGoodRevision()

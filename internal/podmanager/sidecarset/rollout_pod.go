@@ -62,7 +62,7 @@ func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
 
 	out := newRolloutPod(p)
-	out.Updated = d.isUpdated(p, inj)
+	out.Updated = d.isUpdated(p, inj) && !d.awaitsRelease(p)
 	out.RolledBack = d.targetWasRolledBack(p, inj) || d.failureState(p) == StateRolledBack
 	out.Updatable = reportIsCurrent && d.acceptsRevision(p, inj)
 
@@ -81,7 +81,7 @@ func (d *decider) isUpdated(p *PodState, inj pod.Injection) bool {
 
 // acceptsRevision reports whether nothing keeps a pod from getting the latest revision now.
 func (d *decider) acceptsRevision(p *PodState, inj pod.Injection) bool {
-	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 {
+	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 || d.awaitsRelease(p) {
 		return false
 	}
 	return !mustFinishHotUpgrade(p, inj) && d.preGateOpen(p)

@@ -56,6 +56,7 @@ func decideReplicas(in Input) Decision {
 	// Step 7: Report.
 	out.Status = r.status()
 	out.Disruption = r.disruption()
+	out.Paused = r.paused || r.onDelete || r.partition >= r.replicas
 	r.recordEvents()
 	return out
 }

@@ -26,7 +26,7 @@ func (r *reconciler) judgeRevisions() {
 	before := rollout.History
 	verdict := revision.Judge(before, r.judgeInput(), &r.out.Requeue)
 	rollout.History = verdict.History
-	r.out.Failed = verdict.Failed
+	r.out.Failed, r.out.Revoked = verdict.Failed, verdict.Revoked
 	r.keepGoodTemplates()
 
 	retries := before.Failure != nil && verdict.Since != before.Since
@@ -95,9 +95,8 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
 		}
-		if rep.DisplacedBy != "" && p.Reached && r.rollout.History.CanGoBack(rep.Pod.Name) {
-			p.Failure = revision.NewFailure(rep.Pod.Name, revision.Container{}, "had to give way to "+rep.DisplacedBy)
-			p.Failure.Waiting = true
+		if p.Reached {
+			p.Failure = rep.Failure
 		}
 		if rep.RunsCurrentSpec {
 			p.ReadySince = rep.ReadySince

@@ -48,7 +48,7 @@ type OwnedPod struct {
 
 	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
 	UID                   types.UID
-	DisplacedBy           string
+	Failure               *revision.Failure
 	Suspended, OnlyChange bool
 	Containers, Sidecars  []revision.Container
 	Sets                  []string
@@ -100,8 +100,10 @@ type Decision struct {
 	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
-	// Failed means that the declared revision has failed in this reconcile.
-	Failed     bool
+	// Failed means that the declared revision has failed in this reconcile, and Revoked that a good one has.
+	Failed, Revoked bool
+	// Paused means that the strategy updates no existing pod.
+	Paused     bool
 	Disruption Disruption
 }
 

@@ -1,0 +1,143 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// These tests release a workload and its SidecarSets together. No probe shows whether the two fit each other.
+
+const selectsWeb = "selector: {matchLabels: {app: web}}\n"
+
+// forEachStrategy runs a test on a Deployment with one pod, for each way in which a release can reach that pod. The image
+// app:late becomes available and then crashes. proxyValue returns the VALUE that the image proxy:1 last got in web-0.
+func forEachStrategy(t *testing.T, test func(r *rolloutFixture, proxyValue func() string)) {
+	t.Helper()
+	for name, setStrategy := range map[string]func(r *rolloutFixture){
+		"surge":    func(*rolloutFixture) {},
+		"in place": func(r *rolloutFixture) { r.setMaxUnavailable(1) },
+		"recreate": func(r *rolloutFixture) {
+			r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var values sync.Map // by pod name
+			programs := map[string]fakecri.Program{
+				"proxy:1":  serveIf(func(p *fakecri.Process) bool { values.Store(p.Pod, p.Env["VALUE"]); return true }),
+				"app:late": func(_ context.Context, p *fakecri.Process) int { p.Sleep(40 * time.Second); return 1 },
+			}
+			withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+				r.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(1))
+				setStrategy(r)
+				test(r, func() string { value, _ := values.Load("web-0"); return fmt.Sprint(value) })
+			})
+		})
+	}
+}
+
+func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {
+	const (
+		fromConfigMap = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', envFrom: [{configMapRef: {name: env}}]}]"
+		fromSpec      = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"
+	)
+	for name, configure := range map[string]func(r *rolloutFixture, value string){
+		"ConfigMap": func(r *rolloutFixture, value string) {
+			r.setConfig("env", value)
+			r.setSidecarSet("proxy", fromConfigMap)
+		},
+		"ConfigMap with restart-on-change": func(r *rolloutFixture, value string) {
+			r.setConfig("env", value)
+			r.setSidecarSet("proxy", fromConfigMap+"\npatchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: proxy}}]")
+		},
+		"spec": func(r *rolloutFixture, value string) { r.setSidecarSet("proxy", fmt.Sprintf(fromSpec, value)) },
+		"spec with update-scope": func(r *rolloutFixture, value string) {
+			r.setSidecarSet("proxy", fmt.Sprintf(fromSpec, value), "nodelet.dev/update-scope: Container")
+		},
+	} {
+		for _, tag := range []string{"bad", "late"} {
+			t.Run(name+"/"+tag, func(t *testing.T) {
+				forEachStrategy(t, func(r *rolloutFixture, proxyValue func() string) {
+					configure(r, "old")
+					r.applyFor(15 * time.Minute)
+					configure(r, "new")
+					r.applyImage(tag)
+					r.advance(5 * time.Minute)
+					require.Equal(r, "old", proxyValue())
+					r.expectPod(apps.ReasonRolledBack, "main=app:1 proxy=proxy:1")
+					require.Equal(r, "old", proxyValue(), "after a reboot")
+					require.Nil(r, r.rollout("proxy").Failure, "a bad application does not fail a good sidecar")
+					require.Contains(r, r.rollout("proxy").Message, "configuration waits for the release of shop/deployment/web")
+
+					r.applyImage("2")
+					r.expectPod(apps.ReasonAvailable, "main=app:2 proxy=proxy:1")
+					require.Equal(r, "new", proxyValue(), "with the corrected release")
+				})
+			})
+		}
+	}
+}
+
+func TestLaterSidecarConfigurationReachesRestoredPod(t *testing.T) {
+	forEachStrategy(t, func(r *rolloutFixture, proxyValue func() string) {
+		const spec = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"
+		r.setSidecarSet("proxy", fmt.Sprintf(spec, "old"), "nodelet.dev/update-scope: Container")
+		r.apply()
+		r.applyImage("bad")
+		r.advance(time.Minute)
+		r.setSidecarSet("proxy", fmt.Sprintf(spec, "new"), "nodelet.dev/update-scope: Container")
+		r.apply()
+		r.expectPod(apps.ReasonRolledBack, "main=app:1 proxy=proxy:1")
+		require.Equal(r, "new", proxyValue())
+	})
+}
+
+// A release moves the container proxy between the template and two sets. Whatever fails, the pod keeps exactly one.
+func TestMovedContainerSurvivesBadRelease(t *testing.T) {
+	place := func(r *rolloutFixture, where, image string) {
+		containers := map[string]string{"a": "{name: a, image: 'log:1'}", "b": "{name: b, image: 'log:1'}"}
+		spec := &r.web.Spec.Template.Spec
+		spec.Containers = spec.Containers[:1]
+		switch where {
+		case "template":
+			spec.Containers = append(spec.Containers, corev1.Container{Name: "proxy", Image: image})
+		case "own set":
+			containers["c"] = "{name: proxy, image: '" + image + "'}"
+		default:
+			containers[where] += ", {name: proxy, image: '" + image + "'}"
+		}
+		r.set.SidecarSets = []*kruise.SidecarSet{}
+		for name, list := range containers {
+			r.set.SidecarSets = append(r.set.SidecarSets, r.newSidecarSet(name, selectsWeb+"containers: ["+list+"]"))
+		}
+	}
+	for _, move := range [][2]string{{"template", "a"}, {"a", "template"}, {"a", "b"}, {"a", "own set"}, {"own set", "a"}} {
+		for broken, images := range map[string][2]string{"application": {"bad", "proxy:1"}, "container": {"2", "app:bad"}} {
+			t.Run(move[0]+" to "+move[1]+"/bad "+broken, func(t *testing.T) {
+				forEachStrategy(t, func(r *rolloutFixture, _ func() string) {
+					place(r, move[0], "proxy:1")
+					r.applyFor(15 * time.Minute)
+					place(r, move[1], images[1])
+					r.applyImage(images[0])
+					r.advance(time.Minute)
+					r.expectPod(apps.ReasonRolledBack, "a=log:1 b=log:1 main=app:1 proxy=proxy:1")
+
+					place(r, move[1], "log:2")
+					r.applyImage("2")
+					r.expectPod(apps.ReasonAvailable, "a=log:1 b=log:1 main=app:2 proxy=log:2")
+				})
+			})
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package sidecarset
+
+import (
+	"slices"
+
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+)
+
+// A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
+// need show a mismatch. Configuration that came with a release of the workload therefore stays out of the pods that do not
+// have that release, until it is good. The set has not failed: it only waits. A new image alone never waits.
+
+// Release is an unproven or failed release of a workload, for a pod that starts from the good revision instead.
+type Release struct {
+	Workload string
+	// From and Until bound the changes that came with it.
+	From, Until pod.Timestamp
+	Failed      bool
+	// Suspected means that the failed pod was the first to try the set's latest revision, whenever that was declared.
+	Suspected bool
+}
+
+// awaits reports whether the latest revision of a group waits for a release, which may be nil.
+func (h History) awaits(release *Release, group *revision.History, podName string) bool {
+	if release == nil || group.Choose(podName, revision.Pending) == revision.UseDesired {
+		return false
+	}
+	cameWithIt := !group.Since.Before(release.From) && group.Since.Before(release.Until)
+	return (cameWithIt || release.Suspected) && h.reconfigures(group, group.LastGood())
+}
+
+// reconfigures reports whether the latest revision differs from a good one in more than its images.
+func (h History) reconfigures(group *revision.History, good revision.Revision) bool {
+	for _, start := range good.Containers {
+		if len(group.Desired.Values.ChangedConfigMaps(start.Inputs)) > 0 {
+			return true
+		}
+	}
+	at := h.index(good.Template)
+	return at >= 0 && !sameExceptImages(&h[at].Set.Spec, &h[len(h)-1].Set.Spec)
+}
+
+func sameExceptImages(a, b *kruise.Spec) bool {
+	equal := apiequality.Semantic.DeepEqual
+	return equal(a.Volumes, b.Volumes) &&
+		equal(withoutImages(a.Containers), withoutImages(b.Containers)) &&
+		equal(withoutImages(a.InitContainers), withoutImages(b.InitContainers))
+}
+
+// WithoutConfigurationOnProbation returns the history of a group whose workload has failed after it was available. The
+// configuration that became good beside it is unproven again. changed is false if there is none.
+func (h History) WithoutConfigurationOnProbation(key string) (group revision.History, changed bool) {
+	group = h[len(h)-1].Groups[key]
+	previous, onProbation := group.Predecessor()
+	if !onProbation || group.Failure != nil || !h.reconfigures(&group, previous) {
+		return group, false
+	}
+	return group.WithoutLastGood(), true
+}
+
+// AddedContainers returns the containers that a group loses when it goes back from its failed revision.
+func (h History) AddedContainers(group *revision.History) []string {
+	if group.Published() == nil || len(group.Held) > 0 {
+		return nil
+	}
+	good := h.index(group.LastGood().Template)
+	return slices.DeleteFunc(longRunningNames(h[len(h)-1].Set), func(name string) bool {
+		return good < 0 || kruise.FindContainer(h[good].Set, name) != nil
+	})
+}
+
+// progressOf returns whether the latest revision may start in a pod, as far as the pod's workload is concerned.
+func (d *decider) progressOf(p *PodState, group *revision.History) revision.Progress {
+	if d.History.awaits(p.Release, group, p.Pod.Name) {
+		return revision.Pending
+	}
+	return revision.Reached
+}
+
+// awaitsRelease reports whether the latest revision waits for the release of a pod's workload, after this decision.
+func (d *decider) awaitsRelease(p *PodState) bool {
+	return p.Release != nil && d.progressOf(p, new(d.out.Groups.historyFor(p.Pod))) == revision.Pending
+}
