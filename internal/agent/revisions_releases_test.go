@@ -141,3 +141,52 @@ func TestMovedContainerSurvivesBadRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestSidecarStaysUntilItsRenamedSetCanBeInjected(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.setSidecarSet("a", coldUpgradeSpec("log:1"), removeOnDelete)
+		r.apply()
+		r.setSidecarSet("b", coldUpgradeSpec("log:2")+"\ninitContainers: [{name: setup, image: 'tool:1', command: ['true']}]", injectExisting)
+		r.apply()
+		r.expectPod(apps.ReasonAvailable, "log=log:1 main=app:1")
+		r.applyImage("2")
+		require.Contains(r, r.images("web-0"), "log=log:2 main=app:2")
+	})
+}
+
+// A set that works beside one application is still a trial beside the next.
+func TestSetThatWorksElsewhereTakesDownOnePod(t *testing.T) {
+	var mu sync.Mutex
+	tried := map[string]bool{}
+	onlyBesideDB := func(ctx context.Context, p *fakecri.Process) int {
+		if p.Pod != "db-0" {
+			mu.Lock()
+			tried[p.Pod] = true
+			mu.Unlock()
+			p.Sleep(2 * time.Second)
+		}
+		return serveIf(func(p *fakecri.Process) bool { return p.Pod == "db-0" })(ctx, p)
+	}
+	for name, before := range map[string]string{
+		"new selector": "selector: {matchExpressions: [{key: app, operator: DoesNotExist}]}\ncontainers: [{name: log, image: 'log:2'}]",
+		"new image":    "selector: {matchExpressions: [{key: none, operator: DoesNotExist}]}\ncontainers: [{name: log, image: 'log:1'}]",
+	} {
+		t.Run(name, func(t *testing.T) {
+			clear(tried)
+			withRolloutsOf(t, 2, map[string]fakecri.Program{"log:2": onlyBesideDB}, func(r *rolloutFixture) {
+				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+				r.setSidecarSet("logs", before, injectExisting)
+				r.apply()
+				r.setNeighbour("log:1", nil)
+				r.apply()
+				r.setSidecarSet("logs", "selector: {matchExpressions: [{key: none, operator: DoesNotExist}]}\n"+
+					"containers: [{name: log, image: 'log:2'}]", injectExisting)
+				r.applyFor(2 * time.Minute)
+				require.True(r, r.ready("web-0") && r.ready("web-1"))
+				mu.Lock()
+				defer mu.Unlock()
+				require.Len(r, tried, 1)
+			})
+		})
+	}
+}

@@ -8,7 +8,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
@@ -163,13 +162,8 @@ func (m *Manager) mayBeDamaged(instance *podInstance) bool {
 	if instance.isReady() || !instance.isReportCurrent() || instance.suspended != nil || hasEmptyDir && !instance.hasOwner() {
 		return false
 	}
-	owner := m.pods.entries[instance.key].owner()
-	histories := []*revision.History{m.workloads.history(owner)}
-	for name := range instance.sidecars {
-		histories = append(histories, m.sidecars.group(name, sidecarset.GroupOf(instance.desired)))
-	}
 	damaged := false
-	for _, h := range histories {
+	for _, h := range m.sidecars.historiesOf(instance) {
 		if h.IsOnTrial(instance.key.Name) {
 			return false
 		}
@@ -177,7 +171,7 @@ func (m *Manager) mayBeDamaged(instance *podInstance) bool {
 			damaged = damaged || len(h.Tainted) > 0 && h.MayBeDamaged(instance.pod.UID, instance.containerReport(m.node).Describe(c.Name))
 		}
 	}
-	return damaged && neighbours{m.workloads, owner, m.now}.Starting(pod.Timestamp{}) == ""
+	return damaged && neighbours{m.workloads, m.pods.entries[instance.key].owner(), m.now}.Starting(pod.Timestamp{}) == ""
 }
 
 // replaceForRevision replaces a pod that is down, because only a new one can start from the chosen revision.

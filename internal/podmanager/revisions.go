@@ -36,6 +36,15 @@ func (s *sidecars) group(name, key string) *revision.History {
 	return new(latest.Groups[key])
 }
 
+// historiesOf returns the histories of a pod's workload and of its sets.
+func (s *sidecars) historiesOf(instance *podInstance) []*revision.History {
+	histories := []*revision.History{s.workloads.history(s.pods.entries[instance.key].owner())}
+	for name := range instance.sidecars {
+		histories = append(histories, s.group(name, sidecarset.GroupOf(instance.desired)))
+	}
+	return histories
+}
+
 // unjudged returns the value of [revision.Pod.Sidecars].
 func (s *sidecars) unjudged(instance *podInstance) (out []revision.Container) {
 	for _, name := range setNames(instance.sidecars) {

@@ -156,15 +156,25 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 // A set that leaves a running pod while another arrives may have been renamed. They are exchanged in one step, so that the
 // pods lose the sidecar one by one, and a rollback does not end between the two.
 
-// awaitsInjection reports whether an active set is yet to be added to a running pod.
-func (s *sidecars) awaitsInjection(set *kruise.SidecarSet, instance *podInstance) bool {
+// isArriving reports whether an active set selects a running pod that does not have it.
+func (s *sidecars) isArriving(set *kruise.SidecarSet, instance *podInstance) bool {
 	_, injected := instance.sidecars[set.Name]
-	return !injected && sidecarset.InjectsRunningPods(set) && sidecarset.Matches(set, instance.desired, s.node.namespaces) &&
+	return !injected && sidecarset.Matches(set, instance.desired, s.node.namespaces) &&
 		!sidecarset.ReplacedByCanary(set, s.active, instance.desired, s.node.namespaces)
 }
 
-func (s *sidecars) awaitsAnyInjection(instance *podInstance) bool {
-	return slices.ContainsFunc(s.active, func(set *kruise.SidecarSet) bool { return s.awaitsInjection(set, instance) })
+// awaitsInjection reports whether an active set is yet to be added to a running pod.
+func (s *sidecars) awaitsInjection(set *kruise.SidecarSet, instance *podInstance) bool {
+	return sidecarset.InjectsRunningPods(set) && s.isArriving(set, instance)
+}
+
+// awaitsSuccessor reports whether a leaving set must stay until another arrives. One that has a container of the same name
+// is its successor even if only a new pod can get it.
+func (s *sidecars) awaitsSuccessor(name string, instance *podInstance) bool {
+	leaving := s.revisions.Of(instance.sidecars[name].Revision)
+	return slices.ContainsFunc(s.active, func(set *kruise.SidecarSet) bool {
+		return s.isArriving(set, instance) && (sidecarset.InjectsRunningPods(set) || leaving != nil && sidecarset.ShareContainer(leaving, set))
+	})
 }
 
 // isLeaving reports whether a set no longer selects a pod, and asks to be removed from it.

@@ -172,7 +172,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 	if injection, ok := instance.sidecars[name]; ok {
 		out.Injection = &injection
 		out.Required = !s.selects(name, instance.desired) &&
-			(pinned.Requires(name) || s.awaitsAnyInjection(instance) || s.awaitsTrialOfRemoval(name, instance))
+			(pinned.Requires(name) || s.awaitsSuccessor(name, instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.Release = s.pendingRelease(name, instance.desired)
 		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.Failure = s.breaksRestoredPod(name, instance, now)

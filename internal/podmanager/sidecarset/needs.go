@@ -68,3 +68,8 @@ func InjectsRunningPods(set *kruise.SidecarSet) bool {
 	return set.Annotations[kruise.AnnotationExistingPods] == kruise.PodsInject && !set.Spec.InjectionStrategy.Paused &&
 		set.Spec.UpdateStrategy.Type != kruise.NotUpdate && len(newInitContainers(nil, set)) == 0
 }
+
+// ShareContainer reports whether two sets have a long-running container of the same name.
+func ShareContainer(a, b *kruise.SidecarSet) bool {
+	return slices.ContainsFunc(longRunningNames(a), func(name string) bool { return kruise.FindContainer(b, name) != nil })
+}
