@@ -179,7 +179,7 @@ func (j *judge) findOverdue(pods []*Pod) *Failure {
 // that set applies, unless the set is an old one and the workload has its own.
 func (j *judge) deadline(p *Pod) time.Duration {
 	all := j.judged(p)
-	if i := slices.IndexFunc(all, isUnready); i >= 0 && (j.isAdded(all[i]) || j.in.Deadline == 0) {
+	if i := slices.IndexFunc(all, isUnready); i >= 0 && all[i].Set != "" && (j.isAdded(all[i]) || j.in.Deadline == 0) {
 		return all[i].Deadline
 	}
 	if good := j.LastGood(); p.Template == good.Template && !good.Sets.Covers(p.Sets) { // only its sets have changed

@@ -273,3 +273,14 @@ func TestRevisionThatLacksAKeyIsNotRetried(t *testing.T) {
 	n.wait(time.Hour)
 	require.Equal(t, postponed, n.outcome())
 }
+
+func TestPodThatLosesSidecarHasDeadlineEvenInStatefulSet(t *testing.T) {
+	n := settledNode(t)
+	n.Deadline = 0
+	n.a.Sets, n.b.Sets = []string{"proxy"}, []string{"proxy"}
+	n.judge()
+	n.a.Sets, n.a.ReadySince, n.a.Containers[0].Ready = []string{}, pod.Timestamp{}, false
+	n.judge()
+	n.wait(revision.DefaultDeadline)
+	require.Equal(t, []string{"SidecarSet proxy (removed)"}, n.history.Published().Changes)
+}
