@@ -122,6 +122,23 @@ func TestRestoredRevisionGetsCleanEmptyDirIfItFailsToo(t *testing.T) {
 	}
 }
 
+func TestLaterCrashLoopKeepsEmptyDirThatHasWorkedSinceRollback(t *testing.T) {
+	var broken atomic.Bool
+	programs := map[string]fakecri.Program{"cache:1": serveIf(func(*fakecri.Process) bool { return !broken.Load() })}
+	withRecreatedPod(t, programs, func(r *rolloutFixture) {
+		for _, image := range []string{"cache:1", "app:bad"} {
+			r.setSidecarSet("logs", selectsWeb+"volumes: [{name: run, emptyDir: {}}]\n"+
+				"containers: [{name: log, image: '"+image+"', volumeMounts: [{name: run, mountPath: /run}]}]")
+			r.applyFor(15 * time.Minute)
+		}
+		uid := r.uid("web-0")
+		broken.Store(true)
+		require.NoError(r, r.cri.ExitNamed(fakecri.ContainerKey{UID: string(uid), Name: "log"}, 1, "Error"))
+		r.advance(25 * time.Second)
+		require.Equal(r, uid, r.uid("web-0"))
+	})
+}
+
 func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
 	cpu := func(amount string) func(*corev1.Container) {
 		return func(c *corev1.Container) { requestCPU(c, amount) }

@@ -175,6 +175,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 			(pinned.Requires(name) || s.awaitsSuccessor(name, instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.Release = s.pendingRelease(name, instance.desired)
 		out.OnlyChange = s.isOnlyChange(name, instance)
+		out.ScratchUsedSince = instance.containerReport(s.node).ScratchUsedSince()
 		out.Failure = s.breaksRestoredPod(name, instance, now)
 		out.Describe = func(container string) revision.Container { return instance.describeSidecar(s.node, container) }
 	}

@@ -421,6 +421,7 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 	out.OnlyChange = !w.sidecars.onTrial(instance, "")
 	out.Sets, out.Sidecars = setNames(instance.sidecars), w.sidecars.unjudged(instance)
 	report := instance.containerReport(w.node)
+	out.ScratchUsedSince = report.ScratchUsedSince()
 	for _, c := range ownContainers(instance.desired, instance.pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))
 	}

@@ -137,6 +137,19 @@ func (r *Report) crashed(spec *corev1.Container) bool {
 	return exit != nil && r.hasSpec(exit.Hash, spec) && r.isOwnFault(exit, pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit)
 }
 
+// ScratchUsedSince returns the value of [revision.Pod.ScratchUsedSince].
+func (r *Report) ScratchUsedSince() (since time.Time) {
+	for spec := range pod.Containers(&r.Pod.Spec) {
+		if _, scratch := writableVolumes(&r.Pod.Spec, spec); !scratch {
+			continue
+		}
+		if latest, _ := r.Observed.Latest(spec.Name); latest.State == pod.StateRunning && (since.IsZero() || latest.StartedAt.Before(since)) {
+			since = latest.StartedAt
+		}
+	}
+	return since
+}
+
 func (r *Report) siblingStartingSince(of string) (since time.Time) {
 	for spec := range pod.Containers(&r.Pod.Spec) {
 		latest, _ := r.Observed.Latest(spec.Name)

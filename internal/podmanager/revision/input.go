@@ -52,6 +52,8 @@ type Pod struct {
 	// Failure needs no further evidence: the pod has failed a hot upgrade that no other pod has completed, or the
 	// rollback of another revision needs this one to go back too.
 	Failure *Failure
+	// ScratchUsedSince is the earliest start of a running container of the whole pod that can write to an emptyDir.
+	ScratchUsedSince time.Time
 	// Containers are those of the workload or the SidecarSet.
 	Containers []Container
 	// Sets names the SidecarSets in a workload's pod, and is nil if they are unknown. Sidecars has the containers of those

@@ -13,8 +13,9 @@ import (
 
 // trackTaints maintains [History.Tainted].
 func (j *judge) trackTaints() {
-	maps.DeleteFunc(j.Tainted, func(uid types.UID, _ time.Time) bool {
-		return !slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.UID == uid || p.UID == "" })
+	maps.DeleteFunc(j.Tainted, func(uid types.UID, since time.Time) bool {
+		mayKeepFiles := func(p Pod) bool { return p.UID == "" || p.UID == uid && !j.worksWithFilesOf(&p, since) }
+		return !slices.ContainsFunc(j.in.Pods, mayKeepFiles)
 	})
 	if !j.Failed || j.Failure.Waiting {
 		return
@@ -27,6 +28,11 @@ func (j *judge) trackTaints() {
 			j.Tainted[p.UID] = j.in.Now.Wall
 		}
 	}
+}
+
+// worksWithFilesOf reports whether all containers with an emptyDir have started after a failure, and have passed a probation.
+func (j *judge) worksWithFilesOf(p *Pod, failure time.Time) bool {
+	return p.ready() && p.ScratchUsedSince.After(failure) && j.requeue.WasReadyFor(p.Readiness, probationPeriod, j.in.Now)
 }
 
 // MayBeDamaged reports whether such files may be the reason why a container of a good revision does not work: it has exited

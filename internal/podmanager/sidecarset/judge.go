@@ -143,6 +143,8 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		Surge:      pod.IsSurge(p.Pod),
 		Containers: d.Revisions.Describe(inj, p.Describe),
 		Failure:    p.Failure,
+
+		ScratchUsedSince: p.ScratchUsedSince,
 		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
 		OnlyChange: p.OnlyChange && p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
 	}

@@ -39,8 +39,9 @@ type PodState struct {
 	Release *Release
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
-	// OnlyChange is [revision.Pod.OnlyChange].
-	OnlyChange bool
+	// OnlyChange and ScratchUsedSince are the fields of [revision.Pod].
+	OnlyChange       bool
+	ScratchUsedSince time.Time
 	// Failure is [revision.Pod.Failure], apart from hot upgrades.
 	Failure *revision.Failure
 	// Suspended means that the pod must not run now.

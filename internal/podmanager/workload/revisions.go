@@ -94,6 +94,8 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Containers: rep.Containers,
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
+
+			ScratchUsedSince: rep.ScratchUsedSince,
 		}
 		if p.Reached {
 			p.Failure = rep.Failure

@@ -52,6 +52,7 @@ type OwnedPod struct {
 	Suspended, OnlyChange bool
 	Containers, Sidecars  []revision.Container
 	Sets                  []string
+	ScratchUsedSince      time.Time
 }
 
 // SamePods reports whether a decision would be the same for two sets of pods.
