@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -173,6 +174,43 @@ func TestRestoredPodTakesBackWhatTheReleaseGaveAway(t *testing.T) {
 				r.advance(time.Minute)
 				r.expectPod(apps.ReasonAvailable, "main=app:2")
 				require.Equal(r, "main=log:2", r.images("db-0"))
+			})
+		})
+	}
+}
+
+// A bad release frees a CPU, which the neighbour db takes.
+func TestRestoredPodPreemptsOnlyWhatCameWithTheRelease(t *testing.T) {
+	setDB := func(r *rolloutFixture, replicas int32, cpu string) {
+		r.setNeighbour("log:1", func(c *corev1.Container) { requestCPU(c, cpu) })
+		r.set.Workloads[0].(*appsv1.Deployment).Spec.Replicas = &replicas
+	}
+	for name, c := range map[string]struct {
+		release func(r *rolloutFixture)
+		running []string
+	}{
+		"scale-up": {func(r *rolloutFixture) { setDB(r, 2, "1") }, []string{"db-0 main", "web-0 main"}},
+		"on-failure Hold": {func(r *rolloutFixture) {
+			setDB(r, 1, "2")
+			r.set.Workloads[0].GetAnnotations()[apps.OnFailureAnnotation] = apps.OnFailureHold
+		}, []string{"db-0 main"}},
+		"unchanged but recreated, beside a bare Pod": {func(r *rolloutFixture) {
+			r.addBarePod("other", "1")
+			require.NoError(r, r.a.DeletePod(r.Context(), pod.KeyOf(r.getPod("db-0")), false))
+		}, []string{"db-0 main", "web-0 main"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRecreatedPod(t, nil, func(r *rolloutFixture) {
+				r.withCPUs("3")
+				requestCPU(r.mainContainer(), "2")
+				setDB(r, 1, "1")
+				r.applyFor(time.Minute)
+				requestCPU(r.mainContainer(), "1")
+				c.release(r)
+				r.applyImage("bad")
+				r.advance(15 * time.Second)
+				require.Equal(r, c.running, r.running())
+				require.Empty(r, r.eventsWithReason("db-0", "Preempting"))
 			})
 		})
 	}

@@ -14,8 +14,9 @@ func (m *Manager) admit() {
 	if !m.pods.runtimeListed {
 		return // unknown pods may hold resources
 	}
-	m.emit(m.queue.reclaim(m.now)...)
-	candidates := m.queue.nextRound()
+	restored := m.workloads.restoredPods()
+	m.emit(m.queue.reclaim(restored, m.now)...)
+	candidates := m.queue.nextRound(restored)
 	if len(candidates) == 0 {
 		return
 	}

@@ -75,10 +75,9 @@ type candidate struct {
 	round     int
 }
 
-// nextRound drops obsolete queue entries and returns the candidates in admission order.
-func (q *queue) nextRound() (out []candidate) {
+// nextRound drops obsolete queue entries and returns the candidates in admission order. Restored pods come first.
+func (q *queue) nextRound(restored []*entry) (out []candidate) {
 	q.round++
-	restored := q.workloads.restoredPods()
 	for key, waiting := range q.waiting {
 		e := q.pods.entries[key]
 		if e == nil || !e.needsInstance() {
@@ -93,7 +92,7 @@ func (q *queue) nextRound() (out []candidate) {
 		out = append(out, c)
 	}
 	for _, instance := range q.pods.liveWithPendingWork() {
-		portReclaimed := slices.ContainsFunc(restored, func(e *entry) bool { return e.needsPortOf(instance) })
+		portReclaimed := instance.displacedBy != "" && slices.ContainsFunc(restored, func(e *entry) bool { return e.needsPortOf(instance) })
 		if instance.releasesResources && q.pods.entries[instance.key].desired != nil && !portReclaimed {
 			out = append(out, candidate{key: instance.key, suspended: instance, priority: pod.Priority(instance.pod), rank: rankSuspended})
 		}

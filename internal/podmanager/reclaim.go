@@ -1,7 +1,6 @@
 package podmanager
 
 import (
-	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -35,8 +34,8 @@ func (w *workloads) restoredPods() (out []*entry) {
 }
 
 // reclaim preempts the pods that keep restored ones from starting.
-func (q *queue) reclaim(now pod.Timestamp) (out []Effect) {
-	for _, e := range q.workloads.restoredPods() {
+func (q *queue) reclaim(restoredPods []*entry, now pod.Timestamp) (out []Effect) {
+	for _, e := range restoredPods {
 		for _, uid := range q.obstacles(e, now) {
 			victim, restored := q.pods.instances[uid], "the restored pod "+e.key.String()
 			victim.edit(func(s *instanceState) { s.releasesResources, s.displacedBy = true, restored })
@@ -51,7 +50,7 @@ func (q *queue) reclaim(now pod.Timestamp) (out []Effect) {
 
 // failureOfDisplaced returns the failure that postpones the revision of a preempted pod, if it can go back.
 func (w *workloads) failureOfDisplaced(instance *podInstance) *revision.Failure {
-	if owner, _ := apps.OwnerOf(instance.desired); instance.displacedBy == "" || !w.history(owner).CanGoBack(instance.key.Name) {
+	if owner, _ := apps.OwnerOf(instance.desired); instance.displacedBy == "" || !w.canGoBack(owner, instance) {
 		return nil
 	}
 	failure := revision.NewFailure(instance.key.Name, revision.Container{}, "had to give way to "+instance.displacedBy)
@@ -68,7 +67,7 @@ func (q *queue) obstacles(restored *entry, now pod.Timestamp) (uids []types.UID)
 		case !yields:
 		case restored.needsPortOf(other):
 			uids = append(uids, other.pod.UID)
-		case pod.FromWorkload(other.pod): // a bare Pod may have run with the same resources before its edit
+		default:
 			costs[other.pod.UID] = cost
 		}
 	}
@@ -83,22 +82,39 @@ func (q *queue) obstacles(restored *entry, now pod.Timestamp) (uids []types.UID)
 	return admission.VictimsAmong(q.node.forAdmission(in.Pod), admitted, apis.Default(in.Pod), costs)
 }
 
-// costOfYielding reports whether a pod can give way to a restored one, because it has changed since that release began. A
-// first install costs less than a workload that has to go back.
+// costOfYielding reports whether a pod can give way to a restored one, because it is new or has changed since that release
+// began. A new replica only has to wait, and a changed workload has to go back. A bare Pod costs most, because it may have
+// replaced one that served.
 func (q *queue) costOfYielding(other *podInstance, restored *entry) (cost int32, yields bool) {
-	history := q.workloads.history(q.pods.entries[other.key].owner())
-	changed := cmp.Or(history.Since, other.report.Record.Started)
+	owner := q.pods.entries[other.key].owner()
+	history, release := q.workloads.history(owner), q.workloads.history(restored.owner())
 	switch {
 	case other.key.Cluster, other.releasesResources, other.deleting, other.pod.Spec.RestartPolicy != corev1.RestartPolicyAlways:
 		return 0, false
 	case history.Failure != nil, pod.Priority(other.pod) > pod.Priority(q.node.withClasses(restored.desired)):
 		return 0, false
-	case !q.workloads.history(restored.owner()).ReleaseIncludes(changed):
-		return 0, false
-	case history.Since.IsZero() || len(history.Good) == 0:
+	case !pod.FromWorkload(other.pod):
+		return 2, release.ReleaseIncludes(other.report.Record.Started)
+	case release.ReleaseIncludes(q.workloads.addedAt(owner, other)):
 		return 0, true
 	}
-	return 1, history.CanGoBack(other.key.Name)
+	return 1, release.ReleaseIncludes(history.Since) && q.workloads.canGoBack(owner, other)
+}
+
+// addedAt returns when a workload's pod was added, as opposed to recreated. It is zero if that was long ago.
+func (w *workloads) addedAt(owner apps.Key, instance *podInstance) pod.Timestamp {
+	rollout := w.states[owner].Rollout
+	if len(rollout.History.Good) == 0 { // a first install that has not been available
+		return instance.report.Record.Started
+	}
+	return rollout.AddedAt(instance.desired)
+}
+
+// canGoBack reports whether a workload's pod has a previous revision, and may return to it.
+func (w *workloads) canGoBack(owner apps.Key, instance *podInstance) bool {
+	plan := w.plans[owner]
+	return plan != nil && plan.object.GetAnnotations()[apps.OnFailureAnnotation] != apps.OnFailureHold &&
+		w.history(owner).CanGoBack(instance.key.Name)
 }
 
 // needsPortOf reports whether the entry's pod has a host port that another pod binds too.
@@ -107,7 +123,5 @@ func (e *entry) needsPortOf(other *podInstance) bool {
 	if e.active != nil && e.active.desired == own {
 		own = e.active.pod // with its sidecars
 	}
-	return other != e.active && slices.ContainsFunc(pod.HostPorts(&own.Spec), func(port pod.HostPort) bool {
-		return slices.ContainsFunc(pod.HostPorts(&other.pod.Spec), port.Conflicts)
-	})
+	return other != e.active && slices.ContainsFunc(pod.HostPorts(&own.Spec), func(port pod.HostPort) bool { return binds(other.pod, port) })
 }

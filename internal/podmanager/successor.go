@@ -212,13 +212,17 @@ func (p *updatePlanner) checkResources(e *entry, update *updatePlan, now pod.Tim
 // for each other.
 func (p *updatePlanner) checkPorts(instance *podInstance, next *corev1.Pod) *rejection {
 	for holder, port := range p.portHolders(instance, next) {
-		binds := func(other *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&other.Spec), port.Conflicts) }
-		givesUpPort := binds(holder.active.desired) && !binds(holder.desired)
+		givesUpPort := binds(holder.active.desired, port) && !binds(holder.desired, port)
 		if !givesUpPort || !p.awaitsPortOf(holder, instance, sets.New[*entry]()) {
 			return newRejection(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(holder.active.pod), port))
 		}
 	}
 	return nil
+}
+
+// binds reports whether a pod has a host port that conflicts with the given one.
+func binds(p *corev1.Pod, port pod.HostPort) bool {
+	return slices.ContainsFunc(pod.HostPorts(&p.Spec), port.Conflicts)
 }
 
 // portHolders yields the pods that hold a host port which next adds to a pod.
@@ -229,7 +233,7 @@ func (p *updatePlanner) portHolders(instance *podInstance, next *corev1.Pod) ite
 				continue
 			}
 			for _, e := range p.pods.updatable() {
-				holds := e.active.holdsResources() && slices.ContainsFunc(pod.HostPorts(&e.active.pod.Spec), port.Conflicts)
+				holds := e.active.holdsResources() && binds(e.active.pod, port)
 				if e.active != instance && holds && !yield(e, port) {
 					return
 				}

@@ -191,7 +191,7 @@ const releaseWindow = 30 * time.Second
 
 // ReleaseIncludes reports whether a change of something else came with the release of the desired template, or later.
 func (h *History) ReleaseIncludes(change pod.Timestamp) bool {
-	return !h.ReleasedAt.IsZero() && !change.Before(h.ReleasedAt.Add(-releaseWindow))
+	return !h.ReleasedAt.IsZero() && !change.IsZero() && !change.Before(h.ReleasedAt.Add(-releaseWindow))
 }
 
 // ReleasePeriod returns the time in which a change of something else came with the release, or with an attempt to fix it.

@@ -16,6 +16,8 @@ type Rollout struct {
 	// Current is the template of the last verified revision that reached all pods, and Replicas their number.
 	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
 	Replicas int                     `json:"replicas,omitempty"`
+	// Growth is the last increase of Replicas.
+	Growth growth `json:"growth,omitzero"`
 	// History judges the revisions. Templates has the templates of the good ones, except Current.
 	History   revision.History                   `json:"history,omitzero"`
 	Templates map[string]*corev1.PodTemplateSpec `json:"templates,omitempty"`
@@ -39,6 +41,20 @@ type Rollout struct {
 	RecordedEvents []string `json:"recorded,omitempty"`
 }
 
+// growth is a first install or a scale-up.
+type growth struct {
+	FirstOrdinal int           `json:"firstOrdinal,omitempty"`
+	At           pod.Timestamp `json:"at"`
+}
+
+// AddedAt returns when the last growth of a workload added the position of a pod. It is zero for an older position.
+func (r *Rollout) AddedAt(p *corev1.Pod) pod.Timestamp {
+	if pod.IsSurge(p) || ordinalOf(p) < r.Growth.FirstOrdinal {
+		return pod.Timestamp{}
+	}
+	return r.Growth.At
+}
+
 // verified reports whether a template is that of a good revision.
 func (r *reconciler) verified(id string) bool { return r.rollout.History.IsGood(id) }
 
@@ -53,6 +69,7 @@ func (r *reconciler) startRollout() {
 	*r.rollout = Rollout{
 		Current:   r.rollout.Current,
 		Replicas:  r.rollout.Replicas,
+		Growth:    r.rollout.Growth,
 		History:   r.rollout.History,
 		Templates: r.rollout.Templates,
 		Declared:  r.declared.id,
@@ -118,6 +135,9 @@ func (r *reconciler) trackCompletion() {
 	}
 	// A verified target becomes current even if some pod never becomes available. One that no pod has run does not.
 	if rolledOut || (allUpdated && r.verified(r.target.id)) {
+		if r.replicas > rollout.Replicas {
+			rollout.Growth = growth{FirstOrdinal: r.firstOrdinal + rollout.Replicas, At: r.in.Now}
+		}
 		rollout.Replicas = r.replicas
 		if !r.onTrial(r.target.id) {
 			r.setCurrent(r.target)
