@@ -357,7 +357,7 @@
   test: TestReleases
 
 - name: revision/dependency-excuses-nothing
-  file: internal/podmanager/revisions.go
+  file: internal/podmanager/neighbours.go
   old: 'maxDependencyStart = 10 * time.Minute'
   new: 'maxDependencyStart = 0 * time.Minute'
   test: TestReleases
