@@ -47,13 +47,13 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions
 	if decision.UsedHotUpgradeVersion && !s.hotUpgradeVersions.use(in.HotUpgradeVersion) {
 		decision.PodUpdates = nil // decided again once the hot-upgrade version is stored
 	}
+	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameHistory) {
+		s.storeGroups(name, decision.Groups)
+	}
 	if set == nil {
 		return decision // a deleted set only finishes the updates in progress
 	}
 
-	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameHistory) {
-		s.storeGroups(name, decision.Groups)
-	}
 	if slices.ContainsFunc(in.Pods, func(p sidecarset.PodState) bool { return p.BlockReason != "" }) {
 		since := cmp.Or(in.BlockedSince, now)
 		s.blockedSince[s.latestRevisionName(name)] = since

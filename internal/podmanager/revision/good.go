@@ -65,14 +65,14 @@ func (j *judge) confirm(p *Pod, good *Revision) {
 }
 
 // withStartsOf returns known with the inputs of a pod's containers in place of unknown ones.
-func (j *judge) withStartsOf(p *Pod, known map[string]Start) map[string]Start {
+func (h *History) withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	out := map[string]Start{}
 	maps.Copy(out, known)
 	for _, c := range p.Containers {
 		start := cmp.Or(out[c.Name], c.Start)
 		start.Inputs = start.Or(c.Inputs)
 		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
-		start.Recovered = start.Recovered || len(c.Exits) > 0 || j.LastGood().Containers[c.Name].Recovered
+		start.Recovered = start.Recovered || len(c.Exits) > 0 || h.LastGood().Containers[c.Name].Recovered
 		if p.Reached && !c.Assumed.Incomplete { // otherwise today's values may belong to the next revision
 			start.Inputs = start.Or(c.Assumed)
 		}

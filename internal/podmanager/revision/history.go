@@ -301,3 +301,10 @@ func FromEarlierRelease(good []string, pods []Pod, failure *Failure) (h History)
 	}
 	return h
 }
+
+// FromRunning returns a history whose good revision is the one that a pod runs.
+func FromRunning(p Pod) History {
+	var h History
+	h.Good = []Revision{{Template: p.Template, Containers: h.withStartsOf(&p, nil), Adopted: true}}
+	return h
+}

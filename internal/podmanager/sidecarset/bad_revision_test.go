@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -89,4 +90,14 @@ func TestUpgradeKeepsFailure(t *testing.T) {
 	require.Equal(t, sidecarset.StateRolledBack, w.lastDecision.Progress.State)
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p1"))
+}
+
+func TestUpgradePinsSidecarOfDeletedSet(t *testing.T) {
+	w := newFakeNode(t, 1, coldSpec("v1", ""))
+	p := w.pods["p0"]
+	p.declared.Annotations = map[string]string{pod.WorkloadAnnotation: "Deployment/web"}
+	w.runUntilStable()
+	w.history[0].Groups, w.set = nil, nil
+	require.Zero(t, w.runUntilStable(), "nothing restarts")
+	require.Equal(t, "sha256:v1", w.history.RetainedPins(p.declared, p.sidecars[setName], w.revisions()).Containers["log"].ImageID)
 }

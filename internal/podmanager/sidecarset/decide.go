@@ -72,9 +72,13 @@ func Decide(in Input) Decision {
 		return Decision{}
 	}
 	d := newDecider(in, latest)
-	if !in.Deleted {
+	d.out.Groups = Groups{}
+	if in.Deleted {
+		maps.Copy(d.out.Groups, latest.Groups)
+	} else {
 		d.judgeGroups()
 	}
+	d.adoptUnmanagedGroups()
 	var matched []RolloutPod
 	for i := range in.Pods {
 		if p, counts := d.syncPod(&in.Pods[i]); counts {
@@ -143,7 +147,7 @@ func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
 	if p.Terminated {
 		return RolloutPod{}, false
 	}
-	managed := !d.Deleted && Matches(d.latest.Set, p.Pod, d.Namespaces)
+	managed := d.manages(p)
 	switch {
 	case p.Injection == nil && managed:
 		return d.syncUninjected(p)

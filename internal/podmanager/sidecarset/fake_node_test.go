@@ -304,7 +304,7 @@ func (w *fakeNode) decide() sidecarset.Decision {
 	for _, m := range d.PodUpdates {
 		w.apply(m)
 	}
-	if len(w.history) > 0 && w.set != nil {
+	if len(w.history) > 0 {
 		w.history[len(w.history)-1].Groups = d.Groups
 	}
 	w.lastDecision = d

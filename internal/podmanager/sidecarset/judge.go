@@ -24,7 +24,6 @@ func (d *decider) judgeGroups() {
 			members[GroupOf(p.Pod)] = append(members[GroupOf(p.Pod)], p)
 		}
 	}
-	d.out.Groups = Groups{}
 	for key, h := range d.latest.Groups {
 		// The failure of a template outlasts the pods that showed it, and a good revision the replacement of the only pod.
 		if members[key] == nil && (templateFailed(h) || d.GroupExists == nil || d.GroupExists(key)) {
@@ -40,12 +39,32 @@ func (d *decider) judgeGroups() {
 	}
 }
 
+// adoptUnmanagedGroups stores what serves in the workloads that the set lost before it had a good revision in them, as under
+// an earlier release. Nothing judges those sidecars, so they must keep their images.
+func (d *decider) adoptUnmanagedGroups() {
+	for i := range d.Pods {
+		p := &d.Pods[i]
+		serves := p.Injection != nil && p.StatusCurrent && p.Ready && stayedReady(*p.Injection)
+		if !serves || !pod.FromWorkload(p.Pod) || d.manages(p) || d.Revisions.Of(p.Injection.Revision) == nil {
+			continue
+		}
+		if key := GroupOf(p.Pod); len(d.out.Groups[key].Good) == 0 {
+			d.out.Groups[key] = revision.FromRunning(d.podToJudge(p))
+		}
+	}
+}
+
+// manages reports whether the set is declared and selects a pod.
+func (d *decider) manages(p *PodState) bool {
+	return !d.Deleted && Matches(d.latest.Set, p.Pod, d.Namespaces)
+}
+
 // isJudged reports whether a pod counts for its revision. The sidecars of a Job's pod are expected to exit.
 func (d *decider) isJudged(p *PodState) bool {
 	if p.Injection == nil || p.Terminated || d.Revisions.Of(p.Injection.Revision) == nil {
 		return false
 	}
-	return runsForever(p.Pod) && Matches(d.latest.Set, p.Pod, d.Namespaces)
+	return runsForever(p.Pod) && d.manages(p)
 }
 
 func runsForever(p *corev1.Pod) bool {
