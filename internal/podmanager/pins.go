@@ -26,7 +26,7 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 		if s.selects(name, desired) {
 			ofSet = s.histories[name].Pins(&sidecarset.PodState{
 				Pod: desired, Injection: new(injections[name]),
-				ConfigHashes: s.latestConfigHashes(name, desired, injections), Release: s.pendingRelease(name, desired),
+				ConfigHashes: s.latestConfigHashes(name, desired, injections), Release: s.pendingRelease(desired),
 			}, s.revisions)
 		} else if pod.FromWorkload(desired) {
 			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)

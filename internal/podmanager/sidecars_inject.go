@@ -66,7 +66,7 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 			versions = append(versions, s.histories[name].Retained(desired))
 			continue
 		}
-		v, err := s.histories[name].RevisionForNewPod(desired, s.pendingRelease(name, desired))
+		v, err := s.histories[name].RevisionForNewPod(desired, s.pendingRelease(desired))
 		if err != nil {
 			return nil, err
 		}
@@ -87,7 +87,7 @@ func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sid
 		case !willHave:
 			return "SidecarSet " + name + " is no longer injected"
 		case running.Revision.Name != injected.Revision.Name &&
-			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision), s.pendingRelease(name, desired)):
+			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision), s.pendingRelease(desired)):
 			return "a new pod gets another revision of SidecarSet " + name
 		}
 	}

@@ -25,8 +25,8 @@ func (s *sidecars) pinnedSets(desired *corev1.Pod) *revision.SidecarSets {
 	return rollout.SidecarSets(desired)
 }
 
-// pendingRelease returns the release of a pod's workload that the configuration of a set may have to wait for, or nil.
-func (s *sidecars) pendingRelease(name string, desired *corev1.Pod) *sidecarset.Release {
+// pendingRelease returns the release of a pod's workload that the configuration of its sets may have to wait for, or nil.
+func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 	if s.pinnedSets(desired) == nil {
 		return nil
 	}
@@ -35,21 +35,14 @@ func (s *sidecars) pendingRelease(name string, desired *corev1.Pod) *sidecarset.
 	if history.Failure == nil && (history.IsGood(history.Desired.Template) || plan != nil && plan.Paused) {
 		return nil
 	}
-	out := &sidecarset.Release{Workload: owner.String(), Failed: history.Published() != nil, Suspected: suspects(history, name)}
-	out.From, out.Until = history.ReleasePeriod()
-	return out
+	return &sidecarset.Release{Workload: owner.String(), History: history}
 }
 
-// suspects reports whether a set may have caused the failure of a workload.
-func suspects(history *revision.History, set string) bool {
-	return history.Failure != nil && history.Failure.Suspects[sidecarSetKey(set).String()] != ""
-}
-
-// revokeConfiguration applies [sidecarset.History.WithoutConfigurationOnProbation] to all sets of a workload.
-func (s *sidecars) revokeConfiguration(owner apps.Key) {
+// revokeConfiguration applies [sidecarset.History.WithoutConfigurationOf] to all sets of a workload.
+func (s *sidecars) revokeConfiguration(owner apps.Key, history *revision.History) {
 	key := sidecarset.GroupOfWorkload(owner)
 	for _, set := range s.active {
-		if group, changed := s.histories[set.Name].WithoutConfigurationOnProbation(key); changed {
+		if group, changed := s.histories[set.Name].WithoutConfigurationOf(history, key); changed {
 			s.storeGroup(set.Name, key, group)
 		}
 	}
@@ -114,7 +107,7 @@ func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclu
 	owner, _ := apps.OwnerOf(desired)
 	history := s.workloads.history(owner)
 	out := &sidecarset.Exclusion{Reason: "the last good revision of " + owner.String() + " runs without it"}
-	if failure := history.Published(); failure != nil && suspects(history, name) {
+	if failure := history.Published(); failure != nil && history.Failure.Suspects[sidecarSetKey(name).String()] != "" {
 		out.Failure = failure
 		out.Reason = history.Failure.Summary() + "; " + out.Reason
 	}

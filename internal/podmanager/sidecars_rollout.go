@@ -173,7 +173,7 @@ func (s *sidecars) podState(name string, instance *podInstance, now pod.Timestam
 		out.Injection = &injection
 		out.Required = !s.selects(name, instance.desired) &&
 			(pinned.Requires(name) || s.awaitsSuccessor(name, instance) || s.awaitsTrialOfRemoval(name, instance))
-		out.Release = s.pendingRelease(name, instance.desired)
+		out.Release = s.pendingRelease(instance.desired)
 		out.OnlyChange = s.isOnlyChange(name, instance)
 		out.ScratchUsedSince = instance.containerReport(s.node).ScratchUsedSince()
 		out.Failure = s.breaksRestoredPod(name, instance, now)

@@ -255,7 +255,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
 		w.agenda.record(historyChanged)
 		if decision.Revoked && len(history.Held) == 0 {
-			w.sidecars.revokeConfiguration(p.key)
+			w.sidecars.revokeConfiguration(p.key, &history)
 		}
 		if decision.Failed && history.Failure.LogPath != "" {
 			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})

@@ -19,6 +19,8 @@ type History struct {
 	Since   pod.Timestamp `json:"since,omitzero"`
 	// ReleasedAt is the first edit since the desired template was last good. Later edits are attempts to fix that release.
 	ReleasedAt pod.Timestamp `json:"releasedAt,omitzero"`
+	// Withheld means that the desired revision has reached no pod, so that no volume shows its values.
+	Withheld bool `json:"withheld,omitempty"`
 	// Good ends with the last good revision. Earlier ones stay during its probation, and while a pod has their template.
 	Good      []Revision `json:"good,omitempty"`
 	Probation probation  `json:"probation,omitzero"`
@@ -194,9 +196,10 @@ func (h *History) ReleaseIncludes(change pod.Timestamp) bool {
 	return !h.ReleasedAt.IsZero() && !change.IsZero() && !change.Before(h.ReleasedAt.Add(-releaseWindow))
 }
 
-// ReleasePeriod returns the time in which a change of something else came with the release, or with an attempt to fix it.
-func (h *History) ReleasePeriod() (from, until pod.Timestamp) {
-	return h.ReleasedAt.Add(-releaseWindow), h.Since.Add(releaseWindow)
+// FailedBefore reports whether a change of something else follows the failure of the desired revision, and is no part of
+// its release.
+func (h *History) FailedBefore(change pod.Timestamp) bool {
+	return h.Failure != nil && h.Failure.At.Before(change) && h.Since.Add(releaseWindow).Before(change)
 }
 
 // Declare returns the history with a desired revision. Any edit may be the fix, so it ends a failure.
@@ -209,7 +212,7 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	if h.Desired.Template == desired.Template && sameValues || h.Desired.Template == "" {
 		return out
 	}
-	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && h.Since.Age(now) > releaseWindow {
+	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.Withheld && h.Since.Age(now) > releaseWindow {
 		out.Good[i].Mounted = h.Desired.Values.ConfigMaps
 	}
 	if h.IsGood(h.Desired.Template) {

@@ -73,6 +73,7 @@ func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 	j.findOutdated()
 	j.trackTaints()
 	j.OnTrial = names(j.pods(j.onTrial))
+	j.Withheld = len(j.pods(func(p *Pod) bool { return p.Reached })) == 0
 	return j.Verdict
 }
 

@@ -284,3 +284,15 @@ func TestPodThatLosesSidecarHasDeadlineEvenInStatefulSet(t *testing.T) {
 	n.wait(revision.DefaultDeadline)
 	require.Equal(t, []string{"SidecarSet proxy (removed)"}, n.history.Published().Changes)
 }
+
+func TestWithheldValuesAreNeverMounted(t *testing.T) {
+	for reached, want := range map[bool]pod.ConfigVersions{true: "conf@2", false: "conf@1"} {
+		n := settledNode(t)
+		for _, version := range []string{"2", "3"} {
+			n.Desired.Values, n.Now = inputs("", version), n.Now.Add(time.Hour)
+			n.a.Reached, n.b.Reached = reached, reached
+			n.history = revision.Judge(n.history, n.Input, &n.requeue).History
+		}
+		require.Equal(t, want, n.history.Pins("a", "v1", false).Mounted)
+	}
+}

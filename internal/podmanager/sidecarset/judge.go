@@ -88,7 +88,12 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	}
 	h = h.Declare(in.Desired, d.Now)
 	for i, p := range members {
-		in.Pods[i].Reached = in.Pods[i].Reached && d.progressOf(p, &h) == revision.Reached
+		if d.progressOf(p, &h) == revision.Pending {
+			in.Pods[i].Reached = false
+		}
+		if d.hasFailedRelease(p, &h) {
+			in.Pods[i].ReadySince = pod.Timestamp{}
+		}
 		if !d.targetWasRolledBack(p, *p.Injection) || isRetried(&h, *p.Injection) {
 			continue
 		}

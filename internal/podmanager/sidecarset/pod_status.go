@@ -27,7 +27,7 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	case d.awaitsRelease(p):
 		status.State = StateOld
 		status.Error = "its new configuration waits for the release of " + p.Release.Workload
-		d.awaitsFailedRelease = d.awaitsFailedRelease || p.Release.Failed
+		d.awaitsFailedRelease = d.awaitsFailedRelease || p.Release.failed()
 	case len(inj.ImmutableChanges) > 0:
 		status.State = StateNotUpgradable
 		status.Error = strings.Join(inj.ImmutableChanges, ", ")

@@ -6,31 +6,28 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
-// need show a mismatch. Configuration that came with a release of the workload therefore stays out of the pods that do not
-// have that release, until it is good. The set has not failed: it only waits. A new image alone never waits.
+// need show a mismatch. While a release of the workload is unproven or has failed, new configuration therefore stays out of
+// the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
+// an edit that follows the failure.
 
 // Release is an unproven or failed release of a workload, for a pod that starts from the good revision instead.
 type Release struct {
 	Workload string
-	// From and Until bound the changes that came with it.
-	From, Until pod.Timestamp
-	Failed      bool
-	// Suspected means that the failed pod was the first to try the set's latest revision, whenever that was declared.
-	Suspected bool
+	History  *revision.History
 }
+
+func (r *Release) failed() bool { return r.History.Published() != nil }
 
 // awaits reports whether the latest revision of a group waits for a release, which may be nil.
 func (h History) awaits(release *Release, group *revision.History, podName string) bool {
 	if release == nil || group.Choose(podName, revision.Pending) == revision.UseDesired {
 		return false
 	}
-	cameWithIt := !group.Since.Before(release.From) && group.Since.Before(release.Until)
-	return (cameWithIt || release.Suspected) && h.reconfigures(group, group.LastGood())
+	return !release.History.FailedBefore(group.Since) && h.reconfigures(group, group.LastGood())
 }
 
 // reconfigures reports whether the latest revision differs from a good one in more than its images.
@@ -51,12 +48,14 @@ func sameExceptImages(a, b *kruise.Spec) bool {
 		equal(withoutImages(a.InitContainers), withoutImages(b.InitContainers))
 }
 
-// WithoutConfigurationOnProbation returns the history of a group whose workload has failed after it was available. The
-// configuration that became good beside it is unproven again. changed is false if there is none.
-func (h History) WithoutConfigurationOnProbation(key string) (group revision.History, changed bool) {
+// WithoutConfigurationOf returns the history of a group whose workload has failed after it was available. Configuration that
+// became good with that release is unproven again. changed is false if there is none.
+func (h History) WithoutConfigurationOf(workload *revision.History, key string) (group revision.History, changed bool) {
 	group = h[len(h)-1].Groups[key]
 	previous, onProbation := group.Predecessor()
-	if !onProbation || group.Failure != nil || !h.reconfigures(&group, previous) {
+	// The wall clock may have been set back between two boots.
+	isOlder := group.Since.BootID == workload.ReleasedAt.BootID && !workload.ReleaseIncludes(group.Since)
+	if !onProbation || isOlder || group.Failure != nil || !h.reconfigures(&group, previous) {
 		return group, false
 	}
 	return group.WithoutLastGood(), true
@@ -84,4 +83,10 @@ func (d *decider) progressOf(p *PodState, group *revision.History) revision.Prog
 // awaitsRelease reports whether the latest revision waits for the release of a pod's workload, after this decision.
 func (d *decider) awaitsRelease(p *PodState) bool {
 	return p.Release != nil && d.progressOf(p, new(d.out.Groups.historyFor(p.Pod))) == revision.Pending
+}
+
+// hasFailedRelease reports whether a pod still has the configuration of a release that has failed. Its readiness then
+// neither proves that configuration nor keeps it from going back.
+func (d *decider) hasFailedRelease(p *PodState, group *revision.History) bool {
+	return d.progressOf(p, group) == revision.Pending && p.Release.failed() && !group.Proves(new(d.podToJudge(p)))
 }

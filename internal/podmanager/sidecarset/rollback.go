@@ -46,7 +46,7 @@ func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 		return false
 	case hotUpgrading(inj): // the state machine rolls it back
 		return false
-	case s.isReadyWithRevision(), s.group.Proves(new(d.podToJudge(s.pod))):
+	case s.isReadyWithRevision() && !d.hasFailedRelease(s.pod, &s.group), s.group.Proves(new(d.podToJudge(s.pod))):
 		return false
 	case good.Equal(inj.Revision): // pins restore its images and values
 		return false
