@@ -33,6 +33,7 @@ const (
 	releasedContainer = "server" // gets the new builds
 	otherContainer    = "proxy"  // its image never changes
 	helperContainer   = "helper" // comes and goes with its SidecarSet
+	proxyImage        = "good-proxy"
 	backendName       = "backend"
 	settingsName      = "settings" // the ConfigMap and its volume
 	settingsKey       = "VALUE"
@@ -49,6 +50,8 @@ type application struct {
 	forcesRollback bool
 	// changesSets means that releases also change [release.helper].
 	changesSets bool
+	// injectsProxy means that a SidecarSet has the other container, and that each release has its own value for it.
+	injectsProxy bool
 	// backendStartup is how long the backend takes to become ready, or 0 without one. Until then, the server exits.
 	backendStartup time.Duration
 }
@@ -124,7 +127,9 @@ func (a application) volumes() (list []corev1.Volume) {
 
 func (a application) template(v release) (t corev1.PodTemplateSpec) {
 	t.Labels, t.Annotations = map[string]string{"app": "yes"}, map[string]string{}
-	t.Spec.Containers = []corev1.Container{a.container(otherContainer, "good-proxy")}
+	if !a.injectsProxy {
+		t.Spec.Containers = []corev1.Container{a.container(otherContainer, proxyImage)}
+	}
 	if a.restartOnChange {
 		t.Annotations[pod.RestartOnChangeAnnotation] = "true"
 	}
@@ -157,10 +162,10 @@ func (a application) workload(v release) apps.Object {
 	}
 }
 
-func (a application) sidecarSet(v release) *kruise.SidecarSet {
+func (a application) sidecarSet(name, image string) *kruise.SidecarSet {
 	desired := desiredSet{
-		name: "server", label: "app", annotations: map[string]string{},
-		containers: []desiredSidecar{{Container: a.container(releasedContainer, v.image)}},
+		name: name, label: "app", annotations: map[string]string{},
+		containers: []desiredSidecar{{Container: a.container(name, image)}},
 	}
 	set := desired.manifest()
 	set.Spec.Volumes = a.volumes()
@@ -178,7 +183,10 @@ func (r *releases) deliverManifests(set *objects.Set) []objects.Ref {
 		set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: fileMeta("data")})
 	}
 	if r.app.kind == coldSidecar {
-		set.SidecarSets = []*kruise.SidecarSet{r.app.sidecarSet(r.declared)}
+		set.SidecarSets = []*kruise.SidecarSet{r.app.sidecarSet(releasedContainer, r.declared.image)}
+	}
+	if r.app.injectsProxy {
+		set.SidecarSets = []*kruise.SidecarSet{r.app.sidecarSet(otherContainer, proxyImage)}
 	}
 	if name := r.declared.helper; name != "" {
 		helper := desiredSet{

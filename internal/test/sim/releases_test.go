@@ -32,6 +32,22 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	runSeed(t, t.Name(), 34, with) // a new sidecar hangs beside an application that has exited before
 }
 
+// TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
+func TestReleasesThatConfigureSidecar(t *testing.T) {
+	with := func(w *simulation, seed uint64) {
+		withReleases(t)(w, seed)
+		app := &w.releases.app
+		if app.kind == coldSidecar {
+			app.kind = surgeDeployment
+		}
+		app.injectsProxy, app.reader = true, otherContainer
+		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
+	}
+	runSeeds(t, defaultSeeds/8, with)
+	runSeed(t, t.Name(), 43, with) // the clock is set back between the release and its correction
+	runSeed(t, t.Name(), 50, with) // the restored application is ready before its sidecar has gone back
+}
+
 func withReleases(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
 	return func(w *simulation, seed uint64) {
@@ -174,6 +190,10 @@ func (r *releases) edit(quality string) release {
 		if r.w.chance(0.5) {
 			next.build, next.helper = numbered("good-"), numbered(quality+"-helper-")
 		}
+		return next
+	}
+	if r.app.injectsProxy {
+		next.image, next.build, next.value = numbered("app:"), changed, numbered("good-")
 		return next
 	}
 	switch r.w.rng.IntN(5) {
