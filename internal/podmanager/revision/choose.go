@@ -51,8 +51,12 @@ func (h *History) Choose(podName string, progress Progress) Choice {
 
 // storedFor returns the good revision that a pod with the given template starts from, if the choice is a stored one.
 func (h *History) storedFor(podName, template string, reached bool) (good Revision, stored bool) {
+	progress := Pending
+	if reached {
+		progress = Reached
+	}
 	i := h.find(template)
-	if i < 0 || reached && h.Choose(podName, Reached) == UseDesired {
+	if i < 0 || h.Choose(podName, progress) == UseDesired {
 		return Revision{}, false
 	}
 	return h.Good[i], true

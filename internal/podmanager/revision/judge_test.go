@@ -296,3 +296,15 @@ func TestWithheldValuesAreNeverMounted(t *testing.T) {
 		require.Equal(t, want, n.history.Pins("a", "v1", false).Mounted)
 	}
 }
+
+func TestHeldPodIsNotPinnedWhileTheNextReleaseWaits(t *testing.T) {
+	n := settledNode(t)
+	n.a.Containers[0].HasData = true
+	n.start(n.a, "v1", inputs("rebuilt", "1"))
+	n.wait(10 * time.Second)
+	n.crash(3)
+	n.Desired.Template = "v2"
+	n.judge()
+	require.Empty(t, n.pins(n.a).Containers, "the old build may not read the data")
+	require.Empty(t, n.pins(n.a).Outdated)
+}
