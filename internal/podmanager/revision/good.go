@@ -18,13 +18,22 @@ func (j *judge) recordAvailablePods() {
 		switch {
 		case restarting || !p.ready():
 		case j.onTrial(p) || !j.IsGood(p.Template):
-			if j.available(p) {
+			if j.hasProved(p) {
 				j.promote(p)
 			}
 		case p.runs(j.Good[j.find(p.Template)]):
 			j.confirm(p, &j.Good[j.find(p.Template)])
 		}
 	}
+}
+
+// hasProved reports whether a pod on trial has been ready for long enough. A held revision that has crashed late is available
+// after each restart, so it must outlast a whole probation.
+func (j *judge) hasProved(p *Pod) bool {
+	if p.Reached && j.Failure != nil && j.Failure.Late {
+		return j.wasReadyFor(p, max(p.MinReady, probationPeriod))
+	}
+	return j.available(p)
 }
 
 // promote makes the revision of a pod the last good one, and starts its probation.

@@ -103,6 +103,8 @@ type Failure struct {
 	At pod.Timestamp `json:"at"`
 	// Overdue means that the revision missed its deadline.
 	Overdue bool `json:"overdue,omitempty"`
+	// Late means that it had been good.
+	Late bool `json:"late,omitempty"`
 	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
 	Waiting bool `json:"waiting,omitempty"`
 	// Set names the new SidecarSet of the container, if even a held pod goes without it.

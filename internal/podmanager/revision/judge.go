@@ -131,7 +131,7 @@ func (j *judge) fail(failure *Failure) {
 	if j.LastGood().Template != j.Desired.Template { // after a revert, the template that has failed was good once
 		j.Good = slices.DeleteFunc(j.Good, func(r Revision) bool { return r.Template == j.Desired.Template })
 	}
-	failure.At = j.in.Now
+	failure.At, failure.Late = j.in.Now, j.Revoked
 	failure.Changes = j.changes(failure)
 	failure.Suspects = j.suspects(failure)
 	inheritsData := len(j.pods(func(p *Pod) bool { return len(p.successors(new(j.LastGood()))) > 0 })) > 0
@@ -218,9 +218,11 @@ func (j *judge) onTrial(p *Pod) bool {
 
 func (j *judge) runsLastGood(p *Pod) bool { return p.runs(j.LastGood()) }
 
-// available reports whether a pod has been ready for long enough, and otherwise schedules the check that can confirm it.
-func (j *judge) available(p *Pod) bool {
-	return p.ready() && j.requeue.WasReadyFor(p.Readiness, p.MinReady, j.in.Now)
+func (j *judge) available(p *Pod) bool { return j.wasReadyFor(p, p.MinReady) }
+
+// wasReadyFor reports whether a pod has been ready for a period, and otherwise schedules the check that can confirm it.
+func (j *judge) wasReadyFor(p *Pod, period time.Duration) bool {
+	return p.ready() && j.requeue.WasReadyFor(p.Readiness, period, j.in.Now)
 }
 
 // elapsed reports whether a period has passed, and otherwise schedules a decision for its end.

@@ -113,6 +113,8 @@ func TestDataComesFirst(t *testing.T) {
 		"a changed init has completed":     {held, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
 		"a changed init has not completed": {rolledBack, func(n *fakeNode) { addInit(n, false); n.crash(3) }},
 		"the next release fails quickly":   {"RolloutFailed v3", func(n *fakeNode) { migrate(n); n.release("v3"); n.crash(3) }},
+		"available after each late crash":  {held, func(n *fakeNode) { n.serve(n.a); migrate(n); n.serve(n.a); n.wait(9 * time.Minute) }},
+		"recovers from a late crash":       {continues, func(n *fakeNode) { n.serve(n.a); migrate(n); n.serve(n.a); n.wait(10 * time.Minute) }},
 		"Rollback":                         {rolledBack, func(n *fakeNode) { migrate(n); n.OnFailure = apps.OnFailureRollback; n.judge() }},
 		"deadline":                         {held, func(n *fakeNode) { n.wait(deadline) }},
 		"a Deployment's deadline":          {rolledBack, func(n *fakeNode) { n.DeadlineRestores = true; migrate(n); n.wait(deadline) }},

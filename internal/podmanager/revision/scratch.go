@@ -32,7 +32,7 @@ func (j *judge) trackTaints() {
 
 // worksWithFilesOf reports whether all containers with an emptyDir have started after a failure, and have passed a probation.
 func (j *judge) worksWithFilesOf(p *Pod, failure time.Time) bool {
-	return p.ready() && p.ScratchUsedSince.After(failure) && j.requeue.WasReadyFor(p.Readiness, probationPeriod, j.in.Now)
+	return p.ScratchUsedSince.After(failure) && j.wasReadyFor(p, probationPeriod)
 }
 
 // MayBeDamaged reports whether such files may be the reason why a container of a good revision does not work: it has exited
