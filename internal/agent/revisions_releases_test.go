@@ -103,6 +103,20 @@ func TestLaterSidecarConfigurationReachesRestoredPod(t *testing.T) {
 	})
 }
 
+func TestLaterImageBringsNoConfigurationOfFailedRelease(t *testing.T) {
+	forEachStrategy(t, func(r *rolloutFixture, _ func() string) {
+		const spec = selectsWeb + "containers: [{name: proxy, image: 'log:%d', env: [{name: VALUE, value: %s}]}]"
+		r.setSidecarSet("proxy", fmt.Sprintf(spec, 1, "old"), "nodelet.dev/update-scope: Container")
+		r.apply()
+		r.setSidecarSet("proxy", fmt.Sprintf(spec, 1, "new"), "nodelet.dev/update-scope: Container")
+		r.applyImage("late")
+		r.advance(5 * time.Minute)
+		r.setSidecarSet("proxy", fmt.Sprintf(spec, 2, "new"), "nodelet.dev/update-scope: Container")
+		r.apply()
+		r.expectPod(apps.ReasonRolledBack, "main=app:1 proxy=log:1")
+	})
+}
+
 // A release moves the container proxy between the template and two sets. Whatever fails, the pod keeps exactly one.
 func TestMovedContainerSurvivesBadRelease(t *testing.T) {
 	place := func(r *rolloutFixture, where, image string) {

@@ -19,6 +19,8 @@ type History struct {
 	Since   pod.Timestamp `json:"since,omitzero"`
 	// ReleasedAt is the first edit since the desired template was last good. Later edits are attempts to fix that release.
 	ReleasedAt pod.Timestamp `json:"releasedAt,omitzero"`
+	// ConfiguredAt is the last edit of more than an image or a Secret.
+	ConfiguredAt pod.Timestamp `json:"configuredAt,omitzero"`
 	// Withheld means that the desired revision has reached no pod, so that no volume shows its values.
 	Withheld bool `json:"withheld,omitempty"`
 	// Good ends with the last good revision. Earlier ones stay during its probation, and while a pod has their template.
@@ -47,6 +49,8 @@ type History struct {
 type Desired struct {
 	Template string     `json:"template"`
 	Values   pod.Inputs `json:"values,omitzero"`
+	// Configuration identifies the template of a SidecarSet apart from its images.
+	Configuration string `json:"configuration,omitempty"`
 }
 
 // ID changes with every edit of the revision.
@@ -210,6 +214,9 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	out.Desired = desired
 	// Another application may share a ConfigMap, so only the keys that the revision reads count.
 	before, after := h.Desired.Values, desired.Values
+	if h.Desired.Template != "" && (before.ValuesHash != after.ValuesHash || h.Desired.Configuration != desired.Configuration) {
+		out.ConfiguredAt = now
+	}
 	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
 	if h.Desired.Template == desired.Template && sameValues || h.Desired.Template == "" {
 		return out

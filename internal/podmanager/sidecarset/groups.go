@@ -73,10 +73,10 @@ func templateFailed(h revision.History) bool {
 }
 
 // declare returns the groups after the set has got another revision. The next decision adds its values.
-func (g Groups) declare(latest string, now pod.Timestamp) Groups {
+func (g Groups) declare(latest Revision, now pod.Timestamp) Groups {
 	out := maps.Clone(g)
 	for key, h := range out {
-		out[key] = h.Declare(revision.Desired{Template: latest, Values: h.Desired.Values}, now)
+		out[key] = h.Declare(latest.desired(h.Desired.Values), now)
 	}
 	return out
 }
@@ -88,8 +88,8 @@ func (h History) Pins(p *PodState, revisions RevisionIndex) pod.Pins {
 	if group.IsSettled() && len(p.ConfigHashes) == 0 && p.Release == nil {
 		return pod.Pins{}
 	}
-	d := newDecider(Input{History: h, Revisions: revisions}, latest)
-	mayStart := d.progressOf(p, &group) == revision.Reached
+	d := newDecider(Input{Revisions: revisions}, latest)
+	mayStart := h.progress(p.Release, &group, p.Pod.Name) == revision.Reached
 	return revisions.pins(*p.Injection, func(r pod.SidecarRevision) pod.Pins {
 		return group.Pins(p.Pod.Name, r.Name, mayStart && d.isReached(p, r))
 	})

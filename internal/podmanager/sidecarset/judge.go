@@ -73,7 +73,7 @@ func runsForever(p *corev1.Pod) bool {
 
 func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	in := revision.Input{
-		Desired:    revision.Desired{Template: d.latest.Name, Values: d.desiredValues(members[0].Pod)},
+		Desired:    d.latest.desired(d.desiredValues(members[0].Pod)),
 		OnFailure:  d.options.OnFailure,
 		Deadline:   d.options.Deadline,
 		Neighbours: d.Neighbours,
@@ -88,7 +88,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	}
 	h = h.Declare(in.Desired, d.Now)
 	for i, p := range members {
-		if d.progressOf(p, &h) == revision.Pending {
+		if d.History.progress(p.Release, &h, p.Pod.Name) == revision.Pending {
 			in.Pods[i].Reached = false
 		}
 		if d.hasFailedRelease(p, &h) {

@@ -1,9 +1,9 @@
 package sidecarset
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
-
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
@@ -12,7 +12,7 @@ import (
 // A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
 // need show a mismatch. While a release of the workload is unproven or has failed, new configuration therefore stays out of
 // the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
-// an edit that follows the failure.
+// configuration that is edited after the failure.
 
 // Release is an unproven or failed release of a workload, for a pod that starts from the good revision instead.
 type Release struct {
@@ -22,12 +22,15 @@ type Release struct {
 
 func (r *Release) failed() bool { return r.History.Published() != nil }
 
-// awaits reports whether the latest revision of a group waits for a release, which may be nil.
-func (h History) awaits(release *Release, group *revision.History, podName string) bool {
-	if release == nil || group.Choose(podName, revision.Pending) == revision.UseDesired {
-		return false
+// progress returns Pending if the latest revision of a group waits for a release, which may be nil.
+func (h History) progress(release *Release, group *revision.History, podName string) revision.Progress {
+	switch {
+	case release == nil, release.History.FailedBefore(group.ConfiguredAt):
+	case group.Choose(podName, revision.Pending) == revision.UseDesired: // the pod has no other revision to start from
+	case h.reconfigures(group, group.LastGood()):
+		return revision.Pending
 	}
-	return !release.History.FailedBefore(group.Since) && h.reconfigures(group, group.LastGood())
+	return revision.Reached
 }
 
 // reconfigures reports whether the latest revision differs from a good one in more than its images.
@@ -38,14 +41,16 @@ func (h History) reconfigures(group *revision.History, good revision.Revision) b
 		}
 	}
 	at := h.index(good.Template)
-	return at >= 0 && !sameExceptImages(&h[at].Set.Spec, &h[len(h)-1].Set.Spec)
+	return at >= 0 && configurationHash(h[at].Set) != configurationHash(h[len(h)-1].Set)
 }
 
-func sameExceptImages(a, b *kruise.Spec) bool {
-	equal := apiequality.Semantic.DeepEqual
-	return equal(a.Volumes, b.Volumes) &&
-		equal(withoutImages(a.Containers), withoutImages(b.Containers)) &&
-		equal(withoutImages(a.InitContainers), withoutImages(b.InitContainers))
+// configurationHash covers what a set injects, except its images.
+func configurationHash(set *kruise.SidecarSet) string {
+	sum := sha256.Sum256(kruise.Encode(kruise.Spec{
+		Containers: withoutImages(set.Spec.Containers), InitContainers: withoutImages(set.Spec.InitContainers),
+		Volumes: set.Spec.Volumes, PatchPodMetadata: set.Spec.PatchPodMetadata,
+	}))
+	return hex.EncodeToString(sum[:8])
 }
 
 // WithoutConfigurationOf returns the history of a group whose workload has failed after it was available. Configuration that
@@ -54,7 +59,7 @@ func (h History) WithoutConfigurationOf(workload *revision.History, key string) 
 	group = h[len(h)-1].Groups[key]
 	previous, onProbation := group.Predecessor()
 	// The wall clock may have been set back between two boots.
-	isOlder := group.Since.BootID == workload.ReleasedAt.BootID && !workload.ReleaseIncludes(group.Since)
+	isOlder := group.ConfiguredAt.BootID == workload.ReleasedAt.BootID && !workload.ReleaseIncludes(group.ConfiguredAt)
 	if !onProbation || isOlder || group.Failure != nil || !h.reconfigures(&group, previous) {
 		return group, false
 	}
@@ -72,21 +77,14 @@ func (h History) AddedContainers(group *revision.History) []string {
 	})
 }
 
-// progressOf returns whether the latest revision may start in a pod, as far as the pod's workload is concerned.
-func (d *decider) progressOf(p *PodState, group *revision.History) revision.Progress {
-	if d.History.awaits(p.Release, group, p.Pod.Name) {
-		return revision.Pending
-	}
-	return revision.Reached
-}
-
 // awaitsRelease reports whether the latest revision waits for the release of a pod's workload, after this decision.
 func (d *decider) awaitsRelease(p *PodState) bool {
-	return p.Release != nil && d.progressOf(p, new(d.out.Groups.historyFor(p.Pod))) == revision.Pending
+	return p.Release != nil && d.History.progress(p.Release, new(d.out.Groups.historyFor(p.Pod)), p.Pod.Name) == revision.Pending
 }
 
 // hasFailedRelease reports whether a pod still has the configuration of a release that has failed. Its readiness then
 // neither proves that configuration nor keeps it from going back.
 func (d *decider) hasFailedRelease(p *PodState, group *revision.History) bool {
-	return d.progressOf(p, group) == revision.Pending && p.Release.failed() && !group.Proves(new(d.podToJudge(p)))
+	waits := d.History.progress(p.Release, group, p.Pod.Name) == revision.Pending
+	return waits && p.Release.failed() && !group.Proves(new(d.podToJudge(p)))
 }

@@ -39,6 +39,11 @@ type Revision struct {
 	Set *kruise.SidecarSet `json:"set"`
 }
 
+// desired describes the revision to package revision.
+func (r Revision) desired(values pod.Inputs) revision.Desired {
+	return revision.Desired{Template: r.Name, Values: values, Configuration: configurationHash(r.Set)}
+}
+
 // History is the revisions of a set, the newest last.
 type History []Revision
 
@@ -84,7 +89,7 @@ func (h History) Revise(set *kruise.SidecarSet, now pod.Timestamp) History {
 	}
 	if last, ok := h.Latest(); ok {
 		next.Number = last.Number + 1
-		next.Groups = last.Groups.declare(name, now)
+		next.Groups = last.Groups.declare(next, now)
 		out[len(out)-1].Groups = nil
 	}
 	return append(out, next)
@@ -204,7 +209,7 @@ func (h History) RevisionForNewPod(p *corev1.Pod, release *Release) (Version, er
 func (h History) newestUsable(p *corev1.Pod, release *Release) Revision {
 	latest := h[len(h)-1]
 	group := latest.Groups.historyFor(p)
-	if h.awaits(release, &group, p.Name) {
+	if h.progress(release, &group, p.Name) == revision.Pending {
 		return h.choose(p, revision.Pending)
 	}
 	return h.choose(p, latest.Groups.progress(&group, latest.Name))

@@ -22,7 +22,7 @@ func (s *podStep) followChoice() (changed bool) {
 		inj.RolledBackRevision, inj.Cause = pod.SidecarRevision{}, ""
 		return true
 	}
-	if s.group.Choose(s.pod.Pod.Name, d.progressOf(s.pod, &s.group)) == revision.UseDesired {
+	if name := s.pod.Pod.Name; s.group.Choose(name, d.History.progress(s.pod.Release, &s.group, name)) == revision.UseDesired {
 		return false
 	}
 	good := s.lastGoodRevision()
