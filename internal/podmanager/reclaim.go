@@ -82,9 +82,14 @@ func (q *queue) obstacles(restored *entry, now pod.Timestamp) (uids []types.UID)
 	return admission.VictimsAmong(q.node.forAdmission(in.Pod), admitted, apis.Default(in.Pod), costs)
 }
 
-// costOfYielding reports whether a pod can give way to a restored one, because it is new or has changed since that release
-// began. A new replica only has to wait, and a changed workload has to go back. A bare Pod costs most, because it may have
-// replaced one that served.
+// The costs of preempting a pod, by which victims are chosen.
+const (
+	costOfNewReplica      int32 = iota // it only has to wait
+	costOfChangedWorkload              // it has to go back
+	costOfBarePod                      // it may have replaced one that served
+)
+
+// costOfYielding reports whether a pod can give way to a restored one, because it is new or has changed since that release began.
 func (q *queue) costOfYielding(other *podInstance, restored *entry) (cost int32, yields bool) {
 	owner := q.pods.entries[other.key].owner()
 	history, release := q.workloads.history(owner), q.workloads.history(restored.owner())
@@ -94,11 +99,11 @@ func (q *queue) costOfYielding(other *podInstance, restored *entry) (cost int32,
 	case history.Failure != nil, pod.Priority(other.pod) > pod.Priority(q.node.withClasses(restored.desired)):
 		return 0, false
 	case !pod.FromWorkload(other.pod):
-		return 2, release.ReleaseIncludes(other.report.Record.Started)
+		return costOfBarePod, release.ReleaseIncludes(other.report.Record.Started)
 	case release.ReleaseIncludes(q.workloads.addedAt(owner, other)):
-		return 0, true
+		return costOfNewReplica, true
 	}
-	return 1, release.ReleaseIncludes(history.Since) && q.workloads.canGoBack(owner, other)
+	return costOfChangedWorkload, release.ReleaseIncludes(history.Since) && q.workloads.canGoBack(owner, other)
 }
 
 // addedAt returns when a workload's pod was added, as opposed to recreated. It is zero if that was long ago.

@@ -153,7 +153,10 @@ func (m *Manager) restoreSidecarSets(instance *podInstance) {
 	cameWithPod := func(name string) bool { return !instance.sidecars[name].IntoRunningPod }
 	remaining := maps.Clone(instance.sidecars)
 	maps.DeleteFunc(remaining, func(name string, _ pod.Injection) bool { return pinned.Excludes(name) })
-	if len(lost) > 0 || slices.ContainsFunc(gained, cameWithPod) || m.updateTo(instance, instance.desired, remaining) != nil {
-		m.replaceForRevision(instance, "its last good revision has other SidecarSets")
+	if inPlace := len(lost) == 0 && !slices.ContainsFunc(gained, cameWithPod); inPlace {
+		if err := m.updateTo(instance, instance.desired, remaining); err == nil {
+			return
+		}
 	}
+	m.replaceForRevision(instance, "its last good revision has other SidecarSets")
 }

@@ -118,8 +118,10 @@ func (j *judge) judgeFallback() {
 		return
 	}
 	restored := j.pods(j.runsLastGood)
+	fails := cmp.Or(j.findFailure(restored), j.findBlocked(restored)) != nil
 	switch {
-	case cmp.Or(j.findFailure(restored), j.findBlocked(restored)) == nil, slices.ContainsFunc(restored, (*Pod).ready):
+	case !fails || slices.ContainsFunc(restored, (*Pod).ready):
+		return
 	case j.onProbation() && (j.Retries > 0 || j.Evidence.WasAvailable): // it crashes late, or neither has worked in its turn
 		j.revokeLastGood()
 	default: // the good revision fails too, so the change may not be the cause
