@@ -200,7 +200,8 @@ func (j *judge) isStarting(p *Pod) bool {
 		return false
 	case j.Proves(p) && has(wasKilled): // like the kill, the back-off after it does not count
 		return false
-	case j.Failure != nil && j.Evidence.WasAvailable && !j.onTrial(p): // a failed probe is no reason to retry a bad release
+	case j.Failure != nil && j.Evidence.WasAvailable && !j.onTrial(p) && !j.onProbation():
+		// A failed probe is no reason to retry a bad release.
 		return has(func(c Container) bool { return j.Evidence.Exits[exitKey(p, c)].Reason != "" })
 	}
 	return has(func(c Container) bool { return c.Started })

@@ -93,14 +93,17 @@ func (h *History) withStartsOf(p *Pod, known map[string]Start) map[string]Start 
 func (h *History) onProbation() bool { return !h.Probation.Since.IsZero() && len(h.Good) > 1 }
 
 // trackProbation starts the probation again whenever another pod gets the last good revision, and drops the revisions that
-// are no longer needed.
+// are no longer needed. A revision passes only while it serves, and not while it is down or superseded.
 func (j *judge) trackProbation() {
-	if pods := len(j.pods(j.runsLastGood)); pods > j.Probation.Pods {
-		j.Probation = probation{Since: j.in.Now, Pods: pods}
+	switch pods := j.pods(j.runsLastGood); {
+	case len(pods) == 0 && j.onProbation():
+		j.Probation.Pods = 0
+	case len(pods) > j.Probation.Pods:
+		j.Probation = probation{Since: j.in.Now, Pods: len(pods)}
 	}
 	j.runTimer(&j.Probation.Since, j.onProbation())
 	// elapsed comes first, because it schedules the decision that ends the probation.
-	if j.onProbation() && j.elapsed(j.Probation.Since, probationPeriod) && !j.DeadlineRuns() {
+	if j.onProbation() && j.elapsed(j.Probation.Since, probationPeriod) && slices.ContainsFunc(j.pods(j.runsLastGood), (*Pod).ready) {
 		j.Probation.Since = pod.Timestamp{}
 	}
 	var kept []Revision

@@ -310,3 +310,22 @@ func TestHeldPodIsNotPinnedWhileTheNextReleaseWaits(t *testing.T) {
 	require.Empty(t, n.pins(n.a).Containers, "the old build may not read the data")
 	require.Empty(t, n.pins(n.a).Outdated)
 }
+
+func TestRevisionThatWasDownAtTheNextReleaseStaysOnProbation(t *testing.T) {
+	n := settledNode(t)
+	n.Pods, n.Deadline = n.Pods[:1], time.Hour
+	serveAndHang := func() {
+		n.serve(n.a)
+		n.a.ReadySince, n.a.Containers[0].Ready = pod.Timestamp{}, false
+		n.judge()
+	}
+	n.release("v2")
+	serveAndHang()
+	n.release("v3")
+	n.wait(time.Hour)
+	require.Equal(t, "RolledBack v2", n.outcome())
+	n.start(n.a, "v2", inputs("v2", "1"))
+	serveAndHang()
+	n.wait(time.Hour)
+	require.Equal(t, rolledBack, n.outcome())
+}
