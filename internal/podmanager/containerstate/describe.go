@@ -51,6 +51,7 @@ func (r *Report) Describe(name string) revision.Container {
 	if !podutil.IsPodReadyConditionTrue(*r.Status) {
 		out.Next = r.NextInputs(spec)
 		out.SiblingStartingSince = r.siblingStartingSince(name)
+		out.ReloadFailedAt = r.reloadFailedAt(spec, &out)
 	}
 	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
 		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
@@ -62,6 +63,24 @@ func (r *Report) Describe(name string) revision.Container {
 		}
 	}
 	return out
+}
+
+func (r *Report) reloadFailedAt(spec *corev1.Container, c *revision.Container) time.Time {
+	changed := c.ChangedConfigMaps(c.Next)
+	ready := podutil.GetPodReadyCondition(*r.Status)
+	if len(changed) == 0 || c.RunningSince.IsZero() || ready == nil {
+		return time.Time{}
+	}
+	// Variables and subPath mounts do not follow their object.
+	followed := corev1.Container{Name: spec.Name}
+	followed.VolumeMounts = slices.DeleteFunc(slices.Clone(spec.VolumeMounts), func(m corev1.VolumeMount) bool {
+		return m.SubPath != "" || m.SubPathExpr != ""
+	})
+	shown := r.NextInputs(&followed).ConfigMaps.ByName()
+	if !slices.ContainsFunc(changed, func(name string) bool { return shown[name] != "" }) {
+		return time.Time{}
+	}
+	return ready.LastTransitionTime.Time
 }
 
 // hasLostTag is false if a pin would bring back a revoked Secret along with the image. With the pull policy Always, the

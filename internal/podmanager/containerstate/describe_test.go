@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager/containerstate"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -131,5 +133,37 @@ func TestDescribeData(t *testing.T) {
 		r.Pod.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", ReadOnly: tt.readOnly}}
 		assert.Equal(t, tt.want, r.Describe("main").HasData, name)
 		assert.False(t, r.Describe("init").HasData, name)
+	}
+}
+
+// oneValue is a set of ConfigMaps that all have the same value.
+type oneValue struct {
+	values.Objects
+	value string
+}
+
+func (o oneValue) ConfigMap(pod.ObjectKey) (*corev1.ConfigMap, bool) {
+	return &corev1.ConfigMap{Data: map[string]string{"file": o.value}}, true
+}
+
+func TestDescribeReload(t *testing.T) {
+	for name, tt := range map[string]struct {
+		value, subPath string
+		want           time.Time
+	}{
+		"edited":    {"new", "", startedAt},
+		"unchanged": {"old", "", time.Time{}},
+		"subPath":   {"new", "file", time.Time{}},
+	} {
+		r := newReport()
+		spec, running := &r.Pod.Spec.Containers[0], &r.Observed.Containers[0]
+		source := &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "conf"}}
+		r.Pod.Spec.Volumes = []corev1.Volume{{Name: "conf", VolumeSource: corev1.VolumeSource{ConfigMap: source}}}
+		spec.VolumeMounts = []corev1.VolumeMount{{Name: "conf", SubPath: tt.subPath}}
+		r.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, LastTransitionTime: metav1.NewTime(startedAt)}}
+		r.Objects = oneValue{value: "old"}
+		running.State, running.Hash, running.Inputs = pod.StateRunning, pod.ContainerSpecHash(r.Pod, spec), r.NextInputs(spec)
+		r.Objects = oneValue{value: tt.value}
+		assert.Equal(t, tt.want, r.Describe("main").ReloadFailedAt, name)
 	}
 }

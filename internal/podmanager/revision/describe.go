@@ -34,7 +34,7 @@ func (j *judge) changes(failure *Failure) []string {
 				out = append(out, "the spec of container "+c.Name)
 			}
 			tried := c.Inputs
-			if !p.Reached { // a hot upgrade has gone back already
+			if !p.Reached || j.failsReload(c) { // a hot upgrade has gone back already, and a reload starts nothing
 				tried = j.Desired.Values
 			}
 			for _, name := range tried.ChangedConfigMaps(before.Inputs) {

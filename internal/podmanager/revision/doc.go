@@ -9,7 +9,8 @@
 //	on trial  a pod has the desired template, and does not run the last good revision
 //	failed    the desired revision, after its trial has failed
 //
-// A trial needs no rollout. A container that restarts after its tag has moved or its ConfigMap was edited starts one too.
+// A trial needs no rollout. A container that restarts after its tag has moved or its ConfigMap was edited starts one too,
+// and so does one that stops being ready after an edit of its mounted files.
 //
 // [Judge] updates a [History] from the state of the pods (judge.go), by counting exits and watching the deadline
 // (evidence.go). [History.Choose] then says whether a pod starts from the desired or the good revision (choose.go).

@@ -75,6 +75,9 @@ type Container struct {
 	Start
 	// Next has the values that the next instance would start from. It is set only if the pod is not ready.
 	Next pod.Inputs
+	// ReloadFailedAt is when the pod became unready, if the container is running and a volume shows it other ConfigMap values
+	// than it started from. It may have reloaded them.
+	ReloadFailedAt time.Time
 	// Assumed has today's values if an earlier release created the instance, and they are not known to have changed.
 	Assumed pod.Inputs
 

@@ -214,8 +214,18 @@ func (j *judge) isOutdated(p *Pod, c Container) bool {
 
 func (j *judge) onTrial(p *Pod) bool {
 	reverted := p.Template == j.Desired.Template && p.Template != j.LastGood().Template
-	tagLost := slices.ContainsFunc(p.Containers, func(c Container) bool { return c.TagLost })
-	return p.Reached && (reverted || tagLost || !j.Proves(p))
+	triesWithoutStart := slices.ContainsFunc(p.Containers, func(c Container) bool { return c.TagLost || j.failsReload(c) })
+	return p.Reached && (reverted || triesWithoutStart || !j.Proves(p))
+}
+
+// failsReload reports whether a container's pod has become unready soon after its mounted files were edited, and no other pod
+// works with them.
+func (j *judge) failsReload(c Container) bool {
+	if c.ReloadFailedAt.IsZero() {
+		return false
+	}
+	delay := c.ReloadFailedAt.Sub(j.ConfiguredAt.Wall.Truncate(time.Second)) // a condition may lack the fraction of a second
+	return delay >= 0 && delay < probationPeriod && !slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.Reached && !p.Down })
 }
 
 func (j *judge) runsLastGood(p *Pod) bool { return p.runs(j.LastGood()) }

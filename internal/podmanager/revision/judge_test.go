@@ -329,3 +329,33 @@ func TestRevisionThatWasDownAtTheNextReleaseStaysOnProbation(t *testing.T) {
 	n.wait(time.Hour)
 	require.Equal(t, rolledBack, n.outcome())
 }
+
+func TestFilesGoBackIfPodsStopBeingReadyAfterTheirEdit(t *testing.T) {
+	for name, tt := range map[string]struct {
+		pods  int
+		delay time.Duration // from the edit
+		want  pod.ConfigVersions
+	}{
+		"at once":              {2, time.Second, "conf@2"},
+		"much later":           {2, time.Hour, ""},
+		"before the edit":      {2, -time.Minute, ""},
+		"another pod is ready": {1, time.Second, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := settledNode(t)
+			for _, version := range []string{"2", "3"} {
+				n.Desired.Values = inputs("", version)
+				n.wait(time.Hour)
+			}
+			failedAt := n.Now.Wall.Add(tt.delay)
+			n.wait(max(tt.delay, 0))
+			for _, p := range []*revision.Pod{n.a, n.b}[:tt.pods] {
+				p.ReadySince, p.Containers[0].Ready, p.Containers[0].ReloadFailedAt = pod.Timestamp{}, false, failedAt
+			}
+			n.judge()
+			n.wait(deadline)
+			require.Equal(t, tt.want, n.pins(n.a).Mounted)
+			require.Empty(t, n.pins(n.a).Outdated, "nothing restarts")
+		})
+	}
+}
