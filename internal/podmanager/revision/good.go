@@ -61,6 +61,30 @@ func (j *judge) promote(p *Pod) {
 	}
 }
 
+// hasNewerFiles reports whether a revision's containers have been shown other ConfigMap versions than they started from.
+func (r Revision) hasNewerFiles() bool {
+	for _, start := range r.Containers {
+		if start.withVersions(r.Mounted) != start {
+			return true
+		}
+	}
+	return false
+}
+
+// restoreNewerFiles makes the last good template, with the values that it was last shown, the revision to start from.
+func (j *judge) restoreNewerFiles() {
+	last := &j.Good[len(j.Good)-1]
+	next := *last
+	next.Containers = map[string]Start{}
+	for name, start := range last.Containers {
+		next.Containers[name] = start.withVersions(last.Mounted)
+	}
+	last.Mounted = "" // they are tried once
+	j.Good = append(j.Good, next)
+	j.Probation = probation{}
+	j.Evidence.reset()
+}
+
 // confirm updates a good revision from a pod that runs it. An earlier release stored only its template.
 func (j *judge) confirm(p *Pod, good *Revision) {
 	containers := j.withStartsOf(p, good.Containers)

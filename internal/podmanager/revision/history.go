@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -91,6 +92,18 @@ type Start struct {
 // differs reports whether two starts of the same template are known to belong to different revisions.
 func (s Start) differs(other Start) bool {
 	return s.Differs(other.Inputs) || !pod.SameHash(s.ConfigHash, other.ConfigHash)
+}
+
+// withVersions returns the start from other versions of the ConfigMaps that it reads.
+func (s Start) withVersions(versions pod.ConfigVersions) Start {
+	read, other := s.ConfigMaps.ByName(), versions.ByName()
+	for name, version := range read {
+		read[name] = cmp.Or(other[name], version)
+	}
+	if next := pod.NewConfigVersions(read); next != s.ConfigMaps {
+		s.ConfigMaps, s.ValuesHash = next, ""
+	}
+	return s
 }
 
 // probation is the time in which the last good revision can still fail.

@@ -124,6 +124,8 @@ func (j *judge) judgeFallback() {
 		return
 	case j.onProbation() && (j.Retries > 0 || j.Evidence.WasAvailable): // it crashes late, or neither has worked in its turn
 		j.revokeLastGood()
+	case j.LastGood().hasNewerFiles(): // its programs may have reloaded those, and the older values no longer work
+		j.restoreNewerFiles()
 	default: // the good revision fails too, so the change may not be the cause
 		j.retryAfterBackoff()
 	}

@@ -359,3 +359,24 @@ func TestFilesGoBackIfPodsStopBeingReadyAfterTheirEdit(t *testing.T) {
 		})
 	}
 }
+
+func TestGoodTemplateFallsBackToTheFilesThatItWasLastShown(t *testing.T) {
+	n := settledNode(t)
+	n.Pods = n.Pods[:1]
+	n.Desired.Values = inputs("", "2")
+	n.judge()
+	n.wait(time.Hour)
+	n.release("v2")
+	n.crash(3)
+	require.Equal(t, inputs("v1", "1"), n.history.InputsOf("v1", "main"), "first what it has started from")
+
+	n.start(n.a, "v1", inputs("v1", "1"))
+	n.crash(3)
+	require.EqualValues(t, "conf@2", n.pins(n.a).Containers["main"].ConfigMaps)
+	require.Equal(t, []string{n.a.Containers[0].ID}, n.pins(n.a).Outdated)
+	n.start(n.a, "v1", inputs("v1", "2"))
+	n.serve(n.a)
+	n.wait(time.Hour)
+	require.Equal(t, rolledBack, n.outcome())
+	require.Equal(t, inputs("v1", "2"), n.pins(n.a).Containers["main"])
+}
