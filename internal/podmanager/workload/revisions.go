@@ -1,7 +1,9 @@
 package workload
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -98,7 +100,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			ScratchUsedSince: rep.ScratchUsedSince,
 		}
 		if p.Reached {
-			p.Failure = rep.Failure
+			p.Failure = cmp.Or(rep.Failure, r.failureOfRemoved(rep))
 		}
 		if rep.RunsCurrentSpec {
 			p.ReadySince = rep.ReadySince
@@ -106,6 +108,23 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 		pods = append(pods, p)
 	}
 	return pods
+}
+
+// minTrialTime is how long a pod must have been unready for its removal to count against its revision.
+const minTrialTime = 10 * time.Second
+
+// failureOfRemoved returns a failure if a scale-down removes the pod of a StatefulSet in which a revision hangs. Otherwise
+// the revision would move on to a pod that works, and no deadline would ever restore that.
+func (r *reconciler) failureOfRemoved(rep *replica) *revision.Failure {
+	if rep.ready() || r.verified(rep.revision) || apps.KindOf(r.in.Workload) != "StatefulSet" || slices.Contains(r.regular, rep) {
+		return nil
+	}
+	for _, c := range rep.Containers {
+		if !c.Ready && !c.RunningSince.IsZero() && r.in.Now.Wall.Sub(c.RunningSince) >= minTrialTime {
+			return revision.NewFailure(rep.Pod.Name, c, "was not ready when a scale-down removed the pod")
+		}
+	}
+	return nil
 }
 
 // hasOldPods reports whether some pod is stopping, or has yet to get its update.
