@@ -89,6 +89,24 @@ func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {
 	}
 }
 
+func TestOldPodsNeverGetSidecarConfigurationOfGoodRelease(t *testing.T) {
+	withRollouts(t, 3, func(r *rolloutFixture) {
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		for _, version := range []string{"1", "2"} {
+			const spec = selectsWeb + "containers: [{name: proxy, image: 'log:%s', env: [{name: VALUE, value: v%[1]s}]}]"
+			r.setSidecarSet("proxy", fmt.Sprintf(spec, version), "nodelet.dev/update-scope: Container")
+			r.mainContainer().Image, r.mainContainer().Args = "app:"+version, []string{version}
+			r.applyFor(0)
+			for range 120 {
+				r.advance(500 * time.Millisecond)
+				require.NotContains(r, []string{r.images("web-0"), r.images("web-1"), r.images("web-2")}, "main=app:1 proxy=log:2")
+			}
+		}
+		r.expectPod(apps.ReasonAvailable, "main=app:2 proxy=log:2")
+		require.Equal(r, apps.RolloutComplete, r.rollout("proxy").Phase)
+	})
+}
+
 func TestLaterSidecarConfigurationReachesRestoredPod(t *testing.T) {
 	forEachStrategy(t, func(r *rolloutFixture, proxyValue func() string) {
 		const spec = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"

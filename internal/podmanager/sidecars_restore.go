@@ -32,7 +32,7 @@ func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 	}
 	owner, _ := apps.OwnerOf(desired)
 	history, plan := s.workloads.history(owner), s.workloads.plans[owner]
-	if history.Failure == nil && (history.IsGood(history.Desired.Template) || plan != nil && plan.Paused) {
+	if history.Failure == nil && plan != nil && plan.Paused {
 		return nil
 	}
 	return &sidecarset.Release{Workload: owner.String(), History: history}

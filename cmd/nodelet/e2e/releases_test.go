@@ -122,6 +122,25 @@ func TestRealReleaseRestoresSidecarConfig(t *testing.T) {
 	})
 }
 
+// TestRealReleaseKeepsSidecarConfigWithApplication: a release moves the application of the HAProxy example to another port, and
+// the application crashes. HAProxy's probe would pass with either port.
+func TestRealReleaseKeepsSidecarConfigWithApplication(t *testing.T) {
+	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
+		t.Helper()
+		const path = repoRoot + "/testdata/examples/proxies/haproxy.yaml"
+		proxyExample{name: "haproxy", initialTag: "3.0", nextTag: "3.2", build: testenv.OfficialHAProxy}.importImages(t, n.runtime)
+		n.expose("behind-haproxy")
+		n.applyAndWait("haproxy", editedFile(t, path), 0)
+		n.startClients()
+
+		n.applyAndWait("haproxy", editedFile(t, path, ":8000", ":9000", "exec httpd", "exec missing"), exitFailure)
+		n.awaitRolledBack("behind-haproxy")
+		n.awaitGone("behind-haproxy-surge")
+		n.requireServing("Hello")
+		n.requireServingAfterPowerCut("Hello", "behind-haproxy-0", "behind-haproxy-1")
+	})
+}
+
 // TestRealReleaseRestoresImageOfMovedTag: a broken build takes over the only tag of the good image. One Deployment has a
 // surge pod, and the other has to restore its only pod.
 func TestRealReleaseRestoresImageOfMovedTag(t *testing.T) {

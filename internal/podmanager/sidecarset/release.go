@@ -10,11 +10,11 @@ import (
 )
 
 // A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
-// need show a mismatch. While a release of the workload is unproven or has failed, new configuration therefore stays out of
+// need show a mismatch. While a release of the workload is in progress or has failed, new configuration therefore stays out of
 // the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
 // configuration that is edited after the failure.
 
-// Release is an unproven or failed release of a workload, for a pod that starts from the good revision instead.
+// Release is an unfinished or failed release of a workload, for a pod that starts from the good revision instead.
 type Release struct {
 	Workload string
 	History  *revision.History
@@ -33,14 +33,14 @@ func (h History) progress(release *Release, group *revision.History, podName str
 	return revision.Reached
 }
 
-// reconfigures reports whether the latest revision differs from a good one in more than its images.
-func (h History) reconfigures(group *revision.History, good revision.Revision) bool {
-	for _, start := range good.Containers {
+// reconfigures reports whether the latest revision differs from another in more than its images.
+func (h History) reconfigures(group *revision.History, other revision.Revision) bool {
+	for _, start := range other.Containers {
 		if len(group.Desired.Values.ChangedConfigMaps(start.Inputs)) > 0 {
 			return true
 		}
 	}
-	at := h.index(good.Template)
+	at := h.index(other.Template)
 	return at >= 0 && configurationHash(h[at].Set) != configurationHash(h[len(h)-1].Set)
 }
 
@@ -77,9 +77,18 @@ func (h History) AddedContainers(group *revision.History) []string {
 	})
 }
 
-// awaitsRelease reports whether the latest revision waits for the release of a pod's workload, after this decision.
+// awaitsRelease reports whether the rollout must leave a pod as it is, because the pod has yet to get its workload's release.
+// That lasts even after other pods have made the new configuration good.
 func (d *decider) awaitsRelease(p *PodState) bool {
-	return p.Release != nil && d.History.progress(p.Release, new(d.out.Groups.historyFor(p.Pod)), p.Pod.Name) == revision.Pending
+	if p.Release == nil {
+		return false
+	}
+	group := d.out.Groups.historyFor(p.Pod)
+	if p.Release.History.Failure != nil {
+		return d.History.progress(p.Release, &group, p.Pod.Name) == revision.Pending
+	}
+	running := revision.FromRunning(d.podToJudge(p))
+	return d.History.reconfigures(&group, running.LastGood())
 }
 
 // hasFailedRelease reports whether a pod still has the configuration of a release that has failed. Its readiness then
