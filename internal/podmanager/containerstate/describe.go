@@ -55,7 +55,7 @@ func (r *Report) Describe(name string) revision.Container {
 	}
 	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
 		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
-		out.ID, out.LongestRun = "", 0
+		out.ID, out.LongestRun, out.MayHaveCompleted = "", 0, false
 		out.Inputs = out.Next
 		out.TagLost = r.hasLostTag(spec)
 		if out.CreateError != "" {
@@ -116,8 +116,12 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
 		out.Started = r.inLiveSandbox(exit.SandboxID)
 		out.Ready = out.Started && out.Init && exit.ExitCode == 0
-		// The end of a run that a reboot cut off is unknown.
-		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
+		switch {
+		case exit.Reason == pod.ReasonStatusUnknown: // a reboot cut it off, so its end is unknown
+			out.MayHaveCompleted = out.MayHaveCompleted || out.Init && out.HasData
+		case out.Init && exit.ExitCode == 0:
+			out.MayHaveCompleted = true
+		case !exit.StartedAt.IsZero():
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}
 		if r.isOwnFault(exit, out.Init) {

@@ -71,6 +71,25 @@ func TestDescribeCompletedInitContainer(t *testing.T) {
 	assert.Equal(t, []revision.Exit{{Reason: "code 1 (Error)"}}, got.Exits)
 }
 
+func TestInitContainerMayHaveCompletedBeforeReboot(t *testing.T) {
+	for name, tt := range map[string]struct {
+		exit          pod.Exit
+		hasData, want bool
+	}{
+		"completed":            {pod.Exit{}, false, true},
+		"failed":               {pod.Exit{ExitCode: 1}, true, false},
+		"cut off":              {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, true, true},
+		"cut off without data": {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, false, false},
+	} {
+		r := newReport()
+		r.Pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{}}}}
+		r.Pod.Spec.InitContainers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", ReadOnly: !tt.hasData}}
+		tt.exit.SandboxID = "dead"
+		r.Record.SetContainer("init", pod.ContainerRecord{Previous: &tt.exit, Exit: &pod.Exit{SandboxID: "live", ExitCode: 1}})
+		assert.Equal(t, tt.want, r.Describe("init").MayHaveCompleted, name)
+	}
+}
+
 func TestDescribeRunningContainer(t *testing.T) {
 	r := newReport()
 	r.Observed.Containers[0].State = pod.StateRunning

@@ -42,7 +42,7 @@ func (j *judge) mayHaveMigrated(p *Pod, good *Revision) bool {
 		switch {
 		case c.Set == "" && sameSpec && !c.Differs(before.Inputs):
 			return false
-		case c.Init && c.Ready:
+		case c.MayHaveCompleted:
 			return true
 		case !c.HasData:
 			return false

@@ -84,6 +84,8 @@ type Container struct {
 	// Init marks a regular init container, which is Ready when it has completed. HasData means that the container can
 	// write to a claim or a host path, and HasScratch to an emptyDir.
 	Init, HasData, HasScratch bool
+	// MayHaveCompleted covers the runs of an init container in earlier sandboxes too, and one with data that a reboot cut off.
+	MayHaveCompleted bool
 	// Started means that an instance has run in the pod's present sandbox. Pulling means that the first is being prepared.
 	Started, Pulling, Ready bool
 	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
