@@ -381,3 +381,23 @@ func TestPromotionCountsRestartsAfresh(t *testing.T) {
 	require.Equal(t, "app=app:1 log-1=l1 log-2=l3 mesh-1=m3 mesh-2=m2", w.images("p0"))
 	require.NotContains(t, w.events, "p0 SidecarUpgradeFailed", "m3 has not restarted yet")
 }
+
+func TestHotFailureInOnePodDoesNotFailGoodRevision(t *testing.T) {
+	w := newFakeNode(t, 1, hotSpec("v1"))
+	w.runUntilStable()
+	w.edit(hotSpec("v2") + "\nupdateStrategy: {paused: true}")
+	w.add("surge")
+	w.runUntilStable()
+	delete(w.pods, "surge")
+
+	w.edit(hotSpec("v2"))
+	w.decide()
+	w.run("p0", "mesh-2")
+	w.decide()
+	w.crash("p0", "mesh-2") // after the handover
+	w.decide()
+	w.runUntilStable()
+	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v1", w.images("p0"))
+	require.Equal(t, sidecarset.StateRolledBack, w.lastDecision.Progress.State)
+	require.Nil(t, w.lastDecision.Progress.Failure, "new pods get v2, so the status must not say that they get another revision")
+}

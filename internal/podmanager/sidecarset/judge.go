@@ -98,7 +98,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 			continue
 		}
 		completed := func(other *PodState) bool { return other.Injection.LastReadyRevision.Equal(d.targetRevision(other)) }
-		if !slices.ContainsFunc(members, completed) {
+		if !slices.ContainsFunc(members, completed) && !isLastGood(&h, d.targetRevision(p)) {
 			in.Pods[i].Failure = d.hotFailure(p)
 		}
 	}
@@ -216,6 +216,17 @@ func (index RevisionIndex) judgedNames(inj pod.Injection) (names []string) {
 func (d *decider) isReached(p *PodState, r pod.SidecarRevision) bool {
 	complete := pod.SidecarRevision{Name: r.Name, ConfigHashes: d.targetRevision(p).ConfigHashes}
 	return d.isNewest(p, complete.WithConfigHashes(r.ConfigHashes))
+}
+
+// isLastGood reports whether some pod has been available with a revision, even if that pod is gone, as a surge pod is.
+func isLastGood(h *revision.History, r pod.SidecarRevision) bool {
+	good := h.LastGood()
+	for name, hash := range r.ConfigHashes {
+		if good.Containers[name].ConfigHash != hash {
+			return false
+		}
+	}
+	return good.Template == r.Name
 }
 
 // isRetried reports whether the desired revision was edited or retried after a hot upgrade was rolled back in a pod.
