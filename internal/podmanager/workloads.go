@@ -253,6 +253,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
 		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
+		w.pods.changedOwners.Insert(p.key) // a pod's failure depends on whether it can go back
 		w.agenda.record(historyChanged)
 		if decision.Revoked && len(history.Held) == 0 {
 			w.sidecars.revokeConfiguration(p.key, &history)
