@@ -18,10 +18,10 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// setNeighbour declares a second Deployment, db, with one pod. edit may be nil.
+// setNeighbour declares a second Deployment, db, with one pod and in the same file. edit may be nil.
 func (r *rolloutFixture) setNeighbour(image string, edit func(*corev1.Container)) {
 	db := deploymentOf(1, image).(*appsv1.Deployment)
-	db.ObjectMeta = metaOf("db")
+	db.Name = "db"
 	db.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 	if edit != nil {
 		edit(&db.Spec.Template.Spec.Containers[0])
@@ -68,6 +68,21 @@ func TestReleaseIsRetriedWhenItsFailedDependencyIsFixed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFixInAnotherFileRetriesNothing(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		setOther := func(image string) {
+			r.setNeighbour(image, nil)
+			r.set.Workloads[0].SetAnnotations(metaOf("other").Annotations)
+		}
+		setOther("log:1")
+		r.apply()
+		setOther("app:bad")
+		r.applyImage("bad")
+		setOther("log:2")
+		require.Empty(r, r.apply())
+	})
 }
 
 func TestEditOfHealthyNeighbourRetriesNothing(t *testing.T) {

@@ -77,9 +77,14 @@ func (n neighbours) isStarting(e *entry) bool {
 		instance.hasOwner() && instance.desired != e.desired // an unchanged bare Pod keeps its earlier pointer
 }
 
-// Suspects implements [revision.Neighbours].
+// Suspects implements [revision.Neighbours]. A retry can take the pod down again, so only the workloads of the same manifest
+// file count: those of other files may belong to any application.
 func (n neighbours) Suspects(failed *revision.Pod, release pod.Timestamp) (names []string) {
+	own := n.pods.entries[pod.ObjectKey{NamespacedName: failed.Pod}].lastDesired()
 	for _, instance := range n.pods.live() {
+		if pod.Origin(instance.desired) != pod.Origin(own) {
+			continue
+		}
 		owner := n.pods.entries[instance.key].owner()
 		h := n.history(owner)
 		doubtful := h.Failure != nil || h.Desired.Template != "" && h.IsUnproven(instance.key.Name)
