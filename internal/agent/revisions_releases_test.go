@@ -89,6 +89,36 @@ func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {
 	}
 }
 
+func TestApplicationGoesBackOnlyWithSidecarConfigurationOfItsRelease(t *testing.T) {
+	const spec = selectsWeb + "containers: [{name: proxy, image: '%s', env: [{name: VALUE, value: %s}]}]"
+	for name, c := range map[string]struct {
+		value       string
+		delay       time.Duration // from the release of the application
+		reason, app string
+	}{
+		"configuration":       {"new", 0, apps.ReasonRolledBack, "app:1"},
+		"only the image":      {"old", 0, apps.ReasonAvailable, "app:2"},
+		"later configuration": {"new", time.Minute, apps.ReasonAvailable, "app:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachStrategy(t, func(r *rolloutFixture, _ func() string) {
+				const scope = "nodelet.dev/update-scope: Container"
+				r.setSidecarSet("proxy", fmt.Sprintf(spec, "proxy:1", "old"), scope)
+				r.applyFor(15 * time.Minute)
+				r.mainContainer().Image = "app:2"
+				r.applyFor(c.delay)
+				r.setSidecarSet("proxy", fmt.Sprintf(spec, "app:bad", c.value), scope)
+				r.applyFor(time.Minute)
+				r.expectPod(c.reason, "main="+c.app+" proxy=proxy:1")
+
+				r.setSidecarSet("proxy", fmt.Sprintf(spec, "log:2", c.value), scope)
+				r.applyFor(time.Minute)
+				r.expectPod(apps.ReasonAvailable, "main=app:2 proxy=log:2")
+			})
+		})
+	}
+}
+
 func TestOldPodsNeverGetSidecarConfigurationOfGoodRelease(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutFixture) {
 		r.web.Spec.Template.Labels = map[string]string{"app": "web"}

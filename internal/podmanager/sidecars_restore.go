@@ -48,24 +48,20 @@ func (s *sidecars) revokeConfiguration(owner apps.Key, history *revision.History
 	}
 }
 
-// failureOfMovedContainer returns a failure if a release has moved a container into a set that goes back without it. The
-// workload then goes back too, because otherwise its pod would lack the container.
-func (s *sidecars) failureOfMovedContainer(instance *podInstance) *revision.Failure {
+// failureOfConfiguration returns a failure if a set's configuration has failed that came with the release of a pod's workload.
+// The workload then goes back too, because the old sidecars may not suit it, or may lack a container that has moved.
+func (s *sidecars) failureOfConfiguration(instance *podInstance) *revision.Failure {
 	owner, _ := apps.OwnerOf(instance.desired)
-	history, key := s.workloads.history(owner), sidecarset.GroupOf(instance.desired)
+	history, names := s.workloads.history(owner), setNames(instance.sidecars)
 	if !history.CanFail(instance.key.Name) {
 		return nil
 	}
-	existedBefore := func(container string) bool {
-		return history.HasContainer(container) ||
-			slices.ContainsFunc(slices.Collect(maps.Keys(s.histories)), func(set string) bool { return s.group(set, key).HasContainer(container) })
-	}
-	for _, name := range setNames(instance.sidecars) {
-		for _, container := range s.histories[name].AddedContainers(s.group(name, key)) {
-			if own, _ := pod.Find(&instance.desired.Spec, container); own == nil && existedBefore(container) {
-				cause := "needs container " + container + ", which has moved to SidecarSet " + name + ", and that has failed"
-				return revision.NewFailure(instance.key.Name, revision.Container{}, cause)
-			}
+	_, lost := history.LastGood().Sets.Changes(names) // it may have been merged into the one that has failed
+	for _, name := range names {
+		group := s.group(name, sidecarset.GroupOf(instance.desired))
+		if s.histories[name].RestoresConfiguration(group) && (history.CameWith(group.ConfiguredAt) || len(lost) > 0) {
+			cause := "was released with new configuration of SidecarSet " + name + ", which has failed"
+			return revision.NewFailure(instance.key.Name, revision.Container{}, cause)
 		}
 	}
 	return nil

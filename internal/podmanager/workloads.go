@@ -418,7 +418,7 @@ func (w *workloads) addContainers(instance *podInstance, out *workload.OwnedPod)
 	}
 	out.UID = instance.pod.UID
 	out.Suspended = instance.suspended != nil
-	out.Failure = cmp.Or(w.failureOfDisplaced(instance), w.sidecars.failureOfMovedContainer(instance))
+	out.Failure = cmp.Or(w.failureOfDisplaced(instance), w.sidecars.failureOfConfiguration(instance))
 	out.OnlyChange = !w.sidecars.onTrial(instance, "")
 	out.Sets, out.Sidecars = setNames(instance.sidecars), w.sidecars.unjudged(instance)
 	report := instance.containerReport(w.node)

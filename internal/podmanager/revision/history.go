@@ -153,11 +153,6 @@ func (h *History) find(template string) int {
 // IsGood reports whether a template belongs to a good revision.
 func (h *History) IsGood(template string) bool { return h.find(template) >= 0 }
 
-// HasContainer reports whether a container belongs to a good revision.
-func (h *History) HasContainer(name string) bool {
-	return slices.ContainsFunc(h.Good, func(r Revision) bool { _, has := r.Containers[name]; return has })
-}
-
 // InputsOf returns the good inputs of a template's container, if there are any.
 func (h *History) InputsOf(template, container string) pod.Inputs {
 	if i := h.find(template); i >= 0 {
@@ -213,6 +208,11 @@ const releaseWindow = 30 * time.Second
 // ReleaseIncludes reports whether a change of something else came with the release of the desired template, or later.
 func (h *History) ReleaseIncludes(change pod.Timestamp) bool {
 	return !h.ReleasedAt.IsZero() && !change.IsZero() && !change.Before(h.ReleasedAt.Add(-releaseWindow))
+}
+
+// CameWith reports whether a change of something else came with the release of the desired template, or with an attempt to fix it.
+func (h *History) CameWith(change pod.Timestamp) bool {
+	return h.ReleaseIncludes(change) && change.Before(h.Since.Add(releaseWindow))
 }
 
 // FailedBefore reports whether a change of something else follows the failure of the desired revision, and is no part of

@@ -3,7 +3,6 @@ package sidecarset
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
@@ -12,7 +11,7 @@ import (
 // A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
 // need show a mismatch. While a release of the workload is in progress or has failed, new configuration therefore stays out of
 // the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
-// configuration that is edited after the failure.
+// configuration that is edited after the failure. If the configuration fails instead, the workload goes back with it.
 
 // Release is an unfinished or failed release of a workload, for a pod that starts from the good revision instead.
 type Release struct {
@@ -66,15 +65,9 @@ func (h History) WithoutConfigurationOf(workload *revision.History, key string) 
 	return group.WithoutLastGood(), true
 }
 
-// AddedContainers returns the containers that a group loses when it goes back from its failed revision.
-func (h History) AddedContainers(group *revision.History) []string {
-	if group.Published() == nil || len(group.Held) > 0 {
-		return nil
-	}
-	good := h.index(group.LastGood().Template)
-	return slices.DeleteFunc(longRunningNames(h[len(h)-1].Set), func(name string) bool {
-		return good < 0 || kruise.FindContainer(h[good].Set, name) != nil
-	})
+// RestoresConfiguration reports whether a group goes back from its failed revision to other configuration.
+func (h History) RestoresConfiguration(group *revision.History) bool {
+	return group.Published() != nil && len(group.Held) == 0 && h.reconfigures(group, group.LastGood())
 }
 
 // awaitsRelease reports whether the rollout must leave a pod as it is, because the pod has yet to get its workload's release.
