@@ -24,7 +24,9 @@ func (j *judge) trackMigrations() {
 			older = j.Good[:j.find(p.Template)]
 		}
 		for k := range older {
-			if good := &older[k]; !slices.Contains(good.MigratedIn, p.name()) && j.mayHaveMigrated(p, good) {
+			good := &older[k]
+			migratedByOther := j.in.SharesData && len(good.MigratedIn) > 0
+			if !slices.Contains(good.MigratedIn, p.name()) && (migratedByOther || j.mayHaveMigrated(p, good)) {
 				good.MigratedIn = union(good.MigratedIn, []string{p.name()})
 			}
 		}

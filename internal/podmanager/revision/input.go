@@ -23,6 +23,9 @@ type Input struct {
 	Deadline         time.Duration
 	DeadlineRestores bool
 
+	// SharesData means that all pods have the same volumes, so that what one has migrated concerns the others too.
+	SharesData bool
+
 	// Neighbours may be nil.
 	Neighbours Neighbours
 	Now        pod.Timestamp

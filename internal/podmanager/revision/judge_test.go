@@ -380,3 +380,16 @@ func TestGoodTemplateFallsBackToTheFilesThatItWasLastShown(t *testing.T) {
 	require.Equal(t, rolledBack, n.outcome())
 	require.Equal(t, inputs("v1", "2"), n.pins(n.a).Containers["main"])
 }
+
+func TestMigrationHoldsAllUpdatedPodsThatShareTheData(t *testing.T) {
+	for shared, want := range map[bool][]string{true: {"a", "b"}, false: {"a"}} {
+		n := settledNode(t)
+		n.SharesData, n.a.Containers[0].HasData, n.b.Containers[0].HasData = shared, true, true
+		n.release("v2")
+		n.wait(10 * time.Second)
+		require.Equal(t, []string{"a"}, n.history.Held, "the other pod has never left the good revision")
+		n.start(n.b, "v2", inputs("v2", "1"))
+		n.crash(3)
+		require.Equal(t, want, n.history.Held)
+	}
+}

@@ -47,6 +47,7 @@ func (r *reconciler) judgeInput() revision.Input {
 		Pods:       r.podsToJudge(),
 		Retain:     r.current.id,
 		OnFailure:  r.onFailure(),
+		SharesData: !r.ownClaims,
 		Neighbours: r.in.Neighbours,
 		Now:        r.in.Now,
 	}

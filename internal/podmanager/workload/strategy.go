@@ -30,6 +30,8 @@ type strategy struct {
 	paused, onDelete, recreate bool
 	// ordered pods start and stop one after another.
 	ordered bool
+	// ownClaims means that each pod has claims of its own.
+	ownClaims bool
 	// deadline is how long a rollout may go without progress before the status reports that, zero for no limit.
 	deadline time.Duration
 	// nodeMismatch is why a DaemonSet has no pod on this node.
@@ -87,6 +89,7 @@ func statefulSetStrategy(statefulSet *appsv1.StatefulSet) strategy {
 	s := defaultStrategy(&spec.Template, apps.CountOrDefault(spec.Replicas), spec.MinReadySeconds)
 	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType
 	s.ordered = spec.PodManagementPolicy != appsv1.ParallelPodManagement
+	s.ownClaims = len(spec.VolumeClaimTemplates) > 0
 	if spec.Ordinals != nil {
 		s.firstOrdinal = int(spec.Ordinals.Start)
 	}
