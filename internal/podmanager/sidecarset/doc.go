@@ -93,5 +93,7 @@
 //
 // When package revision chooses the good revision, a pod that does not serve gets it by an ordinary update (rollback.go).
 // Only a failed hot upgrade goes back by itself, because that must take seconds. All of the set's containers in that pod
-// then go back, and the revision fails unless another pod of the group has completed the upgrade.
+// then go back, and the revision fails unless another pod of the group has completed the upgrade or made it good.
+//
+// Configuration that comes with a release of a workload reaches a pod, and leaves it, together with that release (release.go).
 package sidecarset
