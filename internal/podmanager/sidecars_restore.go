@@ -59,12 +59,20 @@ func (s *sidecars) failureOfConfiguration(instance *podInstance) *revision.Failu
 	_, lost := history.LastGood().Sets.Changes(names) // it may have been merged into the one that has failed
 	for _, name := range names {
 		group := s.group(name, sidecarset.GroupOf(instance.desired))
-		if s.histories[name].RestoresConfiguration(group) && (history.CameWith(group.ConfiguredAt) || len(lost) > 0) {
+		sameRelease := history.CameWith(group.ConfiguredAt) || len(lost) > 0
+		if sameRelease && s.histories[name].RestoresConfiguration(group) && s.hasTodaysValues(name, group, instance.desired) {
 			cause := "was released with new configuration of SidecarSet " + name + ", which has failed"
 			return revision.NewFailure(instance.key.Name, revision.Container{}, cause)
 		}
 	}
 	return nil
+}
+
+// hasTodaysValues is false between an edit of a set's values, which ends its failure, and the set's next decision. Workloads
+// are decided first.
+func (s *sidecars) hasTodaysValues(name string, group *revision.History, desired *corev1.Pod) bool {
+	latest, _ := s.histories[name].Latest()
+	return !group.Desired.Values.ValuesDiffer(s.node.valuesOf(sidecarset.OnlySidecars(latest.Set, desired)))
 }
 
 // requiredSets returns the sets that some workload can return to. They are kept after their deletion.

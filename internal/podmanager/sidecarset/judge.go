@@ -89,7 +89,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 	h = h.Declare(in.Desired, d.Now)
 	for i, p := range members {
 		if d.History.progress(p.Release, &h, p.Pod.Name) == revision.Pending {
-			in.Pods[i].Reached = false
+			in.Pods[i].Reached, in.Pods[i].Failure = false, nil // what the pod does says nothing about a revision that waits
 		}
 		if d.hasFailedRelease(p, &h) {
 			in.Pods[i].ReadySince = pod.Timestamp{}

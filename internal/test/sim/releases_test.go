@@ -44,6 +44,7 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
 	}
 	runSeeds(t, defaultSeeds/8, with)
+	runSeed(t, t.Name(), 4, with)  // the restored application exits after a reboot, and is then reverted
 	runSeed(t, t.Name(), 43, with) // the clock is set back between the release and its correction
 	runSeed(t, t.Name(), 50, with) // the restored application is ready before its sidecar has gone back
 }
