@@ -134,6 +134,7 @@ func (n *node) restart() {
 	synctest.Wait()
 	n.stop()
 	n.start()
+	synctest.Wait() // a first cleanup that races with the registration would only be repeated after its back-off
 }
 
 func (n *node) reboot() {
