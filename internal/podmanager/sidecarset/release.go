@@ -39,8 +39,8 @@ func (h History) reconfigures(group *revision.History, other revision.Revision) 
 			return true
 		}
 	}
-	at := h.index(other.Template)
-	return at >= 0 && configurationHash(h[at].Set) != configurationHash(h[len(h)-1].Set)
+	at, latest := h.index(other.Template), len(h)-1
+	return at >= 0 && at != latest && configurationHash(h[at].Set) != configurationHash(h[latest].Set)
 }
 
 // configurationHash covers what a set injects, except its images.

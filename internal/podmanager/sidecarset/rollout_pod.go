@@ -60,11 +60,12 @@ func newRolloutPod(p *PodState) RolloutPod {
 func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 	// The report says nothing about a step that has just been decided.
 	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
+	waits := d.awaitsRelease(p)
 
 	out := newRolloutPod(p)
-	out.Updated = d.isUpdated(p, inj) && !d.awaitsRelease(p)
+	out.Updated = !waits && d.isUpdated(p, inj)
 	out.RolledBack = d.targetWasRolledBack(p, inj) || d.failureState(p) == StateRolledBack
-	out.Updatable = reportIsCurrent && d.acceptsRevision(p, inj)
+	out.Updatable = !waits && reportIsCurrent && d.acceptsRevision(p, inj)
 
 	serves := p.Ready && p.Phase == corev1.PodRunning
 	settled := reportIsCurrent && d.runsCurrentSpec(p, inj) && !hotUpgrading(inj)
@@ -79,9 +80,9 @@ func (d *decider) isUpdated(p *PodState, inj pod.Injection) bool {
 	return d.isNewest(p, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
-// acceptsRevision reports whether nothing keeps a pod from getting the latest revision now.
+// acceptsRevision reports whether nothing in a pod keeps it from getting the latest revision now.
 func (d *decider) acceptsRevision(p *PodState, inj pod.Injection) bool {
-	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 || d.awaitsRelease(p) {
+	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 {
 		return false
 	}
 	return !mustFinishHotUpgrade(p, inj) && d.preGateOpen(p)
