@@ -103,7 +103,9 @@ func TestProbation(t *testing.T) {
 func TestDataComesFirst(t *testing.T) {
 	migrate := func(n *fakeNode) { n.wait(10 * time.Second); n.crash(3) }
 	addInit := func(n *fakeNode, completed bool) {
-		n.a.Containers = append(n.a.Containers, revision.Container{Name: "init", Start: revision.Start{SpecHash: "new"}, Init: true, MayHaveCompleted: completed})
+		n.a.Containers = append(n.a.Containers, revision.Container{
+			Name: "init", Start: revision.Start{SpecHash: "new"}, Init: true, MayHaveCompleted: completed,
+		})
 	}
 	releaseCases{
 		"short runs":                       {rolledBack, func(n *fakeNode) { n.wait(9 * time.Second); n.crash(3) }},

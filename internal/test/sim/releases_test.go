@@ -21,11 +21,7 @@ func TestReleases(t *testing.T) {
 // TestReleasesThatChangeSidecarSets also adds, deletes and renames a SidecarSet with each release.
 func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	with := func(w *simulation, seed uint64) {
-		withReleases(t)(w, seed)
-		app := &w.releases.app
-		if app.kind == coldSidecar {
-			app.kind = surgeDeployment
-		}
+		app := releaseWorkload(t, w, seed)
 		app.forcesRollback, app.changesSets = app.hasData(), true
 	}
 	runSeeds(t, defaultSeeds/4, with)
@@ -35,11 +31,7 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
 func TestReleasesThatConfigureSidecar(t *testing.T) {
 	with := func(w *simulation, seed uint64) {
-		withReleases(t)(w, seed)
-		app := &w.releases.app
-		if app.kind == coldSidecar {
-			app.kind = surgeDeployment
-		}
+		app := releaseWorkload(t, w, seed)
 		app.injectsProxy, app.reader = true, otherContainer
 		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
 	}
@@ -47,6 +39,17 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 	runSeed(t, t.Name(), 4, with)  // the restored application exits after a reboot, and is then reverted
 	runSeed(t, t.Name(), 43, with) // the clock is set back between the release and its correction
 	runSeed(t, t.Name(), 50, with) // the restored application is ready before its sidecar has gone back
+}
+
+// releaseWorkload sets up releases whose new builds are the workload's own, and returns the application for further settings.
+func releaseWorkload(t *testing.T, w *simulation, seed uint64) *application {
+	t.Helper()
+	withReleases(t)(w, seed)
+	app := &w.releases.app
+	if app.kind == coldSidecar {
+		app.kind = surgeDeployment
+	}
+	return app
 }
 
 func withReleases(t *testing.T) func(*simulation, uint64) {
