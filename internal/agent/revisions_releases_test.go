@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -251,4 +253,63 @@ func TestSetThatWorksElsewhereTakesDownOnePod(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSidecarFixDoesNotWaitForStuckRelease(t *testing.T) {
+	const spec = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"
+	var upstream atomic.Value
+	programs := map[string]fakecri.Program{"proxy:1": serveIf(func(p *fakecri.Process) bool { return p.Env["VALUE"] == upstream.Load() })}
+	for name, fixIsInRelease := range map[string]bool{"with the release": true, "later": false} {
+		t.Run(name, func(t *testing.T) {
+			upstream.Store("old")
+			withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+				configure := func(value string) {
+					r.setSidecarSet("proxy", fmt.Sprintf(spec, value), "nodelet.dev/update-scope: Container")
+				}
+				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+				configure("old")
+				r.applyFor(15 * time.Minute)
+				r.setEnvFrom("missing")
+				if fixIsInRelease {
+					configure("new")
+				}
+				r.apply()
+				upstream.Store("new")
+				r.reboot()
+				require.Equal(r, fixIsInRelease, r.ready("web-0"))
+
+				configure("new")
+				r.applyFor(time.Minute)
+				require.True(r, r.ready("web-0"))
+				r.reboot()
+				require.True(r, r.ready("web-0"), "after a reboot")
+			})
+		})
+	}
+}
+
+func TestOldPodKeepsSidecarValuesThatAnotherPodHasReplaced(t *testing.T) {
+	var values sync.Map // by pod name
+	programs := map[string]fakecri.Program{
+		"proxy:1": serveIf(func(p *fakecri.Process) bool { values.Store(p.Pod, p.Env["VALUE"]); return true }),
+	}
+	withRolloutsOf(t, 2, programs, func(r *rolloutFixture) {
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		r.web.Spec.MinReadySeconds = 100
+		r.setMaxUnavailable(1)
+		r.web.Spec.Strategy.RollingUpdate.MaxSurge = new(intstr.FromInt32(0))
+		r.setConfig("env", "v1")
+		r.setSidecarSet("proxy", selectsWeb+"containers: [{name: proxy, image: 'proxy:1', envFrom: [{configMapRef: {name: env}}]}]")
+		r.applyFor(15 * time.Minute)
+		r.setConfig("env", "v2")
+		r.mainContainer().Image, r.mainContainer().Args = "app:2", []string{"2"}
+		r.apply()
+		r.reboot()
+		var pairs []string
+		for _, name := range []string{"web-0", "web-1"} {
+			value, _ := values.Load(name)
+			pairs = append(pairs, fmt.Sprint(r.images(name), " ", value))
+		}
+		require.ElementsMatch(r, []string{"main=app:1 proxy=proxy:1 v1", "main=app:2 proxy=proxy:1 v2"}, pairs)
+	})
 }

@@ -22,6 +22,8 @@ type History struct {
 	ReleasedAt pod.Timestamp `json:"releasedAt,omitzero"`
 	// ConfiguredAt is the last edit of more than an image or a Secret.
 	ConfiguredAt pod.Timestamp `json:"configuredAt,omitzero"`
+	// Urgent means that the configuration of a SidecarSet waits for no release, because the good one has kept all pods down.
+	Urgent bool `json:"urgent,omitempty"`
 	// Withheld means that the desired revision has reached no pod, so that no volume shows its values.
 	Withheld bool `json:"withheld,omitempty"`
 	// Good ends with the last good revision. Earlier ones stay during its probation, and while a pod has their template.
@@ -228,7 +230,7 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	// Another application may share a ConfigMap, so only the keys that the revision reads count.
 	before, after := h.Desired.Values, desired.Values
 	if h.Desired.Template != "" && (before.ValuesHash != after.ValuesHash || h.Desired.Configuration != desired.Configuration) {
-		out.ConfiguredAt = now
+		out.ConfiguredAt, out.Urgent = now, false
 	}
 	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
 	if h.Desired.Template == desired.Template && sameValues || h.Desired.Template == "" {

@@ -15,6 +15,9 @@ type Input struct {
 	Pods    []Pod
 	// Retain is a template whose revision must be kept although no pod has it, or "".
 	Retain string
+	// Partial means that some pods must not get the desired revision yet. It does not become good until then, because they
+	// start from the last good one.
+	Partial bool
 
 	// OnFailure is the value of [apps.OnFailureAnnotation], or "".
 	OnFailure string

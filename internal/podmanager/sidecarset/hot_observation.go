@@ -60,7 +60,7 @@ func (s *podStep) observeHandover(h *hotSidecar, o observation) (facts handoverF
 	facts.newCrashed = interrupted && newSlot.Crashed
 
 	if probe == pod.Failed {
-		startingUp := interrupted && !s.elapsed(newSlot.Started, max(startupAllowance, s.options.MinReady))
+		startingUp := interrupted && !s.decider.elapsed(newSlot.Started, max(startupAllowance, s.options.MinReady))
 		facts.newFailedProbe = !startingUp
 	}
 

@@ -87,8 +87,10 @@ func (d *decider) judgeGroup(members []*PodState) revision.Verdict {
 		h = d.firstHistory(members, in.Pods)
 	}
 	h = h.Declare(in.Desired, d.Now)
+	h.Urgent = h.Urgent || d.isUrgent(members, &h)
 	for i, p := range members {
-		if d.History.progress(p.Release, &h, p.Pod.Name) == revision.Pending {
+		if d.awaitsRelease(p, &h) {
+			in.Partial = true
 			in.Pods[i].Reached, in.Pods[i].Failure = false, nil // what the pod does says nothing about a revision that waits
 		}
 		if d.hasFailedRelease(p, &h) {

@@ -297,15 +297,15 @@ func (s *podStep) deadlinePassed(start pod.Timestamp) bool {
 	if !sandbox.IsZero() && (start.BootID != sandbox.BootID || start.Before(sandbox)) {
 		start = sandbox
 	}
-	return s.elapsed(start, s.options.Deadline)
+	return s.decider.elapsed(start, s.options.Deadline)
 }
 
 // elapsed reports whether age has passed, and otherwise schedules a decision for that time.
-func (s *podStep) elapsed(since pod.Timestamp, age time.Duration) bool {
-	if since.Since(s.decider.Now) >= age {
+func (d *decider) elapsed(since pod.Timestamp, age time.Duration) bool {
+	if since.Since(d.Now) >= age {
 		return true
 	}
-	s.decider.out.WakeAt = pod.Earliest(s.decider.out.WakeAt, since.Add(age))
+	d.out.WakeAt = pod.Earliest(d.out.WakeAt, since.Add(age))
 	return false
 }
 

@@ -3,15 +3,18 @@ package sidecarset
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
 // need show a mismatch. While a release of the workload is in progress or has failed, new configuration therefore stays out of
 // the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
-// configuration that is edited after the failure. If the configuration fails instead, the workload goes back with it.
+// configuration that is edited after the failure, or whose predecessor keeps all pods down. If the configuration fails instead,
+// the workload goes back with it.
 
 // Release is an unfinished or failed release of a workload, for a pod that starts from the good revision instead.
 type Release struct {
@@ -24,7 +27,7 @@ func (r *Release) failed() bool { return r.History.Published() != nil }
 // progress returns Pending if the latest revision of a group waits for a release, which may be nil.
 func (h History) progress(release *Release, group *revision.History, podName string) revision.Progress {
 	switch {
-	case release == nil, release.History.FailedBefore(group.ConfiguredAt):
+	case release == nil, group.Urgent, release.History.FailedBefore(group.ConfiguredAt):
 	case group.Choose(podName, revision.Pending) == revision.UseDesired: // the pod has no other revision to start from
 	case h.reconfigures(group, group.LastGood()):
 		return revision.Pending
@@ -70,23 +73,32 @@ func (h History) RestoresConfiguration(group *revision.History) bool {
 	return group.Published() != nil && len(group.Held) == 0 && h.reconfigures(group, group.LastGood())
 }
 
-// awaitsRelease reports whether the rollout must leave a pod as it is, because the pod has yet to get its workload's release.
-// That lasts even after other pods have made the new configuration good.
-func (d *decider) awaitsRelease(p *PodState) bool {
-	if p.Release == nil {
+// awaitsRelease reports whether a pod must not get the latest revision, because it has yet to get its workload's release.
+func (d *decider) awaitsRelease(p *PodState, group *revision.History) bool {
+	return d.History.progress(p.Release, group, p.Pod.Name) == revision.Pending
+}
+
+// isUrgent reports whether no pod of a group serves, and the sidecars that wait for a release are to blame.
+func (d *decider) isUrgent(members []*PodState, group *revision.History) bool {
+	if slices.ContainsFunc(members, func(p *PodState) bool { return p.Ready }) {
 		return false
 	}
-	group := d.out.Groups.historyFor(p.Pod)
-	if p.Release.History.Failure != nil {
-		return d.History.progress(p.Release, &group, p.Pod.Name) == revision.Pending
-	}
-	running := revision.FromRunning(d.podToJudge(p))
-	return d.History.reconfigures(&group, running.LastGood())
+	return slices.ContainsFunc(members, func(p *PodState) bool {
+		return p.isObservable() && d.awaitsRelease(p, group) && d.sidecarsKeepDown(p)
+	})
+}
+
+// sidecarsKeepDown reports whether a container of the set crashes or hangs, while nothing that it may need is starting.
+func (d *decider) sidecarsKeepDown(p *PodState) bool {
+	fails := slices.ContainsFunc(d.Revisions.Describe(*p.Injection, p.Describe), func(c revision.Container) bool {
+		hangs := c.Started && !c.Ready && d.elapsed(pod.FromWallTime(p.Since, d.Now), d.options.Deadline)
+		return hangs || c.CrashLoops() && c.SiblingStartingSince.IsZero()
+	})
+	return fails && (d.Neighbours == nil || d.Neighbours.Starting(pod.Timestamp{}) == "")
 }
 
 // hasFailedRelease reports whether a pod still has the configuration of a release that has failed. Its readiness then
 // neither proves that configuration nor keeps it from going back.
 func (d *decider) hasFailedRelease(p *PodState, group *revision.History) bool {
-	waits := d.History.progress(p.Release, group, p.Pod.Name) == revision.Pending
-	return waits && p.Release.failed() && !group.Proves(new(d.podToJudge(p)))
+	return d.awaitsRelease(p, group) && p.Release.failed() && !group.Proves(new(d.podToJudge(p)))
 }

@@ -53,7 +53,7 @@ func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 	}
 	// A hot upgrade to the good revision can fail too, and is then not repeated at once.
 	failedBefore := inj.RolledBackRevision.Equal(good) || inj.Failed && !d.isReached(s.pod, inj.Revision)
-	return !failedBefore || s.elapsed(inj.AssignedAt, s.options.Deadline)
+	return !failedBefore || s.decider.elapsed(inj.AssignedAt, s.options.Deadline)
 }
 
 func (s *podStep) lastGoodRevision() pod.SidecarRevision {

@@ -60,7 +60,7 @@ func newRolloutPod(p *PodState) RolloutPod {
 func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 	// The report says nothing about a step that has just been decided.
 	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
-	waits := d.awaitsRelease(p)
+	waits := d.awaitsRelease(p, new(d.out.Groups.historyFor(p.Pod)))
 
 	out := newRolloutPod(p)
 	out.Updated = !waits && d.isUpdated(p, inj)
