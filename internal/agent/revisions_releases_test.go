@@ -276,6 +276,7 @@ func TestSidecarFixDoesNotWaitForStuckRelease(t *testing.T) {
 				r.apply()
 				upstream.Store("new")
 				r.reboot()
+				r.advance(time.Minute)
 				require.Equal(r, fixIsInRelease, r.ready("web-0"))
 
 				configure("new")

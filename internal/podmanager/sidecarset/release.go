@@ -78,13 +78,14 @@ func (d *decider) awaitsRelease(p *PodState, group *revision.History) bool {
 	return d.History.progress(p.Release, group, p.Pod.Name) == revision.Pending
 }
 
-// isUrgent reports whether no pod of a group serves, and the sidecars that wait for a release are to blame.
+// isUrgent reports whether no pod of a group serves, and the good revision of the set is to blame.
 func (d *decider) isUrgent(members []*PodState, group *revision.History) bool {
 	if slices.ContainsFunc(members, func(p *PodState) bool { return p.Ready }) {
 		return false
 	}
 	return slices.ContainsFunc(members, func(p *PodState) bool {
-		return p.isObservable() && d.awaitsRelease(p, group) && d.sidecarsKeepDown(p)
+		waitsForStuckRelease := d.awaitsRelease(p, group) && !p.Release.failed()
+		return waitsForStuckRelease && p.isObservable() && group.Proves(new(d.podToJudge(p))) && d.sidecarsKeepDown(p)
 	})
 }
 
@@ -92,7 +93,7 @@ func (d *decider) isUrgent(members []*PodState, group *revision.History) bool {
 func (d *decider) sidecarsKeepDown(p *PodState) bool {
 	fails := slices.ContainsFunc(d.Revisions.Describe(*p.Injection, p.Describe), func(c revision.Container) bool {
 		hangs := c.Started && !c.Ready && d.elapsed(pod.FromWallTime(p.Since, d.Now), d.options.Deadline)
-		return hangs || c.CrashLoops() && c.SiblingStartingSince.IsZero()
+		return (hangs || c.CrashLoops()) && c.SiblingStartingSince.IsZero()
 	})
 	return fails && (d.Neighbours == nil || d.Neighbours.Starting(pod.Timestamp{}) == "")
 }
