@@ -56,7 +56,7 @@ func (j *judge) promote(p *Pod) {
 	}
 	j.Probation = probation{}
 	if p.Reached {
-		j.Failure = nil
+		j.Failure, j.Urgent = nil, false
 		j.Evidence.reset()
 	}
 }

@@ -44,9 +44,10 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 // addVerification adds to a pod's rollout state what is known about its revisions and its workload.
 func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
-	out.CurrentVerified = p.Injection == nil || d.isVerified(p.Injection.Revision)
+	group := d.out.Groups.historyFor(p.Pod)
+	out.CurrentVerified = p.Injection == nil || d.isVerified(p.Injection.Revision) && !group.Urgent
 	out.TargetVerified = d.isVerified(target)
-	if group := d.out.Groups.historyFor(p.Pod); group.Failure != nil || d.out.Groups.progress(&group, d.latest.Name) != revision.Reached {
+	if group.Failure != nil || d.out.Groups.progress(&group, d.latest.Name) != revision.Reached {
 		out.Updatable = false
 	}
 	if d.Spare == nil || !out.Updatable || out.Updated {

@@ -84,8 +84,10 @@ func (d *decider) isUrgent(members []*PodState, group *revision.History) bool {
 		return false
 	}
 	return slices.ContainsFunc(members, func(p *PodState) bool {
-		waitsForStuckRelease := d.awaitsRelease(p, group) && !p.Release.failed()
-		return waitsForStuckRelease && p.isObservable() && group.Proves(new(d.podToJudge(p))) && d.sidecarsKeepDown(p)
+		if !d.awaitsRelease(p, group) || p.Release.failed() && group.Retries == 0 { // configuration of a failed release needs its turn
+			return false
+		}
+		return p.isObservable() && group.Proves(new(d.podToJudge(p))) && d.sidecarsKeepDown(p)
 	})
 }
 
