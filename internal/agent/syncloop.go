@@ -168,11 +168,6 @@ func (l *syncLoop) publishSources() {
 	v := &cache.Sources{Synced: map[string]bool{}, Rejections: map[string][]string{}, RuntimeListed: runtimeListed}
 	for _, set := range sets {
 		v.Synced[set.Source], v.Rejections[set.Source] = true, l.manager.RejectedSidecarSets(set)
-		for _, p := range set.Problems {
-			if p.Reason == checkpoint.ReasonImmutable {
-				v.Rejections[set.Source] = append(v.Rejections[set.Source], p.Message)
-			}
-		}
 	}
 	for _, s := range l.health.Sources {
 		if _, synced := v.Synced[s.Name]; !synced {

@@ -213,6 +213,7 @@ func (d *decoder) report(h header, found []Error) bool {
 	}
 	for _, e := range found {
 		e.Kind, e.Namespace, e.Name = h.kind, h.namespace, h.name
+		_, e.IsPreHook = PreHookOf(map[string]string{helmHookAnnotation: h.helmHook})
 		d.fail(e)
 	}
 	return len(found) > 0

@@ -1,6 +1,7 @@
 package apis
 
 import (
+	"strconv"
 	"strings"
 )
 
@@ -40,6 +41,25 @@ func IsInstallHook(annotations map[string]string) bool {
 func IsInstalled(annotations map[string]string) bool {
 	install, _ := helmHookEvents(annotations[helmHookAnnotation])
 	return install
+}
+
+// PreHook says when Helm runs a hook before it applies the other objects of a chart.
+type PreHook struct {
+	Install, Upgrade bool
+	// Weight orders the hooks, lowest first.
+	Weight int
+}
+
+// PreHookOf returns the events of a pre-install or pre-upgrade hook. isHook is false for any other object.
+func PreHookOf(annotations map[string]string) (hook PreHook, isHook bool) {
+	for event := range strings.SplitSeq(strings.ToLower(annotations[helmHookAnnotation]), ",") {
+		hook.Install = hook.Install || strings.TrimSpace(event) == "pre-install"
+		hook.Upgrade = hook.Upgrade || strings.TrimSpace(event) == "pre-upgrade"
+	}
+	if weight := annotations["helm.sh/hook-weight"]; weight != "" {
+		hook.Weight, _ = strconv.Atoi(weight) // Helm takes a malformed weight as 0 too
+	}
+	return hook, hook.Install || hook.Upgrade
 }
 
 // SurvivesUpgrade reports whether an object stays when the next version of its chart omits it. Charts render a generated

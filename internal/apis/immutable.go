@@ -44,6 +44,19 @@ func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	return errs
 }
 
+// HasImmutableFields reports whether [ValidateUpdate] can refuse a change of an object.
+func HasImmutableFields(o runtime.Object) bool {
+	switch o := o.(type) {
+	case *corev1.ConfigMap:
+		return isSet(o.Immutable)
+	case *corev1.Secret:
+		return isSet(o.Immutable)
+	case *appsv1.StatefulSet:
+		return true
+	}
+	return false
+}
+
 // validateClaimTemplateUpdate is more lenient than Kubernetes, which forbids any change. Only its name selects the
 // directory of a claim, so a new size or class, or an additional template, leaves the data where it is.
 func validateClaimTemplateUpdate(before, after *appsv1.StatefulSet) field.ErrorList {

@@ -23,7 +23,7 @@ type chunk struct {
 // split splits a file at the document markers "---" and "...", which YAML reserves in the first column even inside
 // quotes. Consecutive JSON values need no marker.
 func split(data []byte) iter.Seq[chunk] {
-	data = toUTF8(data)
+	data = withoutHelmPreamble(toUTF8(data))
 	return func(yield func(chunk) bool) {
 		start, startLine, line := 0, 1, 0
 		hasContent := false // the chunk has more than comments and directives
@@ -60,6 +60,17 @@ func split(data []byte) iter.Seq[chunk] {
 		}
 		flush(len(data))
 	}
+}
+
+// helmPreamble is what Helm 4.2.1 and later print before the documents of a chart from a registry.
+var helmPreamble = regexp.MustCompile(`^Pulled: \S+\r?\nDigest: sha256:[0-9a-f]{64}\r?\n`)
+
+// withoutHelmPreamble replaces the preamble with empty lines, so that errors keep their line numbers.
+func withoutHelmPreamble(data []byte) []byte {
+	if preamble := helmPreamble.Find(data); preamble != nil {
+		return append([]byte("\n\n"), data[len(preamble):]...)
+	}
+	return data
 }
 
 func isMarker(line []byte, marker string) bool {

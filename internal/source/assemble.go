@@ -36,6 +36,8 @@ func newSetBuilder() setBuilder {
 
 // buildSet returns the whole set. It visits only the objects that changed, and those that depend on other files.
 func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
+	h.keepDeparted()
+	h.pruneVanished()
 	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
 		if s.Problems = append(s.Problems, h.withProblems[name].problems...); h.withProblems[name].incomplete {

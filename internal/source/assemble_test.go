@@ -35,6 +35,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 				h.replace(name, parse(objects.FileSource, name, []byte(text)))
 			}
 		}
+		h.keepDeparted()
 		fresh := newLastGoodStore(objects.FileSource, nil)
 		fresh.owner, fresh.budget.checkpointed = maps.Clone(h.owner), maps.Clone(h.budget.admitted) // the only state that depends on earlier updates
 		for name, o := range h.origins {

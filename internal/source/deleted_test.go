@@ -25,7 +25,7 @@ func TestCLIDeletionSkipsRemovalDelay(t *testing.T) {
 			require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled }, testTimeout, minScanInterval)
 			require.NoError(t, os.Rename(path, atomicfile.DeletedName(path)))
 			if tt.byCLI {
-				s.recordDeletion(atomicfile.DeletedName(path))
+				s.recordCommand(atomicfile.DeletedName(path))
 			}
 			if tt.unread {
 				write(t, filepath.Join(dir, "b"), manifest("p", "i")) // a file without a manifest extension is read after a delay

@@ -38,6 +38,6 @@ func TestInvalidEndpointsKeepLastGoodVersion(t *testing.T) {
 		require.NotEmpty(t, s.Problems, c.field)
 		require.Equal(t, c.field, s.Problems[0].Field)
 		require.True(t, s.Problems[0].KeptLastGood, c.field)
-		require.Equal(t, 1, len(objects.OfType[*corev1.Endpoints](s.Objects))+len(objects.OfType[*discoveryv1.EndpointSlice](s.Objects)))
+		require.Equal(t, 2, len(objects.OfType[*corev1.Endpoints](s.Objects))+len(objects.OfType[*discoveryv1.EndpointSlice](s.Objects)))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
@@ -21,6 +22,9 @@ type File struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
+	// ReturnsChanged, if set, reports whether a workload has run with another template before its manifest vanished. Its
+	// return is then an upgrade for Helm's hooks.
+	ReturnsChanged func(apps.Object) bool
 
 	problems
 	rescans latestValue[time.Duration]
@@ -31,7 +35,7 @@ type File struct {
 	parse      func(source, origin string, data []byte) parsedManifest
 }
 
-// A file that is renamed into place is read at once. Only files that are being written or have disappeared are delayed.
+// A file that is renamed into place is read at once. Only files that are being written or remove objects are delayed.
 const (
 	defaultScanPeriod = 20 * time.Second
 	pollPeriod        = time.Second // while inotify is unavailable
@@ -43,8 +47,8 @@ const (
 	quietPeriod = 50 * time.Millisecond
 	// writerTimeout is how long to wait for an idle writer to close the file.
 	writerTimeout = 2 * time.Second
-	// removalDelay is how long a file must be missing before its objects are removed. Editors move the old version away
-	// before they write the new one.
+	// removalDelay is how long a file must be missing, or lack some objects, before they are removed. Editors move the old
+	// version away before they write the new one, and an object may be on its way to another file.
 	removalDelay = 150 * time.Millisecond
 	// parseWait is how long a scan waits for one file's parser before it continues with other files.
 	parseWait = 100 * time.Millisecond
@@ -53,7 +57,7 @@ const (
 	// maxParsers limits concurrent parsers, to bound their memory.
 	maxParsers = 4
 	// mtimeGranularity exceeds the granularity of file timestamps. A file that was modified this recently is read again, because a
-	// second write might not change its mtime.
+	// second write might not change them.
 	mtimeGranularity = 25 * time.Millisecond
 )
 
@@ -68,7 +72,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.period, s.lastGood.podAPIAccess = f.ScanPeriod, f.PodAPIAccess
+	s.period, s.lastGood.podAPIAccess, s.lastGood.returnsChanged = f.ScanPeriod, f.PodAPIAccess, f.ReturnsChanged
 	if f.parse != nil {
 		s.parse = f.parse
 	}
@@ -103,7 +107,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			delivery.sent()
 			continue
 		case event, ok := <-w.event:
-			s.recordDeletion(event.Name)
+			s.recordCommand(event.Name)
 			if w.relevant(event, ok) {
 				s.recordChange(event.Name)
 				scheduleScan()

@@ -156,16 +156,16 @@ func TestLastGoodStays(t *testing.T) {
 	waitForUpdate(t, out, "a=one b=one")
 
 	write(t, file, manifest("a", "two")+"---\n"+strings.Replace(manifest("b", "two"), "spec:", "spec:\n  schedulingGates: [{name: wait}]", 1))
-	s := waitForUpdate(t, out, "a=two b=one !Unsupported(kept)")
-	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force`, s.Problems[0].Message)
+	s := waitForUpdate(t, out, "a=one b=one !Unsupported(kept)")
+	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force for the whole manifest, including Pod default/a`, s.Problems[0].Message)
 	require.Empty(t, s.IncompleteOrigins, "all objects in the file were identified")
 
 	write(t, file, manifest("a", "three")+"---\n{broken")
-	s = waitForUpdate(t, out, "a=three b=one !Syntax(kept)")
+	s = waitForUpdate(t, out, "a=one b=one !Syntax(kept)")
 	require.Equal(t, []string{file}, s.IncompleteOrigins)
 
 	write(t, file, "")
-	waitForUpdate(t, out, "a=three b=one !Empty(kept)")
+	waitForUpdate(t, out, "a=one b=one !Empty(kept)")
 
 	write(t, file, manifest("a", "four"))
 	waitForUpdate(t, out, "a=four")
@@ -185,7 +185,7 @@ func TestOtherKinds(t *testing.T) {
 	require.True(t, s.Problems[0].IsInformational())
 	require.Empty(t, s.IncompleteOrigins)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))
-	waitForUpdate(t, out, "a=i !Kind")
+	waitForUpdate(t, out, "a=i !Kind(kept)")
 }
 
 // TestSlowFile checks that a file that is slow to parse keeps its pods and delays no other file. Files that disappear

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
@@ -24,6 +25,13 @@ func (it item) isUpgradeHook() bool {
 func (it item) isInstallHook() bool {
 	o, ok := it.value.(objects.Object)
 	return ok && apis.IsInstallHook(o.GetAnnotations())
+}
+
+func (it item) isPreHook() (is bool) {
+	if o, ok := it.value.(objects.Object); ok {
+		_, is = apis.PreHookOf(o.GetAnnotations())
+	}
+	return is
 }
 
 // AppSuffix is the file name suffix of a manifest installed with `nodelet apply --name`. No other applied file gets
@@ -50,17 +58,23 @@ func (o *origin) pinInstallHooks(name string, next map[id]item) (infos []objects
 
 // activeUpgradeHooks returns the upgrade-only hooks that must be applied. A hook that was delivered once is stored
 // like any object, so the decision survives a restart without extra state.
-func (o *origin) activeUpgradeHooks(content *parsedManifest) []item {
+func (h *lastGoodStore) activeUpgradeHooks(content *parsedManifest) []item {
 	if len(content.upgradeHooks) == 0 {
 		return nil
 	}
-	upgraded := slices.ContainsFunc(content.items, func(it item) bool {
-		old, exists := o.items[it.id]
-		return exists && !apiequality.Semantic.DeepEqual(podTemplate(old.value), podTemplate(it.value))
-	})
+	upgraded := slices.ContainsFunc(content.items, h.isUpgraded)
 	return slices.DeleteFunc(slices.Clone(content.upgradeHooks), func(hook item) bool {
-		return !upgraded && !o.items[hook.id].isUpgradeHook()
+		return !upgraded && !item{value: h.lastGood(hook.id)}.isUpgradeHook()
 	})
+}
+
+// isUpgraded reports whether an object has another pod template than before.
+func (h *lastGoodStore) isUpgraded(it item) bool {
+	if before := h.lastGood(it.id); before != nil {
+		return !apiequality.Semantic.DeepEqual(podTemplate(before), podTemplate(it.value))
+	}
+	o, isObject := it.value.(apps.Object)
+	return isObject && apis.TemplateOf(o) != nil && h.returnsChanged != nil && h.returnsChanged(o)
 }
 
 // podTemplate returns the template of a workload, the spec of a pod, or nil.

@@ -2,11 +2,13 @@ package source
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
@@ -42,5 +44,31 @@ func TestInstallHookKeepsFirstVersion(t *testing.T) {
 			s = loadManifest(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
 			require.Equal(t, want, objects.OfType[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
 		}
+	}
+}
+
+func migration(events, image string) string {
+	return document("batch/v1", "Job", "migrate, annotations: {helm.sh/hook: '"+events+"'}", strings.Replace(jobTemplate, "IMAGE", image, 1))
+}
+
+func TestInvalidHookStopsUpgrade(t *testing.T) {
+	for _, hook := range []string{migration("pre-upgrade", "''"), migration("pre-install,pre-upgrade", "a, imaeg: a")} {
+		h := newLastGoodStore(objects.FileSource, nil)
+		require.Len(t, loadManifest(h, "/m", deployment("web", 1, "a:1")+hook).Workloads, 1, "a first install is not held")
+		s := loadManifest(h, "/m", deployment("web", 1, "a:2")+hook)
+		require.Equal(t, "a:1", podTemplate(s.Workloads[0]).Spec.Containers[0].Image)
+	}
+}
+
+func TestUpgradeHookRunsWhenFileIsRenamedOrComesBack(t *testing.T) {
+	chart := func(image string) string { return deployment("web", 1, image) + migration("pre-upgrade", "a") }
+	h := newLastGoodStore(objects.FileSource, nil)
+	loadManifest(h, "/m", chart("a:1"))
+	require.Equal(t, []string{"web", "migrate"}, names(loadManifest(h, "/renamed", chart("a:2")).Workloads))
+
+	for changed, want := range map[bool][]string{false: {"web"}, true: {"web", "migrate"}} {
+		h = newLastGoodStore(objects.FileSource, nil)
+		h.returnsChanged = func(apps.Object) bool { return changed }
+		require.Equal(t, want, names(loadManifest(h, "/m", chart("a:2")).Workloads))
 	}
 }

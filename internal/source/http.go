@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
@@ -33,6 +34,8 @@ type HTTP struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
+	// ReturnsChanged is as in [File].
+	ReturnsChanged func(apps.Object) bool
 
 	problems
 	settings latestValue[fetchSettings]
@@ -60,13 +63,8 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		url: h.URL, origin: printable.URL(h.URL), header: h.Header,
 		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
 	}
-	f.client.CheckRedirect, f.lastGood.podAPIAccess = f.redirect, h.PodAPIAccess
+	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.returnsChanged = f.redirect, h.PodAPIAccess, h.ReturnsChanged
 	defer f.client.CloseIdleConnections()
-	for name := range h.LastGood {
-		if name != f.origin {
-			f.lastGood.forget(name) // a previously configured URL
-		}
-	}
 	var d outbox
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -118,6 +116,11 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 	if f.accepted == nil || !bytes.Equal(body, f.accepted) {
 		content := parse(HTTPName, f.origin, body)
 		f.lastGood.replace(f.origin, content)
+		for name := range f.lastGood.origins {
+			if name != f.origin {
+				f.lastGood.forget(name) // a previously configured URL, which is like a renamed file
+			}
+		}
 		f.accepted = nil
 		if !slices.ContainsFunc(content.problems, func(p objects.Problem) bool { return !p.IsInformational() }) {
 			f.accepted = body
@@ -126,8 +129,9 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 		return f.lastGood.buildSet(), true
 	}
 	// If the first response is unusable and nothing is stored, the desired state is still unknown.
+	set := f.lastGood.buildSet()
 	o := f.lastGood.origin(f.origin)
-	return f.lastGood.buildSet(), delivered || !o.incomplete || len(o.items) > 0
+	return set, delivered || !o.incomplete || len(o.items) > 0
 }
 
 // redirect drops the configured headers on a redirect to another host, because they may contain a token.

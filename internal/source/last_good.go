@@ -1,13 +1,16 @@
 package source
 
 import (
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -25,6 +28,13 @@ type lastGoodStore struct {
 	// changed are the objects that the next buildSet must resolve again. anyRemoved means that one of them has left an origin.
 	changed    map[id]bool
 	anyRemoved bool
+	// departed are the objects that have left each origin since the last set.
+	departed map[string][]item
+	vanished []vanishedFile // oldest first
+	// now is when the origins were last read.
+	now time.Time
+	// returnsChanged is [File.ReturnsChanged].
+	returnsChanged func(apps.Object) bool
 
 	setBuilder
 }
@@ -34,13 +44,16 @@ type origin struct {
 	skipped    []id
 	problems   []objects.Problem
 	incomplete bool // it could not be parsed in full, so it may define more objects
+	// invalid is nil unless the latest content has an invalid object.
+	invalid *invalidContent
 }
 
 // newLastGoodStore returns a store with the objects that were checkpointed before the agent restarted.
 func newLastGoodStore(source string, lastGood map[string][]objects.Object) *lastGoodStore {
 	h := &lastGoodStore{
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
-		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, setBuilder: newSetBuilder(),
+		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, departed: map[string][]item{},
+		setBuilder: newSetBuilder(),
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -72,60 +85,64 @@ func (h *lastGoodStore) origin(name string) *origin {
 	return o
 }
 
-// replace sets the content of an origin. An invalid object keeps its last good version. If an invalid document has no
-// name, all missing objects are kept, because it could be any of them.
+// lastGood returns the version of an object that is in force, from whichever origin, or nil.
+func (h *lastGoodStore) lastGood(i id) runtime.Object {
+	if delivered := h.byID[i]; len(delivered) > 0 {
+		return delivered[0]
+	}
+	if o := h.origins[h.owner[i]]; o != nil { // it is restored, and no set has been built yet
+		return o.items[i].value
+	}
+	return nil
+}
+
+// replace sets the content of an origin, unless an invalid object holds all of it back; see invalid.go.
 func (h *lastGoodStore) replace(name string, content parsedManifest) {
+	h.rejectForbiddenUpdates(name, &content)
 	o := h.origin(name)
-	next := map[id]item{}
-	for _, it := range slices.Concat(content.items, content.storedOnly, o.activeUpgradeHooks(&content)) {
+	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: h.findInvalid(o, &content)}
+	if next.invalid != nil {
+		if next.items = h.revived(name, next.invalid); len(next.items) > 0 || h.holdsBack(name, next.invalid) {
+			maps.Copy(next.items, o.items)
+			next.skipped = o.skipped
+			next.invalid.problems = slices.Concat(content.problems, h.heldVolumes(name, &content))
+			h.hold(name, next)
+			return
+		}
+	}
+	next.items, next.skipped = map[id]item{}, content.skipped
+	for _, it := range slices.Concat(content.items, content.storedOnly, h.activeUpgradeHooks(&content)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
 			it.value = old.value // unchanged objects keep their pointer, for cheap comparison
 		}
-		next[it.id] = it
+		next.items[it.id] = it
 	}
-	keep := func(i id) {
-		if old, ok := o.items[i]; ok {
-			if _, again := next[i]; !again {
-				next[i] = old
-			}
+	next.problems = slices.Concat(content.problems, o.pinInstallHooks(name, next.items))
+	h.put(name, next)
+}
+
+// dropsObjects reports whether valid content lacks an object that only this origin defines.
+func (h *lastGoodStore) dropsObjects(name string, content *parsedManifest) bool {
+	named := content.named()
+	for i := range h.origin(name).items {
+		if !named.Has(i) && len(h.definedIn[i]) == 1 {
+			return !content.incomplete
 		}
 	}
-	for _, i := range content.broken {
-		keep(i)
-	}
-	if content.incomplete {
-		for i := range o.items {
-			keep(i)
-		}
-	}
-	problems := slices.Concat(content.problems, o.pinInstallHooks(name, next))
-	for i := range problems {
-		p := &problems[i]
-		_, kept := o.items[id{kind: p.Kind, key: p.Object}]
-		if p.Object == (types.NamespacedName{}) {
-			kept = content.incomplete && len(o.items) > 0
-		}
-		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonOmittedErrors && !p.IsInformational() {
-			p.KeptLastGood = true
-			p.Message += "; the last good version stays in force"
-		}
-	}
-	h.put(name, &origin{items: next, skipped: content.skipped, problems: problems, incomplete: content.incomplete})
+	return false
 }
 
 // markUnreadable records that an origin exists but is unreadable.
 func (h *lastGoodStore) markUnreadable(name, message string) {
-	o := h.origin(name)
-	p := objects.Problem{Origin: name, Reason: "Unreadable", Message: message}
-	if len(o.items) > 0 {
-		p.KeptLastGood = true
-		p.Message += "; the last good version stays in force"
+	problems := []objects.Problem{{Origin: name, Reason: "Unreadable", Message: message}}
+	if known := h.origin(name).invalid; known == nil || !slices.Equal(known.problems, problems) {
+		h.replace(name, parsedManifest{problems: problems, incomplete: true})
 	}
-	o.problems, o.incomplete, h.withProblems[name] = []objects.Problem{p}, true, o
 }
 
 // forget drops an origin that is gone.
 func (h *lastGoodStore) forget(name string) {
+	h.rememberVanished(name)
 	h.put(name, &origin{})
 	delete(h.origins, name)
 }
@@ -133,7 +150,7 @@ func (h *lastGoodStore) forget(name string) {
 // put replaces an origin and updates the indexes.
 func (h *lastGoodStore) put(name string, next *origin) {
 	before := h.origin(name)
-	for i := range before.items {
+	for i, it := range before.items {
 		if _, stays := next.items[i]; stays {
 			continue
 		}
@@ -141,6 +158,7 @@ func (h *lastGoodStore) put(name string, next *origin) {
 			delete(h.definedIn, i)
 		}
 		h.changed[i], h.anyRemoved = true, true
+		h.departed[name] = append(h.departed[name], it)
 	}
 	for i := range next.items {
 		if at, found := slices.BinarySearch(h.definedIn[i], name); !found {

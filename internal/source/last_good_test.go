@@ -14,7 +14,7 @@ import (
 )
 
 // For any sequence of edits: no pod name appears twice, a manifest file (origin) owns a name for as long as it defines
-// it, and a pod is removed only if its file is removed, or is valid and omits it (INV-25).
+// it, and a pod is removed only if its owner is removed, or is valid and omits it (INV-25).
 func TestLastGoodProperties(t *testing.T) {
 	origins, names := []string{"a", "b", "c"}, []string{"x", "y"}
 	key := func(name string) id {
@@ -54,7 +54,7 @@ func TestLastGoodProperties(t *testing.T) {
 				if current[p.Name] != "" {
 					t.Fatalf("%s is delivered twice", p.Name)
 				}
-				current[p.Name] = pod.Origin(p)
+				current[p.Name] = h.owner[key(p.Name)]
 			}
 			for name, from := range previous {
 				if current[name] != from && (from != origin || !removable[name]) {

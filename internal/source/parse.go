@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -54,6 +55,9 @@ type parsedManifest struct {
 	skipped    []id // objects that are recognised but not run
 	broken     []id // invalid objects with a known name
 	incomplete bool // an invalid document has no known name
+	brokenHook bool // an invalid object is a pre-install or pre-upgrade hook
+	// guessedNames is nil unless the content is incomplete.
+	guessedNames sets.Set[string]
 	// upgradeHooks are skipped at first install; see activeUpgradeHooks.
 	upgradeHooks []item
 	// notManifest means that the text does not resemble a manifest.
@@ -100,7 +104,19 @@ func parse(source, origin string, data []byte) parsedManifest {
 	slices.SortStableFunc(out.items, func(a, b item) int { return cmp.Compare(a.line, b.line) })
 	delete(present, id{})
 	out.notManifest = len(present) == 0 && !bytes.Contains(data, []byte("apiVersion"))
+	if out.incomplete {
+		out.guessedNames = guessNames(data)
+	}
 	out.summarize(origin)
+	return out
+}
+
+// named returns the objects that the content defines, valid or not.
+func (p *parsedManifest) named() sets.Set[id] {
+	out := sets.New(p.broken...)
+	for _, it := range slices.Concat(p.items, p.storedOnly, p.upgradeHooks) {
+		out.Insert(it.id)
+	}
 	return out
 }
 
@@ -115,7 +131,7 @@ func (p *parsedManifest) add(origin string, c candidate, seen map[id]int) {
 	first, duplicate := seen[c.id]
 	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.IsInformational() }):
-		p.broken = append(p.broken, c.id)
+		p.broken, p.brokenHook = append(p.broken, c.id), p.brokenHook || c.isPreHook()
 		// An earlier release may have started pods for an oversized workload. Keep them.
 		p.incomplete = p.incomplete || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
 	case namespace != nil:
@@ -162,6 +178,7 @@ func (p *parsedManifest) reject(origin string, e *apis.Error) {
 		return
 	}
 	key := idOf(e).key
+	p.brokenHook = p.brokenHook || e.IsPreHook
 	message := fmt.Sprintf("%s: %s", origin, e)
 	if e.Reason == apis.ReasonEmpty {
 		message = "cannot find any object in " + origin

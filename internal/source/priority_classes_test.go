@@ -44,16 +44,16 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	require.Equal(t, file, objects.OfType[*schedulingv1.PriorityClass](s.Objects)[0].Annotations[pod.OriginAnnotation])
 
 	write(t, file, class("gold", "2000000000")+class("silver", "501"))
-	s = waitForClasses(t, out, "gold=1000 silver=501")
-	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force", s.Problems[0].Message)
+	s = waitForClasses(t, out, "gold=1000 silver=500")
+	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force for the whole manifest, including PriorityClass silver", s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "gold"}, s.Problems[0].Object)
 
 	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {objects.OfType[*schedulingv1.PriorityClass](s.Objects)[0], objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1]}}})
-	waitForClasses(t, again, "gold=1000 silver=501")
+	waitForClasses(t, again, "gold=1000 silver=500")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
 	s = waitForUpdate(t, out, "!Duplicate !Invalid(kept)")
-	require.Equal(t, int32(501), objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1].Value)
+	require.Equal(t, int32(500), objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
 	waitForClasses(t, out, "silver=7")
 }

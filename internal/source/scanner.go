@@ -41,14 +41,17 @@ type scanner struct {
 // fileState is the scanner's state for one file.
 type fileState struct {
 	loaded           bool              // the version with this fingerprint was read and parsed
-	recentlyModified bool              // it may have changed without a new mtime
+	recentlyModified bool              // it may have changed without a new fingerprint
 	fingerprint      host.FileStamp    // of the version that was read
 	pending          host.FileStamp    // of the version that has yet to settle
 	hash             [sha256.Size]byte // of the version that was parsed
 	pendingSince     time.Time
 	missingSince     time.Time
-	// deleted is set if the CLI removed the file, so removalDelay does not apply.
-	deleted bool
+	// byCommand is set if the CLI is changing or has removed the file, so removalDelay does not apply.
+	byCommand bool
+	// edit is content that is parsed but not applied yet, and dropsSince is when it first lacked objects.
+	edit       *parsedManifest
+	dropsSince time.Time
 	// parseResult receives the parser's result. It is nil unless a parser is running.
 	parseResult chan parsedManifest
 }
@@ -96,42 +99,76 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 // read applies a listing of the given names. Only a full listing removes files; a partial one sets relist instead.
 func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settled bool) {
 	s.links, s.absent, s.recentlyModified, s.ignored, s.unsettled = l.links, l.missing, false, l.ignored, map[string]bool{}
-	settled, parsing := true, false
+	s.lastGood.now = now
+	others := scanProgress{now: now, complete: true}
+	var edited []string
 	for name, file := range l.files {
 		if done := s.scanFile(name, file, now); !done || s.files[name].recentlyModified {
-			settled, s.unsettled[name] = settled && done, true
+			others.complete, s.unsettled[name] = others.complete && done, true
 		}
-		parsing = parsing || s.files[name].parseResult != nil
+		others.parsing = others.parsing || s.files[name].parseResult != nil
+		if s.files[name].edit != nil {
+			edited = append(edited, name)
+		}
 	}
-	complete := settled // otherwise the objects of a deleted file may have moved to one that is unread
+	settled = s.applyEdits(edited, others) && others.complete
 	for name := range names {
-		if _, exists := l.files[name]; exists || s.files[name] == nil {
+		state := s.files[name]
+		if _, exists := l.files[name]; exists || state == nil {
 			continue
 		}
 		switch {
-		case s.files[name].mayReappear(now, complete) || parsing: // a file that is still parsed may be this one, renamed
+		case others.delaysRemoval(&state.missingSince, state.byCommand):
 			settled, s.unsettled[name] = false, true
 		case !s.relist:
 			s.relist = true
 			return false
 		default:
 			delete(s.files, name)
-			s.lastGood.forget(name)
+			if s.lastGood.forget(name); state.byCommand {
+				s.lastGood.confirmRemovals(name)
+			}
 		}
 	}
 	return settled
 }
 
-// mayReappear records that a file is missing, and reports whether its objects must stay for now.
-func (f *fileState) mayReappear(now time.Time, othersRead bool) bool {
-	if f.missingSince.IsZero() {
-		f.missingSince = now
+// applyEdits applies the parsed content of some files, and reports whether none has to wait.
+func (s *scanner) applyEdits(names []string, others scanProgress) (all bool) {
+	all = true
+	for _, name := range names {
+		state := s.files[name]
+		if s.lastGood.dropsObjects(name, state.edit) && others.delaysRemoval(&state.dropsSince, state.byCommand) {
+			all, s.unsettled[name] = false, true
+			continue
+		}
+		if s.lastGood.replace(name, *state.edit); state.byCommand {
+			s.lastGood.confirmRemovals(name)
+		}
+		state.edit, state.dropsSince, state.byCommand = nil, time.Time{}, false
 	}
-	return now.Sub(f.missingSince) < removalDelay && (!f.deleted || !othersRead)
+	return all
+}
+
+// scanProgress is how far a scan has read the files to which removed objects may have moved.
+type scanProgress struct {
+	now               time.Time
+	complete, parsing bool
+}
+
+// delaysRemoval reports whether some objects must stay for now. It sets since when it is first asked about them.
+func (p scanProgress) delaysRemoval(since *time.Time, byCommand bool) bool {
+	if since.IsZero() {
+		*since = p.now
+	}
+	return p.parsing || p.now.Sub(*since) < removalDelay && (!byCommand || !p.complete)
 }
 
 // recordChange queues the path of an inotify event for the next scan.
 func (s *scanner) recordChange(name string) {
+	if state := s.files[name]; state != nil {
+		state.recentlyModified = true // some file systems have no reliable times
+	}
 	if filepath.Dir(name) != s.path || len(s.changed) >= bulkChangeFiles {
 		s.relist = true
 	} else {
@@ -139,10 +176,10 @@ func (s *scanner) recordChange(name string) {
 	}
 }
 
-// recordDeletion marks a file as deleted by the CLI if name is the path that the CLI renames it to.
-func (s *scanner) recordDeletion(name string) {
-	if path, ok := atomicfile.DeletedFile(name); ok && s.files[path] != nil {
-		s.files[path].deleted = true
+// recordCommand marks a file as changed by the CLI if name is one of the hidden files through which the CLI does that.
+func (s *scanner) recordCommand(name string) {
+	if path, ok := atomicfile.TargetOf(name); ok && s.files[path] != nil {
+		s.files[path].byCommand = true
 	}
 }
 
@@ -153,12 +190,14 @@ func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
 		state = &fileState{}
 		s.files[name] = state
 	}
-	state.missingSince, state.deleted = time.Time{}, false
+	if !state.missingSince.IsZero() {
+		state.missingSince, state.byCommand = time.Time{}, false
+	}
 	if state.parseResult != nil && !s.awaitParse(name, state, 0) {
 		return false
 	}
 	if file.err != nil {
-		state.loaded = false
+		state.loaded, state.edit = false, nil
 		s.lastGood.markUnreadable(name, file.err.Error())
 		return true
 	}
@@ -175,12 +214,13 @@ func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
 	if errors.Is(err, errModified) {
 		return false
 	}
-	state.recentlyModified = now.Sub(file.fingerprint.ModTime).Abs() < mtimeGranularity
+	state.recentlyModified = now.Sub(file.fingerprint.ChangeTime).Abs() < mtimeGranularity
 	s.recentlyModified = s.recentlyModified || state.recentlyModified
 	hash := sha256.Sum256(data)
 	unchanged := state.loaded && state.hash == hash
 	state.loaded, state.fingerprint, state.hash, state.pendingSince = err == nil, file.fingerprint, hash, time.Time{}
 	if err != nil {
+		state.edit = nil
 		s.lastGood.markUnreadable(name, err.Error())
 		return true
 	}
@@ -221,7 +261,7 @@ func (s *scanner) awaitParse(name string, state *fileState, timeout time.Duratio
 		if result.notManifest && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
 			result = parsedManifest{problems: []objects.Problem{ignoredFileProblem(name, "it is not a manifest")}}
 		}
-		s.lastGood.replace(name, result)
+		state.edit = &result
 		return true
 	case <-time.After(timeout):
 		return false

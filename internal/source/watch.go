@@ -22,7 +22,7 @@ type watcher interface {
 	Close() error
 }
 
-// watchSet watches the manifest directory, its parents and the directories of symlink targets. Events only trigger
+// watchSet watches the manifest directory, and every directory and link on the way to it and to its files. Events only trigger
 // scans, so the source falls back to polling without them. It is owned by Run's goroutine.
 type watchSet struct {
 	open    func() (watcher, error)
@@ -164,31 +164,18 @@ func desiredWatches(path string, links []string) map[string]map[string]bool {
 		}
 		names[filepath.Base(p)] = true
 	}
+	// Hidden entries count too, because a ConfigMap mount swaps ..data.
+	resolved := host.WalkPath(path, entry)
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		// Hidden entries count too, because a ConfigMap mount swaps ..data.
+		delete(want, resolved) // inotify reports each event under one name only
 		want[path] = nil
 	}
-	entry(path)
-	// For a missing path, watch the nearest ancestor that exists.
-	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(dir); err == nil {
-			break
-		}
-		entry(dir)
-	}
-	if target, err := filepath.EvalSymlinks(path); err == nil && target != path {
-		entry(target)
-	}
 	for _, link := range links {
-		if target, err := os.Readlink(link); err == nil {
-			if !filepath.IsAbs(target) {
-				target = filepath.Join(filepath.Dir(link), target)
+		host.WalkPath(link, func(p string) {
+			if filepath.Dir(p) != resolved {
+				entry(p)
 			}
-			entry(target)
-		}
-		if target, err := filepath.EvalSymlinks(link); err == nil {
-			entry(target)
-		}
+		})
 	}
 	return want
 }

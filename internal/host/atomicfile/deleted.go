@@ -2,7 +2,7 @@ package atomicfile
 
 import (
 	"path/filepath"
-	"strings"
+	"regexp"
 )
 
 const deletedSuffix = ".new-0-deleted" // matches StagedPattern
@@ -13,9 +13,13 @@ func DeletedName(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+deletedSuffix)
 }
 
-// DeletedFile is the inverse of DeletedName.
-func DeletedFile(name string) (path string, ok bool) {
-	base, hidden := strings.CutPrefix(filepath.Base(name), ".")
-	base, deleted := strings.CutSuffix(base, deletedSuffix)
-	return filepath.Join(filepath.Dir(name), base), hidden && deleted
+var hiddenName = regexp.MustCompile(`^\.(.+)(?:\.new-[0-9]+|` + regexp.QuoteMeta(deletedSuffix) + `)$`)
+
+// TargetOf returns the file that a name from [Stage] or [DeletedName] stands for.
+func TargetOf(name string) (path string, ok bool) {
+	match := hiddenName.FindStringSubmatch(filepath.Base(name))
+	if match == nil {
+		return "", false
+	}
+	return filepath.Join(filepath.Dir(name), match[1]), true
 }

@@ -2,22 +2,19 @@ package hostnet
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 
 	"github.com/fsnotify/fsnotify"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 const (
 	// systemdResolvConf lists the servers behind the stub resolver of systemd-resolved.
 	systemdResolvConf = "/run/systemd/resolve/resolv.conf"
-	// maxSymlinks is the kernel's limit for one path.
-	maxSymlinks = 40
 )
 
 var resolvedStub = regexp.MustCompile(`(?m)^\s*nameserver\s+127\.0\.0\.5[34]\b`)
@@ -57,7 +54,7 @@ func watchFiles(paths ...string) (waitFunc, error) {
 	}
 	relevant := map[string]bool{}
 	for _, path := range paths {
-		target := walkPath(path, func(entry string) {
+		target := host.WalkPath(path, func(entry string) {
 			relevant[entry] = true
 			_ = w.Add(filepath.Dir(entry)) // if it is missing, its parent reports its creation
 		})
@@ -78,24 +75,4 @@ func watchFiles(paths ...string) (waitFunc, error) {
 			return
 		}
 	}, nil
-}
-
-// walkPath resolves an absolute path. It visits each entry before reading it.
-func walkPath(path string, visit func(entry string)) (resolved string) {
-	resolved = "/"
-	for rest, links := strings.Split(path, "/"), 0; len(rest) > 0 && links < maxSymlinks; {
-		entry := filepath.Join(resolved, rest[0])
-		rest = rest[1:]
-		visit(entry)
-		target, err := os.Readlink(entry)
-		if err != nil {
-			resolved = entry
-			continue
-		}
-		if filepath.IsAbs(target) {
-			resolved = "/"
-		}
-		rest, links = append(strings.Split(target, "/"), rest...), links+1
-	}
-	return resolved
 }

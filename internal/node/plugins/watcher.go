@@ -82,7 +82,7 @@ func (w Watcher) Run(ctx context.Context) {
 func dropStale(sockets map[string]*socket, files map[string]fs.FileInfo) {
 	for path, s := range sockets {
 		served, current := host.NewFileStamp(s.file), host.NewFileStamp(files[path])
-		current.Mode = served.Mode // a chmod does not replace the socket
+		current.Mode, current.ChangeTime = served.Mode, served.ChangeTime // a chmod does not replace the socket
 		if s.file != nil && current == served {
 			continue
 		}

@@ -204,14 +204,12 @@ func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 }
 
 // Update stores the non-pod objects of a source's desired state, and forgets those that it no longer has. allSynced
-// means that all other sources have synced. It returns the set with changes to immutable objects reverted, and what has
-// changed. needed must already reflect the set. It visits all pods, so it is called only if a removed object may still
-// be in use.
+// means that all other sources have synced. It returns the set as stored, and what has changed. needed must already
+// reflect the set. It visits all pods, so it is called only if a removed object may still be in use.
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are
 // kept.
 func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.InUse) (kept objects.Set, c Changes) {
-	set = s.revertImmutable(set)
 	if set.Source == pod.ClusterSource && len(set.IncompleteOrigins) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -89,23 +88,6 @@ func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 			require.Equal(t, want, got, "step %d", step)
 		}
 	}
-}
-
-func TestImmutableObjectKeepsItsData(t *testing.T) {
-	s := Open(newDisk(t), objects.NewCache())
-	before, secret := newObject("ConfigMap", "file").(*corev1.ConfigMap), newObject("Secret", "file")
-	before.Immutable, before.Data = new(true), map[string]string{"key": "old"}
-	s.Update(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nothingInUse)
-
-	after := before.DeepCopy()
-	after.Data["key"] = "new"
-	set := objects.Set{Source: "file", Objects: []objects.Object{after, secret}}
-	kept, changed := s.Update(set, true, nothingInUse)
-	require.Empty(t, changed.Objects)
-	require.Equal(t, []objects.Object{before, secret}, kept.Objects)
-	require.Len(t, kept.Problems, 1)
-	require.Equal(t, ReasonImmutable, kept.Problems[0].Reason)
-	require.Same(t, after, set.Objects[0], "the input is not modified")
 }
 
 func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {

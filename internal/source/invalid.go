@@ -1,0 +1,220 @@
+package source
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+// One rule covers all invalid manifests (INV-25): if an invalid object may be a new version of one that is in force, its
+// whole origin is held. A held origin applies none of its content, and keeps the objects that it may define, even after
+// their own file has gone.
+
+const (
+	// deliveryWindow is how long after the arrival of a new, invalid file the removal of another counts as part of the same delivery.
+	deliveryWindow = time.Second
+	// keptNamesMax is how many objects the message of a held origin names.
+	keptNamesMax = 5
+	// reasonImmutable is the reason of the problem that an immutable field was changed.
+	reasonImmutable = "Immutable"
+)
+
+// invalidContent is what is known about the content of an origin that has an invalid object.
+type invalidContent struct {
+	arrivedAt time.Time
+	// isNew means that the origin had no objects, so it may be another one under a new name.
+	isNew bool
+	// named are all objects that could be identified, and broken the invalid ones among them.
+	named, broken sets.Set[id]
+	// renamedKinds are the kinds of the broken objects that are new, and may be known ones under another name.
+	renamedKinds sets.Set[string]
+	// incomplete means that a document could not be identified. guessedNames then has the names in the text.
+	incomplete   bool
+	guessedNames sets.Set[string]
+	// brokenHook means that a migration cannot run. Like one that fails, it must stop the upgrade.
+	brokenHook bool
+	// problems do not say yet what stays in force.
+	problems []objects.Problem
+	held     bool
+}
+
+// findInvalid returns nil if the next content of an origin has no invalid object.
+func (h *lastGoodStore) findInvalid(before *origin, content *parsedManifest) *invalidContent {
+	if len(content.broken) == 0 && !content.incomplete {
+		return nil
+	}
+	c := &invalidContent{
+		arrivedAt: h.now, isNew: len(before.items) == 0,
+		named: content.named(), broken: sets.New(content.broken...), renamedKinds: sets.New[string](),
+		incomplete: content.incomplete, guessedNames: content.guessedNames, brokenHook: content.brokenHook, problems: content.problems,
+	}
+	for i := range c.broken {
+		tolerated := before.invalid != nil && !before.invalid.held && before.invalid.broken.Has(i)
+		if !tolerated && h.lastGood(i) == nil {
+			c.renamedKinds.Insert(i.kind)
+		}
+	}
+	return c
+}
+
+// mayBe reports whether an invalid object may be a version of i. related means that the content replaces the origin of i.
+func (c *invalidContent) mayBe(i id, related bool) bool {
+	if c.named.Has(i) {
+		return c.broken.Has(i)
+	}
+	return c.guessedNames.Has(i.key.Name) || related && (c.incomplete || c.renamedKinds.Has(i.kind))
+}
+
+// holdsBack reports whether an invalid object of an origin may be a version of one that is in force, or its hook.
+func (h *lastGoodStore) holdsBack(name string, c *invalidContent) bool {
+	replaced := sets.New(name) // a renamed or merged file replaces those whose objects it has
+	for i := range c.named {
+		if !h.isShared(i) {
+			replaced.Insert(h.owner[i])
+		}
+	}
+	for i, owner := range h.owner {
+		if c.mayBe(i, replaced.Has(owner)) || c.brokenHook && replaced.Has(owner) && apis.WorkloadKind(i.kind) != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// isShared reports whether unrelated origins may define the same object.
+func (h *lastGoodStore) isShared(i id) bool {
+	_, storedOnly := h.lastGood(i).(*apis.StoredOnlyObject)
+	return storedOnly || i.kind == apis.KindNamespace
+}
+
+// keepDeparted gives the objects that have left their origin, and that no other defines, to an invalid origin that may have
+// them now. Those that the same edit has dropped stay too.
+func (h *lastGoodStore) keepDeparted() {
+	departed := h.departed
+	h.departed = map[string][]item{}
+	for _, from := range slices.Sorted(maps.Keys(departed)) {
+		byHeir, first := map[string][]item{}, ""
+		for _, it := range departed[from] {
+			if len(h.definedIn[it.id]) > 0 {
+				continue
+			}
+			heir := h.heirOf(it.id, from)
+			byHeir[heir] = append(byHeir[heir], it)
+			if heir != "" && !h.isShared(it.id) {
+				first = min(cmp.Or(first, heir), heir)
+			}
+		}
+		if first != "" {
+			byHeir[first] = append(byHeir[first], byHeir[""]...)
+		}
+		delete(byHeir, "")
+		for heir, items := range byHeir {
+			next := *h.origins[heir]
+			next.items = maps.Collect(maps.All(next.items))
+			for _, it := range items {
+				next.items[it.id] = it
+			}
+			h.hold(heir, &next)
+		}
+	}
+}
+
+// heirOf returns an invalid origin that may define an object which has left another, or "". One that names it is preferred.
+func (h *lastGoodStore) heirOf(i id, from string) (heir string) {
+	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
+		switch c := h.withProblems[name].invalid; {
+		case c == nil, name == from:
+		case c.named.Has(i):
+			return name
+		case c.mayBe(i, c.isNew && h.now.Sub(c.arrivedAt) < deliveryWindow):
+			heir = cmp.Or(heir, name)
+		}
+	}
+	return heir
+}
+
+// confirmRemovals lets the objects go that a command has removed from an origin, whatever an invalid origin may define.
+func (h *lastGoodStore) confirmRemovals(name string) {
+	delete(h.departed, name)
+	h.vanished = slices.DeleteFunc(h.vanished, func(f vanishedFile) bool { return f.name == name })
+}
+
+// hold stores a held origin, and adds to its errors what stays in force.
+func (h *lastGoodStore) hold(name string, o *origin) {
+	suffix := "; the last good version stays in force"
+	var kept []string
+	for i := range o.items {
+		if !o.invalid.broken.Has(i) {
+			kept = append(kept, i.String())
+		}
+	}
+	if slices.Sort(kept); len(kept) > keptNamesMax {
+		kept = append(kept[:keptNamesMax], fmt.Sprintf("and %d more", len(kept)-keptNamesMax))
+	}
+	if len(kept) > 0 {
+		suffix += " for the whole manifest, including " + strings.Join(kept, ", ")
+	}
+	o.invalid.held, o.problems = true, slices.Clone(o.invalid.problems)
+	for i := range o.problems {
+		p := &o.problems[i]
+		if p.Reason != objects.ReasonDuplicate && p.Reason != reasonOmittedErrors && !p.IsInformational() {
+			p.KeptLastGood = p.Kind != apis.KindPersistentVolume || h.lastGood(id{kind: p.Kind, key: p.Object}) != nil
+			p.Message += suffix
+		}
+	}
+	h.put(name, o)
+}
+
+// heldVolumes returns a problem for each new PersistentVolume of held content. Without one, its claim would bind to an empty
+// local directory instead of staying pending.
+func (h *lastGoodStore) heldVolumes(name string, content *parsedManifest) (out []objects.Problem) {
+	for _, it := range content.items {
+		if it.kind == apis.KindPersistentVolume && h.lastGood(it.id) == nil {
+			out = append(out, objects.Problem{
+				Origin: name, Line: it.line, Object: it.key, Kind: it.kind, Reason: "HeldBack",
+				Message: fmt.Sprintf("%s: %s waits until the manifest is corrected", name, it.id),
+			})
+		}
+	}
+	return out
+}
+
+// rejectForbiddenUpdates marks the objects as broken that change an immutable field of their last good version.
+func (h *lastGoodStore) rejectForbiddenUpdates(name string, content *parsedManifest) {
+	for _, it := range content.items {
+		before := h.lastGood(it.id)
+		if before == nil || !apis.HasImmutableFields(before) {
+			continue
+		}
+		for _, e := range apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(it.value)) {
+			content.broken = append(content.broken, it.id)
+			content.report(objects.Problem{
+				Origin: name, Line: it.line, Object: it.key, Kind: it.kind, Field: e.Field, Reason: reasonImmutable,
+				Message: fmt.Sprintf("%s: cannot accept %s: %s", name, it.id, e.Error()),
+			})
+		}
+	}
+}
+
+var nameField = regexp.MustCompile(`(?:^|[\s{,"])name"?:\s*["']?([a-z0-9][a-z0-9.-]*)`)
+
+// guessNames returns the first name in each document of a text that cannot be parsed.
+func guessNames(data []byte) sets.Set[string] {
+	names := sets.New[string]()
+	for document := range bytes.SplitSeq(data, []byte("\n---")) {
+		if match := nameField.FindSubmatch(document); match != nil {
+			names.Insert(string(match[1]))
+		}
+	}
+	return names
+}
