@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -48,7 +49,7 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		}
 		selection.App = f.app
 		if !f.dryRun {
-			selection.ForgetJob = func(key types.NamespacedName) (bool, error) { return forgetJob(cmd, key) }
+			selection.ForgetWorkload = func(key apps.Key) (bool, error) { return forgetWorkload(cmd, key) }
 		}
 		if selection.Inputs, err = f.load(cmd, manifests.LoadForDelete); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)

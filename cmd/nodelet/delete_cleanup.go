@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,26 +12,25 @@ import (
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/pod"
 )
 
-// forgetTimeout limits the wait for the agent to notice that a Job's manifest was deleted.
+// forgetTimeout limits the wait for the agent to notice that a workload's manifest was deleted.
 const forgetTimeout = 30 * time.Second
 
-// afterDelete drops the stored results of deleted Jobs, and prints which volume data is retained.
+// afterDelete drops the stored state of deleted workloads, and prints which volume data is retained.
 func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
-		if _, is := o.(*batchv1.Job); is {
-			if _, err := forgetJob(cmd, pod.KeyOf(o)); err != nil {
+		if apis.TemplateOf(o) != nil && apis.KindOf(o) != "CronJob" {
+			if _, err := forgetWorkload(cmd, apps.KeyOf(o)); err != nil {
 				return err
 			}
 		}
@@ -85,20 +85,20 @@ func declaresClaim(o objects.Object, c *agentapi.ClaimState) bool {
 	return false
 }
 
-// forgetJob deletes the stored result of a Job whose manifest is gone, so that the Job runs when it is applied again.
-func forgetJob(cmd *cobra.Command, key types.NamespacedName) (hadResult bool, err error) {
+// forgetWorkload deletes the stored state of a workload whose manifest is gone, so that it is new when it is applied again.
+func forgetWorkload(cmd *cobra.Command, key apps.Key) (hadState bool, err error) {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return false, err
 	}
 	c := newClient(l.Config.RunDirectory)
-	var response agentapi.ForgottenJob
+	var response agentapi.ForgottenWorkload
 	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
-		err := c.post(ctx, "update the state", "/forget/job/"+pathOf(key), &response)
+		err := c.post(ctx, "update the state", "/forget/"+strings.ToLower(key.Kind)+"/"+pathOf(key.NamespacedName), &response)
 		return !response.Declared, err
 	})
 	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {
-		response.Forgotten, err = agent.ForgetStoredJob(l.Config.RootDirectory, key)
+		response.Forgotten, err = agent.ForgetStoredWorkload(l.Config.RootDirectory, key)
 		if err != nil {
 			err = fmt.Errorf("no agent at %s, and %w; check --run-dir", c.socket, err)
 		}
@@ -109,9 +109,14 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (hadResult bool, er
 	if cmd.Context().Err() != nil {
 		return false, errInterrupted
 	}
-	if err != nil { // not a failure: deleting manifests requires access only to their directory
+	// An error is not a failure: deleting manifests requires access only to their directory.
+	switch {
+	case err == nil:
+	case key.Kind == "Job":
 		printWarnings(cmd, []string{fmt.Sprintf(
-			"cannot forget Job %s: %v; if it has finished, applying it again will not run it", key, err)})
+			"cannot forget Job %s: %v; if it has finished, applying it again will not run it", key.NamespacedName, err)})
+	case !errors.Is(err, fs.ErrNotExist) && !isNotFound(err): // otherwise there is no state, or the agent is an older one
+		printWarnings(cmd, []string{fmt.Sprintf("cannot forget the revisions of %s: %v; they expire in an hour", key, err)})
 	}
 	return err == nil && response.Forgotten, nil
 }

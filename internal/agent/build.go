@@ -128,7 +128,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if overrides.sources == nil {
-		overrides.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods))
+		overrides.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods), a.store)
 		if s, joins := a.membership.Source(); joins {
 			overrides.sources = append(overrides.sources, podSource{Source: s, run: a.membership.RunSource})
 		}

@@ -9,7 +9,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -29,8 +28,8 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 			s.start()
 			s.send("file")
 		}
-		forget := func() agentapi.ForgottenJob {
-			response, err := s.a.ForgetJob(s.Context(), pod.KeyOf(job))
+		forget := func() agentapi.ForgottenWorkload {
+			response, err := s.a.ForgetWorkload(s.Context(), apps.KeyOf(job))
 			require.NoError(s, err)
 			return response
 		}
@@ -44,14 +43,14 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 		removeManifestFor(7 * day)
 		require.Equal(s, 2, applyAndCountRuns())
 
-		require.Equal(s, agentapi.ForgottenJob{Declared: true}, forget())
+		require.Equal(s, agentapi.ForgottenWorkload{Declared: true}, forget())
 		require.Equal(s, 2, applyAndCountRuns())
 		s.send("file")
-		require.Equal(s, agentapi.ForgottenJob{Forgotten: true}, forget())
+		require.Equal(s, agentapi.ForgottenWorkload{Forgotten: true}, forget())
 		require.Equal(s, 3, applyAndCountRuns())
 
 		s.stop()
-		forgotten, err := ForgetStoredJob(s.cfg.RootDirectory, pod.KeyOf(job))
+		forgotten, err := ForgetStoredWorkload(s.cfg.RootDirectory, apps.KeyOf(job))
 		require.NoError(s, err)
 		require.True(s, forgotten)
 		s.start()

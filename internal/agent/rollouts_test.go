@@ -368,3 +368,13 @@ func TestJobAndDeploymentShareName(t *testing.T) {
 		require.Empty(r, r.apply(), "existing pods keep their names")
 	})
 }
+
+func TestRolloutOfStoppedWorkloadIsHeld(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.apply()
+		r.web.Spec.Template.Annotations = map[string]string{pod.StoppedAnnotation: pod.StoppedTrue}
+		r.applyImage("2")
+		r.expect(apps.ReasonStopped)
+		require.Equal(r, apps.RolloutPaused, r.rollout("web").Phase)
+	})
+}

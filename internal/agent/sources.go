@@ -7,12 +7,14 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 // podSource is one source of pods.
@@ -24,11 +26,13 @@ type podSource struct {
 }
 
 // newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
-func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object) []podSource {
+func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object, db *store.Store) []podSource {
 	var list []podSource
+	changed := func(o apps.Object) bool { return returnsChanged(db, o) }
 	if c.StaticPodPath != "" {
 		f := &source.File{
 			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
+			ReturnsChanged: changed,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -38,7 +42,7 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
-			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, ReturnsChanged: changed,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

@@ -99,8 +99,8 @@ type (
 	}
 	// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.
 	RestartSidecarSet struct{ Name, Token string }
-	// ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
-	ForgetJob struct{ Key apps.Key }
+	// ForgetWorkload drops the state of a workload that no source declares, so that it is new when it is applied again.
+	ForgetWorkload struct{ Key apps.Key }
 	// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
 	DeletePod struct{ Key types.NamespacedName }
 	// WorkloadsSaved is the result of SaveWorkloads.
@@ -201,7 +201,7 @@ func (e RestartWorkload) apply(m *Manager) {
 
 func (e RestartSidecarSet) apply(m *Manager) { m.sidecars.restart(e.Name, e.Token, m.now) }
 
-func (e ForgetJob) apply(m *Manager) {
+func (e ForgetWorkload) apply(m *Manager) {
 	m.workloads.forget(e.Key)
 	m.emit(m.workloads.save()...)
 }

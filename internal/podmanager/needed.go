@@ -158,16 +158,20 @@ func (c *referenceCollector) addPods(pods *podTable) {
 // reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
 func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 
-// addRevisions adds the good revisions of each workload, and the runs of Jobs and CronJobs.
+// addRevisions adds the good revisions of each workload, even of a removed one that is remembered, and the runs of Jobs and
+// CronJobs.
 func (c *referenceCollector) addRevisions(w *workloads) {
 	for owner := range w.states {
-		if c.deleted(owner) {
+		state := w.states[owner]
+		if c.deleted(owner) && len(state.Rollout.History.Good) == 0 {
 			continue
 		}
 		user := objects.Referrer{Owner: owner, Use: objects.InRevision}
-		state := w.states[owner]
 		for _, run := range state.Runs {
 			c.addSpec(user, owner.Namespace, &run.Spec.Template.Spec)
+		}
+		if state.JobTemplate != nil {
+			c.addSpec(user, owner.Namespace, &state.JobTemplate.Spec.Template.Spec)
 		}
 		c.addHistory(user, owner.Namespace, state.Rollout.History)
 		for _, template := range append(slices.Collect(maps.Values(state.Rollout.Templates)), state.Rollout.Current) {
@@ -180,6 +184,9 @@ func (c *referenceCollector) addRevisions(w *workloads) {
 
 func (c *referenceCollector) addStoredSpec(user objects.Referrer, spec corev1.PodSpec) {
 	owner := user.Owner
+	if c.deleted(owner) { // its claims are released, so that the user can delete them
+		spec.Volumes = slices.DeleteFunc(slices.Clone(spec.Volumes), func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
+	}
 	if stateful, is := c.declared[owner].(*appsv1.StatefulSet); is {
 		for _, v := range spec.Volumes { // the revision is stored with the claims of one ordinal
 			if claim := v.PersistentVolumeClaim; claim != nil && claim.ClaimName == v.Name+"-"+spec.Hostname {

@@ -27,7 +27,7 @@ const maxDependencyStart = 10 * time.Minute
 func (n neighbours) Starting(release pod.Timestamp) (first string) {
 	for key := range n.states {
 		// After a restart of the agent, a pod that was being replaced is missing until its source has synced.
-		if at := n.history(key).Since; n.plans[key] == nil && n.isRecent(release, at) {
+		if at := n.history(key).Since; n.plans[key] == nil && n.states[key].ManifestRemovedAt.IsZero() && n.isRecent(release, at) {
 			return "a source of manifests"
 		}
 	}

@@ -34,6 +34,7 @@ type workloads struct {
 
 	plans     map[apps.Key]*workloadPlan                // of the declared workloads
 	order     []*workloadPlan                           // the same, by source and key
+	charts    map[string]*chart                         // the same, by origin, if that has Helm hooks
 	ownedPods map[apps.Key]map[string]workload.OwnedPod // each workload's pods, as of the last plan
 	progress  []workload.Progress                       // as last published; nil if a plan has changed it since
 	plannedAt pod.Timestamp                             // time of the last plan
@@ -48,7 +49,8 @@ type workloadPlan struct {
 	object        apps.Object
 	refs          []objects.Ref // of its template
 	podNameSuffix string
-	justDecided   bool // the last plan recomputed the decision
+	hooks         workload.Hooks // as of the last decision
+	justDecided   bool           // the last plan recomputed the decision
 	workload.Decision
 }
 
@@ -108,7 +110,7 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 		p.justDecided = outdated.Has(p.key)
 	}
 	keys := slices.SortedFunc(maps.Keys(changedOwners.Union(outdated)), func(a, b apps.Key) int {
-		return cmp.Compare(a.String(), b.String())
+		return cmp.Or(w.hooksLast(a, b), cmp.Compare(a.String(), b.String()))
 	})
 	if len(keys) > 0 {
 		w.progress = nil
@@ -125,6 +127,8 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 		out = append(out, w.pods.requestInspections(p.PodsToRefresh, in.Now)...)
 		out = append(out, events...)
 	}
+
+	out = append(out, w.decideHookDependents(in)...)
 
 	w.plannedAt = in.Now
 	w.wakeAt = pod.Timestamp{}
@@ -163,7 +167,8 @@ func (w *workloads) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Time
 	}
 	all := w.agenda.take(stepPlanAllWorkloads) || w.clockJumped(now)
 	for _, p := range w.order {
-		if all || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
+		lostHook := p.hooks != workload.Hooks{} && w.charts[p.origin()] == nil
+		if all || lostHook || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
 			outdated.Insert(p.key)
 		}
 	}
@@ -202,6 +207,9 @@ func (w *workloads) readManifests(changed sets.Set[apps.Key]) (plansChanged bool
 			return cmp.Or(cmp.Compare(a.source.Source, b.source.Source), cmp.Compare(a.key.Kind, b.key.Kind),
 				pod.CompareKeys(a.key.NamespacedName, b.key.NamespacedName))
 		})
+	}
+	if len(changed) > 0 {
+		w.charts = findCharts(w.order)
 	}
 	return plansChanged
 }
@@ -249,6 +257,8 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.RunsAsOrphan = w.pods.runsAsOrphan
 	in.Values = w.node.valuesOf(p.templatePod())
 	in.Neighbours = neighbours{w, p.key, in.Now}
+	in.Hooks = w.hooksOf(p)
+	p.hooks = in.Hooks
 	decision := workload.Decide(in)
 	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])

@@ -15,16 +15,16 @@ import (
 func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Unix(1e9, 0), Boot: time.Hour, BootID: "boot"}
 	w := workloads{states: map[apps.Key]workload.State{apps.ParseKey("job/unfinished"): {}}}
-	for i := range rememberedJobsMax + 1 {
+	for i := range rememberedMax + 1 {
 		name := strconv.Itoa(i)
 		w.states[apps.ParseKey("job/"+name)] = workload.State{
 			ManifestRemovedAt: now.Add(-time.Duration(i) * time.Second), Runs: map[string]workload.Run{name: {Result: &workload.Result{}}},
 		}
 	}
 	forgetAllUndeclared(&w, now)
-	require.Len(t, w.states, rememberedJobsMax)
+	require.Len(t, w.states, rememberedMax)
 	require.NotContains(t, w.states, apps.ParseKey("job/unfinished"))
-	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
+	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedMax)))
 }
 
 func TestRemovedJobSurvivesClockCorrection(t *testing.T) {

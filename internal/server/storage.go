@@ -6,17 +6,19 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// Storage serves the state that outlives manifests: PersistentVolumeClaim data, Job results and the images of revisions.
+// Storage serves the state that outlives manifests: PersistentVolumeClaim data, Job results, and revisions with their images.
 type Storage interface {
 	// Claims returns the PVCs of a standalone node, ordered by namespace and name. measure adds their disk usage.
 	Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error)
 	// DeleteClaim erases the directory of a claim that no pod uses, or unbinds its PersistentVolume.
 	DeleteClaim(ctx context.Context, key types.NamespacedName) error
-	// ForgetJob drops the result of a Job, unless a source declares the Job.
-	ForgetJob(ctx context.Context, key types.NamespacedName) (agentapi.ForgottenJob, error)
+	// ForgetWorkload drops the result of a Job or the revisions of another workload, unless a source declares it.
+	ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.ForgottenWorkload, error)
 	// RevisionImages returns the images that stored revisions need.
 	RevisionImages(ctx context.Context) (agentapi.RevisionImages, error)
 }
@@ -34,7 +36,10 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		return emptyResponse{}, s.DeleteClaim(r.Context(), key(r))
 	}))
-	mux.HandleFunc("POST /forget/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenJob, error) {
-		return s.ForgetJob(r.Context(), key(r))
+	mux.HandleFunc("POST /forget/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenWorkload, error) {
+		return s.ForgetWorkload(r.Context(), apps.Key{Kind: "Job", NamespacedName: key(r)})
+	}))
+	mux.HandleFunc("POST /forget/{kind}/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenWorkload, error) {
+		return s.ForgetWorkload(r.Context(), apps.Key{Kind: apis.WorkloadKind(r.PathValue("kind")), NamespacedName: key(r)})
 	}))
 }

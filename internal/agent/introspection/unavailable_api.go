@@ -11,6 +11,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -98,9 +99,9 @@ func (r unavailableAPI) DeleteClaim(context.Context, types.NamespacedName) error
 	return r.unavailable()
 }
 
-// ForgetJob implements server.Storage.
-func (r unavailableAPI) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
-	return agentapi.ForgottenJob{}, r.unavailable()
+// ForgetWorkload implements server.Storage.
+func (r unavailableAPI) ForgetWorkload(context.Context, apps.Key) (agentapi.ForgottenWorkload, error) {
+	return agentapi.ForgottenWorkload{}, r.unavailable()
 }
 
 // Inspection implements server.Agent.

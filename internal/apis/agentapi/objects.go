@@ -153,10 +153,10 @@ type ClaimState struct {
 	Message string `json:"message,omitempty"`
 }
 
-// ForgottenJob is the response of POST /forget/job, which discards the stored result of a deleted Job.
-type ForgottenJob struct {
-	// Declared means that a source still has the Job, so nothing changed.
+// ForgottenWorkload is the response of POST /forget/{kind}, which discards the stored state of a deleted workload.
+type ForgottenWorkload struct {
+	// Declared means that a source still has the workload, so nothing changed.
 	Declared bool `json:"declared"`
-	// Forgotten means that the agent had a result and dropped it.
+	// Forgotten means that the agent had a state and dropped it.
 	Forgotten bool `json:"forgotten"`
 }

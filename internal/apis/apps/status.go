@@ -64,6 +64,9 @@ const (
 	ReasonPartitioned = "Partitioned"
 	// ReasonRolledBack: the declared revision has failed, and pods start from the last good one.
 	ReasonRolledBack = "RolledBack"
+	// ReasonWaitingForHook and ReasonHookFailed: a change is not applied until a Helm hook has succeeded.
+	ReasonWaitingForHook = "WaitingForHook"
+	ReasonHookFailed     = "HookFailed"
 )
 
 // The phases of a rollout.
@@ -82,10 +85,12 @@ func RolloutPhase(kind string, s *Status) string {
 			return RolloutProgressing
 		}
 		return RolloutComplete
-	case ReasonPaused, ReasonSuspended:
+	case ReasonPaused, ReasonSuspended, ReasonStopped:
 		return RolloutPaused
-	case ReasonProgressDeadlineExceeded, ReasonRolledBack:
+	case ReasonProgressDeadlineExceeded, ReasonRolledBack, ReasonHookFailed:
 		return RolloutFailed
+	case ReasonWaitingForHook:
+		return RolloutProgressing
 	}
 	switch {
 	case kind == "CronJob":

@@ -43,7 +43,7 @@ func (h *History) Choose(podName string, progress Progress) Choice {
 		return UseDesired // a first install has nothing to return to
 	case h.Failure != nil:
 		return UseGood // until an edit or a restart request, or until the good revision fails too
-	case progress == Pending:
+	case progress == Pending, h.AwaitsHook:
 		return UseGood // the new values may not suit the old template
 	}
 	return UseDesired // a start from an edited value or a moved tag is a trial

@@ -22,6 +22,8 @@ type History struct {
 	ReleasedAt pod.Timestamp `json:"releasedAt,omitzero"`
 	// ConfiguredAt is the last edit of more than an image or a Secret.
 	ConfiguredAt pod.Timestamp `json:"configuredAt,omitzero"`
+	// AwaitsHook is the last value of [Input.AwaitsHook].
+	AwaitsHook bool `json:"awaitsHook,omitempty"`
 	// Urgent means that the configuration of a SidecarSet waits for no release, because the good one has kept all pods down.
 	Urgent bool `json:"urgent,omitempty"`
 	// Withheld means that the desired revision has reached no pod, so that no volume shows its values.
@@ -180,7 +182,7 @@ func (p *Pod) runs(r Revision) bool {
 // IsSettled reports whether all pods simply follow the manifests, so that none has pins.
 func (h *History) IsSettled() bool {
 	onlyDesired := len(h.Good) == 1 && h.Good[0].Template == h.Desired.Template
-	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && len(h.OnTrial)+len(h.Outdated) == 0
+	return len(h.Good) == 0 || onlyDesired && h.Failure == nil && !h.AwaitsHook && len(h.OnTrial)+len(h.Outdated) == 0
 }
 
 // IsOnTrial reports whether the last call of [Judge] found a pod on trial.

@@ -15,6 +15,8 @@ type Input struct {
 	Pods    []Pod
 	// Retain is a template whose revision must be kept although no pod has it, or "".
 	Retain string
+	// AwaitsHook means that no pod may get the desired revision yet, because a Helm hook has not succeeded.
+	AwaitsHook bool
 	// Partial means that some pods must not get the desired revision yet. It does not become good until then, because they
 	// start from the last good one.
 	Partial bool

@@ -37,6 +37,7 @@ type judge struct {
 // Judge returns the history after the given state of the pods, and adds the timers that it depends on to requeue.
 func Judge(h History, in Input, requeue *minready.Requeue) Verdict {
 	j := judge{Verdict: Verdict{History: h.Declare(in.Desired, in.Now)}, in: in, requeue: requeue}
+	j.AwaitsHook = in.AwaitsHook
 	if slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		return j.Verdict // a pod may have become available while the agent was down
 	}

@@ -32,6 +32,9 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 	if created := &out.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
 		created.Wall = pod.Latest(out.State.FirstSeen, created.Wall.Add(created.Stepped(in.Now)))
 	}
+	if !out.awaitsHook(&in, false) {
+		out.State.JobTemplate = &object.Spec.JobTemplate
+	}
 	c := cronJob{in: &in, out: &out, object: object}
 	c.startDueRun()
 	c.pruneHistory()
@@ -108,7 +111,8 @@ func (c *cronJob) dueTime() time.Time {
 // startDueRun starts the run that is due. If several were missed, only the most recent one starts.
 func (c *cronJob) startDueRun() {
 	at := c.dueTime()
-	if at.IsZero() || c.suspended() {
+	template := c.out.State.JobTemplate // the declared one, unless that waits for a Helm hook
+	if at.IsZero() || c.suspended() || template == nil {
 		return
 	}
 	if limit := c.object.Spec.StartingDeadlineSeconds; limit != nil && c.in.Now.Wall.Sub(at) > time.Duration(*limit)*time.Second {
@@ -133,7 +137,7 @@ func (c *cronJob) startDueRun() {
 		case batchv1.AllowConcurrent:
 		}
 	}
-	c.out.State.Runs[name] = Run{Spec: c.object.Spec.JobTemplate.Spec, Started: c.in.Now}
+	c.out.State.Runs[name] = Run{Spec: template.Spec, Started: c.in.Now}
 	c.out.State.Scheduled = at
 	c.out.recordEvent(corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+name)
 }

@@ -25,7 +25,7 @@ func (r *reconciler) trackDeadline() {
 
 // deadlineApplies reports whether the rollout has a progress deadline and is expected to make progress.
 func (r *reconciler) deadlineApplies() bool {
-	if r.deadline == 0 || r.rollout.Complete || r.failed() {
+	if r.deadline == 0 || r.rollout.Complete || r.withheld() {
 		return false
 	}
 	return !r.paused && !r.anyRegular(isStopped)

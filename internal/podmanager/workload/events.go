@@ -23,7 +23,7 @@ func (r *reconciler) recordEvents() {
 		r.recordOnce(corev1.EventTypeWarning, rollout.History.EventReason(), "Revision %s: %s", r.declared.hash, r.describeFailure())
 		return
 	}
-	if status.Reason == apps.ReasonPaused {
+	if status.Reason == apps.ReasonPaused || r.awaitsHook {
 		return
 	}
 	if !rollout.Complete {

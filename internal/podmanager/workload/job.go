@@ -8,7 +8,6 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/backoff"
@@ -25,9 +24,16 @@ const (
 // run.
 func decideJob(in Input, object *batchv1.Job) Decision {
 	out := Decision{State: in.State}
-	out.State.ManifestRemovedAt = pod.Timestamp{}
 	run, started := in.State.Runs[object.Name]
-	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, object.Spec.Template) {
+	retriesHook := run.Result != nil && !run.Result.Complete && in.Hooks.Waiting != "" && in.Hooks.Waiting != run.Waiting
+	continues := started && run.hasTemplate(&object.Spec.Template) && !retriesHook
+	switch waits := out.awaitsHook(&in, continues); {
+	case waits && !started:
+		out.Status = newJob(&in, &out, object, run).status()
+		return out
+	case waits: // the previous run goes on
+		object = &batchv1.Job{TypeMeta: object.TypeMeta, ObjectMeta: object.ObjectMeta, Spec: run.Spec}
+	case !continues:
 		run = Run{Started: in.Now}
 		// The new run continues the ordinals, which tells its pods from those of earlier runs.
 		for _, owned := range in.OwnedPods {
@@ -38,6 +44,9 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		run.Started = run.Started.AdvanceTo(in.Now) // the deadline counts from the resumption
 	}
 	run.Spec = object.Spec
+	if out.WaitingVersion == "" {
+		run.Waiting = in.Hooks.Waiting
+	}
 	j := newJob(&in, &out, object, run)
 	j.decide()
 	out.State.Runs = map[string]Run{object.Name: j.run}

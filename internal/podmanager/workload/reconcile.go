@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // reconciler holds the state of one reconcile of a workload with long-running replicas.
@@ -16,6 +18,8 @@ type reconciler struct {
 
 	// See the package comment. good is the current version until some revision is good.
 	declared, current, good, target version
+	// awaitsHook means that no pod may get the declared version yet; see hooks.go.
+	awaitsHook bool
 	// regular holds the replicas by ordinal, without the surge pod.
 	regular []*replica
 	surge   *replica
@@ -72,7 +76,17 @@ func newReconciler(in *Input, out *Decision) *reconciler {
 		r.regular = append(r.regular, rep)
 	}
 	r.surge = in.replica(r.declared.surgeName())
+	r.awaitsHook = out.awaitsHook(in, in.Hooks.Pending != apps.Key{} && len(in.State.Released) == 0 && r.startedWithoutRecord())
 	return r
+}
+
+// startedWithoutRecord reports whether the declared revision may be running although no release is recorded: an earlier
+// release of nodelet has started it, or the state file was lost.
+func (r *reconciler) startedWithoutRecord() bool {
+	return r.anyRegular(func(rep *replica) bool {
+		orphanRuns, _ := r.in.RunsAsOrphan(r.declared.pod(rep.ordinal))
+		return orphanRuns || rep.revision == r.declared.id
+	})
 }
 
 // all returns the surge replica and the regular ones.
@@ -112,7 +126,8 @@ type replica struct {
 	servesOldVersion bool
 	// updateDisabled means that the strategy does not update the pod.
 	updateDisabled bool
-	// awaitsPredecessors means that the pod is not created until its predecessors are available, so it cannot test a revision.
+	// awaitsPredecessors means that the pod is not created until its predecessors are available or a Helm hook has succeeded,
+	// so it cannot test a revision.
 	awaitsPredecessors bool
 }
 

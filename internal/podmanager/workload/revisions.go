@@ -32,7 +32,8 @@ func (r *reconciler) judgeRevisions() {
 	r.keepGoodTemplates()
 
 	retries := before.Failure != nil && verdict.Since != before.Since
-	if rollout.Declared != r.declared.id || retries {
+	returns := !r.in.State.ManifestRemovedAt.IsZero()
+	if rollout.Declared != r.declared.id || retries || returns {
 		r.startRollout()
 	}
 	if verdict.Failed {
@@ -46,6 +47,7 @@ func (r *reconciler) judgeInput() revision.Input {
 		Desired:    revision.Desired{Template: r.declared.id, Values: r.in.Values},
 		Pods:       r.podsToJudge(),
 		Retain:     r.current.id,
+		AwaitsHook: r.awaitsHook,
 		OnFailure:  r.onFailure(),
 		SharesData: !r.ownClaims,
 		Neighbours: r.in.Neighbours,
@@ -88,7 +90,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Down:       !rep.ready(),
 			UID:        rep.UID,
 			Template:   rep.revision,
-			Reached:    rep.revision == r.declared.id,
+			Reached:    rep.revision == r.declared.id && !r.awaitsHook,
 			Unobserved: rep.Unobserved,
 			Suspended:  rep.Suspended,
 			Surge:      rep == r.surge,
@@ -141,6 +143,9 @@ func (r *reconciler) hasOldPods() bool {
 // verifyLabelChange spares the declared revision its trial if it restarts nothing. It then works as well as the pod's
 // revision, even if no pod is ready.
 func (r *reconciler) verifyLabelChange() {
+	if r.awaitsHook {
+		return
+	}
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
 			r.rollout.History = r.rollout.History.WithAlias(rep.revision, r.declared.id)
@@ -209,20 +214,21 @@ func (r *reconciler) choose(name string, progress revision.Progress) revision.Ch
 	return history.Choose(name, progress)
 }
 
-// chooseTarget makes the last good revision the target while the declared one has failed. That is the whole rollback.
+// chooseTarget makes the last good revision the target while the declared one is withheld. That is the whole rollback.
 func (r *reconciler) chooseTarget() {
-	if r.good.id == r.declared.id {
+	if r.good.id == r.declared.id && (!r.awaitsHook || r.verified(r.good.id)) {
 		r.good = r.declared // other images and values of the same template need only pins
 		return
 	}
-	if !r.failed() {
+	if !r.withheld() {
 		return
 	}
 	r.good = r.good.withStopRequestOf(r.declared)
 	r.target = r.good
 	for _, rep := range r.regular {
 		switch {
-		case r.choose(r.declared.name(rep.ordinal), revision.Reached) == revision.UseDesired:
+		case r.choose(r.declared.name(rep.ordinal), revision.Reached) == revision.UseDesired,
+			r.awaitsHook && rep.exists && r.onFailure() == apps.OnFailureHold:
 			rep.updateDisabled = true
 		case rep.exists && !r.verified(rep.revision):
 			rep.updateDisabled = false // no strategy keeps a pod from going back

@@ -61,8 +61,11 @@ func (r *reconciler) verified(id string) bool { return r.rollout.History.IsGood(
 // onTrial reports whether a template has never been available, while another one has.
 func (r *reconciler) onTrial(id string) bool { return !r.verified(id) && r.verified(r.good.id) }
 
-// failed reports whether pods get the last good revision instead of the declared one.
+// failed reports whether the declared revision has failed.
 func (r *reconciler) failed() bool { return r.rollout.History.Failure != nil }
+
+// withheld reports whether the declared revision has failed, or waits for a Helm hook.
+func (r *reconciler) withheld() bool { return r.failed() || r.awaitsHook }
 
 // startRollout forgets the deadline and the events of the previous rollout.
 func (r *reconciler) startRollout() {
@@ -123,7 +126,7 @@ func (r *reconciler) trackCompletion() {
 	rollout := r.rollout
 	allUpdated := r.allRegular(r.updated)
 	// Without replicas, all are updated and available. Scaling to zero must not complete a failed rollout.
-	rolledOut := allUpdated && r.allRegular(isAvailable) && !r.failed()
+	rolledOut := allUpdated && r.allRegular(isAvailable) && !r.withheld()
 
 	// A pod that fails later does not reopen a complete rollout, but scaling does.
 	if stillComplete := rollout.Complete && rollout.Replicas == r.replicas; !stillComplete {

@@ -25,6 +25,9 @@ func (r *reconciler) assignMissingPods() {
 		if r.ordered && !orphanRuns {
 			rep.awaitsPredecessors = slices.ContainsFunc(r.regular[:i], isUnavailable)
 		}
+		if r.awaitsHook && !r.verified(chosen.id) {
+			rep.awaitsPredecessors = true
+		}
 	}
 }
 

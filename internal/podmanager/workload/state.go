@@ -23,7 +23,10 @@ type State struct {
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
-	// ManifestRemovedAt is when the manifest of a finished Job disappeared, zero while a source declares the Job.
+	// Released lists the last versions that no Helm hook has held back, newest last. JobTemplate is the newest of a CronJob.
+	Released    []string                 `json:"released,omitempty"`
+	JobTemplate *batchv1.JobTemplateSpec `json:"jobTemplate,omitempty"`
+	// ManifestRemovedAt is when the manifest disappeared, zero while a source declares the workload.
 	ManifestRemovedAt pod.Timestamp `json:"absent,omitzero"`
 }
 
@@ -50,6 +53,8 @@ type Run struct {
 	Started pod.Timestamp   `json:"started"`
 	// FirstOrdinal is the ordinal of the run's first pod.
 	FirstOrdinal int `json:"first,omitempty"`
+	// Waiting is the last value of [Hooks.Waiting].
+	Waiting string `json:"waiting,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
 }

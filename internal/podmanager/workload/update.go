@@ -130,7 +130,7 @@ func (r *reconciler) exemptFromBudget(rep *replica) bool {
 	if r.onlyLabelsDiffer(rep) {
 		return true // nothing restarts
 	}
-	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.failed() {
+	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.withheld() {
 		return !r.serves(rep) // the target is known to work
 	}
 	return !rep.ready() && !r.verified(rep.revision) // there is nothing to lose

@@ -81,6 +81,7 @@ type Input struct {
 	PodNameSuffix string
 	// Values are those that the declared template reads today.
 	Values pod.Inputs
+	Hooks  Hooks
 	// Neighbours may be nil.
 	Neighbours revision.Neighbours
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
@@ -103,6 +104,8 @@ type Decision struct {
 	Status apps.Status
 	// Failed means that the declared revision has failed in this reconcile, and Revoked that a good one has.
 	Failed, Revoked bool
+	// WaitingVersion identifies the declared version while it waits for a Helm hook.
+	WaitingVersion string
 	// Paused means that the strategy updates no existing pod.
 	Paused     bool
 	Disruption Disruption
@@ -124,13 +127,19 @@ func (d *Decision) reached(at, now pod.Timestamp) bool {
 }
 
 // Decide returns the desired pods of a workload.
-func Decide(in Input) Decision {
+func Decide(in Input) (out Decision) {
 	in.State = in.State.AdjustedForClockSteps(in.Now)
 	switch object := in.Workload.(type) {
 	case *batchv1.Job:
-		return decideJob(in, object)
+		out = decideJob(in, object)
 	case *batchv1.CronJob:
-		return decideCronJob(in, object)
+		out = decideCronJob(in, object)
+	default:
+		out = decideReplicas(in)
 	}
-	return decideReplicas(in)
+	out.State.ManifestRemovedAt = pod.Timestamp{}
+	if out.WaitingVersion != "" {
+		out.describeHook(in.Hooks)
+	}
+	return out
 }

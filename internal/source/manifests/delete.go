@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // Selection is what to delete. One of Refs, Inputs and App is set.
@@ -17,9 +18,8 @@ type Selection struct {
 	Inputs         []*Manifest
 	App            string
 	IgnoreNotFound bool
-	// ForgetJob, if set, deletes the stored result of a finished Job that is in no manifest, and reports whether there
-	// was one.
-	ForgetJob func(types.NamespacedName) (bool, error)
+	// ForgetWorkload, if set, deletes the stored state of a workload that is in no manifest, and reports whether there was one.
+	ForgetWorkload func(apps.Key) (bool, error)
 }
 
 // Delete plans the removal of objects from their files. A file is removed with its last object.
@@ -66,22 +66,22 @@ func (s *Selection) sort(changes []Change) {
 	slices.SortStableFunc(changes, func(a, b Change) int { return cmp.Compare(fromEnd[b.Object], fromEnd[a.Object]) })
 }
 
-// resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.
+// resolveMissing handles the selected objects that are in no file. It runs last because ForgetWorkload cannot be undone.
 func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	for _, f := range d.files {
 		if err := f.firstErrorExcept(f.has); err != nil {
 			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", formatRefs(missing), err)
 		}
 	}
-	jobs := filter(missing, func(r Ref) bool { return r.kind == "Job" })
-	if s.ForgetJob != nil && (s.IgnoreNotFound || len(jobs) == len(missing)) {
-		for _, job := range jobs {
-			hadResult, err := s.ForgetJob(types.NamespacedName{Namespace: job.namespace, Name: job.name})
+	workloads := filter(missing, func(r Ref) bool { return apis.WorkloadKind(r.kind) == r.kind })
+	if s.ForgetWorkload != nil && (s.IgnoreNotFound || len(workloads) == len(missing)) {
+		for _, ref := range workloads {
+			hadState, err := s.ForgetWorkload(apps.Key{Kind: ref.kind, NamespacedName: types.NamespacedName{Namespace: ref.namespace, Name: ref.name}})
 			if err != nil {
 				return err
 			}
-			if hadResult {
-				plan.recordDeleted(job, nil)
+			if hadState {
+				plan.recordDeleted(ref, nil)
 			}
 		}
 	}
@@ -94,8 +94,8 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 		verb = "are"
 	}
 	err := fmt.Errorf("%s %s in no manifest of %s", formatRefs(unknown), verb, d.path)
-	if forgotten := filter(jobs, func(r Ref) bool { return plan.deletedRefs[r] }); len(forgotten) > 0 {
-		return fmt.Errorf("%w; only the record of the finished %s was removed", err, formatRefs(forgotten))
+	if forgotten := filter(workloads, func(r Ref) bool { return plan.deletedRefs[r] }); len(forgotten) > 0 {
+		return fmt.Errorf("%w; only the record of %s was removed", err, formatRefs(forgotten))
 	}
 	return err
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 	"github.com/stretchr/testify/require"
-	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
@@ -49,18 +49,18 @@ func TestDeleteReportsUpgradeHooks(t *testing.T) {
 
 func TestDeleteStoredJobResult(t *testing.T) {
 	d, job, calls := open(t, t.TempDir()), NewRef("Job", "", "done"), 0
-	forget := func(key types.NamespacedName) (bool, error) {
+	forget := func(key apps.Key) (bool, error) {
 		calls++
-		return key.String() == "default/done", nil
+		return key.String() == "job/done", nil
 	}
-	_, err := d.Delete(Selection{Refs: []Ref{job, NewRef("Pod", "", "typo")}, ForgetJob: forget})
+	_, err := d.Delete(Selection{Refs: []Ref{job, NewRef("Pod", "", "typo")}, ForgetWorkload: forget})
 	require.ErrorContains(t, err, "pod/typo are in no manifest")
 	require.Zero(t, calls)
-	plan, err := d.Delete(Selection{Refs: []Ref{job}, ForgetJob: forget})
+	plan, err := d.Delete(Selection{Refs: []Ref{job}, ForgetWorkload: forget})
 	require.NoError(t, err)
 	require.Equal(t, []Change{{Object: job, Result: "deleted"}}, plan.Changes)
-	_, err = d.Delete(Selection{Refs: []Ref{job, NewRef("Job", "", "typo")}, ForgetJob: forget})
-	require.ErrorContains(t, err, "only the record of the finished job/done was removed")
+	_, err = d.Delete(Selection{Refs: []Ref{job, NewRef("Job", "", "typo")}, ForgetWorkload: forget})
+	require.ErrorContains(t, err, "only the record of job/done was removed")
 }
 
 func TestResolveKind(t *testing.T) {
@@ -94,7 +94,7 @@ func TestDeleteIsRecognizedByAWatcher(t *testing.T) {
 	for timeout := time.After(time.Minute); ; {
 		select {
 		case event := <-watcher.Events:
-			if deleted, ok := atomicfile.DeletedFile(event.Name); ok {
+			if deleted, ok := atomicfile.TargetOf(event.Name); ok {
 				require.Equal(t, files, []string{deleted})
 				require.NoFileExists(t, event.Name)
 				return

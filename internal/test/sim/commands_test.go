@@ -57,7 +57,7 @@ func (c *commands) runScenario() {
 	w.converge(c.suspensions.mismatch)
 	steps := []func(){
 		c.suspensions.runRound, c.suspensions.runRound, c.suspensions.orderedShutdown,
-		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetJob, c.registerDevice, c.bindClaim,
+		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetWorkload, c.registerDevice, c.bindClaim,
 	}
 	for _, i := range w.rng.Perm(len(steps)) {
 		steps[i]()
@@ -176,13 +176,13 @@ func (c *commands) debug() {
 	})
 }
 
-// forgetJob checks that a finished Job whose manifest returns runs again only after ForgetJob.
-func (c *commands) forgetJob() {
+// forgetWorkload checks that a finished Job whose manifest returns runs again only after ForgetWorkload.
+func (c *commands) forgetWorkload() {
 	c.applyAndRemoveJob(1)
 	c.applyAndRemoveJob(1)
 	key := apps.Key{Kind: "Job", NamespacedName: defaultKey("job")}
 	if c.w.disk.SaveEntries(executor.WorkloadCollection, nil, []string{key.String()}) == nil {
-		c.w.send(podmanager.ForgetJob{Key: key})
+		c.w.send(podmanager.ForgetWorkload{Key: key})
 	}
 	c.applyAndRemoveJob(2)
 }

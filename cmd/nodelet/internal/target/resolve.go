@@ -211,5 +211,5 @@ func (t *Target) Finished() bool {
 		return !slices.ContainsFunc(t.Pods, func(p corev1.Pod) bool { return !podutil.IsPodTerminal(&p) })
 	}
 	reason := t.Workloads[0].Status.Reason
-	return reason != apps.ReasonRunning && reason != apps.ReasonSuspended
+	return reason != apps.ReasonRunning && reason != apps.ReasonSuspended && reason != apps.ReasonWaitingForHook
 }

@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+// ForgetWorkload implements server.Storage.
+func (a api) ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.ForgottenWorkload, error) {
+	var out agentapi.ForgottenWorkload
+	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		if out.Declared = m.Workload(key) != nil; out.Declared { // that would rerun a Job, or lose a good revision
+			return nil, nil
+		}
+		out.Forgotten = m.HasWorkloadState(key)
+		return podmanager.ForgetWorkload{Key: key}, a.Store.SaveEntries(executor.WorkloadCollection, nil, []string{key.String()})
+	})
+	if err != nil {
+		return agentapi.ForgottenWorkload{}, err
+	}
+	return out, nil
+}
+
+// ForgetStoredWorkload drops a workload from the state of an agent that is not running.
+func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err error) {
+	path, key := filepath.Join(rootDir, stateFile), owner.String()
+	if _, err := os.Stat(path); err != nil { // Open would create it
+		return false, err
+	}
+	db, err := store.Open(path)
+	if err != nil {
+		return false, err
+	}
+	states, err := db.LoadEntries(executor.WorkloadCollection)
+	if _, forgotten = states[key]; forgotten {
+		err = db.SaveEntries(executor.WorkloadCollection, nil, []string{key})
+	}
+	return forgotten, errors.Join(err, db.Close())
+}
+
+// returnsChanged implements [source.File.ReturnsChanged]. It reads the state file, because sources run outside the sync loop.
+func returnsChanged(db *store.Store, o apps.Object) bool {
+	states, _ := db.LoadEntries(executor.WorkloadCollection) // the start of the agent has reported a damaged state
+	var state workload.State
+	return json.Unmarshal(states[apps.KeyOf(o).String()], &state) == nil && state.LastReleasedOther(o)
+}

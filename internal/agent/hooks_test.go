@@ -1,0 +1,183 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// chartFixture adds Jobs to the manifest of web. Their image task:1 runs for a minute, records "ARGUMENT$VALUE" as a process
+// event, and fails if that contains "bad".
+type chartFixture struct{ *rolloutFixture }
+
+func withChart(t *testing.T, test func(c chartFixture)) {
+	t.Helper()
+	var c chartFixture
+	task := func(_ context.Context, p *fakecri.Process) int {
+		p.Sleep(time.Minute)
+		event := p.Env["TASK"] + p.Env["VALUE"]
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.processEvents = append(c.processEvents, event)
+		return strings.Count(event, "bad")
+	}
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"task:1": task}, func(r *rolloutFixture) {
+		c.rolloutFixture = r
+		r.setMaxUnavailable(1)
+		test(c)
+	})
+}
+
+func (c chartFixture) taskSpec(task string) batchv1.JobSpec {
+	main := corev1.Container{Name: "main", Image: "task:1", Env: []corev1.EnvVar{{Name: "TASK", Value: task}}, EnvFrom: c.mainContainer().EnvFrom}
+	return batchv1.JobSpec{BackoffLimit: new(int32(0)), Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{
+		RestartPolicy: corev1.RestartPolicyNever, Containers: []corev1.Container{main},
+	}}}
+}
+
+func (c chartFixture) put(o apps.Object) {
+	o.GetAnnotations()[pod.OriginAnnotation] = c.web.Annotations[pod.OriginAnnotation]
+	c.set.Workloads = slices.DeleteFunc(c.set.Workloads, func(other apps.Object) bool { return other.GetName() == o.GetName() })
+	c.set.Workloads = append(c.set.Workloads, apis.DefaultWorkload(o))
+}
+
+func (c chartFixture) setHook(name, events string, weight int, task string) {
+	job := &batchv1.Job{ObjectMeta: metaOf(name), Spec: c.taskSpec(task)}
+	job.Annotations["helm.sh/hook"], job.Annotations["helm.sh/hook-weight"] = events, fmt.Sprint(weight)
+	c.put(job)
+}
+
+// release applies an image with its migration, and returns the process events.
+func (c chartFixture) release(tag, migration string) string {
+	c.setHook("migrate", "pre-install,pre-upgrade", 0, migration)
+	c.mainContainer().Image = "app:" + tag
+	return c.applyFor(2 * time.Minute)
+}
+
+func TestHooksRunFirstByWeight(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.setHook("a", "pre-install,pre-upgrade", 10, "last")
+		c.setHook("c", "pre-install", -1, "second")
+		c.setHook("b", "pre-install", -1, "first")
+		require.Empty(c, c.apply())
+		c.expect(apps.ReasonWaitingForHook)
+		require.Equal(c, "waiting for the Helm hook shop/job/b", c.rollout("web").Message)
+		c.restart()
+		require.Equal(c, "first second last +web-0=1", c.applyFor(5*time.Minute))
+		c.expect(apps.ReasonAvailable, "web-0=1")
+	})
+}
+
+func TestPostInstallHookDelaysOnlyUpgrades(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.setHook("migrate", "post-install,pre-upgrade", 0, "m1")
+		require.Equal(c, "+web-0=1 m1", c.applyFor(2*time.Minute))
+		c.setHook("migrate", "post-install,pre-upgrade", 0, "m2")
+		c.mainContainer().Image = "app:2"
+		require.Equal(c, "m2 -web-0 +web-0=2", c.applyFor(2*time.Minute))
+	})
+}
+
+func TestFailedHookStopsRelease(t *testing.T) {
+	for name, change := range map[string]func(c chartFixture){
+		"image":  func(c chartFixture) { c.mainContainer().Image = "app:2" },
+		"values": func(c chartFixture) { c.setConfig("env", "b") },
+		"label":  func(c chartFixture) { c.web.Spec.Template.Labels = map[string]string{"version": "2"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withChart(t, func(c chartFixture) {
+				c.setConfig("env", "a")
+				c.setEnvFrom("env")
+				c.release("1", "m1")
+				c.setHook("migrate", "pre-upgrade", 0, "bad")
+				change(c)
+				require.Regexp(c, "^bad.$", c.applyFor(20*time.Minute))
+				c.expect(apps.ReasonHookFailed, "web-0=1a")
+				require.Equal(c, apps.RolloutFailed, c.rollout("web").Phase)
+
+				c.restart()
+				require.Empty(c, c.applyFor(2*time.Minute), "the hook does not run again")
+				c.reboot()
+				c.expect(apps.ReasonHookFailed, "web-0=1a")
+				c.sendSet(objects.Set{Source: "file"})
+				c.advance(time.Minute)
+				c.web.Spec.Replicas = new(int32(2))
+				require.NotContains(c, c.applyFor(2*time.Minute), "bad")
+				c.expect(apps.ReasonHookFailed, "web-0=1a", "web-1=1a")
+
+				c.setHook("migrate", "pre-upgrade", 0, "m2")
+				require.Regexp(c, "^m2", c.applyFor(3*time.Minute))
+				require.Equal(c, apps.RolloutComplete, c.rollout("web").Phase)
+			})
+		})
+	}
+}
+
+func TestFailedHookRunsAgainWithCorrectedRelease(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.setConfig("env", "a")
+		c.setEnvFrom("env")
+		c.release("1", "m1")
+		c.setConfig("env", "bad")
+		require.Equal(c, "m2bad", c.release("2", "m2"))
+		c.setConfig("env", "b")
+		require.Equal(c, "m2b -web-0 +web-0=2b", c.release("2", "m2"))
+	})
+}
+
+func TestHookDelaysNoUndoAndNoRollback(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.release("1", "m1")
+		require.Equal(c, "m2 -web-0 +web-0=1", c.release("bad", "m2"))
+		c.expect(apps.ReasonRolledBack, "web-0=1")
+		require.Equal(c, "bad", c.release("2", "bad"))
+		c.release("2", "m3")
+		c.advance(time.Hour)
+		require.Equal(c, "-web-0 +web-0=1 bad", c.release("1", "bad"), "an old migration may fail on the new schema")
+		c.expect(apps.ReasonAvailable, "web-0=1")
+	})
+}
+
+func TestRemovedHookReleasesWorkloads(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.release("1", "m1")
+		c.release("2", "bad")
+		c.set.Workloads = nil
+		c.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(c.web)}})
+		c.advance(time.Minute)
+		c.expect(apps.ReasonAvailable, "web-0=2")
+	})
+}
+
+func TestJobsAndCronJobsWaitForHook(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		setTasks := func(version string) {
+			c.put(&batchv1.Job{ObjectMeta: metaOf("once"), Spec: c.taskSpec("once" + version)})
+			c.put(&batchv1.CronJob{ObjectMeta: metaOf("hourly"), Spec: batchv1.CronJobSpec{
+				Schedule: "30 * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: c.taskSpec("hourly" + version)},
+			}})
+		}
+		setTasks("1")
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m1")
+		require.Equal(c, "m1 +web-0=1 once1 hourly1", c.applyFor(time.Hour))
+		setTasks("2")
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "bad")
+		require.Equal(c, "bad hourly1", c.applyFor(time.Hour))
+		require.Equal(c, apps.ReasonHookFailed, c.rollout("once").Reason)
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m2")
+		require.Equal(c, "m2 once2 hourly2", c.applyFor(time.Hour))
+	})
+}
