@@ -67,9 +67,10 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			inputs = []*manifests.Manifest{previous}
 		}
 		warnings := printProblems(cmd, inputs)
+		rollouts := newInstalledRollouts(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
-			Undo: f.undo, IsHookFailing: failingHooks(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath),
+			Undo: f.undo, IsHookFailing: rollouts.isHookFailing, IsReleaseFailing: rollouts.isReleaseFailing,
 		})
 		if err == nil {
 			err = errors.Join(admitSidecarSets(cmd, plan), admitObjects(&l.Config, inputs, plan))

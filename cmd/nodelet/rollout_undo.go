@@ -18,6 +18,7 @@ func rolloutUndoCommand() *cobra.Command {
 		Use:   "undo APP | --name APP",
 		Short: "Restore the previous manifest of an application",
 		Long: `Apply the manifest that an application had before apply --name last changed it.
+A release that had failed or was not rolled out when it was replaced is skipped.
 A second undo reverts the first. The data in volumes is not restored.
 See nodelet help applying.`,
 		Example: `  sudo nodelet rollout undo shop --wait

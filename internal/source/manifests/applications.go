@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/source"
 )
@@ -98,6 +99,26 @@ func (d *Dir) addBackupEdits(plan *Plan, upgraded func(path string) bool) {
 		edits = append(edits, e)
 	}
 	plan.edits = edits
+}
+
+// keepsPrevious reports whether the installed release of an application is worse for an undo than the previous one, and notes
+// that in the plan. An undo always swaps the two, so that a second one reverts it.
+func (a *applier) keepsPrevious(plan *Plan, path string) bool {
+	app, _ := appOf(path)
+	previous, err := a.dir.Previous(app)
+	if err != nil || a.Undo || a.IsReleaseFailing == nil {
+		return false
+	}
+	installed := a.replaced[slices.IndexFunc(a.replaced, func(f *Manifest) bool { return f.name == path })]
+	failing := filter(installed.refs, func(r Ref) bool {
+		runsOnce := r.kind == "Job" || r.kind == apis.KindPod
+		return a.IsReleaseFailing(r, !previous.has(r) || runsOnce && !previous.byRef[r].Equal(installed.byRef[r]))
+	})
+	if len(failing) > 0 {
+		plan.Notes = append(plan.Notes, fmt.Sprintf(
+			"%s: rollout undo will skip the release that this one replaces, which has not rolled out: %s", app, formatRefs(failing)))
+	}
+	return len(failing) > 0
 }
 
 // moveBackupLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.

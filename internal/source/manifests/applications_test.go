@@ -61,3 +61,57 @@ func TestFailedInstallHookMayBeRenamed(t *testing.T) {
 	require.NotContains(t, applyApp(t, dir, hook("two")).Applied(), NewRef("Pod", "", "two"))
 	require.Contains(t, applyApp(t, dir, hook("two"), NewRef("Pod", "", "one")).Applied(), NewRef("Pod", "", "two"))
 }
+
+func TestUndoSkipsFailedReleases(t *testing.T) {
+	dir := t.TempDir()
+	apply := func(name string, undo, installedFails bool) *Plan {
+		in, err := LoadApp("shop", []byte(configMap(name)), "")
+		require.NoError(t, err)
+		plan, err := open(t, dir).Apply([]*Manifest{in}, ApplyOptions{
+			App: "shop", PruneApp: true, Undo: undo, IsReleaseFailing: func(Ref, bool) bool { return installedFails },
+		})
+		require.NoError(t, err)
+		require.NoError(t, plan.Commit(t.Context()))
+		return plan
+	}
+	previous := func() string {
+		m, err := open(t, dir).Previous("shop")
+		require.NoError(t, err)
+		return m.Objects[0].GetName()
+	}
+	apply("first", false, false)
+	apply("good", false, true)
+	require.Equal(t, "first", previous(), "a failed release is better than none, because it may have a generated password")
+	require.Empty(t, apply("bad", false, false).Notes)
+	require.Equal(t, []string{"shop: rollout undo will skip the release that this one replaces, which has not rolled out: configmap/bad"},
+		apply("bad-fix", false, true).Notes)
+	require.Equal(t, "good", previous())
+	apply("good", true, true)
+	require.Equal(t, "bad-fix", previous(), "a second undo reverts the first")
+}
+
+func TestTargetPortThatCutsOffOldPodsGetsNote(t *testing.T) {
+	release := func(target, ports string) string {
+		return "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {a: b}, ports: [{port: 80" + target + "}]}}\n---\n" +
+			"{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {a: b}}, template: " +
+			"{metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i, ports: [{" + ports + "}]}]}}}}\n"
+	}
+	const at80, at81, named80, named81 = "containerPort: 80", "containerPort: 81", "name: h, containerPort: 80", "name: h, containerPort: 81"
+	for name, c := range map[string]struct {
+		before, after string
+		notes         int
+	}{
+		"number":              {release(", targetPort: 80", at80), release(", targetPort: 81", at81), 1},
+		"default":             {release("", at80), release(", targetPort: 81", at81), 1},
+		"name that is new":    {release("", at80), release(", targetPort: h", named80), 1},
+		"name that pods have": {release("", named80), release(", targetPort: h", named81), 0},
+		"named port moves":    {release(", targetPort: h", named80), release(", targetPort: h", named81), 0},
+		"only the Service":    {release("", at81), release(", targetPort: 81", at81), 0},
+	} {
+		dir := t.TempDir()
+		applyApp(t, dir, c.before)
+		plan := applyApp(t, dir, c.after)
+		require.Len(t, plan.Notes, c.notes, name)
+		require.Empty(t, plan.Warnings, "--strict accepts it")
+	}
+}

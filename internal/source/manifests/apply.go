@@ -31,6 +31,9 @@ type ApplyOptions struct {
 	Undo bool
 	// IsHookFailing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
 	IsHookFailing func(Ref) bool
+	// IsReleaseFailing, if set, reports whether the installed version of an object has failed or is not rolled out. isNew means
+	// that it is no update of a workload, so that any failure counts.
+	IsReleaseFailing func(ref Ref, isNew bool) bool
 }
 
 // applier plans one apply.
@@ -79,7 +82,8 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	a.warnChangedSecrets(plan)
 	a.assignFiles(plan)
-	d.addBackupEdits(plan, a.changesObjects)
+	plan.noteTargetPorts()
+	d.addBackupEdits(plan, func(path string) bool { return a.changesObjects(path) && !a.keepsPrevious(plan, path) })
 	if o.Undo {
 		plan.moveBackupLast()
 	}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// installedRollouts queries the agent at most once. Without an agent, nothing counts as failing.
+type installedRollouts func() map[manifests.Ref]agentapi.Rollout
+
+func newInstalledRollouts(ctx context.Context, runDir, manifestDir string) installedRollouts {
+	return sync.OnceValue(func() map[manifests.Ref]agentapi.Rollout {
+		ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
+		defer cancel()
+		var list agentapi.RolloutList
+		if newClient(runDir).get(ctx, "/rollouts?sync=true", &list) != nil || !sameFile(manifestDir, list.ManifestDir) {
+			return nil
+		}
+		byRef := map[manifests.Ref]agentapi.Rollout{}
+		for _, r := range list.Items {
+			byRef[manifests.NewRef(r.Kind, r.Namespace, r.Name)] = r
+		}
+		return byRef
+	})
+}
+
+// isHookFailing is ApplyOptions.IsHookFailing. It must not guess, because repeating a hook that succeeded can destroy data.
+func (rollouts installedRollouts) isHookFailing(hook manifests.Ref) bool {
+	r := rollouts()[hook]
+	return (r.Kind == "Job" || r.Kind == apis.KindPod) && isFailing(r)
+}
+
+// isReleaseFailing is ApplyOptions.IsReleaseFailing. A fix often arrives before the verdict on the release that it replaces, so
+// an unfinished update counts too. A crash of a workload that has been rolled out does not.
+func (rollouts installedRollouts) isReleaseFailing(ref manifests.Ref, isNew bool) bool {
+	r := rollouts()[ref]
+	unfinished := []string{apps.ReasonUpdating, apps.ReasonWaitingForHook, apps.ReasonHookFailed, apps.ReasonProgressDeadlineExceeded}
+	return r.Failure != nil || slices.Contains(unfinished, r.Reason) || isNew && isFailing(r)
+}
+
+func isFailing(r agentapi.Rollout) bool {
+	return r.Phase == apps.RolloutFailed || r.Pod.LastExit != "" || cannotStart(r.Pod.Status)
+}
+
+// cannotStart matches waiting reasons such as ImagePullBackOff and CreateContainerConfigError.
+func cannotStart(status string) bool {
+	return strings.Contains(status, "Image") || strings.HasSuffix(status, "Error")
+}
