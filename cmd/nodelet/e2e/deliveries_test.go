@@ -1,0 +1,188 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// deliveries are the ways in which a release arrives. Each script runs in a directory with the release in new/ and the machine's
+// manifests in $M. The URL serves www/all.yaml.
+var deliveries = []struct{ name, setUp, deliver string }{
+	{
+		"git", `git init -q -b main repo; git -C repo commit -q --allow-empty -m init; git clone -q repo $M`,
+		`rm -f repo/*; cp new/* repo; git -C repo add -A; git -C repo commit -q -m release; git -C $M pull -q --ff-only`,
+	},
+	{"rsync", ``, `rsync -r --checksum --delete-after new/ $M/`},
+	{"tar", ``, `tar -C new -cf release.tar .; rm -f $M/*; sleep 0.5; tar -C $M -xf release.tar`},
+	{"cp", ``, `cp -p new/* $M/; for f in $M/*; do [ -e new/${f##*/} ] || rm $f; done`},
+	{"link", `rmdir $M; ln -s $PWD/current/new $M`, `d=$(mktemp -d -p .); cp -a new $d; ln -s $d next; mv -T next current`},
+	{"url", `mkdir www`, `cat new/* >www/.all; mv www/.all www/all.yaml`},
+	{"apply", ``, `cat new/* | $NODELET apply --name shop -f - $FLAGS || grep -q imaeg new/*`},
+}
+
+// deliveredRelease has the Deployments web and witness, and a migration. kind is what is wrong with it, if anything.
+type deliveredRelease struct {
+	version    int
+	kind, file string
+}
+
+// manifest has the same size for all releases.
+func (r deliveredRelease) manifest() string {
+	image := func(name, brokenIn string) string {
+		if r.kind == brokenIn {
+			name = "bad"
+		}
+		return fmt.Sprintf("image: '%s:%d'", name, r.version)
+	}
+	deployment := func(name, image string) string {
+		return fmt.Sprintf("---\n{apiVersion: apps/v1, kind: Deployment, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},\n"+
+			" template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, %s}]}}}}\n", name, image)
+	}
+	web := deployment("web", image("app", "crash"))
+	if r.kind == "typo" {
+		web = strings.Replace(web, "image", "imaeg", 1)
+	}
+	return deployment("witness", image("app", "none")) + web +
+		"---\n{apiVersion: batch/v1, kind: Job, metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}},\n" +
+		" spec: {backoffLimit: 0, template: {spec: {restartPolicy: Never, containers: [{name: c, " + image("sql", "hook") + "}]}}}}\n"
+}
+
+// deliveryNode is an agent on a fake runtime, with one way of delivery.
+type deliveryNode struct {
+	*node
+
+	name, deliver string
+}
+
+func startDeliveryNode(t *testing.T, name, setUp, deliver string, versions int) *deliveryNode {
+	t.Helper()
+	n := &deliveryNode{newNodeWithoutRuntime(t, binary(t)), name, deliver}
+	programs := map[string]fakecri.Program{}
+	for v := range versions {
+		programs[fmt.Sprint("bad:", v)] = func(context.Context, *fakecri.Process) int { return 1 }
+		programs[fmt.Sprint("sql:", v)] = func(context.Context, *fakecri.Process) int { return 0 }
+	}
+	cri := fakecri.New(fakecri.Options{PullAny: true, Programs: programs})
+	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
+	t.Cleanup(cri.Close)
+	n.shell(setUp)
+	config := "fileCheckFrequency: 1h\n" // events alone must find each change
+	if name == "url" {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Header.Del("If-Modified-Since")
+			http.ServeFile(w, r, filepath.Join(n.dir, "www", "all.yaml"))
+		}))
+		t.Cleanup(server.Close)
+		config += "httpCheckFrequency: 1s\nstaticPodURL: " + server.URL + "\n"
+	}
+	n.configure(config)
+	n.start()
+	return n
+}
+
+func (n *deliveryNode) shell(script string) {
+	n.t.Helper()
+	cmd := exec.CommandContext(n.t.Context(), "sh", "-ec", script)
+	cmd.Dir = n.dir
+	cmd.Env = append(os.Environ(), "M="+n.manifests, "NODELET="+n.bin,
+		"FLAGS=--config "+n.config()+" --static-pod-path "+n.manifests+" --run-dir "+filepath.Join(n.dir, "run"),
+		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=test", "GIT_COMMITTER_NAME=test", "EMAIL=test@example.com")
+	out, err := cmd.CombinedOutput()
+	require.NoError(n.t, err, "%s: %s", n.name, out)
+}
+
+func (n *deliveryNode) receive(r deliveredRelease) {
+	n.t.Helper()
+	n.shell("rm -rf new; mkdir new")
+	path, fixed := filepath.Join(n.dir, "new", r.file), time.Unix(1e9, 0)
+	require.NoError(n.t, os.WriteFile(path, []byte(r.manifest()), 0o600))
+	require.NoError(n.t, os.Chtimes(path, fixed, fixed))
+	n.shell(n.deliver)
+}
+
+// state lists each ready pod with its image, and each Deployment with its reason.
+func (n *deliveryNode) state() string {
+	var words []string
+	for name, p := range n.pods() {
+		if isReady(&p) && p.DeletionTimestamp == nil {
+			words = append(words, name+"="+p.Spec.Containers[0].Image)
+		}
+	}
+	var status agentapi.Status
+	if n.get("/status", &status) != nil {
+		return ""
+	}
+	for _, w := range status.Workloads {
+		if w.Kind == "Deployment" {
+			words = append(words, w.Name+":"+w.Status.Reason)
+		}
+	}
+	slices.Sort(words)
+	return strings.Join(words, " ")
+}
+
+func (n *deliveryNode) awaitState(want string, r deliveredRelease) {
+	n.t.Helper()
+	require.EventuallyWithT(n.t, func(c *assert.CollectT) { assert.Equal(c, want, n.state()) },
+		waitTimeout, 100*time.Millisecond, "%s after %+v", n.name, r)
+}
+
+// A seeded sequence of good and bad releases leads to the same states, however it is delivered.
+func TestAllDeliveriesEndInTheSameState(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(67, 1))
+	kinds := []string{"good", "crash", "hook", "typo", "typo"}
+	rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+	kinds = slices.Concat([]string{"good"}, kinds, []string{"good"})
+	var nodes []*deliveryNode
+	for _, d := range deliveries {
+		nodes = append(nodes, startDeliveryNode(t, d.name, d.setUp, d.deliver, len(kinds)))
+	}
+
+	var web, witness int
+	var want string
+	for version, kind := range kinds {
+		release := deliveredRelease{version, kind, fmt.Sprintf("shop%d.yaml", rng.IntN(2))}
+		reasons := map[string][2]string{
+			"good": {"Available", "Available"}, "crash": {"RolledBack", "Available"}, "hook": {"HookFailed", "HookFailed"},
+		}[kind]
+		switch kind {
+		case "good":
+			web, witness = version, version
+		case "crash":
+			witness = version
+		}
+		if kind != "typo" {
+			want = fmt.Sprintf("web-0=app:%d web:%s witness-0=app:%d witness:%s", web, reasons[0], witness, reasons[1])
+		}
+		for _, n := range nodes {
+			n.receive(release)
+		}
+		for _, n := range nodes {
+			if kind == "typo" && n.name != "apply" {
+				n.eventually(n.name+" reports the typo", func() bool { return strings.Contains(n.output("status"), "imaeg") })
+			}
+			n.awaitState(want, release)
+		}
+		time.Sleep(3 * time.Second) // until a good revision is stable, and a wrong change shows
+		for _, n := range nodes {
+			require.Equal(t, want, n.state(), "%s after %+v", n.name, release)
+		}
+	}
+}
