@@ -3,6 +3,8 @@ package runtime
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	goruntime "runtime"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -13,7 +15,7 @@ import (
 )
 
 // Only this file parses error messages. CRI reports registry errors and name conflicts as text with code Unknown. An
-// unrecognised message is retried like any other failure, so different wording only costs precision.
+// unrecognised message is retried like any other failure, and a failed pull counts as an outage of the registry.
 
 // criDisabledMessage is the advice for a containerd whose CRI plug-in is disabled, as some packages ship it.
 const criDisabledMessage = "containerd is running but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
@@ -69,34 +71,50 @@ func classifyStartError(err error) pod.Class {
 	return classOf(err)
 }
 
-// registryFailure returns class and reason of a failed pull.
+// registryFailure returns class and reason of a failed pull. A registry refuses an image in two ways: it denies access, or it
+// does not have the image. Whatever is neither that nor a fault of the node is an outage.
 func registryFailure(err error) (pod.Class, string) {
-	switch {
+	switch class := classOf(err); {
 	case messageContains(err, crierrors.ErrSignatureValidationFailed.Error()):
 		return pod.ClassInvalid, ReasonSignature
 	case messageContains(err, crierrors.ErrRegistryUnavailable.Error()):
 		return pod.ClassUnavailable, ReasonRegistry
-	}
-	switch class := classOf(err); class {
-	case pod.ClassCancelled, pod.ClassDeadline, pod.ClassUnauthorized, pod.ClassInvalid,
-		pod.ClassUnavailable: // the runtime, not the registry
+	case class == pod.ClassCancelled, class == pod.ClassDeadline, class == pod.ClassUnavailable: // the runtime, not the registry
 		return class, ReasonPull
-	default:
-	}
-	// Authentication errors often also say "not found", so they are matched first.
-	switch {
-	case messageContains(err, "401 unauthorized", "403 forbidden", "authorization failed", "no basic auth credentials",
-		"insufficient_scope", "access denied", "unauthorized:"):
+	case class == pod.ClassUnauthorized, accessDenied.MatchString(messageOf(err)): // first, because it often also says "not found"
 		return pod.ClassUnauthorized, ReasonPull
-	case messageContains(err, "connection refused", "no such host", "network is unreachable", "no route to host", "i/o timeout",
-		"tls handshake timeout", "connection reset", "server misbehaving", "temporary failure in name resolution", "context deadline exceeded",
-		"500 internal server error", "502 bad gateway", "503 service unavailable", "504 gateway timeout", "429 too many requests",
-		"unexpected eof"):
-		return pod.ClassUnavailable, ReasonRegistry
-	case classOf(err) == pod.ClassNotFound, messageContains(err, "not found", "manifest unknown", "name unknown", "404"):
+	case isForOtherPlatform(err), messageContains(err, "no space left on device", "failed to extract layer"):
+		return pod.ClassUnknown, ReasonPull
+	case messageContains(err, "unexpected media type"): // a portal's page, for which containerd reports "not found"
+	case class == pod.ClassNotFound, noSuchImage.MatchString(messageOf(err)):
 		return pod.ClassNotFound, ReasonPull
 	}
-	return classOf(err), ReasonPull
+	return pod.ClassUnavailable, ReasonRegistry
+}
+
+// The refusals have spaces, so that no name, port or digest in a message can match.
+var (
+	accessDenied = regexp.MustCompile(
+		`(?i)401 unauthorized|403 forbidden|authorization failed|no basic auth credentials|: insufficient_scope|access denied|unauthorized: `)
+	noSuchImage = regexp.MustCompile(`(?i): not found$|404 not found|manifest unknown|name unknown`)
+)
+
+func isForOtherPlatform(err error) bool { return messageContains(err, "no match for platform") }
+
+// tlsAdvice returns the remedy for a failed TLS handshake, or "".
+func tlsAdvice(err error, registry string) string {
+	hostsFile := "/etc/containerd/certs.d/" + registry + "/hosts.toml (see nodelet help container-images)"
+	switch {
+	case messageContains(err, "server gave HTTP response to HTTPS client", "first record does not look like a TLS handshake"):
+		return registry + " speaks plain HTTP: allow that in " + hostsFile
+	case messageContains(err, "x509: certificate has expired or is not yet valid"):
+		return "the certificate of " + registry + " is not valid now: check this node's clock, or renew the certificate"
+	case messageContains(err, "x509: certificate signed by unknown authority"):
+		return "the certificate of " + registry + " is not trusted: name its CA in " + hostsFile
+	case messageContains(err, "x509: "):
+		return "the certificate is not valid for " + registry + ": use a name that it lists, or check for a captive portal"
+	}
+	return ""
 }
 
 // registryUnreachableError adds advice to a failed pull of an image that is not on the node.
@@ -115,7 +133,11 @@ func (e *registryUnreachableError) Unwrap() error { return e.cause }
 // explainPullError prefixes a registry's error with a uniform summary and advice.
 func explainPullError(class pod.Class, reason, image string, err error) error {
 	registry := registryOf(image)
-	switch {
+	switch advice := tlsAdvice(err, registry); {
+	case advice != "":
+		return fmt.Errorf("%s: %w", advice, err)
+	case isForOtherPlatform(err):
+		return fmt.Errorf("it is for another architecture: build it for %s/%s: %w", goruntime.GOOS, goruntime.GOARCH, err)
 	case reason == ReasonRegistry:
 		return &registryUnreachableError{registry, err}
 	case reason == ReasonPull && class == pod.ClassNotFound:
@@ -131,7 +153,7 @@ func messageContains(err error, substrings ...string) bool {
 	if err == nil {
 		return false
 	}
-	text := strings.ToLower(status.Convert(err).Message())
+	text := strings.ToLower(messageOf(err))
 	for _, substring := range substrings {
 		if strings.Contains(text, strings.ToLower(substring)) {
 			return true
@@ -139,3 +161,5 @@ func messageContains(err error, substrings ...string) bool {
 	}
 	return false
 }
+
+func messageOf(err error) string { return status.Convert(err).Message() }

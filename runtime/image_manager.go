@@ -31,6 +31,7 @@ type imageManager struct {
 	credentials   func(ctx context.Context, image string) ([]Auth, error)
 	waitForImport func(ctx context.Context) bool
 	pullStarted   func(image string, stalled func()) (done func())
+	wrapPull      func(ctx context.Context, image string, pull func(context.Context) error) error
 	pulled        func(took time.Duration, sizeBytes int64)
 }
 
@@ -38,6 +39,7 @@ func newImageManager(cri runtimeapi.ImageServiceClient, pulls *pullScheduler, o 
 	return &imageManager{
 		cri: cri, pulls: pulls, imageUsers: lru.New(maxImageUsers),
 		access: o.Access, credentials: o.Credentials, waitForImport: o.WaitForImport, pullStarted: o.PullStarted, pulled: o.Pulled,
+		wrapPull: o.WrapPull,
 	}
 }
 
@@ -92,22 +94,27 @@ func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, 
 }
 
 // fallBackToLocal implements ImageRequest.FallbackLocal, for sites that must start offline. It never overrides a registry's
-// response: the local image would hide revoked access or a deleted tag.
+// refusal: the local image would hide revoked access or a deleted tag.
 func (m *imageManager) fallBackToLocal(
 	ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error,
 ) (Image, error) {
-	if policy != corev1.PullAlways || !isRegistryUnavailable(failure) {
+	if policy != corev1.PullAlways || isRefusal(failure) || ctx.Err() != nil {
 		return Image{}, failure
 	}
 	image, _, usable, err := m.localImage(ctx, name, r)
 	if err != nil || !usable {
 		return Image{}, failure // the root cause
 	}
-	cause := failure
+	class, reason, cause := pod.ClassOf(failure), pod.ReasonOf(failure, ReasonPull), failure
+	if reason != ReasonRegistry && class != pod.ClassDeadline { // such as a full disk, or a tag that has moved to another architecture
+		if image.Instead = failure; r.FallbackLocal {
+			return image, nil
+		}
+		return Image{}, failure
+	}
 	if e, ok := errors.AsType[*registryUnreachableError](failure); ok {
 		cause = e.cause // the advice to import the image does not apply
 	}
-	class, reason := pod.ClassOf(failure), pod.ReasonOf(failure, ReasonPull)
 	if !r.FallbackLocal {
 		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: to use the local copy, "+
 			"set imagePullFallback: Local in the configuration or imagePullPolicy: IfNotPresent in the pod: %w", name, cause)
@@ -117,11 +124,10 @@ func (m *imageManager) fallBackToLocal(
 	return image, nil
 }
 
-// isRegistryUnavailable reports whether the registry, rather than the runtime, was unreachable or had a server error.
-// A failed TLS handshake counts: a captive portal or a wrong clock causes it, and the registry has not responded.
-func isRegistryUnavailable(err error) bool {
-	return pod.ReasonOf(err, "") == ReasonRegistry || pod.ClassOf(err) == pod.ClassDeadline ||
-		messageContains(err, "x509: ", "server gave HTTP response to HTTPS client")
+// isRefusal reports whether a pull has failed because the node must not have the image.
+func isRefusal(err error) bool {
+	class := pod.ClassOf(err)
+	return class == pod.ClassUnauthorized || class == pod.ClassNotFound || pod.ReasonOf(err, "") == ReasonSignature
 }
 
 // localImage reports whether an image is on the node, and whether the pod may use it.
@@ -159,7 +165,7 @@ func (m *imageManager) pullAndRecordAccess(ctx, pullCtx context.Context, shared 
 	if err := m.access.Pulling(pullCtx, key.image, before.Ref); err != nil {
 		return Image{}, pod.Errorf(pod.ClassOf(err), ReasonPull, "cannot pull image %q: %w", key.image, err)
 	}
-	image, err := m.pull(pullCtx, shared)
+	image, err := m.pull(pullCtx, shared, before.Ref != "")
 	if err == nil {
 		m.access.Pulled(ctx, key.image, image.Ref, key.auth)
 		return image, nil
@@ -171,9 +177,9 @@ func (m *imageManager) pullAndRecordAccess(ctx, pullCtx context.Context, shared 
 }
 
 // pull waits for the concurrency and rate limits and pulls the image.
-func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, error) {
+func (m *imageManager) pull(ctx context.Context, shared *sharedPull, isPresent bool) (Image, error) {
 	key, queued := shared.key, time.Now()
-	release, err := m.pulls.acquire(ctx, shared)
+	release, err := m.pulls.acquire(ctx, shared, isPresent)
 	if err != nil {
 		return Image{}, wrapError(err, ReasonPull, "pull image %q", key.image)
 	}
@@ -182,8 +188,10 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, err
 		defer m.pullStarted(key.image, release)()
 	}
 	startedAt := time.Now()
-	pulled, err := m.cri.PullImage(ctx, &runtimeapi.PullImageRequest{
-		Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.toCRI(),
+	var pulled *runtimeapi.PullImageResponse
+	err = m.wrapPull(ctx, key.image, func(ctx context.Context) (err error) {
+		pulled, err = m.cri.PullImage(ctx, &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.toCRI()})
+		return err
 	})
 	took := time.Since(startedAt)
 	if err != nil {

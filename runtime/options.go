@@ -30,7 +30,7 @@ type Options struct {
 	// RequestTimeout bounds each call and defaults to two minutes. It is doubled for creating a sandbox, extended by
 	// the grace period for stopping a container, and does not apply to pulls.
 	RequestTimeout time.Duration
-	// MaxParallelPulls limits concurrent pulls. It defaults to 4.
+	// MaxParallelPulls limits concurrent pulls of images that are not on the node. It defaults to 4.
 	MaxParallelPulls int
 	// PullQPS and PullBurst rate limit pulls. Excess pulls wait rather than fail. Zero means no limit.
 	PullQPS   float64
@@ -69,6 +69,8 @@ type Options struct {
 	// PullStarted, if set, is called when a pull leaves the queue, and done when it finishes. Calling stalled frees the
 	// slot of a pull that makes no progress, so that it does not block pulls from other registries.
 	PullStarted func(image string, stalled func()) (done func())
+	// WrapPull, if set, runs each pull by calling pull once. It may add gRPC metadata to the context, and reject the result.
+	WrapPull func(ctx context.Context, image string, pull func(context.Context) error) error
 	// Pulled, if set, receives the duration, excluding time in the queue, and the image size of each successful pull.
 	Pulled func(took time.Duration, sizeBytes int64)
 
@@ -145,6 +147,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Trace == nil {
 		o.Trace = func(ctx context.Context, _ string) (context.Context, func(error)) { return ctx, func(error) {} }
+	}
+	if o.WrapPull == nil {
+		o.WrapPull = func(ctx context.Context, _ string, pull func(context.Context) error) error { return pull(ctx) }
 	}
 	if o.Objects == nil {
 		o.Objects = noObjects{}

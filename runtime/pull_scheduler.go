@@ -169,13 +169,17 @@ func (s *pullScheduler) setRate(qps float64, burst int) {
 	s.limiter.SetBurst(burst)
 }
 
-// acquire waits for the concurrency limit and for the rate limiter. release is idempotent.
-func (s *pullScheduler) acquire(ctx context.Context, p *sharedPull) (release func(), err error) {
+// acquire waits for the concurrency limit and for the rate limiter. release is idempotent. The pull of an image that is
+// present mostly downloads nothing, and a restart may be waiting for it, so it does not queue behind downloads.
+func (s *pullScheduler) acquire(ctx context.Context, p *sharedPull, isPresent bool) (release func(), err error) {
 	if p.prePull {
 		return func() {}, nil
 	}
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
+	if isPresent {
+		return func() {}, s.limiter.Wait(ctx)
+	}
 	if err := s.sem.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
