@@ -17,15 +17,16 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/images/local"
 )
 
 func imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "images",
-		Short: "Import, list, pin and remove images",
-		Long: `Import, list, pin and remove images. These commands call containerd directly: they need root,
-but no running agent.
+		Short: "List, pull, import, pin and remove images",
+		Long: `List, pull, import, pin and remove images. Without a command, list them. These commands call
+containerd directly: they need root, but no running agent.
 
 The agent also imports and pins the archives (*.tar, *.tar.gz, *.tgz, *.tar.zst) in the images
 subdirectory of its root directory, in name order, at startup and whenever one appears.`,
@@ -33,10 +34,18 @@ subdirectory of its root directory, in name order, at startup and whenever one a
   nodelet images ls -o wide
   nodelet images rm busybox:1.36`,
 		Args: cobra.ArbitraryArgs,
-		RunE: runGroup,
 	}
-	cmd.AddCommand(imagesImportCommand(), imagesListCommand(), imagesPinCommand(), imagesUnpinCommand(), imagesRemoveCommand())
-	for _, c := range cmd.Commands() {
+	list := imagesListCommand()
+	cmd.Flags().AddFlagSet(list.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return runGroup(cmd, args)
+		}
+		return list.RunE(cmd, nil)
+	}
+	cmd.AddCommand(imagesImportCommand(), imagesListCommand(), imagesPullCommand(), imagesPinCommand(), imagesUnpinCommand(),
+		imagesRemoveCommand())
+	for _, c := range append(slices.Clip(cmd.Commands()), cmd) {
 		c.Flags().String(config.FlagConfig, config.DefaultFile, "configuration file")
 		c.Flags().String(config.FlagConfigDir, config.DefaultDir, "directory of drop-ins, *.yaml (with --config: config.d beside that file)")
 		addRunDir(c)
@@ -182,6 +191,26 @@ func imageChanges(names []string, change string) []imageChange {
 	return list
 }
 
+func imagesPullCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pull NAME...",
+		Short: "Pull images from their registries",
+		Long: `Pull images with the node's registry credentials. A download that was cut continues where it
+stopped. No container restarts. All pods may use the images. See nodelet help container-images.`,
+		Example: "  nodelet images pull registry.example.com/shop:1.4",
+	}
+	return imageChangeCommand(cmd, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
+		l, err := loadConfig(cmd)
+		if err == nil {
+			err = images.PullWithoutAgent(ctx, &l.Config, c, name, func(message string) { printWarnings(cmd, []string{message}) })
+		}
+		if err != nil {
+			return nil, err
+		}
+		return imageChanges([]string{name}, "pulled"), nil
+	})
+}
+
 func imagesPinCommand() *cobra.Command {
 	return imageChangeCommand(&cobra.Command{
 		Use:   "pin NAME...",
@@ -219,6 +248,7 @@ func imagesRemoveCommand() *cobra.Command {
 		Long: `Remove image names. An image is deleted with its last name. An image ID, or at least its first
 12 characters, selects all names. Removing an image that is pinned, or used by a running or
 exited container, requires --force. While the agent runs, so does one that a rollback needs.
+--force also removes the image's exited containers, so that the next pull replaces damaged files.
 
 An image from the agent's images directory is imported again until you remove its archive.`,
 		Example: "  nodelet images rm busybox:1.36",
@@ -229,6 +259,9 @@ An image from the agent's images directory is imported again until you remove it
 		if err == nil && len(done.Image.Archives) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s will be imported again until you remove %s from the agent's images directory\n",
 				name, strings.Join(done.Image.Archives, ", "))
+		}
+		if err == nil && done.InUse {
+			printNotes(cmd, "a running container keeps the files of "+name+"; to replace damaged ones, run nodelet stop before you remove an image")
 		}
 		return imageChanges(done.Names, "removed"), err
 	})

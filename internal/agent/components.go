@@ -133,7 +133,7 @@ func (r *components) newClient(overrides hostOverrides, sources *images.PullHook
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.AwaitImport, sources, sources.BeginPull
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.UserNamespaces, r.configHashKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
-	o.Pulled = r.Metrics.Pulled
+	o.WrapPull, o.Pulled = sources.WrapPull, r.Metrics.Pulled
 	if r.tracer != nil {
 		o.Trace = r.tracer.Call
 	}

@@ -53,6 +53,8 @@ type garbageCollector struct {
 	Limits func() gcLimits
 	// RemoveDead removes as many dead containers as possible. It is called first when the disk is full.
 	RemoveDead func(context.Context) error
+	// DropDownloads, if set, removes partial downloads: all of them, or those that have expired.
+	DropDownloads func(ctx context.Context, all bool) error
 	// Prune deletes the records older than before whose image IDs are not present.
 	Prune func(present map[string]bool, before pod.Timestamp)
 	Now   func() pod.Timestamp
@@ -115,8 +117,11 @@ var (
 // Collect runs one garbage collection pass: it removes images by age and then by disk usage.
 func (c *garbageCollector) Collect(ctx context.Context) error {
 	snapshot, err := c.snapshot(ctx)
-	if err != nil || snapshot.Limits.Disabled() {
+	if err != nil {
 		return err
+	}
+	if c.dropDownloads(ctx, false); snapshot.Limits.Disabled() {
+		return nil
 	}
 	removed := &removal{c: c}
 	var ageErr error
@@ -241,8 +246,19 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 	return errors.Join(removeDeadErr, failed, err)
 }
 
-// purge removes all unused images.
+// dropDownloads only logs an error, because that must not keep images from being removed.
+func (c *garbageCollector) dropDownloads(ctx context.Context, all bool) {
+	if c.DropDownloads == nil {
+		return
+	}
+	if err := c.DropDownloads(ctx, all); err != nil && ctx.Err() == nil {
+		klog.ErrorS(err, "Cannot remove partial downloads")
+	}
+}
+
+// purge removes all unused images and partial downloads.
 func (c *garbageCollector) purge(ctx context.Context) error {
+	c.dropDownloads(ctx, true)
 	snapshot, err := c.snapshot(ctx)
 	if err != nil || len(snapshot.Removable()) == 0 {
 		return err

@@ -23,6 +23,10 @@ func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.
 		Now: m.Now, Trigger: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
 		Limits: func() gcLimits { return limits(m.Config.Load()) },
 		Event:  m.Events.Node, Removed: counts.ImageRemoved,
+		DropDownloads: func(ctx context.Context, all bool) error {
+			needed, _ := m.NeededImages(ctx) // the collector has checked that they are known
+			return m.drop(ctx, all, needed)
+		},
 		Prune: func(present map[string]bool, before pod.Timestamp) {
 			if err := m.records.Prune(present, before); err != nil {
 				klog.ErrorS(err, "Cannot prune the image pull records")

@@ -141,6 +141,9 @@ func (m *Manager) pullWith(
 		},
 	})
 	unsubscribe()
+	if err == nil {
+		err = m.checkPlatform(ctx, p, c, image)
+	}
 	end(err)
 	return image, err
 }

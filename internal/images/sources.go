@@ -41,6 +41,7 @@ type Options struct {
 // runtime.ImageAccess.
 type PullHooks struct {
 	Options
+	*Downloads
 	keyring  *credentials.Keyring
 	archives *local.Directory // nil with a fake runtime
 	records  *pullrecords.Manager
@@ -51,12 +52,9 @@ type PullHooks struct {
 // NewPullHooks loads the credentials and the pull records. Invalid credentials are reported as node events.
 func NewPullHooks(o Options) *PullHooks {
 	s := &PullHooks{Options: o}
+	s.Downloads = &Downloads{Connect: s.connect}
 	c := o.Config.Load()
-	s.keyring = credentials.New(credentials.Options{
-		Files:              registryFiles(c),
-		ProviderConfigFile: c.ImageCredentialProviderConfigFile, ProviderBinDir: c.ImageCredentialProviderBinDir,
-		Warn: func(reason, message string) { o.Events.Node(corev1.EventTypeWarning, reason, message) },
-	})
+	s.keyring = newKeyring(c, func(reason, message string) { o.Events.Node(corev1.EventTypeWarning, reason, message) })
 	records, err := pullrecords.Open(o.Store, o.Store.Async(), o.Now)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load all image pull records; the affected images will be pulled again")
@@ -67,6 +65,13 @@ func NewPullHooks(o Options) *PullHooks {
 		s.archives = s.newArchives(filepath.Join(c.RootDirectory, archivesDir))
 	}
 	return s
+}
+
+func newKeyring(c *config.Configuration, warn func(reason, message string)) *credentials.Keyring {
+	return credentials.New(credentials.Options{
+		Files: registryFiles(c), ProviderConfigFile: c.ImageCredentialProviderConfigFile, ProviderBinDir: c.ImageCredentialProviderBinDir,
+		Warn: warn,
+	})
 }
 
 // registryFiles returns the docker config files. The defaults are the kubelet's.

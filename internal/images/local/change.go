@@ -8,6 +8,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 // Changed is the result of Pin, Unpin or Remove.
@@ -18,6 +19,8 @@ type Changed struct {
 	Image Image
 	// Gone means that the last name was removed, and with it the image.
 	Gone bool
+	// InUse means that a running container keeps the files of the removed image.
+	InUse bool
 }
 
 // Pin protects an image from garbage collection. It pins the given name, or all names if given an ID.
@@ -78,6 +81,11 @@ func (c *Client) Remove(ctx context.Context, nameOrID string, force bool) (Chang
 	}
 	toDelete, gone := image.recordsToDelete(name)
 	changed := Changed{Image: *image, Gone: gone}
+	if gone {
+		if changed.InUse, err = c.removeExitedContainers(ctx, image); err != nil {
+			return changed, err
+		}
+	}
 	for i, r := range toDelete {
 		var options []images.DeleteOpt
 		if i == len(toDelete)-1 {
@@ -93,6 +101,27 @@ func (c *Client) Remove(ctx context.Context, nameOrID string, force bool) (Chang
 	return changed, nil
 }
 
+// removeExitedContainers releases the unpacked layers of an image. A later pull would otherwise reuse them, even if they are
+// damaged. It reports whether other containers remain.
+func (c *Client) removeExitedContainers(ctx context.Context, image *Image) (inUse bool, err error) {
+	list, err := c.runtime.ListContainers(ctx, &runtimeapi.ListContainersRequest{})
+	if err != nil {
+		return false, fmt.Errorf("cannot list the containers of image %s: %w", image.name(), err)
+	}
+	for _, container := range list.GetContainers() {
+		switch ref := container.GetImageRef(); {
+		case ref != image.ID && container.GetImageId() != image.ID && !slices.Contains(image.RepoDigests, ref):
+		case container.GetState() != runtimeapi.ContainerState_CONTAINER_EXITED:
+			inUse = true
+		default:
+			if _, err := c.runtime.RemoveContainer(ctx, &runtimeapi.RemoveContainerRequest{ContainerId: container.GetId()}); err != nil {
+				return false, fmt.Errorf("cannot remove an exited container of image %s: %w", image.name(), err)
+			}
+		}
+	}
+	return inUse, nil
+}
+
 func (i *Image) removable(nameOrID string) error {
 	var pods []string
 	for _, u := range i.UsedBy {
@@ -103,7 +132,7 @@ func (i *Image) removable(nameOrID string) error {
 		return fmt.Errorf("cannot remove image %q: a good revision of %s needs it for a rollback; use --force to remove it anyway",
 			nameOrID, strings.Join(pods, ", "))
 	case len(pods) > 0:
-		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force", nameOrID, strings.Join(pods, ", "))
+		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force to have it pulled again", nameOrID, strings.Join(pods, ", "))
 	case i.Pinned:
 		return fmt.Errorf("cannot remove image %q: it is pinned; unpin it first (nodelet images unpin %s), or use --force", nameOrID, nameOrID)
 	}

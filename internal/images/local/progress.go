@@ -43,8 +43,9 @@ type download struct {
 	manifest  digest.Digest
 	startedAt time.Time
 	blobs     []ocispec.Descriptor
-	complete  map[digest.Digest]bool // complete blobs
-	shared    bool                   // the manifest is another pull's, so the search is repeated
+	complete  map[digest.Digest]bool  // complete blobs
+	resumedAt map[digest.Digest]int64 // the first offset that was seen of each active blob
+	shared    bool                    // the manifest is another pull's, so the search is repeated
 }
 
 // Pulls returns a progress source that owns the client.
@@ -190,7 +191,7 @@ func (p *Pulls) read(ctx context.Context, i content.Info, startedAt time.Time) (
 	if err := json.Unmarshal(text, &m); err != nil {
 		return nil, fmt.Errorf("cannot read manifest %s in the content store of containerd: %w", i.Digest, err)
 	}
-	found := &download{manifest: i.Digest, startedAt: startedAt, complete: map[digest.Digest]bool{}}
+	found := &download{manifest: i.Digest, startedAt: startedAt, complete: map[digest.Digest]bool{}, resumedAt: map[digest.Digest]int64{}}
 	for _, blob := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
 		if !slices.ContainsFunc(found.blobs, func(d ocispec.Descriptor) bool { return d.Digest == blob.Digest }) {
 			found.blobs = append(found.blobs, blob) // a repeated layer is downloaded once
@@ -200,7 +201,7 @@ func (p *Pulls) read(ctx context.Context, i content.Info, startedAt time.Time) (
 }
 
 func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Digest]int64) (pullprogress.Sample, error) {
-	var s pullprogress.Sample
+	s := pullprogress.Sample{Idle: true}
 	for _, blob := range a.blobs {
 		s.TotalBytes += blob.Size
 		offset, downloading := active[blob.Digest]
@@ -210,7 +211,10 @@ func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Dige
 			continue
 		case downloading:
 			s.DoneBytes += min(offset, blob.Size)
-			s.Receiving = true
+			if _, seen := a.resumedAt[blob.Digest]; !seen {
+				a.resumedAt[blob.Digest] = offset
+			}
+			s.Receiving, s.Idle = true, s.Idle && offset == a.resumedAt[blob.Digest]
 			continue
 		}
 		_, err := p.c.client.ContentStore().Info(ctx, blob.Digest)

@@ -24,6 +24,10 @@ type Sample struct {
 	DoneBytes, TotalBytes int64
 	// Receiving means that a blob is partly downloaded.
 	Receiving bool
+	// Idle means that none of those blobs has received data during this pull.
+	Idle bool
+	// othersReceive means that some pull has received data since the last sample.
+	othersReceive bool
 }
 
 // complete reports whether only unpacking remains.
@@ -31,6 +35,9 @@ func (s Sample) complete() bool { return s.TotalBytes > 0 && s.DoneBytes >= s.To
 
 // expectsData reports whether data should be arriving. With a known size and no active download, the runtime is unpacking.
 func (s Sample) expectsData() bool { return s.TotalBytes == 0 || (s.Receiving && !s.complete()) }
+
+// isQueued reports whether a pull only waits for its turn: containerd limits the downloads of all pulls together.
+func (s Sample) isQueued() bool { return s.othersReceive && (s.Idle || s.TotalBytes == 0) }
 
 // text formats the progress, such as "412.0 MiB of 980.0 MiB (42%)".
 func (s Sample) text() string {
@@ -97,7 +104,7 @@ func (c Tracker) Next(s Sample, now time.Time) (Tracker, []Notice) {
 	}
 	c.Latest = s
 	var out []Notice
-	if !s.expectsData() {
+	if !s.expectsData() || s.isQueued() {
 		c.lastData = now
 	}
 	if idle := now.Sub(c.lastData); idle >= StallAfter && !c.stalled {

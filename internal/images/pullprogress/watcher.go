@@ -226,9 +226,15 @@ func (w *Watcher) apply(samples map[string]Sample, now time.Time) {
 func (w *Watcher) advance(samples map[string]Sample, now time.Time) (out []delivery) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	othersReceive := false
 	for name, f := range w.pulls {
+		othersReceive = othersReceive || samples[name].DoneBytes > f.tracker.raw.DoneBytes
+	}
+	for name, f := range w.pulls {
+		sample := samples[name]
+		sample.othersReceive = othersReceive
 		var notices []Notice
-		f.tracker, notices = f.tracker.Next(samples[name], now)
+		f.tracker, notices = f.tracker.Next(sample, now)
 		if f.tracker.stalled {
 			for _, notify := range f.stalled {
 				notify()

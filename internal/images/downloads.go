@@ -1,0 +1,78 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/images/local"
+)
+
+// unneededDownloadAge is how long a partial download stays although nothing needs its image, as for nodelet images pull.
+const unneededDownloadAge = time.Hour
+
+// Downloads lets cut downloads resume, and keeps a failed pull from damaging the tag of a local image. Its methods are safe for
+// concurrent use.
+type Downloads struct {
+	// Connect connects to containerd. If it fails, pulls run as the runtime does them.
+	Connect func(context.Context) (*local.Client, error)
+
+	mu      sync.Mutex
+	running map[string]int // by image; pulls with different credentials share their downloads
+}
+
+// WrapPull is runtime.Options.WrapPull.
+func (d *Downloads) WrapPull(ctx context.Context, image string, pull func(context.Context) error) error {
+	c, err := d.Connect(ctx)
+	if err != nil {
+		return pull(ctx)
+	}
+	cleanup := context.WithoutCancel(ctx) //nolint:forbidigo // a cancelled pull may have moved the tag too
+	d.count(image, 1)
+	pullCtx, leaseErr := c.KeepPartial(ctx, image)
+	err = c.GuardedPull(cleanup, image, func() error { return pull(pullCtx) })
+	if isLast := d.count(image, -1) == 0; isLast && (err == nil || local.IsCorruptDownload(err)) {
+		cleanup, cancel := context.WithTimeout(cleanup, pinsTimeout)
+		defer cancel()
+		leaseErr = errors.Join(leaseErr, c.DropPartial(cleanup, image, err != nil))
+	}
+	if leaseErr = errors.Join(leaseErr, c.Close()); leaseErr != nil && ctx.Err() == nil {
+		klog.ErrorS(leaseErr, "Cannot keep or release a partial download", "image", image)
+	}
+	return err
+}
+
+func (d *Downloads) count(image string, delta int) (running int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.running == nil {
+		d.running = map[string]int{}
+	}
+	running = d.running[image] + delta
+	if d.running[image] = running; running == 0 {
+		delete(d.running, image)
+	}
+	return running
+}
+
+// drop removes the partial downloads that no pull is continuing: all of them, or the old ones whose image is not needed.
+func (d *Downloads) drop(ctx context.Context, all bool, needed []string) error {
+	c, err := d.Connect(ctx)
+	if unsupported(ctx, err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("cannot remove partial downloads: %w", err)
+	}
+	err = c.DropPartials(ctx, func(image string, since time.Time) bool {
+		isNeeded := slices.Contains(needed, image) || slices.Contains(needed, strings.TrimSuffix(image, ":latest"))
+		return d.count(image, 0) == 0 && (all || !isNeeded && time.Since(since) > unneededDownloadAge)
+	})
+	return errors.Join(err, c.Close())
+}

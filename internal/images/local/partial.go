@@ -1,0 +1,68 @@
+package local
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/leases"
+	"github.com/containerd/errdefs"
+	"google.golang.org/grpc/metadata"
+)
+
+// containerd continues a partial layer for as long as a lease holds it, but its own lease ends with the pull. A pull that names
+// a lease in its request uses that one instead.
+
+const (
+	// labelPartial marks such a lease. Its value is the name of the image.
+	labelPartial = "nodelet.dev/partial-download"
+	// partialLifetime is when containerd removes a partial download that no agent has removed.
+	partialLifetime = 7 * 24 * time.Hour
+)
+
+func partialLease(image string) leases.Lease {
+	return leases.Lease{ID: fmt.Sprintf("nodelet-pull-%.16x", sha256.Sum256([]byte(image)))}
+}
+
+// KeepPartial returns the context for a CRI pull whose downloads stay until [Client.DropPartial].
+func (c *Client) KeepPartial(ctx context.Context, image string) (context.Context, error) {
+	id := partialLease(image).ID
+	_, err := c.client.LeasesService().Create(ctx,
+		leases.WithID(id), leases.WithLabels(map[string]string{labelPartial: image}), leases.WithExpiration(partialLifetime))
+	if err != nil && !errdefs.IsAlreadyExists(err) {
+		return ctx, fmt.Errorf("cannot create a lease for image %s: %w", image, err)
+	}
+	return metadata.AppendToOutgoingContext(ctx, leases.GRPCHeader, id), nil
+}
+
+// DropPartial releases the downloads of an image. With wait, it returns when containerd has removed those that no image uses.
+func (c *Client) DropPartial(ctx context.Context, image string, wait bool) error {
+	var options []leases.DeleteOpt
+	if wait {
+		options = append(options, leases.SynchronousDelete)
+	}
+	if err := c.client.LeasesService().Delete(ctx, partialLease(image), options...); err != nil && !errdefs.IsNotFound(err) {
+		return fmt.Errorf("cannot remove the partial download of image %s: %w", image, err)
+	}
+	return nil
+}
+
+// DropPartials removes the partial downloads that drop selects by their image and the time of their first attempt.
+func (c *Client) DropPartials(ctx context.Context, drop func(image string, since time.Time) bool) error {
+	list, err := c.client.LeasesService().List(ctx, fmt.Sprintf("labels.%q", labelPartial))
+	for _, lease := range list {
+		if image := lease.Labels[labelPartial]; drop(image, lease.CreatedAt) {
+			err = errors.Join(err, c.DropPartial(ctx, image, true))
+		}
+	}
+	return err
+}
+
+// IsCorruptDownload reports whether a pull has failed because of the bytes that it has kept, as after a power cut. containerd
+// would try them again and again, and reports that only as text.
+func IsCorruptDownload(err error) bool {
+	return err != nil && (strings.Contains(err.Error(), "unexpected commit") || strings.Contains(err.Error(), "failed to extract layer"))
+}

@@ -1,0 +1,102 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	containerd "github.com/containerd/containerd/v2/client"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
+)
+
+// GuardedPull runs a CRI pull, and moves the tag back if the pull leaves it at something that cannot replace its image.
+// containerd moves a tag before it looks at the content, which may be a portal's page or an image for another architecture.
+// cleanup must outlast the context of the pull.
+func (c *Client) GuardedPull(cleanup context.Context, name string, pull func() error) error {
+	lookupCtx, cancel := context.WithTimeout(cleanup, connectTimeout)
+	defer cancel()
+	before, existed, err := c.lookup(lookupCtx, name)
+	pullErr := pull()
+	if err != nil || !existed {
+		return pullErr
+	}
+	cleanup, cancel = context.WithTimeout(cleanup, connectTimeout)
+	defer cancel()
+	after, _, err := c.lookup(cleanup, name)
+	if err != nil || after.Target.Digest == before.Target.Digest {
+		return pullErr
+	}
+	if pullErr == nil && c.foreignPlatform(cleanup, before) == "" {
+		pullErr = PlatformError(c.foreignPlatform(cleanup, after))
+	}
+	if pullErr == nil {
+		return nil
+	}
+	if _, err := c.client.ImageService().Update(cleanup, before); err != nil {
+		return errors.Join(pullErr, fmt.Errorf("cannot restore the tag: %w", err))
+	}
+	return pullErr
+}
+
+// PlatformError returns the error for an image of a foreign platform, in containerd's words, or nil for "".
+func PlatformError(platform string) error {
+	if platform == "" {
+		return nil
+	}
+	return fmt.Errorf("no match for platform: the image is built for %s", platform)
+}
+
+// ForeignPlatform returns the platform of an image, by its ID, if this machine cannot run that. It returns "" if in doubt.
+func (c *Client) ForeignPlatform(ctx context.Context, id string) string {
+	record, err := c.client.ImageService().Get(ctx, id)
+	if err != nil {
+		return ""
+	}
+	return c.foreignPlatform(ctx, record)
+}
+
+func (c *Client) foreignPlatform(ctx context.Context, record images.Image) string {
+	spec, err := containerd.NewImageWithPlatform(c.client, record, c.platform).Spec(ctx)
+	if err != nil || spec.Architecture == "" || c.platform.Match(spec.Platform) || isEmulated(spec.Architecture) {
+		return ""
+	}
+	return platforms.Format(spec.Platform)
+}
+
+// isEmulated reports whether the kernel runs programs of an architecture through QEMU or Rosetta.
+func isEmulated(architecture string) bool {
+	names := map[string][]string{"amd64": {"qemu-x86_64", "rosetta"}, "arm64": {"qemu-aarch64"}, "386": {"qemu-i386"}}[architecture]
+	return slices.ContainsFunc(append(names, "qemu-"+filepath.Base(architecture)), func(name string) bool {
+		_, err := os.Stat("/proc/sys/fs/binfmt_misc/" + name)
+		return err == nil
+	})
+}
+
+// NameByDigest returns the ID and the digest of a tag's image, both empty if the tag is missing. It gives the image a name with
+// that digest, which one from an archive lacks.
+func (c *Client) NameByDigest(ctx context.Context, tag string) (id, digest string, err error) {
+	record, found, err := c.lookup(ctx, tag)
+	if !found {
+		return "", "", err
+	}
+	if id, _, err = c.idAndSize(ctx, record); err != nil {
+		return "", "", fmt.Errorf("cannot read image %s: %w", record.Name, err)
+	}
+	digest = record.Target.Digest.String()
+	named := images.Image{Name: repository(record.Name) + "@" + digest, Target: record.Target, Labels: map[string]string{}}
+	if imported := record.Labels[labelImported]; imported != "" {
+		named.Labels[labelImported] = imported
+	}
+	if _, err := c.client.ImageService().Get(ctx, named.Name); err == nil {
+		return id, digest, nil
+	}
+	if _, err := c.client.ImageService().Create(ctx, named); err != nil && !errdefs.IsAlreadyExists(err) {
+		return "", "", fmt.Errorf("cannot name image %s by its digest: %w", record.Name, err)
+	}
+	return id, digest, nil
+}
