@@ -36,7 +36,8 @@ func setupCommand() *cobra.Command {
 		Use:   "setup",
 		Short: "Prepare this machine to run pods",
 		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the iptables
-FORWARD policy, containerd's cgroup driver and CNI plugin directory, and the sandbox image.
+FORWARD policy, containerd's cgroup driver, CNI plugin directory and registry directory, and
+the sandbox image.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
 Each change is shown first. --undo restores the files that setup changed.
 --oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,

@@ -22,7 +22,7 @@ type containerdConfig struct {
 	Plugins  map[string]any `toml:"plugins"`
 }
 
-// setting is a value in the table of the CRI runtime plugin.
+// setting is a value in the table of a CRI plugin.
 type setting struct {
 	value any
 	path  []string
@@ -36,6 +36,11 @@ func handlerSetting(handler string, value any, path ...string) setting {
 // configure returns a change that sets values in containerd's configuration. values receives the file's format version.
 // It edits the main file, because before containerd 2.0 an imported file replaces a plugin's whole table.
 func (r *runtimeInfo) configure(values func(version int) []setting) Change {
+	return r.configurePlugin("io.containerd.cri.v1.runtime", values)
+}
+
+// configurePlugin is configure for one of the plugins into which version 3 of the format splits CRI.
+func (r *runtimeInfo) configurePlugin(splitPlugin string, values func(version int) []setting) Change {
 	major, _, _ := parseVersion(r.version)
 	return Change{File: r.configFile, Restart: true, Edit: func(text string) (string, error) {
 		var c containerdConfig
@@ -54,7 +59,7 @@ func (r *runtimeInfo) configure(values func(version int) []setting) Change {
 		}
 		plugin := criPlugin
 		if c.Version > 2 {
-			plugin = "io.containerd.cri.v1.runtime"
+			plugin = splitPlugin
 		}
 		for _, v := range values(c.Version) {
 			if text, err = setTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {

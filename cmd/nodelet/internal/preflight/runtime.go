@@ -69,6 +69,7 @@ func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runti
 	}
 	if r.identify(ctx, m.Now, cri) && r.loadStatus(ctx, cri) {
 		r.add(checkCgroupDriver(ctx, m, cri, r, c.CgroupDriver), checkSandboxImage(ctx, m, cri, r))
+		r.add(r.checkRegistries(m)...)
 		r.add(r.checkNetwork(m)...)
 		r.add(r.checkFirewall(ctx, m)...)
 		r.add(r.checkEventSource())
