@@ -80,12 +80,14 @@ func statusCommand() *cobra.Command {
 type snapshot struct {
 	target.Target
 
-	agent agentapi.Status // only for a list
+	agent agentapi.Status // for a workload or a SidecarSet, only its FollowedTags
 }
 
 func (c *client) snapshot(ctx context.Context, q target.Query) (s snapshot, err error) {
 	if q.Kind != "" {
-		s.Target, err = c.resolve(ctx, q)
+		if s.Target, err = c.resolve(ctx, q); err == nil && (q.IsWorkload() || q.IsSidecarSet()) {
+			s.agent.FollowedTags, err = c.followedTags(ctx, q)
+		}
 		return s, err
 	}
 	if err := c.get(ctx, "/status", &s.agent); err != nil {
@@ -138,11 +140,12 @@ func (s *snapshot) print(w io.Writer, table podTable) error {
 		if err := printSidecarSet(w, s.sidecarSet(), table.now); err != nil {
 			return err
 		}
+		printFollowedTags(w, s.agent.FollowedTags, table.now)
 		fmt.Fprintln(w)
 	case s.Kind == "" && (s.Namespace == "" && s.Selector == nil || s.agent.Problem != ""):
 		return printStatus(w, s.agent, s.Pods, table)
 	case s.Kind != "" && len(s.Workloads) > 0:
-		return printWorkload(w, &s.Workloads[0], s.Pods, table)
+		return printWorkload(w, &s.Workloads[0], s.agent.FollowedTags, s.Pods, table)
 	}
 	return table.print(w, s.Workloads, s.Pods)
 }
@@ -251,6 +254,7 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	printDevices(w, st)
 	printListener(w, "kubeconfigs", st.KubeAPI)
 	printListener(w, "pods", st.PodAPI)
+	printFollowedTags(w, st.FollowedTags, table.now)
 	for _, s := range st.Sources {
 		if s.Synced {
 			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, printable.Count(s.Pods, "pod"))

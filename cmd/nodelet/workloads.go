@@ -19,7 +19,7 @@ import (
 )
 
 // printWorkload prints the details of a workload and the table of its pods.
-func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod, table podTable) error {
+func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agentapi.FollowedTag, pods []corev1.Pod, table podTable) error {
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
 	if why := workloadWhy(s, table.now); why != "" {
@@ -35,6 +35,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
 	}
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
+	printFollowedTags(w, followed, table.now)
 	printStoredExcerpt(w, s.Failure)
 	if len(pods) == 0 {
 		return nil

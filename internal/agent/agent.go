@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/pressure"
+	"nodelet.dev/nodelet/internal/agent/tagwatch"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node/stats"
@@ -46,6 +47,7 @@ type Agent struct {
 	ruleWatcher   *network.RuleWatcher // nil without netfilter
 	evictor       *pressure.Evictor
 	loop          *syncLoop
+	tags          *tagwatch.Watcher
 	membership    *clusterMembership
 	kubeAPIServer *access.Server                  // nil in a cluster; set before the socket is served
 	statsProvider func() (*stats.Provider, error) // created on first use
@@ -143,6 +145,7 @@ func (a *Agent) start(loaded func()) {
 		controlLoops.run("stored workloads", loop.fallBackToStoredWorkloads)
 	}
 	controlLoops.run("pods", a.components.Run)
+	controlLoops.run("tags", a.tags.Run)
 	if !a.noInotify {
 		initial := a.components.Network.NodeIPs()
 		controlLoops.run("host network", a.components.Network.Run)

@@ -176,6 +176,8 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
 		Disk: disk,
 	})
+	a.tags = a.newTagWatcher()
+	view.FollowedTags = a.tags.States
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
 	a.reloader = &reloader{
 		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: overrides.sources,
@@ -215,7 +217,8 @@ func (a *Agent) newSyncLoop(
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
-		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
+		sourcesChanged: make(chan struct{}, 1),
+		recorder:       record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }
 

@@ -3,6 +3,7 @@
 //   - executor applies the pod manager's decisions.
 //   - workerdeps extends the pod workers' dependencies with the node's cgroups, devices, images and Services.
 //   - pressure measures the node and evicts pods.
+//   - tagwatch checks the image tags that workloads and SidecarSets follow.
 //   - introspection assembles health, status and the state dump for the server.
 //   - apiview projects the state into the objects of the read-only Kubernetes API.
 //   - activity turns the workers' actions into metrics and traces.

@@ -66,6 +66,7 @@ func (l *syncLoop) fallBackToStoredWorkloads(ctx context.Context) error {
 		if inUse := l.manager.InUse(); inUse.RuntimeListed && inUse.UnsyncedLocalSource() != "" {
 			klog.InfoS("Sources have not synced; falling back to the stored workloads", "sources", inUse.UnsyncedSources)
 			l.Handle(podmanager.SourcesTimedOut{Workloads: l.objects.Workloads(), PriorityClasses: l.objects.PriorityClasses()})
+			host.Notify(l.sourcesChanged)
 		}
 		return nil
 	})

@@ -83,6 +83,8 @@ type syncLoop struct {
 	reloadCh  chan struct{}
 	pleg      *pleg.PLEG
 	shutdown  shutdownHandler
+	// sourcesChanged signals that the pod manager has got other manifests.
+	sourcesChanged chan struct{}
 
 	recorder          recorder
 	store             *store.Store
@@ -136,6 +138,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
 	})
 	l.publishSources()
+	host.Notify(l.sourcesChanged)
 }
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {

@@ -84,15 +84,39 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	template := TemplateOf(object)
 	workload, ok := object.(metav1.Object)
+	if why := whyTagsAreNotFollowed(object); ok && why != "" {
+		warn(nil, workload.GetAnnotations(), apps.FollowTagsAnnotation, why)
+	}
 	if !ok || template == nil {
 		return out
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
 	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
-	warn(path, template.Annotations, apps.OnFailureAnnotation, " in a template; move it to the workload's own metadata")
+	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation} {
+		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")
+	}
 	own := workload.GetAnnotations()
 	if value := own[apps.OnFailureAnnotation]; value != apps.OnFailureHold && value != apps.OnFailureRollback {
 		warn(nil, own, apps.OnFailureAnnotation, fmt.Sprintf(": %q is neither Hold nor Rollback, so a failure may be rolled back", value))
 	}
 	return out
+}
+
+// whyTagsAreNotFollowed completes the warning about an [apps.FollowTagsAnnotation] that has no effect, or returns "".
+func whyTagsAreNotFollowed(object runtime.Object) string {
+	o, ok := object.(metav1.Object)
+	if !ok {
+		return ""
+	}
+	value, given := o.GetAnnotations()[apps.FollowTagsAnnotation]
+	if !given {
+		return ""
+	}
+	if kind := KindOf(object); kind == "Job" || kind != KindSidecarSet && TemplateOf(object) == nil {
+		return " on a " + kind + ", which has no rollouts"
+	}
+	if _, err := apps.ParseFollowSchedule(value); err != nil {
+		return fmt.Sprintf(": %q is not a cron schedule, such as \"0 3 * * *\": %v", value, err)
+	}
+	return ""
 }

@@ -27,5 +27,6 @@
 //   - minready decides when a pod has stayed ready for long enough to count as available.
 //   - revision judges revisions, and chooses the one that a pod starts from.
 //   - sidecarset injects sidecars and decides the steps of their rollouts.
+//   - tags decides which build of a followed image tag is declared.
 //   - workload expands Deployments, Jobs and the other workloads into pods, and decides the steps of their rollouts.
 package podmanager

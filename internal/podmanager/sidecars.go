@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 // sidecars holds the SidecarSets and their revisions, injects them into pods and plans their rollouts. In this
@@ -85,7 +86,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	revised := map[string]sidecarset.History{}
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		accepted[i] = inheritGeneration(set, before.Set)
+		accepted[i] = inheritGeneration(sidecarset.WithFollowed(set, sidecarset.FollowedOf(before.Set)), before.Set)
 		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now)
 		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
@@ -102,10 +103,20 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 
 // restart gives a set a revision that recreates all its sidecars. This also retries a failed revision.
 func (s *sidecars) restart(name, token string, now pod.Timestamp) {
-	if at := slices.Index(s.active, s.find(name)); at >= 0 {
-		s.active[at] = sidecarset.WithRestartToken(s.active[at], token)
-		s.updateHistories(map[string]sidecarset.History{name: s.histories[name].Revise(s.active[at], now)})
+	set := s.find(name)
+	if set == nil {
+		return
 	}
+	if !followsTags(set) {
+		set = sidecarset.WithFollowed(set, tags.State{})
+	}
+	s.revise(sidecarset.WithRestartToken(set, token), now)
+}
+
+// revise replaces an active set with a version that no manifest has.
+func (s *sidecars) revise(set *kruise.SidecarSet, now pod.Timestamp) {
+	s.active[slices.Index(s.active, s.find(set.Name))] = set
+	s.updateHistories(map[string]sidecarset.History{set.Name: s.histories[set.Name].Revise(set, now)})
 }
 
 // inheritGeneration returns set with the restart token and the generation of before, incremented if the spec changed. before may be nil.

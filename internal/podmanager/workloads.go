@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -310,7 +311,12 @@ func (w *workloads) forgetRollout(p *corev1.Pod) {
 
 // restart makes the next plan restart the pods of a workload.
 func (w *workloads) restart(key apps.Key, token string) {
-	w.editState(key, func(state *workload.State) { state.Restart = token })
+	w.editState(key, func(state *workload.State) {
+		state.Restart = token
+		if p := w.plans[key]; p != nil && !followsTags(p.object) {
+			state.Followed = tags.State{}
+		}
+	})
 }
 
 // forget drops the state of a workload. The next save removes it from the state file.

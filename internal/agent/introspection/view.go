@@ -44,6 +44,9 @@ type ViewOptions struct {
 type View struct {
 	*Health
 	ViewOptions
+	// FollowedTags must be set before the first request.
+	FollowedTags func() []agentapi.FollowedTag
+
 	reload    atomic.Pointer[ReloadResult]
 	suspended atomic.Pointer[string]
 	pressures atomic.Pointer[[]eviction.Pressure]
@@ -121,6 +124,7 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 		out.Pressures = append(out.Pressures, agentapi.PressureState{Condition: string(p.Condition), Message: p.Message})
 	}
 	out.Prepull = append(out.Prepull, v.Images.Prepulls()...)
+	out.FollowedTags = v.FollowedTags()
 	out.Runtime = v.runtimeState(ctx)
 	return out
 }

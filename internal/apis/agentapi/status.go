@@ -46,6 +46,24 @@ type Status struct {
 	FailedSidecarSets []Rollout `json:"failedSidecarSets,omitempty"`
 	// Prepull lists the images of prepullImages in their configured order.
 	Prepull []PrepullState `json:"prepull,omitempty"`
+	// FollowedTags lists the tags that workloads and SidecarSets follow.
+	FollowedTags []FollowedTag `json:"followedTags,omitempty"`
+}
+
+// FollowedTag is an image tag that a workload or a SidecarSet follows.
+type FollowedTag struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+	Image     string `json:"image"`
+	// Running has the digests of the running containers, and Found is that of the tag at the last check.
+	Running []string `json:"running,omitempty"`
+	Found   string   `json:"found,omitempty"`
+	// LastCheck is zero before the first check since the agent started.
+	LastCheck time.Time `json:"lastCheck,omitzero"`
+	NextCheck time.Time `json:"nextCheck,omitzero"`
+	// Problem is why the last check could not ask the registry.
+	Problem string `json:"problem,omitempty"`
 }
 
 // ListenerState describes a listener of the Kubernetes API.

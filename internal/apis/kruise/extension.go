@@ -107,7 +107,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 func UnknownAnnotations(s *SidecarSet) []string {
 	known := []string{
 		AnnotationUpdateScope, AnnotationExistingPods, AnnotationOnDelete, AnnotationMinReady, AnnotationDeadline, AnnotationDrain,
-		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationStandbyOverrides,
+		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationStandbyOverrides, apps.FollowTagsAnnotation,
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Annotations)), func(key string) bool {
 		return !strings.HasPrefix(key, "nodelet.dev/") || strings.HasPrefix(key, "nodelet.dev/config.") || slices.Contains(known, key)

@@ -257,6 +257,7 @@ func (j *judge) confirmedAfter(p *Pod, since pod.Timestamp, period time.Duration
 // NewFailure returns the failure of a container, or of the whole pod if c is zero.
 func NewFailure(podName string, c Container, cause string) *Failure {
 	return &Failure{
-		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause}, Set: c.Set, LogPath: c.LogPath,
+		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause},
+		ImageID:         c.ImageID, Set: c.Set, LogPath: c.LogPath,
 	}
 }

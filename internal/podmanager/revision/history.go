@@ -128,6 +128,8 @@ type Failure struct {
 	Late bool `json:"late,omitempty"`
 	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
 	Waiting bool `json:"waiting,omitempty"`
+	// ImageID is that of the container, if known.
+	ImageID string `json:"imageID,omitempty"`
 	// Set names the new SidecarSet of the container, if even a held pod goes without it.
 	Set string `json:"sidecarSet,omitempty"`
 	// Suspects has the versions of the neighbours that may be the real cause. An edit of one retries the revision.

@@ -67,7 +67,7 @@ func decideReplicas(in Input) Decision {
 
 func newReconciler(in *Input, out *Decision) *reconciler {
 	r := &reconciler{strategy: strategyOf(in.Workload, in.Node), in: in, out: out, rollout: &out.State.Rollout}
-	r.declared = in.declaredRevision(r.spec)
+	r.declared = in.declaredRevision(out.State.withFollowedBuilds(r.spec))
 	for i := range r.replicas {
 		ordinal := r.firstOrdinal + i
 		rep := in.replica(r.declared.name(ordinal))

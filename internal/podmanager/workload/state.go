@@ -7,6 +7,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 // State is the persistent state of a workload. Its save precedes the changes to pods that follow from it, but only the
@@ -23,6 +24,8 @@ type State struct {
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
+	// Followed has the builds that replace the tags of the template.
+	Followed tags.State `json:"followed,omitzero"`
 	// Released lists the last versions that no Helm hook has held back, newest last. JobTemplate is the newest of a CronJob.
 	Released    []string                 `json:"released,omitempty"`
 	JobTemplate *batchv1.JobTemplateSpec `json:"jobTemplate,omitempty"`

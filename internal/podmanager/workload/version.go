@@ -103,6 +103,21 @@ func NeedsReplacement(o apps.Object, before, after *corev1.Pod) bool {
 	return UsesRecreateStrategy(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
 }
 
+// withFollowedBuilds returns a template with the builds that its tags have moved to, and forgets those of other tags.
+func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplateSpec {
+	if len(s.Followed.Builds) == 0 {
+		return t
+	}
+	t = t.DeepCopy()
+	var images []string
+	for c := range pod.Containers(&t.Spec) {
+		images = append(images, c.Image)
+		c.Image = s.Followed.NameOf(c.Image)
+	}
+	s.Followed = s.Followed.Only(images)
+	return t
+}
+
 // declaredRevision returns the revision that the manifest and the latest restart request ask for.
 func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	p := in.template(in.Workload, spec).pod(0)

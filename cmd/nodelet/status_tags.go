@@ -1,0 +1,52 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// followedTags returns the tags that one workload or SidecarSet follows.
+func (c *client) followedTags(ctx context.Context, q target.Query) ([]agentapi.FollowedTag, error) {
+	var st agentapi.Status
+	err := c.get(ctx, "/status", &st)
+	return slices.DeleteFunc(st.FollowedTags, func(t agentapi.FollowedTag) bool {
+		return manifests.NewRef(t.Kind, t.Namespace, t.Name) != manifests.NewRef(q.Kind, q.Key().Namespace, q.Key().Name)
+	}), err
+}
+
+// printFollowedTags prints a line for each tag, with the running digests and the last check.
+func printFollowedTags(w io.Writer, followed []agentapi.FollowedTag, now time.Time) {
+	short := func(digest string) string { return fmt.Sprintf("%.19s", digest) }
+	for _, t := range followed {
+		var running []string
+		for _, digest := range t.Running {
+			running = append(running, short(digest))
+		}
+		text := fmt.Sprintf("%s %s: runs %s, ", manifests.NewRef(t.Kind, t.Namespace, t.Name), t.Image,
+			cmp.Or(strings.Join(running, " and "), "nowhere"))
+		if t.LastCheck.IsZero() {
+			text += "not checked yet"
+		} else {
+			text += "last check " + duration.HumanDuration(now.Sub(t.LastCheck)) + " ago"
+		}
+		if t.Found != "" && (len(t.Running) != 1 || t.Running[0] != t.Found) {
+			text += " found " + short(t.Found)
+		}
+		if t.NextCheck.After(now) {
+			text += ", next in " + duration.HumanDuration(t.NextCheck.Sub(now))
+		}
+		fmt.Fprintf(w, "follows  %s\n", printable.Line(withDetail(text, t.Problem)))
+	}
+}

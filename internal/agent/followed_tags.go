@@ -1,0 +1,24 @@
+package agent
+
+import (
+	"context"
+
+	"nodelet.dev/nodelet/internal/agent/tagwatch"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+func (a *Agent) newTagWatcher() *tagwatch.Watcher {
+	return &tagwatch.Watcher{
+		Node: a.components.NodeInfo.Name, Changed: a.loop.sourcesChanged, Check: a.components.Images.CheckTag,
+		Followers: func(ctx context.Context) ([]podmanager.Follower, error) {
+			followers := make(chan []podmanager.Follower, 1)
+			if err := a.loop.call(ctx, func() error { followers <- a.loop.manager.Followers(); return nil }); err != nil {
+				return nil, err
+			}
+			return <-followers, nil
+		},
+		Report: func(ctx context.Context, e podmanager.TagsChecked) {
+			_ = a.loop.call(ctx, func() error { a.loop.Handle(e); return nil }) // fails only if the check is cancelled
+		},
+	}
+}

@@ -1,0 +1,198 @@
+// Package tagwatch checks the tags that workloads and SidecarSets follow, each on its schedule, and passes the builds that it
+// finds to the pod manager.
+package tagwatch
+
+import (
+	"context"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/robfig/cron/v3"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
+)
+
+const (
+	// minInterval separates two checks of one object. It is also the window over which the checks of a schedule are spread.
+	minInterval = time.Minute
+	// refreshPeriod is how often the running digests and the clock are read, while any object follows its tags.
+	refreshPeriod = 5 * time.Second
+)
+
+// Watcher runs the checks. All exported fields are required. Run owns the others, except states.
+type Watcher struct {
+	// Followers returns the objects to check, and Changed signals that there may be others.
+	Followers func(context.Context) ([]podmanager.Follower, error)
+	Changed   <-chan struct{}
+	// Check is images.Manager.CheckTag.
+	Check  func(ctx context.Context, tag string, need pod.PrePullOptions) (id, digest string, err error)
+	Report func(context.Context, podmanager.TagsChecked)
+	// Node gives the nodes of a fleet different times.
+	Node string
+
+	entries map[apps.Key]*entry
+	states  atomic.Pointer[[]agentapi.FollowedTag]
+}
+
+// entry is the timing and the last result of one object.
+type entry struct {
+	schedule        string
+	due, startedAt  time.Time
+	cancel          context.CancelFunc // nil unless a check is running
+	lastCheck       time.Time
+	problems, found map[string]string // by tag
+}
+
+type result struct {
+	entry           *entry
+	problems, found map[string]string
+}
+
+// States returns the state of each followed tag.
+func (w *Watcher) States() []agentapi.FollowedTag {
+	if states := w.states.Load(); states != nil {
+		return *states
+	}
+	return nil
+}
+
+// Run checks tags until ctx is done.
+func (w *Watcher) Run(ctx context.Context) error {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	results := make(chan result)
+	for {
+		followers, err := w.Followers(ctx)
+		if err != nil {
+			return nil //nolint:nilerr // it fails only at shutdown
+		}
+		now := time.Now()
+		w.refresh(followers, now)
+		var timer <-chan time.Time
+		wait := refreshPeriod
+		for _, f := range followers {
+			switch e := w.entries[f.Key]; {
+			case e == nil || e.cancel != nil:
+			case e.untilDue(now) > 0:
+				wait = min(wait, e.untilDue(now))
+			default:
+				checkCtx := e.start(ctx, now)
+				checks.Go(func() {
+					select {
+					case results <- w.check(checkCtx, f, e):
+					case <-ctx.Done():
+					}
+				})
+			}
+		}
+		if w.publish(followers); len(w.entries) > 0 {
+			timer = time.After(wait)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case r := <-results:
+			r.entry.finish(r)
+		case <-w.Changed:
+		case <-timer:
+		}
+	}
+}
+
+// refresh keeps an entry for each follower with a valid schedule, and cancels the checks of the others.
+func (w *Watcher) refresh(followers []podmanager.Follower, now time.Time) {
+	next := map[apps.Key]*entry{}
+	for _, f := range followers {
+		schedule, err := apps.ParseFollowSchedule(f.Schedule)
+		if err != nil {
+			continue // its source reports that
+		}
+		e := w.entries[f.Key]
+		if e == nil {
+			e = &entry{}
+		}
+		// An earlier time means that the clock was set back.
+		if due := w.nextTime(f.Key, schedule, now); e.due.IsZero() || e.schedule != f.Schedule || due.Before(e.due) {
+			e.schedule, e.due = f.Schedule, due
+		}
+		next[f.Key] = e
+	}
+	for key, e := range w.entries {
+		if next[key] == nil && e.cancel != nil {
+			e.cancel()
+		}
+	}
+	w.entries = next
+}
+
+// nextTime returns the next scheduled time, delayed by an offset that is fixed for the node and the object.
+func (w *Watcher) nextTime(key apps.Key, schedule cron.Schedule, now time.Time) time.Time {
+	h := fnv.New32a()
+	h.Write([]byte(w.Node + " " + key.String()))
+	offset := time.Duration(h.Sum32()) * time.Second % minInterval
+	return schedule.Next(now.Add(-offset)).Add(offset).Round(0) // without the monotonic reading, it follows the wall clock
+}
+
+func (e *entry) untilDue(now time.Time) time.Duration {
+	return max(e.due.Sub(now), e.startedAt.Add(minInterval).Sub(now))
+}
+
+func (e *entry) start(ctx context.Context, now time.Time) context.Context {
+	e.due, e.startedAt = time.Time{}, now
+	ctx, e.cancel = context.WithCancel(ctx)
+	return ctx
+}
+
+func (e *entry) finish(r result) {
+	e.cancel()
+	e.cancel, e.lastCheck, e.problems, e.found = nil, time.Now(), r.problems, r.found
+}
+
+// check reports the builds of all tags together, so that those of one release make one revision.
+func (w *Watcher) check(ctx context.Context, f podmanager.Follower, e *entry) result {
+	out := result{entry: e, problems: map[string]string{}, found: map[string]string{}}
+	checked := podmanager.TagsChecked{Key: f.Key, Builds: map[string]tags.Build{}}
+	for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
+		id, digest, err := w.Check(ctx, tag, f.Tags[tag])
+		if err != nil {
+			out.problems[tag] = err.Error()
+		}
+		if id != "" {
+			checked.Builds[tag], out.found[tag] = tags.Build{ID: id, Name: tag + "@" + digest}, digest
+		}
+	}
+	if ctx.Err() == nil {
+		w.Report(ctx, checked)
+	}
+	return out
+}
+
+func (w *Watcher) publish(followers []podmanager.Follower) {
+	var states []agentapi.FollowedTag
+	for _, f := range followers {
+		e := w.entries[f.Key]
+		if e == nil {
+			continue
+		}
+		for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
+			state := agentapi.FollowedTag{
+				Kind: f.Key.Kind, Namespace: f.Key.Namespace, Name: f.Key.Name, Image: tag,
+				Found: e.found[tag], LastCheck: e.lastCheck, NextCheck: e.due, Problem: e.problems[tag],
+			}
+			for _, ref := range f.Running[tag] {
+				state.Running = append(state.Running, ref[strings.LastIndex(ref, "@")+1:])
+			}
+			states = append(states, state)
+		}
+	}
+	w.states.Store(&states)
+}

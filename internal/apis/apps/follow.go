@@ -1,0 +1,25 @@
+package apps
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/robfig/cron/v3"
+)
+
+// FollowTagsAnnotation on a workload or a SidecarSet is a cron schedule. At those times, a new build of one of its image tags
+// becomes a new revision.
+const FollowTagsAnnotation = "nodelet.dev/follow-tags"
+
+// ParseFollowSchedule parses a value of [FollowTagsAnnotation]. The time zone is the host's, unless CRON_TZ=ZONE comes first.
+func ParseFollowSchedule(text string) (cron.Schedule, error) {
+	if strings.Contains(text, "TZ=") && !strings.Contains(text, " ") { // the parser would panic
+		return nil, errors.New("a schedule must follow the time zone")
+	}
+	schedule, err := cron.ParseStandard(text)
+	if err == nil && schedule.Next(time.Unix(0, 0)).IsZero() {
+		return nil, errors.New("no date matches it")
+	}
+	return schedule, err
+}

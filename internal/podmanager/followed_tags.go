@@ -1,0 +1,150 @@
+package podmanager
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// This file connects workloads and SidecarSets to package tags.
+
+// Follower is a workload or a SidecarSet that follows its tags.
+type Follower struct {
+	Key      apps.Key
+	Schedule string
+	// Tags says how to pull each tag. Running has the digests of its running containers, sorted.
+	Tags    map[string]pod.PrePullOptions
+	Running map[string][]string
+}
+
+// followsTags reports whether an object has the annotation. Without it, the builds that were found stay until a restart
+// request, so that removing it changes no pod.
+func followsTags(o objects.Object) bool { return o.GetAnnotations()[apps.FollowTagsAnnotation] != "" }
+
+// Followers returns the objects whose tags must be checked.
+func (m *Manager) Followers() (out []Follower) {
+	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]pod.PrePullOptions) {
+		f := Follower{
+			Key: key, Schedule: o.GetAnnotations()[apps.FollowTagsAnnotation],
+			Tags: map[string]pod.PrePullOptions{}, Running: map[string][]string{},
+		}
+		for c := range pod.Containers(spec) {
+			if need, needed := images[c.Image]; needed && tags.CanMove(c.Image) {
+				f.Tags[c.Image] = need
+			}
+		}
+		m.visitContainers(key, func(tag string, c pod.Container) {
+			if c.State == pod.StateRunning {
+				f.Running[tag] = slices.Compact(slices.Sorted(slices.Values(append(f.Running[tag], c.ImageID))))
+			}
+		})
+		out = append(out, f)
+	}
+	for _, p := range m.workloads.order {
+		if followsTags(p.object) && p.key.Kind != "Job" {
+			template := p.templatePod()
+			images := pod.NeededImages(template)
+			for image, need := range images {
+				images[image] = m.node.withAccountSecrets(need, template)
+			}
+			add(p.key, p.object, &template.Spec, images)
+		}
+	}
+	for _, set := range m.sidecars.active {
+		if followsTags(set) {
+			declared, images := sidecarset.WithFollowed(set, tags.State{}), map[string]pod.PrePullOptions{}
+			m.sidecars.addPrePulls(images, declared)
+			add(sidecarSetKey(set.Name), set, sidecarset.AsPodSpec(declared), images)
+		}
+	}
+	return out
+}
+
+// visitContainers visits the latest instance of each container of a workload or a SidecarSet, with its tag.
+func (m *Manager) visitContainers(key apps.Key, visit func(tag string, c pod.Container)) {
+	isSet := key.Kind == kruise.Kind
+	instances := m.pods.liveByKeys(sortedKeys(m.pods.byOwner[key]))
+	if isSet {
+		instances = slices.DeleteFunc(slices.Clone(m.pods.live()), func(i *podInstance) bool {
+			_, injected := i.sidecars[key.Name]
+			return !injected
+		})
+	}
+	for _, instance := range instances {
+		for spec := range pod.Containers(&instance.pod.Spec) {
+			if c, exists := instance.report.Observed.Latest(spec.Name); exists && pod.Injected(spec) == isSet {
+				visit(tags.TagOf(c.Image), c)
+			}
+		}
+	}
+}
+
+// TagsChecked has the builds that a check of a [Follower] has found, by tag.
+type TagsChecked struct {
+	Key    apps.Key
+	Builds map[string]tags.Build
+}
+
+func (e TagsChecked) apply(m *Manager) {
+	if set := m.sidecars.find(e.Key.Name); e.Key.Kind == kruise.Kind && set != nil && followsTags(set) {
+		latest, _ := m.sidecars.histories[set.Name].Latest()
+		var groups []revision.History
+		for _, key := range slices.Sorted(maps.Keys(latest.Groups)) {
+			groups = append(groups, latest.Groups[key])
+		}
+		next, updated := sidecarset.FollowedOf(set).Next(e.Builds, m.knownBuilds(e.Key, groups...))
+		for _, tag := range updated {
+			m.emit(sidecarSetEvent(set.Name, corev1.EventTypeNormal, reasonTagMoved, e.describe(tag)))
+		}
+		if len(updated) > 0 {
+			m.sidecars.revise(inheritGeneration(sidecarset.WithFollowed(set, next), set), m.now)
+		}
+		return
+	}
+	p := m.workloads.plans[e.Key]
+	if p == nil || !followsTags(p.object) || e.Key.Kind == "CronJob" { // its next run gets the tag that the check has pulled
+		return
+	}
+	next, updated := m.workloads.states[e.Key].Followed.Next(e.Builds, m.knownBuilds(e.Key, *m.workloads.history(e.Key)))
+	for _, tag := range updated {
+		m.emit(RecordEvent{Object: workloadReference(p.object), Type: corev1.EventTypeNormal, Reason: reasonTagMoved, Message: e.describe(tag)})
+	}
+	if len(updated) > 0 {
+		m.workloads.editState(e.Key, func(s *workload.State) { s.Followed = next })
+		m.syncDesiredPods()
+	}
+}
+
+const reasonTagMoved = "TagMoved"
+
+func (e TagsChecked) describe(tag string) string {
+	return fmt.Sprintf("Updating to a new build of image %q: %s", tag, e.Builds[tag].Name)
+}
+
+// knownBuilds collects the builds of a workload or a SidecarSet from its histories and its pods.
+func (m *Manager) knownBuilds(key apps.Key, histories ...revision.History) tags.Known {
+	known := tags.Known{Good: map[string]tags.Build{}, Running: map[string][]string{}}
+	for i := range histories {
+		h := &histories[i]
+		containers := h.LastGood().Containers
+		for _, name := range slices.Sorted(maps.Keys(containers)) {
+			known.Good[tags.TagOf(containers[name].Image)] = tags.Build{ID: containers[name].ImageID, Name: containers[name].Image}
+		}
+		if h.Published() != nil {
+			known.HasFailed, known.FailedID = true, h.Failure.ImageID
+		}
+	}
+	m.visitContainers(key, func(tag string, c pod.Container) { known.Running[tag] = append(known.Running[tag], c.Inputs.ImageID) })
+	return known
+}

@@ -1,0 +1,116 @@
+// Package tags decides which build of each image tag a workload or a SidecarSet declares. It is pure.
+//
+// A followed tag that has moved is replaced by a name with a digest, such as web:stable@sha256:…, as if the user had edited
+// the manifest. Pulls, rollouts and rollbacks then need no rule of their own.
+package tags
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// maxFailed is how many failed builds are remembered.
+const maxFailed = 20
+
+// Build is one image that a tag has had.
+type Build struct {
+	// ID is the image ID, and Name the name under which containers get it.
+	ID   string `json:"id"`
+	Name string `json:"name"`
+}
+
+// State is what the checks of a workload or a SidecarSet have found. The zero value declares the tags of the manifest.
+type State struct {
+	// Builds has the declared build of each tag that has moved.
+	Builds map[string]Build `json:"builds,omitempty"`
+	// Failed lists the IDs that are not tried again, oldest first.
+	Failed []string `json:"failed,omitempty"`
+}
+
+// Known is what runs and has run.
+type Known struct {
+	// Good has the builds of the last good revision, and Running the IDs of the containers, by tag.
+	Good    map[string]Build
+	Running map[string][]string
+	// HasFailed means that the declared revision has failed, and FailedID is the image of the container at fault, if known.
+	HasFailed bool
+	FailedID  string
+}
+
+// CanMove reports whether an image name is a tag without a digest.
+func CanMove(image string) bool { return !strings.Contains(image, "@") }
+
+// TagOf returns the name in the manifest for one that [State.NameOf] has returned.
+func TagOf(image string) string {
+	tag, _, _ := strings.Cut(image, "@")
+	return tag
+}
+
+// NameOf returns the name to declare for an image of the manifest.
+func (s State) NameOf(image string) string {
+	if build, moved := s.Builds[image]; moved {
+		return build.Name
+	}
+	return image
+}
+
+// Only returns the state without the builds of tags that the manifest no longer has.
+func (s State) Only(images []string) State {
+	s.Builds = maps.Clone(s.Builds)
+	maps.DeleteFunc(s.Builds, func(tag string, _ Build) bool { return !slices.Contains(images, tag) })
+	return s
+}
+
+// Next returns the state after a check has found the given builds, and the sorted tags that it updates.
+func (s State) Next(found map[string]Build, k Known) (next State, updated []string) {
+	next = State{Builds: maps.Collect(maps.All(s.Builds)), Failed: s.failedIDs(k)}
+	for _, tag := range slices.Sorted(maps.Keys(found)) {
+		build := found[tag]
+		if good := k.Good[tag]; s.moves(tag, build.ID, k) && (build.ID == good.ID || !slices.Contains(next.Failed, build.ID)) {
+			if _, moved := s.Builds[tag]; moved && build.ID == good.ID {
+				build = good // under its old name, the pods that still run it do not restart
+			}
+			next.Builds[tag], updated = build, append(updated, tag)
+		}
+	}
+	if len(updated) == 0 {
+		return s, nil
+	}
+	for tag, build := range next.Builds {
+		if good, known := k.Good[tag]; known && slices.Contains(next.Failed, build.ID) {
+			next.Builds[tag] = good // the new build of another tag is tried without the failed one
+		}
+	}
+	maps.DeleteFunc(next.Builds, func(tag string, build Build) bool { return build.Name == tag })
+	return next, updated
+}
+
+// moves reports whether an ID differs from the declared build of a tag or, if there is none, from what runs.
+func (s State) moves(tag, id string, k Known) bool {
+	if declared, moved := s.Builds[tag]; moved {
+		return declared.ID != id
+	}
+	return slices.ContainsFunc(append([]string{k.Good[tag].ID}, k.Running[tag]...), func(other string) bool { return other != "" && other != id })
+}
+
+// failedIDs returns Failed with the builds that the present failure is about: that of the container at fault if it is new, and
+// otherwise all new ones. A build that has become good after all is no longer listed.
+func (s State) failedIDs(k Known) []string {
+	isGood := func(id string) bool {
+		return slices.ContainsFunc(slices.Collect(maps.Values(k.Good)), func(good Build) bool { return good.ID == id })
+	}
+	var blamed []string
+	switch {
+	case !k.HasFailed:
+	case k.FailedID != "" && !isGood(k.FailedID):
+		blamed = []string{k.FailedID}
+	default:
+		for _, tag := range slices.Sorted(maps.Keys(s.Builds)) {
+			blamed = append(blamed, s.Builds[tag].ID)
+		}
+	}
+	earlier := slices.DeleteFunc(slices.Clone(s.Failed), func(id string) bool { return slices.Contains(blamed, id) })
+	failed := slices.DeleteFunc(append(earlier, blamed...), isGood)
+	return failed[max(0, len(failed)-maxFailed):]
+}
