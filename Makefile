@@ -55,8 +55,8 @@ DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
 PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu
-# Installing nginx, HAProxy or Prometheus would start a server, so their packages are only unpacked.
-PROXIES        := nginx haproxy
+# Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
+SERVERS        := nginx haproxy docker-registry
 PROMETHEUS_DIR := $(BIN)/prometheus
 # Installing podman would enable services and add a CNI network, so only its dependencies are installed.
 PODMAN_DIR      := $(BIN)/podman
@@ -390,7 +390,7 @@ deps: ## install the Debian packages that are missing
 		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
 			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
-	@for p in $(PROXIES); do if [ ! -x $(BIN)/$$p/usr/sbin/$$p ]; then echo "==> unpacking $$p"; \
+	@for p in $(SERVERS); do if ! compgen -G "$(BIN)/$$p/usr/*bin/$$p" > /dev/null; then echo "==> unpacking $$p"; \
 		$(call unpack,$${p},$(BIN)/$$p); fi; done
 
 $(PROMETHEUS_DIR)/usr/bin/prometheus:

@@ -122,13 +122,17 @@ func (l layout) log() string      { return l.file("containerd.log") }
 func (l layout) config() string   { return l.file("config.toml") }
 func (l layout) cniConf() string  { return l.file("cni", "net.d") }
 
-// Settings are deliberate misconfigurations, for testing diagnostics. The zero value is a working configuration.
+// Settings vary the configuration, mostly for testing diagnostics. The zero value is a working configuration.
 type Settings struct {
 	// DisableCRI disables the CRI plug-in, as some packages of containerd do.
 	DisableCRI bool
 	// SystemdCgroup selects the systemd cgroup driver. The default is cgroupfs even on systemd hosts, so that an
 	// instance does not depend on the init system.
 	SystemdCgroup bool
+	// HostsDir, if set, is the directory of the registries' hosts.toml files.
+	HostsDir string
+	// Env has more variables for the daemon, such as HTTPS_PROXY.
+	Env []string
 }
 
 func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
@@ -142,6 +146,12 @@ func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
 		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime)
+	if plugin := "io.containerd.grpc.v1.cri"; s.HostsDir != "" {
+		if flavor == V2 {
+			plugin = "io.containerd.cri.v1.images"
+		}
+		text += fmt.Sprintf("\n[plugins.%q.registry]\n  config_path = %q\n", plugin, s.HostsDir)
+	}
 	if err := os.WriteFile(l.config(), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write containerd's configuration: %w", err)
 	}

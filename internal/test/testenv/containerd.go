@@ -27,6 +27,7 @@ const (
 
 // Containerd is a private containerd instance. Only Endpoint, Address and Dial are safe for concurrent use.
 type Containerd struct {
+	env    []string // see Settings.Env
 	layout layout
 	saved  savedState
 	daemon *daemon
@@ -141,7 +142,7 @@ func (c *Containerd) bringUp(ctx context.Context) error {
 }
 
 func (c *Containerd) startDaemon() error {
-	d, err := startDaemon(c.saved.Binaries, c.layout)
+	d, err := startDaemon(c.saved.Binaries, c.layout, c.env)
 	if err != nil {
 		return err
 	}
@@ -217,7 +218,7 @@ func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
 	if err := writeConfig(c.layout, c.saved.Flavor, c.saved.Binaries.Runc, s); err != nil {
 		return err
 	}
-	if !s.DisableCRI {
+	if c.env = s.Env; !s.DisableCRI {
 		return c.Restart(ctx)
 	}
 	if err := c.daemon.terminate(ctx); err != nil {

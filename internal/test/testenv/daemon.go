@@ -23,7 +23,7 @@ type daemon struct {
 }
 
 // startDaemon does not tie the process to a context: a demo's daemon outlives the command that started it.
-func startDaemon(b binaries, l layout) (*daemon, error) {
+func startDaemon(b binaries, l layout, env []string) (*daemon, error) {
 	log, err := os.OpenFile(l.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("cannot open containerd's log: %w", err)
@@ -31,7 +31,7 @@ func startDaemon(b binaries, l layout) (*daemon, error) {
 	defer func() { _ = log.Close() }()
 	process, err := os.StartProcess(b.Containerd, []string{b.Containerd, "--config", l.config()}, &os.ProcAttr{
 		Dir:   string(l),
-		Env:   pathEnv(b),
+		Env:   append(pathEnv(b), env...),
 		Files: []*os.File{nil, log, log},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
