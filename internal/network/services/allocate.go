@@ -69,7 +69,7 @@ func Allocate(list []*corev1.Service, stored map[types.NamespacedName]Allocation
 	for _, s := range list {
 		out = append(out, Service{Service: unallocated(s)})
 	}
-	for _, pass := range []func(s *Service, desired *corev1.Service, stored Allocation){a.restore, a.request, a.choose} {
+	for _, pass := range []func(s *Service, desired *corev1.Service, stored Allocation){a.restore, a.request, a.keep, a.choose} {
 		for i, desired := range list {
 			pass(&out[i], desired, stored[pod.KeyOf(desired)])
 		}
@@ -200,6 +200,19 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 			continue
 		}
 		s.addProblem("%v", CheckNodePort(p.NodePort))
+	}
+}
+
+// keep leaves a Service with what it had if its request was refused, as a cluster does by rejecting the edit.
+func (a *allocator) keep(s *Service, desired *corev1.Service, stored Allocation) {
+	if ip, err := netip.ParseAddr(stored.ClusterIP); err == nil && wantsIP(desired) && !s.hasIP() {
+		a.takeIP(s, ip)
+	}
+	for i := range desired.Spec.Ports {
+		p := &desired.Spec.Ports[i]
+		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(desired, p) && s.Spec.Ports[i].NodePort == 0 {
+			a.takePort(s, i, had)
+		}
 	}
 }
 
