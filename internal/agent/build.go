@@ -127,8 +127,9 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.membership = newMembership(r.commonDeps, statsSource)
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
+	lastGood := checkpoints.LastGood(a.storedPods)
 	if overrides.sources == nil {
-		overrides.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods), a.store)
+		overrides.sources = newSources(a.cfg, lastGood, a.store)
 		if s, joins := a.membership.Source(); joins {
 			overrides.sources = append(overrides.sources, podSource{Source: s, run: a.membership.RunSource})
 		}
@@ -169,6 +170,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	manager := r.newPodManager(overrides.sources, securityChecker)
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
+	a.loop.storedObjects = lastGood
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
@@ -217,8 +219,8 @@ func (a *Agent) newSyncLoop(
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
-		sourcesChanged: make(chan struct{}, 1),
-		recorder:       record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
+		sourcesChanged: make(chan struct{}, 1), updates: map[string]sourceUpdate{},
+		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }
 

@@ -181,3 +181,27 @@ func TestJobsAndCronJobsWaitForHook(t *testing.T) {
 		require.Equal(c, "m2 once2 hourly2", c.applyFor(time.Hour))
 	})
 }
+
+func TestRemovalsAndServicesWaitForHook(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		setPort := func(port int32) {
+			service := &corev1.Service{ObjectMeta: metaOf("web"), Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: port}}}}
+			c.set.Objects = []objects.Object{service}
+		}
+		expect := func(port int32, running string) {
+			require.Equal(t, []string{running}, c.running())
+			require.Equal(t, port, c.a.components.Objects.LocalServices()[0].Spec.Ports[0].Port)
+		}
+		setPort(1)
+		c.release("1", "m1")
+		setPort(2)
+		c.web.Name = "renamed"
+		c.release("2", "bad")
+		expect(1, "web-0 main")
+		c.reboot()
+		expect(1, "web-0 main")
+
+		c.release("2", "m2")
+		expect(2, "renamed-0 main")
+	})
+}

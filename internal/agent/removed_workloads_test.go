@@ -73,3 +73,19 @@ func TestRevisionsAreForgottenAfterAnHourOrOnRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestHeldManifestKeepsSecretThatAnotherFileDrops(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setConfig("env", "a")
+		r.setEnvFrom("env")
+		r.apply()
+		r.setConfig("renamed", "b")
+		r.apply()
+		r.set.Problems = []objects.Problem{{
+			Origin: "/other", Kind: "Deployment", Object: apps.KeyOf(r.web).NamespacedName, Reason: "Invalid", KeptLastGood: true,
+		}}
+		r.apply()
+		r.reboot()
+		r.expect(apps.ReasonAvailable, "web-0=1a")
+	})
+}

@@ -95,6 +95,8 @@ type syncLoop struct {
 	housekeeper       *housekeeping.Housekeeper
 	health            *introspection.Health
 	objects           *checkpoint.Store
+	updates           map[string]sourceUpdate                // by source
+	storedObjects     map[string]map[string][]objects.Object // by source and origin, until the source has synced
 	claims            *volumes.ClaimStore
 	hasRetainedClaims bool // claims are retained for superseded revisions; any local source update may release them
 	userNamespaces    *node.UserRanges
@@ -122,7 +124,7 @@ func (l *syncLoop) pollBusyChannels() {
 	}
 }
 
-func (l *syncLoop) handleConfig(set objects.Set) {
+func (l *syncLoop) applySet(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
 	references := sync.OnceValue(func() objects.InUse { return l.manager.InUseWith(set) })
@@ -144,6 +146,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	l.housekeeper.RunOnce(ctx, l.manager)
 	l.devices.Retain(l.manager.HasPod)
+	l.applyDeferredChanges()
 	l.objects.DropUnused(l.manager.InUse)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()

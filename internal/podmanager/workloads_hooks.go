@@ -144,3 +144,9 @@ func (w *workloads) hooksLast(a, b apps.Key) int {
 	}
 	return cmp.Compare(rank(a), rank(b))
 }
+
+// AwaitsHook reports whether a workload of a manifest waits for one of its Helm hooks.
+func (m *Manager) AwaitsHook(origin string) bool {
+	c := m.workloads.charts[origin]
+	return c != nil && slices.ContainsFunc(c.others, func(p *workloadPlan) bool { return p.WaitingVersion != "" })
+}

@@ -61,10 +61,18 @@ func (h *lastGoodStore) findInvalid(before *origin, content *parsedManifest) *in
 	for i := range c.broken {
 		tolerated := before.invalid != nil && !before.invalid.held && before.invalid.broken.Has(i)
 		if !tolerated && h.lastGood(i) == nil {
-			c.renamedKinds.Insert(i.kind)
+			c.renamedKinds.Insert(kindFamily(i.kind))
 		}
 	}
 	return c
+}
+
+// kindFamily treats all kinds that run pods as one, because a release may turn a Deployment into a StatefulSet.
+func kindFamily(kind string) string {
+	if apis.WorkloadKind(kind) != "" {
+		return apis.KindPod
+	}
+	return kind
 }
 
 // mayBe reports whether an invalid object may be a version of i. related means that the content replaces the origin of i.
@@ -72,7 +80,7 @@ func (c *invalidContent) mayBe(i id, related bool) bool {
 	if c.named.Has(i) {
 		return c.broken.Has(i)
 	}
-	return c.guessedNames.Has(i.key.Name) || related && (c.incomplete || c.renamedKinds.Has(i.kind))
+	return c.guessedNames.Has(i.key.Name) || related && (c.incomplete || c.renamedKinds.Has(kindFamily(i.kind)))
 }
 
 // holdsBack reports whether an invalid object of an origin may be a version of one that is in force, or its hook.

@@ -238,3 +238,30 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 		require.Equal(t, c.want, podsOf(deliver(h, c.returns, 0)), name)
 	}
 }
+
+func TestInvalidWorkloadOfAnotherKindHoldsBackItsFile(t *testing.T) {
+	h := newLastGoodStore(objects.FileSource, nil)
+	loadManifest(h, "/m", deployment("db", 1, "a:1"))
+	require.Len(t, loadManifest(h, "/m", statefulSet("db", "replicsa: 1, ")).Workloads, 1)
+}
+
+func TestStalledWriterRemovesNothing(t *testing.T) {
+	dir := t.TempDir()
+	path, s, now := filepath.Join(dir, "a.yaml"), newScanner(dir, nil), time.Now()
+	write(t, path, pods("a=1 b=1"))
+	require.Equal(t, "a=1 b=1", settle(t, s))
+	file, err := os.Create(path)
+	require.NoError(t, err)
+	_, err = file.WriteString(pods("a=2"))
+	require.NoError(t, err)
+	scanUntil := func(want string) {
+		require.Eventually(t, func() bool {
+			now, s.relist = now.Add(writerTimeout), true
+			_, _ = s.scan(now)
+			return summary(s.lastGood.buildSet()) == want
+		}, testTimeout, minScanInterval)
+	}
+	scanUntil("a=1 b=1 !Unreadable(kept)")
+	require.NoError(t, file.Close())
+	scanUntil("a=2")
+}

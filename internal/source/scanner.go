@@ -138,8 +138,14 @@ func (s *scanner) applyEdits(names []string, others scanProgress) (all bool) {
 	all = true
 	for _, name := range names {
 		state := s.files[name]
-		if s.lastGood.dropsObjects(name, state.edit) && others.delaysRemoval(&state.dropsSince, state.byCommand) {
+		switch {
+		case !s.lastGood.dropsObjects(name, state.edit):
+		case others.delaysRemoval(&state.dropsSince, state.byCommand):
 			all, s.unsettled[name] = false, true
+			continue
+		case settleDelay(name) == writerTimeout: // the edit is tried again with each scan of the file
+			s.lastGood.markUnreadable(name, "cannot read "+name+": it lacks objects, and a program still has it open for writing")
+			s.unsettled[name] = true
 			continue
 		}
 		if s.lastGood.replace(name, *state.edit); state.byCommand {

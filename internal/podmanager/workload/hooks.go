@@ -46,6 +46,7 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 
 // describeHook replaces the reason of a workload that waits for a hook.
 func (d *Decision) describeHook(hooks Hooks) {
+	d.Status.Stabilizing = false
 	d.Status.Reason, d.Status.Message = apps.ReasonWaitingForHook, "waiting for the Helm hook "+hooks.Pending.String()
 	if hooks.Failure != "" {
 		d.Status.Reason = apps.ReasonHookFailed

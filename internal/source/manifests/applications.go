@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +27,9 @@ func appOf(path string) (app string, ok bool) {
 func previousPath(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".previous")
 }
+
+// failedMark begins a previous manifest that an undo has replaced because it failed. Any later release is better than that.
+const failedMark = "# This release has failed.\n"
 
 // Application is a manifest that was applied with a name.
 type Application struct {
@@ -73,16 +77,18 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot read the previous manifest of the application %q: %w", app, err)
 	}
+	data, hasFailed := bytes.CutPrefix(data, []byte(failedMark))
 	m, err := Load(app, data, "")
 	if err != nil {
 		return nil, fmt.Errorf("correct %s first: %w", previousPath(path), err)
 	}
+	m.hasFailed = hasFailed
 	return m, nil
 }
 
-// addBackupEdits adds the edits that maintain the previous manifests of the applications in a plan. upgraded reports
-// whether the old content of a file becomes its previous manifest.
-func (d *Dir) addBackupEdits(plan *Plan, upgraded func(path string) bool) {
+// addBackupEdits adds the edits that maintain the previous manifests of the applications in a plan. backup returns the
+// previous manifest after an edit, or nil if that stays as it is.
+func (d *Dir) addBackupEdits(plan *Plan, backup func(edit) []byte) {
 	var edits []edit
 	for _, e := range plan.edits {
 		previous := edit{path: previousPath(e.path), backupOf: e.path}
@@ -92,33 +98,53 @@ func (d *Dir) addBackupEdits(plan *Plan, upgraded func(path string) bool) {
 			if d.existingPaths[previous.path] {
 				edits = append(edits, previous)
 			}
-		case upgraded(e.path):
-			previous.after = e.before
-			edits = append(edits, previous)
+		default:
+			if previous.after = backup(e); previous.after != nil {
+				edits = append(edits, previous)
+			}
 		}
 		edits = append(edits, e)
 	}
 	plan.edits = edits
 }
 
-// keepsPrevious reports whether the installed release of an application is worse for an undo than the previous one, and notes
-// that in the plan. An undo always swaps the two, so that a second one reverts it.
-func (a *applier) keepsPrevious(plan *Plan, path string) bool {
-	app, _ := appOf(path)
-	previous, err := a.dir.Previous(app)
-	if err != nil || a.Undo || a.IsReleaseFailing == nil {
-		return false
+// backup returns the previous manifest after an edit of an application, or nil to keep a better one. An undo always swaps the
+// two, so that a second one reverts it.
+func (a *applier) backup(plan *Plan, e edit) []byte {
+	if !a.changesObjects(e.path) {
+		return nil
 	}
-	installed := a.replaced[slices.IndexFunc(a.replaced, func(f *Manifest) bool { return f.name == path })]
-	failing := filter(installed.refs, func(r Ref) bool {
-		runsOnce := r.kind == "Job" || r.kind == apis.KindPod
-		return a.IsReleaseFailing(r, !previous.has(r) || runsOnce && !previous.byRef[r].Equal(installed.byRef[r]))
-	})
-	if len(failing) > 0 {
+	app, _ := appOf(e.path)
+	previous, err := a.dir.Previous(app)
+	if err != nil || a.IsReleaseFailing == nil {
+		return e.before
+	}
+	installed := a.replaced[slices.IndexFunc(a.replaced, func(f *Manifest) bool { return f.name == e.path })]
+	switch failing := a.failingObjects(installed, previous); {
+	case len(failing) == 0:
+		return e.before
+	case a.Undo:
+		return slices.Concat([]byte(failedMark), e.before)
+	case previous.hasFailed:
+		return e.before
+	default:
 		plan.Notes = append(plan.Notes, fmt.Sprintf(
 			"%s: rollout undo will skip the release that this one replaces, which has not rolled out: %s", app, formatRefs(failing)))
+		return nil
 	}
-	return len(failing) > 0
+}
+
+// failingObjects returns the objects that keep the installed release from working. A Job counts only if there is nothing else
+// to judge by: a hook that matters also holds back a workload.
+func (a *applier) failingObjects(installed, previous *Manifest) []Ref {
+	serves := slices.ContainsFunc(installed.refs, func(r Ref) bool {
+		return r.kind == apis.KindPod || r.kind != "Job" && apis.WorkloadKind(r.kind) != ""
+	})
+	return filter(installed.refs, func(r Ref) bool {
+		hasNoRevisions := r.kind == "Job" || r.kind == apis.KindPod
+		isNew := !previous.has(r) || hasNoRevisions && !previous.byRef[r].Equal(installed.byRef[r])
+		return (r.kind != "Job" || !serves) && a.IsReleaseFailing(r, isNew)
+	})
 }
 
 // moveBackupLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.

@@ -88,6 +88,8 @@ func TestUndoSkipsFailedReleases(t *testing.T) {
 	require.Equal(t, "good", previous())
 	apply("good", true, true)
 	require.Equal(t, "bad-fix", previous(), "a second undo reverts the first")
+	apply("next", false, true)
+	require.Equal(t, "good", previous(), "although the undo was still rolling out")
 }
 
 func TestTargetPortThatCutsOffOldPodsGetsNote(t *testing.T) {

@@ -83,7 +83,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	a.warnChangedSecrets(plan)
 	a.assignFiles(plan)
 	plan.noteTargetPorts()
-	d.addBackupEdits(plan, func(path string) bool { return a.changesObjects(path) && !a.keepsPrevious(plan, path) })
+	d.addBackupEdits(plan, func(e edit) []byte { return a.backup(plan, e) })
 	if o.Undo {
 		plan.moveBackupLast()
 	}

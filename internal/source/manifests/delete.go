@@ -36,7 +36,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 			}
 		}
 	}
-	d.addBackupEdits(plan, func(string) bool { return false })
+	d.addBackupEdits(plan, func(edit) []byte { return nil })
 	d.warnNonEmptyNamespaces(plan)
 	d.warnOrphanedDependents(plan)
 	if len(missing) > 0 {

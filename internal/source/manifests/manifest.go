@@ -20,6 +20,7 @@ type Manifest struct {
 	source.Manifest
 
 	name         string // the path, for a file in the manifest directory
+	hasFailed    bool   // see failedMark
 	documents    []apis.RawDocument
 	documentsErr error // why documents is incomplete
 	refs         []Ref // all objects, in order

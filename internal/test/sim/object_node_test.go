@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -33,6 +35,7 @@ type objectNode struct {
 	objectCache *objects.Cache
 	objects     *checkpoint.Store
 	volumes     *volumes.Manager
+	lastGood    map[apps.Key]apps.Object
 
 	backupPods      map[string]storedPod
 	backupWorkloads map[string][]byte
@@ -78,12 +81,26 @@ func (n *objectNode) housekeep(a *agent) {
 	})
 }
 
+// refuseForbiddenUpdates keeps the last good version of a StatefulSet whose claim template is renamed, as a source does.
+func (n *objectNode) refuseForbiddenUpdates(set *objects.Set) {
+	set.Workloads = slices.Clone(set.Workloads)
+	for i, o := range set.Workloads {
+		if before := n.lastGood[apps.KeyOf(o)]; before != nil && len(apis.ValidateUpdate(before, o)) > 0 {
+			set.Workloads[i] = before
+		}
+	}
+	n.lastGood = map[apps.Key]apps.Object{}
+	for _, o := range set.Workloads {
+		n.lastGood[apps.KeyOf(o)] = o
+	}
+}
+
 // storeObjects stores the objects of a set and binds its claims, as the sync loop does.
 func (n *objectNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
+	n.refuseForbiddenUpdates(set)
 	needed := n.w.agent.manager.InUseWith(*set)
 	accepted, changes := n.objects.Update(*set, true, func() objects.InUse { return needed })
 	*set, changed = accepted, changes.Objects
-	set.Problems = slices.DeleteFunc(slices.Clone(set.Problems), func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
 	kept := n.volumes.Claims.RetainForOwners(needed.SupersededClaims())
 	for _, key := range append(kept, n.volumes.Claims.Bind(n.objects.Storage(), &corev1.Node{}, needed.ClaimInUse)...) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})

@@ -1,0 +1,107 @@
+package checkpoint
+
+import (
+	"slices"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// The pod manager keeps a workload from changing until the Helm hooks of its manifest have succeeded. The old pods must also
+// keep what the release would take from them: the objects that it removes, and the old Services and bare Pods.
+// SidecarSets need no rule here, because they follow the revision of a workload.
+
+type objectID struct {
+	kind string
+	key  pod.ObjectKey
+}
+
+func idOf(o objects.Object) objectID {
+	return objectID{apis.KindOf(o), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}}
+}
+
+func originOf(o objects.Object) string { return o.GetAnnotations()[pod.OriginAnnotation] }
+
+// Contents returns all objects of a set, except its SidecarSets.
+func Contents(s *objects.Set) []objects.Object {
+	return objects.Append(objects.Append(slices.Clip(s.Objects), s.Pods...), s.Workloads...)
+}
+
+// HookOrigins returns the sorted origins that have a pre-install or pre-upgrade Job.
+func HookOrigins(s *objects.Set) (origins []string) {
+	for _, o := range s.Workloads {
+		if job, isJob := o.(*batchv1.Job); isJob {
+			if _, isHook := apis.PreHookOf(job.Annotations); isHook {
+				origins = append(origins, originOf(job))
+			}
+		}
+	}
+	slices.Sort(origins)
+	return slices.Compact(origins)
+}
+
+// Defer returns next without those changes of the given origins, and the origins that have such changes. before has the
+// objects that are in force.
+func Defer(next objects.Set, before []objects.Object, origins []string) (_ objects.Set, deferred []string) {
+	declared := map[objectID]objects.Object{}
+	for _, o := range Contents(&next) {
+		declared[idOf(o)] = o
+	}
+	successor := map[string]string{} // of each origin before, because the release may rename its file
+	for _, old := range before {
+		if o := declared[idOf(old)]; o != nil && slices.Contains(origins, originOf(o)) && !isShared(o) {
+			successor[originOf(old)] = originOf(o)
+		}
+	}
+	for _, origin := range origins {
+		successor[origin] = origin
+	}
+	for _, old := range before {
+		o, origin := declared[idOf(old)], successor[originOf(old)]
+		if origin == "" || o == old || !staysUntilHooks(old, o == nil) {
+			continue
+		}
+		deferred = append(deferred, origin)
+		switch p, isPod := old.(*corev1.Pod); {
+		case isPod:
+			next.Pods = withObject(next.Pods, p)
+		case objects.IsNonWorkload(old):
+			next.Objects = withObject(next.Objects, old)
+		default:
+			next.Workloads = withObject[apps.Object](next.Workloads, old)
+		}
+	}
+	slices.Sort(deferred)
+	return next, slices.Compact(deferred)
+}
+
+func isShared(o objects.Object) bool {
+	_, storedOnly := o.(*apis.StoredOnlyObject)
+	return storedOnly || apis.KindOf(o) == apis.KindNamespace
+}
+
+func staysUntilHooks(old objects.Object, isRemoved bool) bool {
+	switch apis.KindOf(old) {
+	case apis.KindService, apis.KindPod:
+		return true
+	case apis.KindSidecarSet, "Job": // a removed Job may be the failed hook
+		return false
+	}
+	return isRemoved
+}
+
+// withObject returns a copy of a list in which an object replaces the one of its name, or comes last.
+func withObject[T objects.Object](list []T, o T) []T {
+	i := slices.IndexFunc(list, func(other T) bool { return idOf(other) == idOf(o) })
+	if i < 0 {
+		return append(slices.Clip(list), o)
+	}
+	list = slices.Clone(list)
+	list[i] = o
+	return list
+}
