@@ -65,7 +65,11 @@ func (m *Manager) Followers() (out []Follower) {
 		if followsTags(set) {
 			declared, images := sidecarset.WithFollowed(set, tags.State{}), map[string]pod.PrePullOptions{}
 			m.sidecars.addPrePulls(images, declared)
-			add(sidecarSetKey(set.Name), set, sidecarset.AsPodSpec(declared), images)
+			spec := &corev1.PodSpec{} // without the empty images of hot upgrades
+			for _, c := range slices.Concat(declared.Spec.InitContainers, declared.Spec.Containers) {
+				spec.Containers = append(spec.Containers, c.Container)
+			}
+			add(sidecarSetKey(set.Name), set, spec, images)
 		}
 	}
 	return out
