@@ -123,6 +123,7 @@ linters:
             - "**/internal/podmanager/minready/*.go"
             - "**/internal/podmanager/revision/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
+            - "**/internal/podmanager/tags/*.go"
             - "**/internal/apis/specdiff/*.go"
             - "**/internal/podmanager/workload/*.go"
             - "**/internal/podsync/*.go"

@@ -63,3 +63,20 @@ func TestExplainPullError(t *testing.T) {
 		require.ErrorIs(t, err, cause)
 	}
 }
+
+func TestEveryPullFailureButARefusalIsAnOutage(t *testing.T) {
+	for want, messages := range map[pod.Class][]string{
+		pod.ClassUnauthorized: {"pulling from host r failed with status code [manifests 1]: 403 Forbidden", "pull access denied, not found"},
+		pod.ClassNotFound:     {"failed to resolve image: r/app:1: not found", "manifest unknown"},
+		pod.ClassUnknown:      {"no match for platform in manifest: not found", "write /var/lib/containerd/x: no space left on device"},
+		pod.ClassUnavailable: {
+			`Head "http://r:4040/v2/app404/manifests/1": EOF`, "unexpected status from HEAD request: 522 ???", "words of a later release",
+			"unexpected media type text/html for sha256:404: not found", "short read: expected 404 bytes but got 18",
+		},
+	} {
+		for _, message := range messages {
+			class, _ := registryFailure(status.Error(codes.Unknown, message))
+			require.Equal(t, want, class, message)
+		}
+	}
+}

@@ -124,7 +124,7 @@ func TestPrintWorkload(t *testing.T) {
 	for i, pods := range [][]corev1.Pod{nil, workloadPods(now)[:2], workloadPods(now)[2:]} {
 		t.Run(all[i].Name, func(t *testing.T) {
 			var got bytes.Buffer
-			require.NoError(t, printWorkload(&got, &all[i], pods, podTable{now: now}))
+			require.NoError(t, printWorkload(&got, &all[i], nil, pods, podTable{now: now}))
 			compareGolden(t, "workload-"+all[i].Name, got.String())
 		})
 	}
@@ -186,7 +186,7 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 		})
 	}
 	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], now) }), escaped)
-	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, podTable{now: now}) }), escaped)
+	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, nil, podTable{now: now}) }), escaped)
 }
 
 func TestFailedRevisionIsShownWithItsLog(t *testing.T) {
@@ -207,6 +207,6 @@ func TestFailedRevisionIsShownWithItsLog(t *testing.T) {
 	check(printStatus(&out, agentapi.Status{Workloads: []agentapi.WorkloadState{web}}, nil, podTable{}), "\ndeployment/web failed: RolledBack: ")
 	check(printStatus(&out, agentapi.Status{FailedSidecarSets: []agentapi.Rollout{mesh.Rollout}}, nil, podTable{}), "\nsidecarset/mesh failed: RolledBack: ")
 	check(printSidecarSets(&out, []agentapi.SidecarSetState{mesh}, time.Now()), "\nsidecarset/mesh failed: RolledBack: ")
-	check(printWorkload(&out, &web, nil, podTable{}), "why      ")
+	check(printWorkload(&out, &web, nil, nil, podTable{}), "why      ")
 	check(printSidecarSet(&out, mesh, time.Now()), "RolledBack: ")
 }

@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
+	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -48,9 +49,15 @@ func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err e
 	return forgotten, errors.Join(err, db.Close())
 }
 
-// returnsChanged implements [source.File.ReturnsChanged]. It reads the state file, because sources run outside the sync loop.
-func returnsChanged(db *store.Store, o apps.Object) bool {
+// recall implements [source.File.Recall]. It reads the state file, because sources run outside the sync loop.
+func recall(db *store.Store, o apps.Object) source.Recollection {
 	states, _ := db.LoadEntries(executor.WorkloadCollection) // the start of the agent has reported a damaged state
 	var state workload.State
-	return json.Unmarshal(states[apps.KeyOf(o).String()], &state) == nil && state.LastReleasedOther(o)
+	switch {
+	case json.Unmarshal(states[apps.KeyOf(o).String()], &state) != nil:
+		return source.Unknown
+	case state.LastReleasedOther(o):
+		return source.OtherTemplate
+	}
+	return source.SameTemplate
 }

@@ -2,8 +2,8 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +56,7 @@ func (c chartFixture) put(o apps.Object) {
 
 func (c chartFixture) setHook(name, events string, weight int, task string) {
 	job := &batchv1.Job{ObjectMeta: metaOf(name), Spec: c.taskSpec(task)}
-	job.Annotations["helm.sh/hook"], job.Annotations["helm.sh/hook-weight"] = events, fmt.Sprint(weight)
+	job.Annotations["helm.sh/hook"], job.Annotations["helm.sh/hook-weight"] = events, strconv.Itoa(weight)
 	c.put(job)
 }
 
@@ -203,5 +203,15 @@ func TestRemovalsAndServicesWaitForHook(t *testing.T) {
 
 		c.release("2", "m2")
 		expect(2, "renamed-0 main")
+	})
+}
+
+func TestHookExcusesNoCrashOfAnotherApplication(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.apply()
+		c.setHook("migrate", "pre-install", 0, "m1")
+		c.set.Workloads[0].GetAnnotations()[pod.OriginAnnotation] = "/other"
+		c.applyImage("bad")
+		c.expect(apps.ReasonRolledBack, "web-0=1")
 	})
 }

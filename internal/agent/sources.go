@@ -28,11 +28,11 @@ type podSource struct {
 // newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
 func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object, db *store.Store) []podSource {
 	var list []podSource
-	changed := func(o apps.Object) bool { return returnsChanged(db, o) }
+	fromState := func(o apps.Object) source.Recollection { return recall(db, o) }
 	if c.StaticPodPath != "" {
 		f := &source.File{
 			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
-			ReturnsChanged: changed,
+			Recall: fromState,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -42,7 +42,7 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
-			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, ReturnsChanged: changed,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, Recall: fromState,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

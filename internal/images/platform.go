@@ -21,7 +21,7 @@ func (m *Manager) checkPlatform(ctx context.Context, p *corev1.Pod, c *corev1.Co
 	}
 	client, err := m.connect(ctx)
 	if err != nil {
-		return nil //nolint:nilerr // only containerd tells the architecture
+		return nil // only containerd tells the architecture
 	}
 	defer func() { _ = client.Close() }() // it has only read
 	platform := client.ForeignPlatform(ctx, image.Ref)

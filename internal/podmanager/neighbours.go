@@ -62,6 +62,8 @@ func (n neighbours) belongsTo(release, at pod.Timestamp) bool {
 func (n neighbours) isStarting(e *entry) bool {
 	instance, owner := e.active, e.owner()
 	switch {
+	case n.isHook(owner): // whatever depends on it has not started yet
+		return false
 	case owner.Kind == "CronJob", instance.suspended != nil, instance.terminated() && !instance.deleting:
 		return false
 	case instance.containerReport(n.node).Crashed(), n.history(owner).IsFailing(n.now):

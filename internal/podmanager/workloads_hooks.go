@@ -132,17 +132,22 @@ func (w *workloads) decideHookDependents(in workload.Input) (out []Effect) {
 	return out
 }
 
+func (w *workloads) isHook(key apps.Key) (is bool) {
+	if p := w.plans[key]; p != nil && w.charts != nil {
+		_, is = p.asHook()
+	}
+	return is
+}
+
 // hooksLast orders the hooks after the workloads whose versions they need to know.
 func (w *workloads) hooksLast(a, b apps.Key) int {
-	rank := func(key apps.Key) int {
-		if p := w.plans[key]; p != nil && w.charts != nil {
-			if _, isHook := p.asHook(); isHook {
-				return 1
-			}
-		}
+	switch isLast := w.isHook(a); {
+	case isLast == w.isHook(b):
 		return 0
+	case isLast:
+		return 1
 	}
-	return cmp.Compare(rank(a), rank(b))
+	return -1
 }
 
 // AwaitsHook reports whether a workload of a manifest waits for one of its Helm hooks.

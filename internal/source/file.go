@@ -22,9 +22,8 @@ type File struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
-	// ReturnsChanged, if set, reports whether a workload has run with another template before its manifest vanished. Its
-	// return is then an upgrade for Helm's hooks.
-	ReturnsChanged func(apps.Object) bool
+	// Recall, if set, says what the agent remembers of a workload whose manifest may have vanished.
+	Recall func(apps.Object) Recollection
 
 	problems
 	rescans latestValue[time.Duration]
@@ -72,7 +71,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.period, s.lastGood.podAPIAccess, s.lastGood.returnsChanged = f.ScanPeriod, f.PodAPIAccess, f.ReturnsChanged
+	s.period, s.lastGood.podAPIAccess, s.lastGood.recall = f.ScanPeriod, f.PodAPIAccess, f.Recall
 	if f.parse != nil {
 		s.parse = f.parse
 	}

@@ -74,7 +74,7 @@ func (h *lastGoodStore) isUpgraded(it item) bool {
 		return !apiequality.Semantic.DeepEqual(podTemplate(before), podTemplate(it.value))
 	}
 	o, isObject := it.value.(apps.Object)
-	return isObject && apis.TemplateOf(o) != nil && h.returnsChanged != nil && h.returnsChanged(o)
+	return isObject && apis.TemplateOf(o) != nil && h.recall != nil && h.recall(o) == OtherTemplate
 }
 
 // podTemplate returns the template of a workload, the spec of a pod, or nil.

@@ -66,9 +66,9 @@ func TestUpgradeHookRunsWhenFileIsRenamedOrComesBack(t *testing.T) {
 	loadManifest(h, "/m", chart("a:1"))
 	require.Equal(t, []string{"web", "migrate"}, names(loadManifest(h, "/renamed", chart("a:2")).Workloads))
 
-	for changed, want := range map[bool][]string{false: {"web"}, true: {"web", "migrate"}} {
+	for known, want := range map[Recollection][]string{SameTemplate: {"web"}, OtherTemplate: {"web", "migrate"}} {
 		h = newLastGoodStore(objects.FileSource, nil)
-		h.returnsChanged = func(apps.Object) bool { return changed }
+		h.recall = func(apps.Object) Recollection { return known }
 		require.Equal(t, want, names(loadManifest(h, "/m", chart("a:2")).Workloads))
 	}
 }

@@ -34,8 +34,8 @@ type HTTP struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
-	// ReturnsChanged is as in [File].
-	ReturnsChanged func(apps.Object) bool
+	// Recall is as in [File].
+	Recall func(apps.Object) Recollection
 
 	problems
 	settings latestValue[fetchSettings]
@@ -63,7 +63,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		url: h.URL, origin: printable.URL(h.URL), header: h.Header,
 		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
 	}
-	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.returnsChanged = f.redirect, h.PodAPIAccess, h.ReturnsChanged
+	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.recall = f.redirect, h.PodAPIAccess, h.Recall
 	defer f.client.CloseIdleConnections()
 	var d outbox
 	timer := time.NewTimer(0)

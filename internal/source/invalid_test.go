@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
@@ -264,4 +265,25 @@ func TestStalledWriterRemovesNothing(t *testing.T) {
 	scanUntil("a=1 b=1 !Unreadable(kept)")
 	require.NoError(t, file.Close())
 	scanUntil("a=2")
+}
+
+func TestLinkToMissingDirectoryStopsNothing(t *testing.T) {
+	root := t.TempDir()
+	require.NoError(t, os.MkdirAll(filepath.Join(root, "1", "manifests"), 0o700))
+	require.NoError(t, os.Symlink("1", filepath.Join(root, "current")))
+	write(t, filepath.Join(root, "1", "manifests", "a.yaml"), pods("a=1"))
+	out := start(t, &File{Path: filepath.Join(root, "current", "manifests")})
+	waitForUpdate(t, out, "a=1")
+	require.NoError(t, os.Symlink("2", filepath.Join(root, "next")))
+	require.NoError(t, os.Rename(filepath.Join(root, "next"), filepath.Join(root, "current")))
+	waitForUpdate(t, out, "a=1 !Unreadable(kept)")
+}
+
+func TestForgottenWorkloadIsNotRevived(t *testing.T) {
+	h := newLastGoodStore(objects.FileSource, nil)
+	h.recall = func(apps.Object) Recollection { return Unknown }
+	loadManifest(h, "/m", deployment("web", 1, "a:1"))
+	h.forget("/m")
+	h.buildSet()
+	require.Empty(t, loadManifest(h, "/m", deployment("web", 1, "''")).Workloads)
 }

@@ -33,8 +33,8 @@ type lastGoodStore struct {
 	vanished []vanishedFile // oldest first
 	// now is when the origins were last read.
 	now time.Time
-	// returnsChanged is [File.ReturnsChanged].
-	returnsChanged func(apps.Object) bool
+	// recall is [File.Recall].
+	recall func(apps.Object) Recollection
 
 	setBuilder
 }

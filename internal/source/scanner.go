@@ -3,6 +3,7 @@ package source
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"os"
@@ -88,6 +89,9 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 	s.relist, s.listedAt = true, now
 	defer func() { s.listingTook = time.Since(now) }()
 	l, err := list(s.path)
+	if err == nil && l.missing && len(s.files) > 0 && host.WalkPath(s.path, func(string) {}) != s.path {
+		err = fmt.Errorf("cannot find %s: a link on its path leads to nothing; to remove all pods, link an empty directory", s.path)
+	}
 	if err != nil {
 		return true, err
 	}
@@ -189,16 +193,21 @@ func (s *scanner) recordCommand(name string) {
 	}
 }
 
-// scanFile reads a file if it has changed and is not being written. It reports whether the file has settled.
-func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
-	state, ok := s.files[name]
-	if !ok {
-		state = &fileState{}
-		s.files[name] = state
+// markPresent returns the state of a file that exists.
+func (s *scanner) markPresent(name string) *fileState {
+	if s.files[name] == nil {
+		s.files[name] = &fileState{}
 	}
+	state := s.files[name]
 	if !state.missingSince.IsZero() {
 		state.missingSince, state.byCommand = time.Time{}, false
 	}
+	return state
+}
+
+// scanFile reads a file if it has changed and is not being written. It reports whether the file has settled.
+func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
+	state := s.markPresent(name)
 	if state.parseResult != nil && !s.awaitParse(name, state, 0) {
 		return false
 	}

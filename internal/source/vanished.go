@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // Some deliveries remove the files before they write the new ones. If a file then comes back invalid, its last good objects
@@ -14,6 +15,18 @@ const (
 	rememberVanishedFor = time.Hour
 	// vanishedMax limits the remembered files. The one that has been absent longest is forgotten first.
 	vanishedMax = 1000
+)
+
+// Recollection is what the agent remembers of a workload.
+type Recollection int
+
+const (
+	// Unknown means that it is new, or that nodelet delete has removed it.
+	Unknown Recollection = iota
+	// SameTemplate means that its last release had the same template.
+	SameTemplate
+	// OtherTemplate means that it had another, so that its return is an upgrade for Helm's hooks.
+	OtherTemplate
 )
 
 // vanishedFile has the last good objects of a file that was removed.
@@ -49,10 +62,21 @@ func (h *lastGoodStore) revived(name string, c *invalidContent) map[id]item {
 	for _, f := range h.vanished {
 		ids := slices.Collect(maps.Keys(f.items))
 		related := f.name == name || slices.ContainsFunc(ids, func(i id) bool { return c.named.Has(i) && apis.WorkloadKind(i.kind) != "" })
-		if slices.ContainsFunc(ids, func(i id) bool { return c.mayBe(i, related) || related && c.brokenHook }) {
+		if slices.ContainsFunc(ids, func(i id) bool { return c.mayBe(i, related) || related && c.brokenHook }) && !h.isForgotten(f) {
 			maps.Copy(out, f.items)
 		}
 	}
 	maps.DeleteFunc(out, func(i id, _ item) bool { return len(h.definedIn[i]) > 0 }) // a shared one has stayed in force
 	return out
+}
+
+// isForgotten reports whether the agent has forgotten a workload of a vanished file. Jobs and CronJobs have no revisions.
+func (h *lastGoodStore) isForgotten(f vanishedFile) bool {
+	for i, it := range f.items {
+		o, isObject := it.value.(apps.Object)
+		if isObject && h.recall != nil && apis.TemplateOf(o) != nil && i.kind != "Job" && i.kind != "CronJob" && h.recall(o) == Unknown {
+			return true
+		}
+	}
+	return false
 }

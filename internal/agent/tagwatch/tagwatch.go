@@ -73,7 +73,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	for {
 		followers, err := w.Followers(ctx)
 		if err != nil {
-			return nil //nolint:nilerr // it fails only at shutdown
+			return nil // it fails only at shutdown
 		}
 		now := time.Now()
 		w.refresh(followers, now)

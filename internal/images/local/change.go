@@ -132,7 +132,8 @@ func (i *Image) removable(nameOrID string) error {
 		return fmt.Errorf("cannot remove image %q: a good revision of %s needs it for a rollback; use --force to remove it anyway",
 			nameOrID, strings.Join(pods, ", "))
 	case len(pods) > 0:
-		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force to have it pulled again", nameOrID, strings.Join(pods, ", "))
+		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force to have it pulled again",
+			nameOrID, strings.Join(pods, ", "))
 	case i.Pinned:
 		return fmt.Errorf("cannot remove image %q: it is pinned; unpin it first (nodelet images unpin %s), or use --force", nameOrID, nameOrID)
 	}

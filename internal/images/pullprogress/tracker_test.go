@@ -17,48 +17,58 @@ type step struct {
 	want []Notice
 }
 
+func sample(done, total int64, receiving bool) Sample {
+	return Sample{DoneBytes: done, TotalBytes: total, Receiving: receiving}
+}
+
 func TestTracker(t *testing.T) {
 	startedAt := time.Unix(1000, 0)
 	for name, polls := range map[string][]step{
 		"the interval doubles, and speed is measured per interval": {
-			{2 * time.Second, Sample{0, 980 * mib, true}, nil},
-			{29 * time.Second, Sample{270 * mib, 980 * mib, true}, nil},
-			{32 * time.Second, Sample{300 * mib, 980 * mib, true}, []Notice{{Progress, "300.0 MiB of 980.0 MiB (30%), 10.0 MiB/s"}}},
-			{90 * time.Second, Sample{400 * mib, 980 * mib, true}, nil},
-			{92 * time.Second, Sample{420 * mib, 980 * mib, true}, []Notice{{Progress, "420.0 MiB of 980.0 MiB (42%), 2.0 MiB/s"}}},
-			{151 * time.Second, Sample{430 * mib, 980 * mib, true}, nil},
-			{212 * time.Second, Sample{432 * mib, 980 * mib, true}, []Notice{{Progress, "432.0 MiB of 980.0 MiB (44%), 102.4 KiB/s"}}},
+			{2 * time.Second, sample(0, 980*mib, true), nil},
+			{29 * time.Second, sample(270*mib, 980*mib, true), nil},
+			{32 * time.Second, sample(300*mib, 980*mib, true), []Notice{{Progress, "300.0 MiB of 980.0 MiB (30%), 10.0 MiB/s"}}},
+			{90 * time.Second, sample(400*mib, 980*mib, true), nil},
+			{92 * time.Second, sample(420*mib, 980*mib, true), []Notice{{Progress, "420.0 MiB of 980.0 MiB (42%), 2.0 MiB/s"}}},
+			{151 * time.Second, sample(430*mib, 980*mib, true), nil},
+			{212 * time.Second, sample(432*mib, 980*mib, true), []Notice{{Progress, "432.0 MiB of 980.0 MiB (44%), 102.4 KiB/s"}}},
 		},
 		"present blobs do not count towards the speed": {
-			{2 * time.Second, Sample{500 * mib, 1000 * mib, true}, nil},
-			{32 * time.Second, Sample{530 * mib, 1000 * mib, true}, []Notice{{Progress, "530.0 MiB of 1000.0 MiB (53%), 1.0 MiB/s"}}},
+			{2 * time.Second, sample(500*mib, 1000*mib, true), nil},
+			{32 * time.Second, sample(530*mib, 1000*mib, true), []Notice{{Progress, "530.0 MiB of 1000.0 MiB (53%), 1.0 MiB/s"}}},
 		},
 		"each stall is reported once": {
-			{2 * time.Second, Sample{mib, 10 * mib, true}, nil},
-			{61 * time.Second, Sample{mib, 10 * mib, true}, []Notice{{Progress, "1.0 MiB of 10.0 MiB (10%), 0 B/s"}}},
-			{62 * time.Second, Sample{mib, 10 * mib, true}, []Notice{{Stalled, "no data received for 1m0s; 1.0 MiB of 10.0 MiB (10%) downloaded"}}},
-			{300 * time.Second, Sample{mib, 10 * mib, true}, nil},
-			{302 * time.Second, Sample{2 * mib, 10 * mib, true}, nil},
-			{362 * time.Second, Sample{2 * mib, 10 * mib, true}, []Notice{{Stalled, "no data received for 1m0s; 2.0 MiB of 10.0 MiB (20%) downloaded"}}},
+			{2 * time.Second, sample(mib, 10*mib, true), nil},
+			{61 * time.Second, sample(mib, 10*mib, true), []Notice{{Progress, "1.0 MiB of 10.0 MiB (10%), 0 B/s"}}},
+			{62 * time.Second, sample(mib, 10*mib, true), []Notice{{Stalled, "no data received for 1m0s; 1.0 MiB of 10.0 MiB (10%) downloaded"}}},
+			{300 * time.Second, sample(mib, 10*mib, true), nil},
+			{302 * time.Second, sample(2*mib, 10*mib, true), nil},
+			{362 * time.Second, sample(2*mib, 10*mib, true), []Notice{{Stalled, "no data received for 1m0s; 2.0 MiB of 10.0 MiB (20%) downloaded"}}},
+		},
+		"waiting for its turn is not a stall": {
+			{2 * time.Second, Sample{TotalBytes: mib, Receiving: true, Idle: true}, nil},
+			{29 * time.Second, Sample{TotalBytes: mib, Receiving: true, Idle: true, othersReceive: true}, nil},
+			{70 * time.Second, Sample{TotalBytes: mib, Receiving: true, Idle: true}, []Notice{{Progress, "0 B of 1.0 MiB (0%), 0 B/s"}}},
+			{90 * time.Second, Sample{TotalBytes: mib, Receiving: true, Idle: true}, []Notice{{Stalled, "no data received for 1m1s; 0 B of 1.0 MiB (0%) downloaded"}}},
 		},
 		"an unresponsive registry": {
 			{30 * time.Second, Sample{}, nil},
 			{62 * time.Second, Sample{}, []Notice{{Stalled, "no data received for 1m2s"}}},
 		},
 		"unpacking is not a stall": {
-			{2 * time.Second, Sample{9 * mib, 10 * mib, true}, nil},
-			{20 * time.Second, Sample{10 * mib, 10 * mib, false}, nil},
-			{200 * time.Second, Sample{10 * mib, 10 * mib, false}, []Notice{{Progress, "downloaded 10.0 MiB, unpacking"}}},
+			{2 * time.Second, sample(9*mib, 10*mib, true), nil},
+			{20 * time.Second, sample(10*mib, 10*mib, false), nil},
+			{200 * time.Second, sample(10*mib, 10*mib, false), []Notice{{Progress, "downloaded 10.0 MiB, unpacking"}}},
 		},
 		"skipped layers are not a stall": {
-			{2 * time.Second, Sample{5 * mib, 10 * mib, false}, nil},
-			{29 * time.Second, Sample{5 * mib, 10 * mib, false}, nil},
-			{200 * time.Second, Sample{5 * mib, 10 * mib, false}, []Notice{{Progress, "5.0 MiB of 10.0 MiB (50%), 0 B/s"}}},
+			{2 * time.Second, sample(5*mib, 10*mib, false), nil},
+			{29 * time.Second, sample(5*mib, 10*mib, false), nil},
+			{200 * time.Second, sample(5*mib, 10*mib, false), []Notice{{Progress, "5.0 MiB of 10.0 MiB (50%), 0 B/s"}}},
 		},
 		"a restarted download neither stalls nor lowers the progress": {
-			{2 * time.Second, Sample{8 * mib, 10 * mib, true}, nil},
-			{29 * time.Second, Sample{1 * mib, 10 * mib, true}, nil},
-			{80 * time.Second, Sample{2 * mib, 10 * mib, true}, []Notice{{Progress, "8.0 MiB of 10.0 MiB (80%), 0 B/s"}}},
+			{2 * time.Second, sample(8*mib, 10*mib, true), nil},
+			{29 * time.Second, sample(1*mib, 10*mib, true), nil},
+			{80 * time.Second, sample(2*mib, 10*mib, true), []Notice{{Progress, "8.0 MiB of 10.0 MiB (80%), 0 B/s"}}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -76,7 +76,7 @@ func withWatcher(t *testing.T, s *fakeSource, test func(w *Watcher, advance func
 // TestWatcher checks that it polls during pulls, notifies all subscribers, and disconnects after the last pull.
 func TestWatcher(t *testing.T) {
 	const image = "docker.io/library/app:1"
-	s := &fakeSource{samples: map[string]Sample{image: {mib, 10 * mib, true}}}
+	s := &fakeSource{samples: map[string]Sample{image: sample(mib, 10*mib, true)}}
 	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		advance(time.Hour)
 		require.Zero(t, s.calls(), "no polling without a pull")
@@ -107,11 +107,11 @@ func TestWatcher(t *testing.T) {
 		var stalls atomic.Int32
 		endSecond := w.Begin("app:1", func() { stalls.Add(1) }) // with other credentials
 		advance(3 * time.Second)
-		require.Equal(t, map[string]Sample{image: {mib, 10 * mib, true}}, w.Samples())
+		require.Equal(t, map[string]Sample{image: sample(mib, 10*mib, true)}, w.Samples())
 		require.Equal(t, "pulling image: 10% of 10.0 MiB", w.Waiting("app:1"))
 		require.Empty(t, w.Waiting("app:2"))
 		end()
-		s.change(func() { s.samples[image] = Sample{3 * mib, 10 * mib, true} })
+		s.change(func() { s.samples[image] = sample(3*mib, 10*mib, true) })
 		advance(30 * time.Second)
 		require.ElementsMatch(t, []string{
 			`Pulling image "app:1": 3.0 MiB of 10.0 MiB (30%), 73.1 KiB/s`, `Pulling image "docker.io/library/app:1": 3.0 MiB of 10.0 MiB (30%), 73.1 KiB/s`,
@@ -136,7 +136,7 @@ func TestWatcher(t *testing.T) {
 
 // TestWatcherFaults checks that an unavailable runtime is retried, and an unsupported one is not.
 func TestWatcherFaults(t *testing.T) {
-	s := &fakeSource{connectErr: errors.New("connection refused"), samples: map[string]Sample{"docker.io/library/app:1": {1, 2, true}}}
+	s := &fakeSource{connectErr: errors.New("connection refused"), samples: map[string]Sample{"docker.io/library/app:1": sample(1, 2, true)}}
 	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		defer w.Begin("app:1", func() {})()
 		advance(11 * time.Second)

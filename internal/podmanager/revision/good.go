@@ -18,7 +18,7 @@ func (j *judge) recordAvailablePods() {
 		switch {
 		case restarting || !p.ready():
 		case j.onTrial(p) || !j.IsGood(p.Template):
-			if j.hasProved(p) && !(p.Reached && j.in.Partial) {
+			if j.hasProved(p) && (!p.Reached || !j.in.Partial) {
 				j.promote(p)
 			}
 		case p.runs(j.Good[j.find(p.Template)]):

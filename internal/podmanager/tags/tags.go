@@ -91,7 +91,8 @@ func (s State) moves(tag, id string, k Known) bool {
 	if declared, moved := s.Builds[tag]; moved {
 		return declared.ID != id
 	}
-	return slices.ContainsFunc(append([]string{k.Good[tag].ID}, k.Running[tag]...), func(other string) bool { return other != "" && other != id })
+	known := append([]string{k.Good[tag].ID}, k.Running[tag]...)
+	return slices.ContainsFunc(known, func(other string) bool { return other != "" && other != id })
 }
 
 // failedIDs returns Failed with the builds that the present failure is about: that of the container at fault if it is new, and

@@ -76,7 +76,8 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	workloads := filter(missing, func(r Ref) bool { return apis.WorkloadKind(r.kind) == r.kind })
 	if s.ForgetWorkload != nil && (s.IgnoreNotFound || len(workloads) == len(missing)) {
 		for _, ref := range workloads {
-			hadState, err := s.ForgetWorkload(apps.Key{Kind: ref.kind, NamespacedName: types.NamespacedName{Namespace: ref.namespace, Name: ref.name}})
+			name := types.NamespacedName{Namespace: ref.namespace, Name: ref.name}
+			hadState, err := s.ForgetWorkload(apps.Key{Kind: ref.kind, NamespacedName: name})
 			if err != nil {
 				return err
 			}

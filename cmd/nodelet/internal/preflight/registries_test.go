@@ -1,0 +1,36 @@
+package preflight
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRegistriesCheck(t *testing.T) {
+	const (
+		v2, v3 = "version = 2\n[plugins.'io.containerd.grpc.v1.cri'.registry]\n", "version = 3\n[plugins.'io.containerd.cri.v1.images'.registry]\n"
+		set    = "  config_path = '/etc/containerd/certs.d'\n"
+		mirror = "mirrors.'docker.io'.endpoint = ['https://mirror.example.com']\n"
+		hosts  = hostsDir + "/r/hosts.toml"
+	)
+	for name, c := range map[string]struct {
+		files           files
+		status          Status
+		message, edited string
+	}{
+		"version 2":       {files{containerdToml: v2}, OK, "no settings", v2 + set},
+		"version 3":       {files{containerdToml: v3, hosts: "x"}, Warn, "ignores the settings in", v3 + set},
+		"set":             {files{containerdToml: v3 + set, hosts: "x"}, OK, "settings in " + hostsDir, ""},
+		"other path":      {files{containerdToml: v3 + "config_path = '/x'", hosts: "x"}, Warn, "ignores the settings in", ""},
+		"mirror":          {files{containerdToml: v2 + mirror}, Warn, `registry.mirrors."docker.io"`, ""},
+		"imported mirror": {files{containerdToml: "imports = ['d/*']", "/etc/containerd/d/a": v2 + mirror}, Warn, "settings of its own", ""},
+	} {
+		m := c.files.machine(t)
+		results := (&runtimeInfo{name: "containerd", version: "2.1.0", configFile: containerdToml}).checkRegistries(m)
+		require.Equal(t, c.status, results[0].Status, name)
+		require.Contains(t, results[0].Message, c.message, name)
+		edited, _, err := applyChanges(m, results)
+		require.NoError(t, err)
+		require.Equal(t, c.edited, edited[containerdToml], name)
+	}
+}

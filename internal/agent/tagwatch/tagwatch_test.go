@@ -1,0 +1,60 @@
+package tagwatch
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// checksWithin runs a watcher for a period, with one follower for each schedule. It returns the times of the checks by schedule.
+func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *Watcher, times map[string][]time.Duration) {
+	t.Helper()
+	var followers []podmanager.Follower
+	for _, s := range schedules {
+		followers = append(followers, podmanager.Follower{
+			Key: apps.ParseKey("deployment/" + s), Schedule: s, Tags: map[string]pod.PrePullOptions{s: {}},
+		})
+	}
+	var mu sync.Mutex
+	times, start := map[string][]time.Duration{}, time.Now()
+	w = &Watcher{
+		Followers: func(context.Context) ([]podmanager.Follower, error) { return followers, nil },
+		Check: func(_ context.Context, tag string, _ pod.PrePullOptions) (string, string, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			times[tag] = append(times[tag], time.Since(start))
+			return "", "", errors.New("unreachable")
+		},
+		Report: func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), period)
+	defer cancel()
+	require.NoError(t, w.Run(ctx))
+	return w, times
+}
+
+func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hourly := []string{"30 * * * *", "30 0-23 * * *", "30 * 1-31 * *"}
+		w, times := checksWithin(t, 2*time.Hour, append(hourly, "@every 1s", "nonsense")...)
+		first := map[time.Duration]bool{}
+		for _, schedule := range hourly {
+			require.Len(t, times[schedule], 2)
+			require.Equal(t, time.Hour, times[schedule][1]-times[schedule][0])
+			first[times[schedule][0]] = true
+		}
+		require.Len(t, first, len(hourly))
+		require.InDelta(t, 120, len(times["@every 1s"]), 1)
+		require.Empty(t, times["nonsense"])
+		require.Equal(t, "unreachable", w.States()[0].Problem)
+	})
+}
