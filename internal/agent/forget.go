@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	batchv1 "k8s.io/api/batch/v1"
+
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -53,9 +55,11 @@ func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err e
 func recall(db *store.Store, o apps.Object) source.Recollection {
 	states, _ := db.LoadEntries(executor.WorkloadCollection) // the start of the agent has reported a damaged state
 	var state workload.State
-	switch {
+	switch job, isJob := o.(*batchv1.Job); {
 	case json.Unmarshal(states[apps.KeyOf(o).String()], &state) != nil:
 		return source.Unknown
+	case isJob && state.ResultOf(job) != nil && state.ResultOf(job).Complete:
+		return source.Succeeded
 	case state.LastReleasedOther(o):
 		return source.OtherTemplate
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -26,6 +27,9 @@ type Follower struct {
 	// Tags says how to pull each tag. Running has the digests of its running containers, sorted.
 	Tags    map[string]pod.PrePullOptions
 	Running map[string][]string
+	// Failed lists the IDs of the builds that have failed, and Good has the last good build of each tag.
+	Failed []string
+	Good   map[string]tags.Build
 }
 
 // followsTags reports whether an object has the annotation. Without it, the builds that were found stay until a restart
@@ -35,8 +39,9 @@ func followsTags(o objects.Object) bool { return o.GetAnnotations()[apps.FollowT
 // Followers returns the objects whose tags must be checked.
 func (m *Manager) Followers() (out []Follower) {
 	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]pod.PrePullOptions) {
+		state, known := m.followedBuilds(key)
 		f := Follower{
-			Key: key, Schedule: o.GetAnnotations()[apps.FollowTagsAnnotation],
+			Key: key, Schedule: o.GetAnnotations()[apps.FollowTagsAnnotation], Failed: state.FailedIDs(known), Good: known.Good,
 			Tags: map[string]pod.PrePullOptions{}, Running: map[string][]string{},
 		}
 		for c := range pod.Containers(spec) {
@@ -101,30 +106,21 @@ type TagsChecked struct {
 }
 
 func (e TagsChecked) apply(m *Manager) {
-	if set := m.sidecars.find(e.Key.Name); e.Key.Kind == kruise.Kind && set != nil && followsTags(set) {
-		latest, _ := m.sidecars.histories[set.Name].Latest()
-		var groups []revision.History
-		for _, key := range slices.Sorted(maps.Keys(latest.Groups)) {
-			groups = append(groups, latest.Groups[key])
-		}
-		next, updated := sidecarset.FollowedOf(set).Next(e.Builds, m.knownBuilds(e.Key, groups...))
+	state, known := m.followedBuilds(e.Key)
+	next, updated := state.Next(e.Builds, known)
+	if len(updated) == 0 {
+		return
+	}
+	switch set, p := m.sidecars.find(e.Key.Name), m.workloads.plans[e.Key]; {
+	case e.Key.Kind == kruise.Kind && set != nil && followsTags(set):
 		for _, tag := range updated {
 			m.emit(sidecarSetEvent(set.Name, corev1.EventTypeNormal, reasonTagMoved, e.describe(tag)))
 		}
-		if len(updated) > 0 {
-			m.sidecars.revise(inheritGeneration(sidecarset.WithFollowed(set, next), set), m.now)
+		m.sidecars.revise(inheritGeneration(sidecarset.WithFollowed(set, next), set), m.now)
+	case p != nil && followsTags(p.object) && e.Key.Kind != "CronJob": // its next run gets the tag that the check has pulled
+		for _, tag := range updated {
+			m.emit(RecordEvent{Object: workloadReference(p.object), Type: corev1.EventTypeNormal, Reason: reasonTagMoved, Message: e.describe(tag)})
 		}
-		return
-	}
-	p := m.workloads.plans[e.Key]
-	if p == nil || !followsTags(p.object) || e.Key.Kind == "CronJob" { // its next run gets the tag that the check has pulled
-		return
-	}
-	next, updated := m.workloads.states[e.Key].Followed.Next(e.Builds, m.knownBuilds(e.Key, *m.workloads.history(e.Key)))
-	for _, tag := range updated {
-		m.emit(RecordEvent{Object: workloadReference(p.object), Type: corev1.EventTypeNormal, Reason: reasonTagMoved, Message: e.describe(tag)})
-	}
-	if len(updated) > 0 {
 		m.workloads.editState(e.Key, func(s *workload.State) { s.Followed = next })
 		m.syncDesiredPods()
 	}
@@ -136,9 +132,17 @@ func (e TagsChecked) describe(tag string) string {
 	return fmt.Sprintf("Updating to a new build of image %q: %s", tag, e.Builds[tag].Name)
 }
 
-// knownBuilds collects the builds of a workload or a SidecarSet from its histories and its pods.
-func (m *Manager) knownBuilds(key apps.Key, histories ...revision.History) tags.Known {
-	known := tags.Known{Good: map[string]tags.Build{}, Running: map[string][]string{}}
+// followedBuilds returns the state of a workload or a SidecarSet, and the builds of its histories and its pods.
+func (m *Manager) followedBuilds(key apps.Key) (tags.State, tags.Known) {
+	state, histories := m.workloads.states[key].Followed, []revision.History{*m.workloads.history(key)}
+	if key.Kind == kruise.Kind {
+		latest, _ := m.sidecars.histories[key.Name].Latest()
+		state = sidecarset.FollowedOf(latest.Set)
+		for _, group := range slices.Sorted(maps.Keys(latest.Groups)) {
+			histories = append(histories, latest.Groups[group])
+		}
+	}
+	known := tags.Known{Good: map[string]tags.Build{}, Running: map[string][]string{}, Digests: map[string]string{}}
 	for i := range histories {
 		h := &histories[i]
 		containers := h.LastGood().Containers
@@ -149,6 +153,11 @@ func (m *Manager) knownBuilds(key apps.Key, histories ...revision.History) tags.
 			known.HasFailed, known.FailedID = true, h.Failure.ImageID
 		}
 	}
-	m.visitContainers(key, func(tag string, c pod.Container) { known.Running[tag] = append(known.Running[tag], c.Inputs.ImageID) })
-	return known
+	m.visitContainers(key, func(tag string, c pod.Container) {
+		known.Running[tag] = append(known.Running[tag], c.Inputs.ImageID)
+		if _, digest, named := strings.Cut(c.ImageID, "@"); named {
+			known.Digests[c.Inputs.ImageID] = digest
+		}
+	})
+	return state, known
 }

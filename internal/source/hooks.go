@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -41,12 +42,12 @@ const AppSuffix = ".app.yaml"
 // pinInstallHooks reverts changes to install-only Helm hooks in next, and returns an informational problem for each.
 // Files with AppSuffix are exempt: `nodelet apply` has already done this, and unlike the agent it can distinguish an
 // upgrade from a reinstall.
-func (o *origin) pinInstallHooks(name string, next map[id]item) (infos []objects.Problem) {
+func (h *lastGoodStore) pinInstallHooks(name string, next map[id]item) (infos []objects.Problem) {
 	if !strings.Contains(name, "://") && strings.HasSuffix(name, AppSuffix) {
 		return nil
 	}
 	for i, it := range next {
-		if old := o.items[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value {
+		if old := h.origin(name).items[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value && !h.blocksInstall(old) {
 			next[i] = old
 			infos = append(infos, objects.Problem{Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf(
 				"%s: %s: a Helm install hook keeps its first version; to change it, remove it and add it again", name, i)})
@@ -54,6 +55,12 @@ func (o *origin) pinInstallHooks(name string, next map[id]item) (infos []objects
 	}
 	slices.SortFunc(infos, compareProblems)
 	return infos[:min(len(infos), problemsMax)]
+}
+
+// blocksInstall reports whether an object is a pre-install Job that has not succeeded. It must be possible to correct that.
+func (h *lastGoodStore) blocksInstall(it item) bool {
+	job, isJob := it.value.(*batchv1.Job)
+	return isJob && it.isPreHook() && h.recall != nil && h.recall(job) != Succeeded
 }
 
 // activeUpgradeHooks returns the upgrade-only hooks that must be applied. A hook that was delivered once is stored

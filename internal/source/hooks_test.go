@@ -72,3 +72,12 @@ func TestUpgradeHookRunsWhenFileIsRenamedOrComesBack(t *testing.T) {
 		require.Equal(t, want, names(loadManifest(h, "/m", chart("a:2")).Workloads))
 	}
 }
+
+func TestPreInstallHookCanBeCorrectedUntilItSucceeds(t *testing.T) {
+	for known, want := range map[Recollection]string{SameTemplate: "fixed", Succeeded: "first"} {
+		h := newLastGoodStore(objects.FileSource, nil)
+		h.recall = func(apps.Object) Recollection { return known }
+		loadManifest(h, "/m", migration("pre-install", "first"))
+		require.Equal(t, want, podTemplate(loadManifest(h, "/m", migration("pre-install", "fixed")).Workloads[0]).Spec.Containers[0].Image)
+	}
+}

@@ -117,7 +117,7 @@ func (h *lastGoodStore) replace(name string, content parsedManifest) {
 		}
 		next.items[it.id] = it
 	}
-	next.problems = slices.Concat(content.problems, o.pinInstallHooks(name, next.items))
+	next.problems = slices.Concat(content.problems, h.pinInstallHooks(name, next.items))
 	h.put(name, next)
 }
 

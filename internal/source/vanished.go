@@ -27,6 +27,8 @@ const (
 	SameTemplate
 	// OtherTemplate means that it had another, so that its return is an upgrade for Helm's hooks.
 	OtherTemplate
+	// Succeeded means that it is a Job that has completed with this template.
+	Succeeded
 )
 
 // vanishedFile has the last good objects of a file that was removed.

@@ -35,7 +35,8 @@ func TestRealFollowedTag(t *testing.T) {
 			}
 			r.Push("nginx:stable", web)
 			r.Push("twoslot:stable", front)
-			require.NoError(t, n.runtime.Import(t.Context(), map[string]v1.Image{"nodelet.local/nginx:offline": web}))
+			archived := must(mutate.CreatedAt(web, v1.Time{Time: time.Unix(1, 0)})) // another ID than that of the registry's
+			require.NoError(t, n.runtime.Import(t.Context(), map[string]v1.Image{"nodelet.local/nginx:offline": archived}))
 		}
 		awaitChecks := func(what string, holds func(status string) bool) {
 			require.True(t, testenv.Poll(4*time.Minute, time.Second, func() bool { return holds(n.output("status")) }), "%s:\n%s", what, n.output("status"))

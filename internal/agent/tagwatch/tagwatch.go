@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/tags"
@@ -33,9 +34,10 @@ type Watcher struct {
 	// Followers returns the objects to check, and Changed signals that there may be others.
 	Followers func(context.Context) ([]podmanager.Follower, error)
 	Changed   <-chan struct{}
-	// Check is images.Manager.CheckTag.
-	Check  func(ctx context.Context, tag string, need pod.PrePullOptions) (id, digest string, err error)
-	Report func(context.Context, podmanager.TagsChecked)
+	// Check and Restore are [images.Manager.CheckTag] and [images.Manager.RestoreTag].
+	Check   func(ctx context.Context, tag string, need pod.PrePullOptions) images.TagCheck
+	Restore func(ctx context.Context, tag string, failed []string, good string)
+	Report  func(context.Context, podmanager.TagsChecked)
 	// Node gives the nodes of a fleet different times.
 	Node string
 
@@ -50,11 +52,13 @@ type entry struct {
 	cancel          context.CancelFunc // nil unless a check is running
 	lastCheck       time.Time
 	problems, found map[string]string // by tag
+	restored        []string          // the failed builds from which the tags have been moved back
 }
 
 type result struct {
 	entry           *entry
 	problems, found map[string]string
+	cut             bool
 }
 
 // States returns the state of each followed tag.
@@ -82,6 +86,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 		for _, f := range followers {
 			switch e := w.entries[f.Key]; {
 			case e == nil || e.cancel != nil:
+			case !slices.Equal(e.restored, f.Failed):
+				e.restored, wait = f.Failed, 0
+				w.restore(ctx, f)
 			case e.untilDue(now) > 0:
 				wait = min(wait, e.untilDue(now))
 			default:
@@ -155,6 +162,17 @@ func (e *entry) start(ctx context.Context, now time.Time) context.Context {
 func (e *entry) finish(r result) {
 	e.cancel()
 	e.cancel, e.lastCheck, e.problems, e.found = nil, time.Now(), r.problems, r.found
+	if r.cut { // the download continues without waiting for the schedule
+		e.due = e.lastCheck
+	}
+}
+
+func (w *Watcher) restore(ctx context.Context, f podmanager.Follower) {
+	for tag := range f.Tags {
+		if good := f.Good[tag].ID; good != "" && len(f.Failed) > 0 {
+			w.Restore(ctx, tag, f.Failed, good)
+		}
+	}
 }
 
 // check reports the builds of all tags together, so that those of one release make one revision.
@@ -162,15 +180,17 @@ func (w *Watcher) check(ctx context.Context, f podmanager.Follower, e *entry) re
 	out := result{entry: e, problems: map[string]string{}, found: map[string]string{}}
 	checked := podmanager.TagsChecked{Key: f.Key, Builds: map[string]tags.Build{}}
 	for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
-		id, digest, err := w.Check(ctx, tag, f.Tags[tag])
-		if err != nil {
-			out.problems[tag] = err.Error()
+		c := w.Check(ctx, tag, f.Tags[tag])
+		if out.cut = out.cut || c.Cut; c.Err != nil {
+			out.problems[tag] = c.Err.Error()
 		}
-		if id != "" {
-			checked.Builds[tag], out.found[tag] = tags.Build{ID: id, Name: tag + "@" + digest}, digest
+		isRestored := !c.FromRegistry && len(f.Failed) > 0 && c.ID == f.Good[tag].ID
+		if c.ID != "" && !isRestored {
+			checked.Builds[tag], out.found[tag] = tags.Build{ID: c.ID, Name: tag + "@" + c.Digest}, c.Digest
 		}
 	}
-	if ctx.Err() == nil {
+	w.restore(ctx, f)
+	if ctx.Err() == nil && !out.cut {
 		w.Report(ctx, checked)
 	}
 	return out

@@ -11,9 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
+
+// cutThrice is the schedule of a follower whose download is cut three times.
+const cutThrice = "0 1 * * *"
 
 // checksWithin runs a watcher for a period, with one follower for each schedule. It returns the times of the checks by schedule.
 func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *Watcher, times map[string][]time.Duration) {
@@ -28,11 +32,11 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 	times, start := map[string][]time.Duration{}, time.Now()
 	w = &Watcher{
 		Followers: func(context.Context) ([]podmanager.Follower, error) { return followers, nil },
-		Check: func(_ context.Context, tag string, _ pod.PrePullOptions) (string, string, error) {
+		Check: func(_ context.Context, tag string, _ pod.PrePullOptions) images.TagCheck {
 			mu.Lock()
 			defer mu.Unlock()
 			times[tag] = append(times[tag], time.Since(start))
-			return "", "", errors.New("unreachable")
+			return images.TagCheck{Err: errors.New("unreachable"), Cut: tag == cutThrice && len(times[tag]) <= 3}
 		},
 		Report: func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
 	}
@@ -45,7 +49,7 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hourly := []string{"30 * * * *", "30 0-23 * * *", "30 * 1-31 * *"}
-		w, times := checksWithin(t, 2*time.Hour, append(hourly, "@every 1s", "nonsense")...)
+		w, times := checksWithin(t, 2*time.Hour, append(hourly, "@every 1s", "nonsense", cutThrice)...)
 		first := map[time.Duration]bool{}
 		for _, schedule := range hourly {
 			require.Len(t, times[schedule], 2)
@@ -55,6 +59,7 @@ func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {
 		require.Len(t, first, len(hourly))
 		require.InDelta(t, 120, len(times["@every 1s"]), 1)
 		require.Empty(t, times["nonsense"])
+		require.Len(t, times[cutThrice], 4)
 		require.Equal(t, "unreachable", w.States()[0].Problem)
 	})
 }

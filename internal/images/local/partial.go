@@ -5,11 +5,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/errdefs"
+	"github.com/distribution/reference"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -24,6 +26,9 @@ const (
 )
 
 func partialLease(image string) leases.Lease {
+	if full, err := reference.ParseDockerRef(image); err == nil {
+		image = full.String()
+	}
 	return leases.Lease{ID: fmt.Sprintf("nodelet-pull-%.16x", sha256.Sum256([]byte(image)))}
 }
 
@@ -48,6 +53,12 @@ func (c *Client) DropPartial(ctx context.Context, image string, wait bool) error
 		return fmt.Errorf("cannot remove the partial download of image %s: %w", image, err)
 	}
 	return nil
+}
+
+// HasPartial reports whether a download of an image has been cut.
+func (c *Client) HasPartial(ctx context.Context, image string) bool {
+	held, _ := c.client.LeasesService().ListResources(ctx, partialLease(image)) // there is no lease after a complete pull
+	return slices.ContainsFunc(held, func(r leases.Resource) bool { return r.Type == "ingests" })
 }
 
 // DropPartials removes the partial downloads that drop selects by their image and the time of their first attempt.

@@ -100,3 +100,23 @@ func (c *Client) NameByDigest(ctx context.Context, tag string) (id, digest strin
 	}
 	return id, digest, nil
 }
+
+// MoveTag points a tag to the image with the ID to, if it has one of the IDs in from.
+func (c *Client) MoveTag(ctx context.Context, tag string, from []string, to string) error {
+	record, found, err := c.lookup(ctx, tag)
+	if !found {
+		return err
+	}
+	if id, _, err := c.idAndSize(ctx, record); err != nil || !slices.Contains(from, id) {
+		return err
+	}
+	target, err := c.client.ImageService().Get(ctx, to)
+	if err == nil {
+		record.Target = target.Target
+		_, err = c.client.ImageService().Update(ctx, record, "target")
+	}
+	if err != nil {
+		return fmt.Errorf("cannot move the tag %s: %w", tag, err)
+	}
+	return nil
+}

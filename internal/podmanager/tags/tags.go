@@ -5,6 +5,7 @@
 package tags
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ type Known struct {
 	// Good has the builds of the last good revision, and Running the IDs of the containers, by tag.
 	Good    map[string]Build
 	Running map[string][]string
+	// Digests has the digest of some IDs.
+	Digests map[string]string
 	// HasFailed means that the declared revision has failed, and FailedID is the image of the container at fault, if known.
 	HasFailed bool
 	FailedID  string
@@ -64,7 +67,7 @@ func (s State) Only(images []string) State {
 
 // Next returns the state after a check has found the given builds, and the sorted tags that it updates.
 func (s State) Next(found map[string]Build, k Known) (next State, updated []string) {
-	next = State{Builds: maps.Collect(maps.All(s.Builds)), Failed: s.failedIDs(k)}
+	next = State{Builds: maps.Collect(maps.All(s.Builds)), Failed: s.FailedIDs(k)}
 	for _, tag := range slices.Sorted(maps.Keys(found)) {
 		build := found[tag]
 		if good := k.Good[tag]; s.moves(tag, build.ID, k) && (build.ID == good.ID || !slices.Contains(next.Failed, build.ID)) {
@@ -77,9 +80,13 @@ func (s State) Next(found map[string]Build, k Known) (next State, updated []stri
 	if len(updated) == 0 {
 		return s, nil
 	}
-	for tag, build := range next.Builds {
-		if good, known := k.Good[tag]; known && slices.Contains(next.Failed, build.ID) {
-			next.Builds[tag] = good // the new build of another tag is tried without the failed one
+	// The new build of one tag is tried without the failed build of another, which its plain name would still mean.
+	for tag, good := range k.Good {
+		if id := cmp.Or(next.Builds[tag].ID, found[tag].ID); slices.Contains(next.Failed, id) {
+			if digest := k.Digests[good.ID]; digest != "" && CanMove(good.Name) {
+				good.Name = tag + "@" + digest
+			}
+			next.Builds[tag] = good
 		}
 	}
 	maps.DeleteFunc(next.Builds, func(tag string, build Build) bool { return build.Name == tag })
@@ -95,9 +102,9 @@ func (s State) moves(tag, id string, k Known) bool {
 	return slices.ContainsFunc(known, func(other string) bool { return other != "" && other != id })
 }
 
-// failedIDs returns Failed with the builds that the present failure is about: that of the container at fault if it is new, and
+// FailedIDs returns Failed with the builds that the present failure is about: that of the container at fault if it is new, and
 // otherwise all new ones. A build that has become good after all is no longer listed.
-func (s State) failedIDs(k Known) []string {
+func (s State) FailedIDs(k Known) []string {
 	isGood := func(id string) bool {
 		return slices.ContainsFunc(slices.Collect(maps.Values(k.Good)), func(good Build) bool { return good.ID == id })
 	}
