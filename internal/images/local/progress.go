@@ -201,7 +201,8 @@ func (p *Pulls) read(ctx context.Context, i content.Info, startedAt time.Time) (
 }
 
 func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Digest]int64) (pullprogress.Sample, error) {
-	s := pullprogress.Sample{Idle: true}
+	var s pullprogress.Sample
+	advanced := false
 	for _, blob := range a.blobs {
 		s.TotalBytes += blob.Size
 		offset, downloading := active[blob.Digest]
@@ -214,7 +215,7 @@ func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Dige
 			if _, seen := a.resumedAt[blob.Digest]; !seen {
 				a.resumedAt[blob.Digest] = offset
 			}
-			s.Receiving, s.Idle = true, s.Idle && offset == a.resumedAt[blob.Digest]
+			s.Receiving, advanced = true, advanced || offset != a.resumedAt[blob.Digest]
 			continue
 		}
 		_, err := p.c.client.ContentStore().Info(ctx, blob.Digest)
@@ -225,5 +226,6 @@ func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Dige
 			s.DoneBytes += blob.Size
 		}
 	}
+	s.Idle = s.Receiving && !advanced
 	return s, nil
 }

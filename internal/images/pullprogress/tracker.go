@@ -102,7 +102,7 @@ func (c Tracker) Next(s Sample, now time.Time) (Tracker, []Notice) {
 	if s.TotalBytes != c.Latest.TotalBytes || c.reportedBytes < 0 { // blobs that were already present do not count towards the speed
 		c.reportedBytes, c.reportedAt = s.DoneBytes, now
 	}
-	c.Latest = s
+	c.Latest = Sample{DoneBytes: s.DoneBytes, TotalBytes: s.TotalBytes, Receiving: s.Receiving}
 	var out []Notice
 	if !s.expectsData() || s.isQueued() {
 		c.lastData = now

@@ -3,6 +3,7 @@ package preflight
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,6 +36,11 @@ func applyChanges(m Machine, results []Result) (files map[string]string, images 
 		}
 	}
 	return files, images, err
+}
+
+// withoutRegistries drops the result whose change every host needs at first. TestRegistriesCheck covers it.
+func withoutRegistries(results []Result) []Result {
+	return slices.DeleteFunc(results, func(r Result) bool { return r.Name == "registries" })
 }
 
 const containerdToml = "/etc/containerd/config.toml"
@@ -87,7 +93,7 @@ func TestContainerdChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := freshHost(c.config).machine(t)
 			m.Runtime = func(string, string) (Runtime, error) { return c.runtime, nil }
-			files, _, err := applyChanges(m, Run(t.Context(), m, defaultConfig()))
+			files, _, err := applyChanges(m, withoutRegistries(Run(t.Context(), m, defaultConfig())))
 			if c.err != "" {
 				require.EqualError(t, err, c.err)
 				return
@@ -120,7 +126,7 @@ func TestOtherChanges(t *testing.T) {
 	r = newRuntime()
 	r.images = nil
 	m.Runtime = func(string, string) (Runtime, error) { return r, nil }
-	files, images, err := applyChanges(m, Run(t.Context(), m, defaultConfig()))
+	files, images, err := applyChanges(m, withoutRegistries(Run(t.Context(), m, defaultConfig())))
 	require.NoError(t, err)
 	require.Empty(t, files)
 	require.Equal(t, []string{"registry.k8s.io/pause:3.10"}, images)
@@ -133,7 +139,7 @@ func TestOtherChanges(t *testing.T) {
 
 	r = newRuntime().cgroupfs()
 	r.sandboxes = []*runtimeapi.PodSandbox{{Id: "a"}}
-	results := Run(t.Context(), m, defaultConfig())
+	results := withoutRegistries(Run(t.Context(), m, defaultConfig()))
 	files, _, err = applyChanges(m, results)
 	require.NoError(t, err)
 	require.Empty(t, files, "the driver must not change while pods run")

@@ -36,6 +36,7 @@ func TestHealthyHost(t *testing.T) {
 		"ok runtime status: ready",
 		"ok cgroup driver: containerd uses systemd (SystemdCgroup = true in /etc/containerd/config.toml), and the init system is systemd",
 		"ok sandbox image: registry.k8s.io/pause:3.10",
+		"ok registries: no settings; after nodelet setup, containerd reads them from /etc/containerd/certs.d",
 		"ok cni config: network pods from /etc/cni/net.d/10-bridge.conflist",
 		"ok cni plugins: bridge, host-local, loopback, portmap in /opt/cni/bin",
 		"ok network: ready",
