@@ -42,7 +42,7 @@ func (rollouts installedRollouts) isHookFailing(hook manifests.Ref) bool {
 func (rollouts installedRollouts) isReleaseFailing(ref manifests.Ref, isNew bool) bool {
 	r := rollouts()[ref]
 	unfinished := []string{apps.ReasonUpdating, apps.ReasonWaitingForHook, apps.ReasonHookFailed, apps.ReasonProgressDeadlineExceeded}
-	return r.Failure != nil || slices.Contains(unfinished, r.Reason) || isNew && (isFailing(r) || r.Pod.Status == "NotReady")
+	return r.Failure != nil || r.Unproven || slices.Contains(unfinished, r.Reason) || isNew && (isFailing(r) || r.Pod.Status == "NotReady")
 }
 
 func isFailing(r agentapi.Rollout) bool {

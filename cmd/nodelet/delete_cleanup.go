@@ -26,10 +26,11 @@ import (
 // forgetTimeout limits the wait for the agent to notice that a workload's manifest was deleted.
 const forgetTimeout = 30 * time.Second
 
-// afterDelete drops the stored state of deleted workloads, and prints which volume data is retained.
+// afterDelete drops the stored state of deleted workloads, and prints which volume data is retained. A workload that apply has
+// pruned keeps its revisions, because an undo may bring it back.
 func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
-		if apis.TemplateOf(o) != nil && apis.KindOf(o) != "CronJob" {
+		if kind := apis.KindOf(o); kind == "Job" || cmd.Name() == "delete" && apis.TemplateOf(o) != nil && kind != "CronJob" {
 			if _, err := forgetWorkload(cmd, apps.KeyOf(o)); err != nil {
 				return err
 			}

@@ -36,16 +36,23 @@ func (l *syncLoop) applyDeferredChanges() {
 func (l *syncLoop) applyDeferring(set objects.Set, origins []string) {
 	next := sourceUpdate{declared: set, applied: set}
 	if len(origins) > 0 {
-		next.applied, next.deferred = checkpoint.Defer(set, l.objectsInForce(set.Source), origins)
+		next.applied, next.deferred = checkpoint.Defer(set, l.objectsToKeep(&set), origins)
 	}
 	l.updates[set.Source] = next
 	delete(l.storedObjects, set.Source)
 	l.applySet(next.applied)
 }
 
-func (l *syncLoop) objectsInForce(source string) (out []objects.Object) {
+// objectsToKeep returns the objects in force that may have to stay. A set that only removes objects is no release, but a
+// deletion that must take effect.
+func (l *syncLoop) objectsToKeep(next *objects.Set) (out []objects.Object) {
+	source := next.Source
 	if u, synced := l.updates[source]; synced {
-		return checkpoint.Contents(&u.applied)
+		out = checkpoint.Contents(&u.applied)
+		if removed, added := objects.Diff(checkpoint.Contents(&u.declared), checkpoint.Contents(next)); len(added) == 0 {
+			return checkpoint.Without(out, removed)
+		}
+		return out
 	}
 	for _, origin := range slices.Sorted(maps.Keys(l.storedObjects[source])) {
 		out = append(out, l.storedObjects[source][origin]...)

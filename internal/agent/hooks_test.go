@@ -133,6 +133,9 @@ func TestFailedHookRunsAgainWithCorrectedRelease(t *testing.T) {
 		c.release("1", "m1")
 		c.setConfig("env", "bad")
 		require.Equal(c, "m2bad", c.release("2", "m2"))
+		_, err := c.a.RestartWorkload(c.Context(), "Deployment", "shop", "web")
+		require.NoError(c, err)
+		require.Equal(c, "m2bad", c.applyFor(2*time.Minute), "on request")
 		c.setConfig("env", "b")
 		require.Equal(c, "m2b -web-0 +web-0=2b", c.release("2", "m2"))
 	})
@@ -201,6 +204,11 @@ func TestRemovalsAndServicesWaitForHook(t *testing.T) {
 		c.reboot()
 		expect(1, "web-0 main")
 
+		service := c.set.Objects
+		c.sendSet(objects.Set{Source: "file", Workloads: c.a.loop.updates["file"].declared.Workloads})
+		require.Empty(t, c.a.components.Objects.LocalServices(), "a removal alone is no release")
+
+		c.set.Objects = service
 		c.release("2", "m2")
 		expect(2, "renamed-0 main")
 	})

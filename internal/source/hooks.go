@@ -46,8 +46,9 @@ func (h *lastGoodStore) pinInstallHooks(name string, next map[id]item) (infos []
 	if !strings.Contains(name, "://") && strings.HasSuffix(name, AppSuffix) {
 		return nil
 	}
+	installed := h.itemsBeforeAbsence(name)
 	for i, it := range next {
-		if old := h.origin(name).items[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value && !h.blocksInstall(old) {
+		if old := installed[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value && !h.blocksInstall(old) {
 			next[i] = old
 			infos = append(infos, objects.Problem{Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf(
 				"%s: %s: a Helm install hook keeps its first version; to change it, remove it and add it again", name, i)})

@@ -2,6 +2,7 @@ package source
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,5 +80,19 @@ func TestPreInstallHookCanBeCorrectedUntilItSucceeds(t *testing.T) {
 		h.recall = func(apps.Object) Recollection { return known }
 		loadManifest(h, "/m", migration("pre-install", "first"))
 		require.Equal(t, want, podTemplate(loadManifest(h, "/m", migration("pre-install", "fixed")).Workloads[0]).Spec.Containers[0].Image)
+	}
+}
+
+func TestInstallHookKeepsFirstVersionWhenFileComesBack(t *testing.T) {
+	chart := func(image string) string { return migration("post-install", image) + deployment("web", 1, "a:1") }
+	for known, want := range map[Recollection]string{SameTemplate: "first", Unknown: "second"} {
+		h := newLastGoodStore(objects.FileSource, nil)
+		h.recall = func(apps.Object) Recollection { return known }
+		loadManifest(h, "/m", chart("first"))
+		h.forget("/m")
+		h.buildSet()
+		workloads := loadManifest(h, "/m", chart("second")).Workloads
+		hook := workloads[slices.Index(names(workloads), "migrate")]
+		require.Equal(t, want, podTemplate(hook).Spec.Containers[0].Image)
 	}
 }

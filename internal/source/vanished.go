@@ -72,6 +72,17 @@ func (h *lastGoodStore) revived(name string, c *invalidContent) map[id]item {
 	return out
 }
 
+// itemsBeforeAbsence returns the last good objects of a file, also if it is just coming back.
+func (h *lastGoodStore) itemsBeforeAbsence(name string) map[id]item {
+	items := h.origin(name).items
+	for _, f := range slices.Backward(h.vanished) {
+		if len(items) == 0 && f.name == name && !h.isForgotten(f) {
+			items = f.items
+		}
+	}
+	return items
+}
+
 // isForgotten reports whether the agent has forgotten a workload of a vanished file. Jobs and CronJobs have no revisions.
 func (h *lastGoodStore) isForgotten(f vanishedFile) bool {
 	for i, it := range f.items {

@@ -101,6 +101,8 @@ type Rollout struct {
 	Failure *apps.RevisionFailure `json:"failure,omitempty"`
 	// Inputs are the ConfigMaps and Secrets that an update in progress reads, or whose change has failed.
 	Inputs []RolloutInput `json:"inputs,omitempty"`
+	// Unproven means that a workload has a good revision, but that its declared one has not worked yet or has crashed soon after.
+	Unproven bool `json:"unproven,omitempty"`
 }
 
 // RolloutInput names a ConfigMap or a Secret.

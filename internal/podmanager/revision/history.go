@@ -195,6 +195,13 @@ func (h *History) IsUnproven(podName string) bool {
 	return len(h.Good) == 0 || h.IsOnTrial(podName)
 }
 
+// HasWorked reports whether the desired template has been good, and has not crashed since during its probation.
+func (h *History) HasWorked() bool {
+	crashed := func(e exitCount) bool { return e.Count > 0 }
+	hasCrashed := h.onProbation() && h.Evidence != nil && slices.ContainsFunc(slices.Collect(maps.Values(h.Evidence.Exits)), crashed)
+	return h.IsGood(h.Desired.Template) && !hasCrashed
+}
+
 // CanFail reports whether the exits of a pod's containers count against a revision that has a predecessor.
 func (h *History) CanFail(podName string) bool { return h.IsOnTrial(podName) || h.onProbation() }
 

@@ -36,7 +36,7 @@ func (in *Input) manifestVersion() string {
 func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	version, released := in.manifestVersion(), d.State.Released
 	if in.Hooks.Pending != (apps.Key{}) && !hasStarted && !slices.Contains(released, version) {
-		d.WaitingVersion = version
+		d.WaitingVersion = version + " " + in.State.Restart // so that a restart request retries a failed hook
 		return true
 	}
 	released = append(slices.DeleteFunc(slices.Clone(released), func(v string) bool { return v == version }), version)
@@ -51,7 +51,7 @@ func (d *Decision) describeHook(hooks Hooks) {
 	if hooks.Failure != "" {
 		d.Status.Reason = apps.ReasonHookFailed
 		d.Status.Message = "the Helm hook " + hooks.Pending.String() + " has failed (" + hooks.Failure +
-			"), so the change is not applied; the hook runs again with a corrected release"
+			"), so the change is not applied; to retry, correct the release or run `nodelet restart` on a workload that waits"
 	}
 }
 

@@ -32,6 +32,15 @@ func Contents(s *objects.Set) []objects.Object {
 	return objects.Append(objects.Append(slices.Clip(s.Objects), s.Pods...), s.Workloads...)
 }
 
+// Without returns a list without any version of some objects.
+func Without(list, removed []objects.Object) []objects.Object {
+	gone := map[objectID]bool{}
+	for _, o := range removed {
+		gone[idOf(o)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(o objects.Object) bool { return gone[idOf(o)] })
+}
+
 // HookOrigins returns the sorted origins that have a pre-install or pre-upgrade Job.
 func HookOrigins(s *objects.Set) (origins []string) {
 	for _, o := range s.Workloads {
