@@ -257,3 +257,16 @@ func TestUpdateWaitsForPortWhoseHolderCannotMove(t *testing.T) {
 func hostPort(n int32) func(*corev1.Container) {
 	return func(c *corev1.Container) { c.Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: n}} }
 }
+
+func TestFollowerInAnotherFileExcusesNoExits(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.web.Annotations[apps.FollowTagsAnnotation] = "@yearly"
+		r.apply()
+		r.setNeighbour("log:1", func(c *corev1.Container) {
+			c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		})
+		r.set.Workloads[0].SetAnnotations(map[string]string{pod.OriginAnnotation: "/other", apps.FollowTagsAnnotation: "@yearly"})
+		r.applyImage("bad")
+		require.Equal(r, apps.ReasonRolledBack, r.rollout("web").Reason)
+	})
+}

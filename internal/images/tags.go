@@ -41,6 +41,12 @@ func (m *Manager) CheckTag(ctx context.Context, tag string, need pod.PrePullOpti
 	return out
 }
 
+// HasCutDownload reports whether a download of a tag has begun and not ended.
+func (m *Manager) HasCutDownload(ctx context.Context, tag string) (cut bool, err error) {
+	err = m.pins.withClient(ctx, func(ctx context.Context, c *local.Client) error { cut = c.HasPartial(ctx, tag); return nil })
+	return cut, err
+}
+
 // RestoreTag moves a tag from a failed build back to a good one, so that the other pods with that tag do not start it.
 func (m *Manager) RestoreTag(ctx context.Context, tag string, failed []string, good string) {
 	err := m.pins.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.MoveTag(ctx, tag, failed, good) })

@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
@@ -35,7 +36,7 @@ func (n neighbours) Starting(release pod.Timestamp) (first string) {
 		if e.active == nil || e.desired == nil || e.key.Cluster || n.isOwn(e) {
 			continue
 		}
-		if n.isRecent(release, e.active.versionAt) && n.isStarting(e) {
+		if n.isRecent(release, e.active.versionAt) && n.isStarting(e) && !n.sharesOnlySchedule(e, release) {
 			name := "pod " + e.key.String()
 			first = min(cmp.Or(first, name), name)
 		}
@@ -47,6 +48,20 @@ func (n neighbours) Starting(release pod.Timestamp) (first string) {
 func (n neighbours) isOwn(e *entry) bool {
 	_, injected := e.active.sidecars[n.self.Name]
 	return e.owner() == n.self || n.self.Kind == kruise.Kind && injected
+}
+
+// sharesOnlySchedule reports whether a pod and the object both follow tags, in different files. No delivery connects them, although
+// their schedules make them change together.
+func (n neighbours) sharesOnlySchedule(e *entry, release pod.Timestamp) bool {
+	var own objects.Object
+	if p := n.plans[n.self]; p != nil {
+		own = p.object
+	} else if set := n.sidecars.find(n.self.Name); set != nil {
+		own = set
+	}
+	other := n.plans[e.owner()]
+	return release.BootID == n.now.BootID && own != nil && other != nil && followsTags(own) && followsTags(other.object) &&
+		own.GetAnnotations()[pod.OriginAnnotation] != other.origin()
 }
 
 func (n neighbours) isRecent(release, at pod.Timestamp) bool {

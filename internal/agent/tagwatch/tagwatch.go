@@ -34,10 +34,11 @@ type Watcher struct {
 	// Followers returns the objects to check, and Changed signals that there may be others.
 	Followers func(context.Context) ([]podmanager.Follower, error)
 	Changed   <-chan struct{}
-	// Check and Restore are [images.Manager.CheckTag] and [images.Manager.RestoreTag].
-	Check   func(ctx context.Context, tag string, need pod.PrePullOptions) images.TagCheck
-	Restore func(ctx context.Context, tag string, failed []string, good string)
-	Report  func(context.Context, podmanager.TagsChecked)
+	// Check, Restore and HasCutDownload are methods of [images.Manager].
+	Check          func(ctx context.Context, tag string, need pod.PrePullOptions) images.TagCheck
+	Restore        func(ctx context.Context, tag string, failed []string, good string)
+	HasCutDownload func(ctx context.Context, tag string) (bool, error)
+	Report         func(context.Context, podmanager.TagsChecked)
 	// Node gives the nodes of a fleet different times.
 	Node string
 
@@ -53,6 +54,7 @@ type entry struct {
 	lastCheck       time.Time
 	problems, found map[string]string // by tag
 	restored        []string          // the failed builds from which the tags have been moved back
+	resumed         bool              // see resume
 }
 
 type result struct {
@@ -84,8 +86,11 @@ func (w *Watcher) Run(ctx context.Context) error {
 		var timer <-chan time.Time
 		wait := refreshPeriod
 		for _, f := range followers {
-			switch e := w.entries[f.Key]; {
-			case e == nil || e.cancel != nil:
+			e := w.entries[f.Key]
+			if e == nil || e.cancel != nil {
+				continue
+			}
+			switch w.resume(ctx, f, e); {
 			case !slices.Equal(e.restored, f.Failed):
 				e.restored, wait = f.Failed, 0
 				w.restore(ctx, f)
@@ -165,6 +170,23 @@ func (e *entry) finish(r result) {
 	if r.cut { // the download continues without waiting for the schedule
 		e.due = e.lastCheck
 	}
+}
+
+// resume makes a check due if a restart of the agent has interrupted its download. It asks until the runtime has answered once.
+func (w *Watcher) resume(ctx context.Context, f podmanager.Follower, e *entry) {
+	if e.resumed {
+		return
+	}
+	for tag := range f.Tags {
+		cut, err := w.HasCutDownload(ctx, tag)
+		if err != nil {
+			return
+		}
+		if cut {
+			e.due = time.Now()
+		}
+	}
+	e.resumed = true
 }
 
 func (w *Watcher) restore(ctx context.Context, f podmanager.Follower) {

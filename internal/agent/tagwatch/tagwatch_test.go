@@ -19,6 +19,9 @@ import (
 // cutThrice is the schedule of a follower whose download is cut three times.
 const cutThrice = "0 1 * * *"
 
+// interrupted is the schedule of a follower whose download the previous agent has left unfinished.
+const interrupted = "0 5 1 6 *"
+
 // checksWithin runs a watcher for a period, with one follower for each schedule. It returns the times of the checks by schedule.
 func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *Watcher, times map[string][]time.Duration) {
 	t.Helper()
@@ -38,7 +41,8 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 			times[tag] = append(times[tag], time.Since(start))
 			return images.TagCheck{Err: errors.New("unreachable"), Cut: tag == cutThrice && len(times[tag]) <= 3}
 		},
-		Report: func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
+		HasCutDownload: func(_ context.Context, tag string) (bool, error) { return tag == interrupted, nil },
+		Report:         func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), period)
 	defer cancel()
@@ -49,7 +53,7 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hourly := []string{"30 * * * *", "30 0-23 * * *", "30 * 1-31 * *"}
-		w, times := checksWithin(t, 2*time.Hour, append(hourly, "@every 1s", "nonsense", cutThrice)...)
+		w, times := checksWithin(t, 2*time.Hour, append(hourly, "@every 1s", "nonsense", cutThrice, interrupted)...)
 		first := map[time.Duration]bool{}
 		for _, schedule := range hourly {
 			require.Len(t, times[schedule], 2)
@@ -60,6 +64,7 @@ func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {
 		require.InDelta(t, 120, len(times["@every 1s"]), 1)
 		require.Empty(t, times["nonsense"])
 		require.Len(t, times[cutThrice], 4)
+		require.Equal(t, []time.Duration{0}, times[interrupted])
 		require.Equal(t, "unreachable", w.States()[0].Problem)
 	})
 }
