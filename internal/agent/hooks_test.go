@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -221,5 +222,15 @@ func TestHookExcusesNoCrashOfAnotherApplication(t *testing.T) {
 		c.set.Workloads[0].GetAnnotations()[pod.OriginAnnotation] = "/other"
 		c.applyImage("bad")
 		c.expect(apps.ReasonRolledBack, "web-0=1")
+	})
+}
+
+func TestRecallTellsAnUpgradeFromAReturn(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		require.Equal(c, source.Unknown, recall(c.a.Store, c.web))
+		c.release("1", "m1")
+		require.Equal(c, source.SameTemplate, recall(c.a.Store, c.web))
+		c.mainContainer().Image = "app:2"
+		require.Equal(c, source.OtherTemplate, recall(c.a.Store, c.web))
 	})
 }

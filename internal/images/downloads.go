@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/images/local"
@@ -42,7 +43,7 @@ func (d *Downloads) WrapPull(ctx context.Context, image string, pull func(contex
 		defer cancel()
 		leaseErr = errors.Join(leaseErr, c.DropPartial(cleanup, image, err != nil))
 	}
-	if leaseErr = errors.Join(leaseErr, c.Close()); leaseErr != nil && ctx.Err() == nil {
+	if leaseErr = errors.Join(leaseErr, c.Close()); leaseErr != nil && ctx.Err() == nil && !errdefs.IsNotImplemented(leaseErr) {
 		klog.ErrorS(leaseErr, "Cannot keep or release a partial download", "image", image)
 	}
 	return err
@@ -74,5 +75,8 @@ func (d *Downloads) drop(ctx context.Context, all bool, needed []string) error {
 		isNeeded := slices.Contains(needed, image) || slices.Contains(needed, strings.TrimSuffix(image, ":latest"))
 		return d.count(image, 0) == 0 && (all || !isNeeded && time.Since(since) > unneededDownloadAge)
 	})
+	if errdefs.IsNotImplemented(err) { // a runtime without leases keeps none
+		err = nil
+	}
 	return errors.Join(err, c.Close())
 }
