@@ -21,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 const commandSeeds = defaultSeeds / 5
@@ -57,7 +58,7 @@ func (c *commands) runScenario() {
 	w.converge(c.suspensions.mismatch)
 	steps := []func(){
 		c.suspensions.runRound, c.suspensions.runRound, c.suspensions.orderedShutdown,
-		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetWorkload, c.registerDevice, c.bindClaim,
+		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetWorkload, c.registerDevice, c.bindClaim, c.moveTag,
 	}
 	for _, i := range w.rng.Perm(len(steps)) {
 		steps[i]()
@@ -90,6 +91,7 @@ func (c *commands) deliverManifests(set *objects.Set) {
 		return
 	}
 	web := &appsv1.Deployment{ObjectMeta: fileMeta("web")}
+	web.Annotations[apps.FollowTagsAnnotation] = "@daily"
 	web.Spec.Replicas, web.Spec.Template.Spec = new(int32(2)), plainPod("web").Spec
 	web.Spec.Template.Labels = map[string]string{"app": "web"}
 	set.Workloads = []apps.Object{apis.DefaultWorkload[apps.Object](web)}
@@ -141,6 +143,17 @@ func (c *commands) expectRestarts(e podmanager.Event, inPlace bool, matches func
 func (c *commands) restartWorkload() {
 	e := podmanager.RestartWorkload{Key: apps.Key{Kind: "Deployment", NamespacedName: defaultKey("web")}, Token: "workload"}
 	c.expectRestarts(e, true, func(x *container) bool { return pod.FromWorkload(c.w.oracle.pod(x.uid).pod) })
+}
+
+// moveTag checks that a new build of a followed tag replaces its containers in place, and that finding it again does not.
+func (c *commands) moveTag() {
+	tag := plainPod("web").Spec.Containers[0].Image
+	e := podmanager.TagsChecked{
+		Key:    apps.Key{Kind: "Deployment", NamespacedName: defaultKey("web")},
+		Builds: map[string]tags.Build{tag: {ID: "new", Name: tag + "@sha256:" + strings.Repeat("1", 64)}},
+	}
+	c.expectRestarts(e, true, func(x *container) bool { return x.Name == "main" && pod.FromWorkload(c.w.oracle.pod(x.uid).pod) })
+	c.expectRestarts(e, true, func(*container) bool { return false })
 }
 
 func (c *commands) restartSidecarSet() {
