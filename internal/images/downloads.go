@@ -72,11 +72,15 @@ func (d *Downloads) drop(ctx context.Context, all bool, needed []string) error {
 		return fmt.Errorf("cannot remove partial downloads: %w", err)
 	}
 	err = c.DropPartials(ctx, func(image string, since time.Time) bool {
-		isNeeded := slices.Contains(needed, image) || slices.Contains(needed, strings.TrimSuffix(image, ":latest"))
-		return d.count(image, 0) == 0 && (all || !isNeeded && time.Since(since) > unneededDownloadAge)
+		return d.count(image, 0) == 0 && (all || isExpiredDownload(image, time.Since(since), needed))
 	})
 	if errdefs.IsNotImplemented(err) { // a runtime without leases keeps none
 		err = nil
 	}
 	return errors.Join(err, c.Close())
+}
+
+func isExpiredDownload(image string, age time.Duration, needed []string) bool {
+	isNeeded := slices.Contains(needed, image) || slices.Contains(needed, strings.TrimSuffix(image, ":latest"))
+	return !isNeeded && age > unneededDownloadAge
 }
