@@ -81,6 +81,9 @@ func (d *Downloads) drop(ctx context.Context, all bool, needed []string) error {
 }
 
 func isExpiredDownload(image string, age time.Duration, needed []string) bool {
-	isNeeded := slices.Contains(needed, image) || slices.Contains(needed, strings.TrimSuffix(image, ":latest"))
+	isNeeded := slices.ContainsFunc(needed, func(name string) bool {
+		tag, _, _ := strings.Cut(name, "@") // a followed tag is needed with the digest of its present build
+		return name == image || tag == image || tag+":latest" == image
+	})
 	return !isNeeded && age > unneededDownloadAge
 }

@@ -14,11 +14,12 @@ import (
 
 func TestOnlyOldAndUnneededDownloadsExpire(t *testing.T) {
 	const old = unneededDownloadAge + time.Second
-	needed := []string{"a:1", "b"}
+	needed := []string{"a:1", "b", "d:1@sha256:1"}
 	require.True(t, isExpiredDownload("c:1", old, needed))
 	require.False(t, isExpiredDownload("c:1", time.Minute, needed))
 	require.False(t, isExpiredDownload("a:1", old, needed))
 	require.False(t, isExpiredDownload("b:latest", old, needed))
+	require.False(t, isExpiredDownload("d:1", old, needed))
 }
 
 func TestRealDiskPressureDropsPartialDownloads(t *testing.T) {
