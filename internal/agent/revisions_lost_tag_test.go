@@ -60,3 +60,18 @@ func TestRefusedPullWithPolicyAlwaysStartsNoLocalImage(t *testing.T) {
 		require.Equal(r, "-web-0", r.apply())
 	})
 }
+
+func TestFollowerWithPolicyAlwaysRestartsWithoutItsRegistry(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.mainContainer().ImagePullPolicy = corev1.PullAlways
+		r.apply()
+		r.web.Annotations[apps.FollowTagsAnnotation] = "@yearly"
+		require.Empty(r, r.apply())
+		pulls := len(r.calls("PullImage", ""))
+		require.NoError(r, r.cri.ExitNamed(containerKey(r.testAgent, "web-0", "main"), 1, "Error"))
+		require.Equal(r, "-web-0 +web-0=1", r.apply())
+		r.reboot()
+		r.expect(apps.ReasonAvailable, "web-0=1")
+		require.Len(r, r.calls("PullImage", ""), pulls)
+	})
+}

@@ -2,7 +2,9 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -125,26 +127,50 @@ func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, 
 	return m.pullWith(ctx, p, c, m.podAuths(p, c.Image), pulling)
 }
 
+// pullWith counts a stalled download as an outage of the registry, if the pod can then use a local image.
 func (m *Manager) pullWith(
 	ctx context.Context, p *corev1.Pod, c *corev1.Container, auths []runtime.Auth, pulling func(),
 ) (runtime.Image, error) {
 	ctx, onPulling, end := m.observer.BeginPull(ctx, p, c)
-	unsubscribe := func() {}
-	image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
-		Pod: p, Container: c, FallbackLocal: m.fallsBack(p), Auths: auths, Pulling: func() {
-			onPulling()
-			unsubscribe = m.progress.Subscribe(c.Image, func(kind pullprogress.Kind, message string) {
-				eventType, reason := eventOf(kind)
-				m.Events.Pod(p, c.Name, eventType, reason, message)
-			})
-			pulling()
-		},
-	})
-	unsubscribe()
+	announce := sync.OnceFunc(func() { onPulling(); pulling() })
+	request := runtime.ImageRequest{Pod: p, Container: new(*c), FallbackLocal: m.fallsBack(p), Auths: auths, Pulling: announce}
+	request.Container.ImagePullPolicy = pod.PullPolicyOf(p, c)
+	image, err := m.pullWithProgress(ctx, request)
+	if stall := err; errors.Is(stall, errStalled) {
+		request.Container.ImagePullPolicy = corev1.PullIfNotPresent
+		if image, err = m.pullWithProgress(ctx, request); image.Present {
+			image.Instead = fmt.Errorf("cannot pull image %q: %w", c.Image, stall)
+		}
+	}
 	if err == nil {
 		err = m.checkPlatform(ctx, p, c, image)
 	}
 	end(err)
+	return image, err
+}
+
+var errStalled = errors.New("the download has stalled")
+
+// pullWithProgress records the progress as events. It ends a pull that has a fallback with errStalled.
+func (m *Manager) pullWithProgress(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	announce, unsubscribe := r.Pulling, func() {}
+	hasFallback := r.FallbackLocal && r.Container.ImagePullPolicy == corev1.PullAlways
+	r.Pulling = func() {
+		unsubscribe = m.progress.Subscribe(r.Container.Image, func(kind pullprogress.Kind, message string) {
+			eventType, reason := eventOf(kind)
+			m.Events.Pod(r.Pod, r.Container.Name, eventType, reason, message)
+			if kind == pullprogress.Stalled && hasFallback {
+				cancel(errStalled)
+			}
+		})
+		announce()
+	}
+	image, err := m.runtime.PullImage(ctx, r)
+	if unsubscribe(); err != nil && errors.Is(context.Cause(ctx), errStalled) {
+		err = errStalled
+	}
 	return image, err
 }
 

@@ -31,7 +31,7 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 	}
 	for c := range Containers(&p.Spec) {
 		if PinOf(p, c.Name).ImageID == "" { // a pinned image is on the node, and must start without a registry
-			add(c.Image, c.ImagePullPolicy)
+			add(c.Image, PullPolicyOf(p, c))
 		}
 	}
 	for i := range p.Spec.Volumes {

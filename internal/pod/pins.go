@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -22,6 +23,8 @@ type Pins struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// Unproven means that no pod has been available with this pod's revision, so Services prefer other pods.
 	Unproven bool `json:"unproven,omitempty"`
+	// Followed lists the tags whose builds arrive on a schedule; see [PullPolicyOf].
+	Followed []string `json:"followed,omitempty"`
 }
 
 // PinsOf returns the pins of a pod. A cluster pod has none, because its annotations are not the node's.
@@ -40,7 +43,7 @@ func PinsOf(p *corev1.Pod) Pins {
 // WithPins returns a shallow copy of a pod with the given pins, or p itself if it has them.
 func WithPins(p *corev1.Pod, pins Pins) *corev1.Pod {
 	var text []byte
-	if len(pins.Containers) > 0 || pins.Mounted != "" || len(pins.Outdated) > 0 || pins.Unproven {
+	if len(pins.Containers) > 0 || pins.Mounted != "" || len(pins.Outdated) > 0 || pins.Unproven || len(pins.Followed) > 0 {
 		text, _ = json.Marshal(pins) // strings always encode
 	}
 	if p.Annotations[PinsAnnotation] == string(text) {
@@ -61,6 +64,16 @@ func WithoutPins(p *corev1.Pod) *corev1.Pod { return WithPins(p, Pins{}) }
 
 // PinOf returns the inputs that a container must start from. They are zero if it follows today's tags and ConfigMaps.
 func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers[container] }
+
+// PullPolicyOf returns the pull policy for the next start of a container. Only a scheduled check asks the registry for a
+// followed tag, so a restart neither deploys a build nor needs the registry.
+func PullPolicyOf(p *corev1.Pod, c *corev1.Container) corev1.PullPolicy {
+	tag, _, _ := strings.Cut(c.Image, "@")
+	if c.ImagePullPolicy == corev1.PullAlways && slices.Contains(PinsOf(p).Followed, tag) {
+		return corev1.PullIfNotPresent
+	}
+	return c.ImagePullPolicy
+}
 
 // IsOutdated reports whether a CRI container is listed in [Pins.Outdated].
 func IsOutdated(p *corev1.Pod, containerID string) bool {

@@ -36,6 +36,27 @@ type Follower struct {
 // request, so that removing it changes no pod.
 func followsTags(o objects.Object) bool { return o.GetAnnotations()[apps.FollowTagsAnnotation] != "" }
 
+// followedTags returns [pod.Pins.Followed]. A tag counts once it has had a good build, so a first start pulls as the pod asks.
+func (s *sidecars) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
+	add := func(h revision.History) {
+		for _, c := range h.LastGood().Containers {
+			followed = append(followed, tags.TagOf(c.Image))
+		}
+	}
+	if owner, _ := apps.OwnerOf(desired); pod.FromWorkload(desired) && s.workloads.states[owner].FollowsTags {
+		add(*s.workloads.history(owner))
+	}
+	for name := range injections {
+		if latest, _ := s.histories[name].Latest(); latest.Set != nil && followsTags(latest.Set) {
+			for _, group := range latest.Groups {
+				add(group)
+			}
+		}
+	}
+	slices.Sort(followed)
+	return slices.Compact(followed)
+}
+
 // Followers returns the objects whose tags must be checked.
 func (m *Manager) Followers() (out []Follower) {
 	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]pod.PrePullOptions) {

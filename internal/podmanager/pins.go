@@ -39,6 +39,7 @@ func (s *sidecars) pinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins p
 		pins.Outdated = slices.Concat(pins.Outdated, ofSet.Outdated)
 		pins.Unproven = pins.Unproven || ofSet.Unproven
 	}
+	pins.Followed = s.followedTags(desired, injections)
 	return pins
 }
 

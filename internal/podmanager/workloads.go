@@ -261,7 +261,8 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	in.Hooks = w.hooksOf(p)
 	p.hooks = in.Hooks
 	decision := workload.Decide(in)
-	if history := decision.State.Rollout.History; !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused {
+	history := decision.State.Rollout.History
+	if !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused || decision.State.FollowsTags != in.State.FollowsTags {
 		maps.Copy(w.pods.toPin, w.pods.byOwner[p.key])
 		maps.Copy(w.pods.toRollOut, w.pods.byOwner[p.key])
 		w.pods.changedOwners.Insert(p.key) // a pod's failure depends on whether it can go back

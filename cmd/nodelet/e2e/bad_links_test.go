@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -59,6 +61,18 @@ func TestRealOutagesUseLocalImage(t *testing.T) {
 }
 
 // TestRealCutDownloadResumes: a layer of 50 MB arrives over a link that breaks every 10 MB, with a restart of the agent.
+func TestRealStalledDownloadUsesLocalImage(t *testing.T) {
+	forEachRegistryNode(t, func(t *testing.T, n *node, _ *testenv.Containerd, r *testenv.DebianRegistry) {
+		t.Helper()
+		image := r.Push("app:1", busybox(t, "1"))
+		n.images("pull", image)
+		r.Push("app:1", largeImage(t, "2", 5e6))
+		r.StallAt.Store(r.Sent.Load() + 1e6)
+		n.apply("app", podWithImage("app", image, "Always"))
+		require.True(t, testenv.Poll(2*pullprogress.StallAfter, time.Second, func() bool { return isReady(new(n.pods()["app"])) }))
+	})
+}
+
 func TestRealCutDownloadResumes(t *testing.T) {
 	forEachRegistryNode(t, func(t *testing.T, n *node, c *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()

@@ -24,8 +24,10 @@ type State struct {
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
-	// Followed has the builds that replace the tags of the template.
-	Followed tags.State `json:"followed,omitzero"`
+	// Followed has the builds that replace the tags of the template. FollowsTags is stored, because pods start before their
+	// source has been read.
+	Followed    tags.State `json:"followed,omitzero"`
+	FollowsTags bool       `json:"followsTags,omitempty"`
 	// Released lists the last versions that no Helm hook has held back, newest last. JobTemplate is the newest of a CronJob.
 	Released    []string                 `json:"released,omitempty"`
 	JobTemplate *batchv1.JobTemplateSpec `json:"jobTemplate,omitempty"`

@@ -30,6 +30,8 @@ type DebianRegistry struct {
 	BytesPerSecond atomic.Int64
 	// CutEvery, if set, breaks the link for a second whenever that many bytes have been sent.
 	CutEvery atomic.Int64
+	// StallAt, if positive, is the value of Sent from which responses hang.
+	StallAt atomic.Int64
 
 	tb        testing.TB
 	direct    *httputil.ReverseProxy
@@ -93,18 +95,23 @@ func (r *DebianRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case fault != nil && *fault != nil:
 		(*fault)(w, req)
 	default:
-		r.direct.ServeHTTP(badLink{w, r}, req)
+		r.direct.ServeHTTP(badLink{w, r, req.Context().Done()}, req)
 	}
 }
 
 type badLink struct {
 	http.ResponseWriter
 
-	r *DebianRegistry
+	r         *DebianRegistry
+	abandoned <-chan struct{}
 }
 
 // Write implements [io.Writer].
 func (l badLink) Write(body []byte) (int, error) {
+	if limit := l.r.StallAt.Load(); limit > 0 && l.r.Sent.Load() >= limit {
+		<-l.abandoned
+		return 0, io.ErrClosedPipe
+	}
 	size := int64(len(body))
 	if speed := l.r.BytesPerSecond.Load(); speed > 0 {
 		time.Sleep(time.Duration(size) * time.Second / time.Duration(speed))
