@@ -257,8 +257,10 @@ func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, ch
 		s.println("Setup cannot fix this:\n")
 		return errors.Join(printCheck(s.cmd.OutOrStdout(), failed, false), fmt.Errorf("%s failed", printable.Count(len(failed), "check")))
 	}
-	if warnings := countStatus(results, preflight.Warn); warnings > 0 {
-		s.println(printable.Count(warnings, "warning") + ": see nodelet check")
+	for _, r := range results {
+		if r.Status == preflight.Warn {
+			s.println("warning: " + r.Name + ": " + r.Message + "\n    fix: " + cmp.Or(r.Fix, "see nodelet check"))
+		}
 	}
 	if !changed {
 		s.println("Nothing to do: this machine is ready.")

@@ -58,7 +58,7 @@ func testOCIRuntime(t *testing.T, n ociRuntimeNode) {
 	require.NotContains(t, config(), "nodelet-trial")
 	require.Len(t, strings.Fields(ctr(t, n.containerd, "containers", "ls", "-q")), 2, "no trial sandbox remains")
 	require.Contains(t, n.setup(0, "--oci-runtime", other), "Nothing to do")
-	require.NotContains(t, n.setup(0, "--dry-run"), "BinaryName")
+	require.NotRegexp(t, `(?m)^ *[-+].*BinaryName`, n.setup(0, "--dry-run"))
 	during := n.runImage("during", "1")
 	n.requireSurvived(&before)
 	require.False(t, usesOther("before"))
