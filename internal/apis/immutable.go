@@ -9,13 +9,15 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
 	"k8s.io/utils/ptr"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // ValidateUpdate returns the forbidden changes between two defaulted versions of an object: those of an immutable
-// ConfigMap or Secret, and those that would separate the pods of a StatefulSet from their data.
+// ConfigMap or Secret, those of [kruise.ValidateUpdate], and those that would separate the pods of a StatefulSet from their data.
 func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	var errs field.ErrorList
 	requireUnchanged := func(name string, a, b any) {
@@ -40,6 +42,10 @@ func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 		if b, ok := after.(*appsv1.StatefulSet); ok {
 			errs = validateClaimTemplateUpdate(a, b)
 		}
+	case *kruise.SidecarSet:
+		if b, ok := after.(*kruise.SidecarSet); ok {
+			errs = kruise.ValidateUpdate(a, b)
+		}
 	}
 	return errs
 }
@@ -51,7 +57,7 @@ func HasImmutableFields(o runtime.Object) bool {
 		return isSet(o.Immutable)
 	case *corev1.Secret:
 		return isSet(o.Immutable)
-	case *appsv1.StatefulSet:
+	case *appsv1.StatefulSet, *kruise.SidecarSet:
 		return true
 	}
 	return false

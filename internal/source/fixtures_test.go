@@ -55,6 +55,9 @@ func storeAfterRestart(t *testing.T, s objects.Set) *lastGoodStore {
 	for _, o := range s.Workloads {
 		add(o)
 	}
+	for _, o := range s.SidecarSets {
+		add(o)
+	}
 	for _, o := range s.Objects {
 		add(o)
 	}

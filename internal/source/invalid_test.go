@@ -113,9 +113,12 @@ func TestRemovalIsNotHeldByGarbageOfAnotherDelivery(t *testing.T) {
 
 func TestForbiddenUpdateHoldsBackItsFile(t *testing.T) {
 	const immutable = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\nimmutable: true\ndata: {k: VALUE}\n"
+	const cold = "---\n{apiVersion: apps.kruise.io/v1alpha1, kind: SidecarSet, metadata: {name: s},\n" +
+		" spec: {selector: {matchLabels: {app: web}}, containers: [{name: s, image: a}]}}\n"
 	for name, versions := range map[string][2]string{
 		"ConfigMap":      {immutable, strings.Replace(immutable, "VALUE", "other", 1)},
 		"claim template": {statefulSet("db", "", "data"), statefulSet("db", "", "pgdata")},
+		"upgrade type":   {cold, strings.Replace(cold, "image: a", "image: a, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}", 1)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newLastGoodStore(objects.FileSource, nil)

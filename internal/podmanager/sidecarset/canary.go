@@ -9,45 +9,37 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// baseOf returns the name of a canary's base set, or "" if set is not a canary.
-func baseOf(set *kruise.SidecarSet) string {
-	if set.Annotations[kruise.CanaryAnnotation] != "true" {
-		return ""
-	}
-	return set.Annotations[kruise.BaseAnnotation]
-}
-
 // PreferCanaries filters the sets that match one pod: it drops each base whose canary matches too.
 func PreferCanaries(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
 	return slices.DeleteFunc(slices.Clone(matching), func(set *kruise.SidecarSet) bool {
-		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return baseOf(o) == set.Name })
+		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return kruise.BaseOf(o) == set.Name })
 	})
 }
 
 // ReplacedByCanary reports whether a pod gets a canary of the set in place of the set itself.
 func ReplacedByCanary(set *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	return slices.ContainsFunc(active, func(o *kruise.SidecarSet) bool {
-		return baseOf(o) == set.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
+		return kruise.BaseOf(o) == set.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
 	})
 }
 
 // validateCanary checks the canary and base relationships between a set and the others. A canary can still be edited
 // after its base was deleted.
 func validateCanary(set, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
-	base := baseOf(set)
+	base := kruise.BaseOf(set)
 	if base == "" {
 		return nil
 	}
 	path := field.NewPath("metadata", "annotations").Key(kruise.BaseAnnotation)
 	var all field.ErrorList
 	switch other := others[base]; {
-	case other == nil && (before == nil || baseOf(before) != base):
+	case other == nil && (before == nil || kruise.BaseOf(before) != base):
 		all = append(all, field.Invalid(path, base, "SidecarSet not found; apply the base set first"))
-	case other != nil && baseOf(other) != "":
+	case other != nil && kruise.BaseOf(other) != "":
 		all = append(all, field.Invalid(path, base, "the base SidecarSet must not be a canary itself"))
 	}
 	for _, name := range sortedNames(others) {
-		if baseOf(others[name]) == set.Name {
+		if kruise.BaseOf(others[name]) == set.Name {
 			all = append(all, field.Forbidden(path, "SidecarSet "+name+" uses this set as its base, and a base must not be a canary"))
 		}
 	}

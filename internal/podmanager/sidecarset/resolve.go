@@ -98,7 +98,7 @@ func (r *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	rejection := Rejection{Set: next, Kept: before != nil}
 	if before != nil {
 		r.active[name] = before
-		if rejection.Errors = ValidateEdit(before, next); len(rejection.Errors) > 0 {
+		if rejection.Errors = kruise.ValidateUpdate(before, next); len(rejection.Errors) > 0 {
 			rejection.Reason = RejectedEdit
 		}
 	}

@@ -162,7 +162,7 @@ func TestResolveProperties(t *testing.T) {
 				if !slices.Contains(desired, s) {
 					require.Same(rt, was[s.Name], s)
 				} else if was[s.Name] != nil {
-					require.Empty(rt, sidecarset.ValidateEdit(was[s.Name], s))
+					require.Empty(rt, kruise.ValidateUpdate(was[s.Name], s))
 				}
 			}
 			for _, r := range refused {

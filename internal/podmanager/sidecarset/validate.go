@@ -12,34 +12,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// ValidateEdit validates an update of a set: a container's upgrade type and a canary's base are immutable. Unlike in
-// OpenKruise, containers can be added.
-func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
-	var all field.ErrorList
-	if base := baseOf(before); base != "" && baseOf(after) != base {
-		all = append(all, field.Forbidden(field.NewPath("metadata", "annotations").Key(kruise.BaseAnnotation),
-			fmt.Sprintf("the base of a canary is immutable, and must remain %s", base)))
-	}
-	for i := range after.Spec.Containers {
-		c := &after.Spec.Containers[i]
-		path := field.NewPath("spec", "containers").Index(i)
-		at := slices.IndexFunc(before.Spec.Containers, func(o kruise.Container) bool { return o.Name == c.Name })
-		if at < 0 {
-			continue
-		}
-		if was := before.Spec.Containers[at].UpgradeStrategy.UpgradeType; was != c.UpgradeStrategy.UpgradeType {
-			all = append(all, field.Forbidden(path.Child("upgradeStrategy", "upgradeType"),
-				fmt.Sprintf("field is immutable, and must remain %s", was)))
-		}
-	}
-	return all
-}
-
 // Conflicts checks a set against another one that may select the same pods. They must not share a container name,
 // define a volume differently, or patch an annotation in an order-dependent way. A canary and its base never conflict,
 // because no pod gets both.
 func Conflicts(set, other *kruise.SidecarSet) field.ErrorList {
-	canaryAndBase := baseOf(set) == other.Name || baseOf(other) == set.Name
+	canaryAndBase := kruise.BaseOf(set) == other.Name || kruise.BaseOf(other) == set.Name
 	if set.Name == other.Name || canaryAndBase || !Overlap(set, other) {
 		return nil
 	}

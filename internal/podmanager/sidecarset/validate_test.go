@@ -30,10 +30,10 @@ func errorLines(list field.ErrorList) string {
 
 func TestEdit(t *testing.T) {
 	before := defaulted(t, "mesh", webSelector+"containers: [{name: a, image: x}, {name: b, image: x}]")
-	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
-	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")))
+	require.Empty(t, kruise.ValidateUpdate(before, defaulted(t, "mesh", webSelector+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
+	require.Empty(t, kruise.ValidateUpdate(before, defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")))
 	require.Equal(t, "spec.containers[0].upgradeStrategy.upgradeType: Forbidden: field is immutable, and must remain ColdUpgrade",
-		errorLines(sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
+		errorLines(kruise.ValidateUpdate(before, defaulted(t, "mesh", webSelector+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
 }
 
 func TestConflicts(t *testing.T) {
