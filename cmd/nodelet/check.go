@@ -109,7 +109,7 @@ func printCheck(w io.Writer, results []preflight.Result, color bool) error {
 	}
 	fmt.Fprintf(&b, "\n%s: %d ok, %d warn, %d fail\n", printable.Count(len(results), "check"),
 		countStatus(results, preflight.OK), countStatus(results, preflight.Warn), countStatus(results, preflight.Fail))
-	if slices.ContainsFunc(results, func(r preflight.Result) bool { return r.Changes != nil }) {
+	if slices.ContainsFunc(results, func(r preflight.Result) bool { return r.Changes != nil && r.Status != preflight.OK }) {
 		b.WriteString("nodelet setup can fix this, and shows each change first\n")
 	}
 	_, err := io.WriteString(w, b.String())

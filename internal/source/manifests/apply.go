@@ -261,7 +261,8 @@ func (a *applier) compare(plan *Plan) error {
 				before, after := installed[i].reconciled[ref], in.reconciled[ref]
 				unchanged := installed[i].byRef[ref].Equal(in.byRef[ref])
 				if before != nil && after != nil && !unchanged {
-					if errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after)); len(errs) > 0 {
+					errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after))
+					if len(errs) > 0 && ref.kind != apis.KindSidecarSet { // admission reports all faults of the sets together
 						return fmt.Errorf("%s: cannot change %s: %w", in.name, ref, errs.ToAggregate())
 					}
 					unchanged = equalIgnoringOrigin(before, after)
