@@ -9,11 +9,10 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-
 	"k8s.io/utils/ptr"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // ValidateUpdate returns the forbidden changes between two defaulted versions of an object: those of an immutable
