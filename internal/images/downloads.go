@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // unneededDownloadAge is how long a partial download stays although nothing needs its image, as for nodelet images pull.
@@ -82,7 +82,7 @@ func (d *Downloads) drop(ctx context.Context, all bool, needed []string) error {
 
 func isExpiredDownload(image string, age time.Duration, needed []string) bool {
 	isNeeded := slices.ContainsFunc(needed, func(name string) bool {
-		tag, _, _ := strings.Cut(name, "@") // a followed tag is needed with the digest of its present build
+		tag := pod.TagOf(name) // a followed tag is needed with the digest of its present build
 		return name == image || tag == image || tag+":latest" == image
 	})
 	return !isNeeded && age > unneededDownloadAge

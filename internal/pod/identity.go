@@ -128,5 +128,5 @@ func (i Instance) UID() types.UID { return i.Pod.UID }
 // Source returns the name of the source that delivered the pod.
 func Source(p *corev1.Pod) string { return p.Annotations[SourceAnnotation] }
 
-// Origin returns the file path or URL that the pod came from.
-func Origin(p *corev1.Pod) string { return p.Annotations[OriginAnnotation] }
+// Origin returns the file path or URL that an object came from.
+func Origin(o metav1.Object) string { return o.GetAnnotations()[OriginAnnotation] }

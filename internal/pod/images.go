@@ -1,6 +1,10 @@
 package pod
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+)
 
 // PrePullOptions describes how to pre-pull an image before a pod is updated.
 type PrePullOptions struct {
@@ -40,6 +44,12 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 		}
 	}
 	return out
+}
+
+// TagOf returns an image name without its digest. For a build of a followed tag, that is the name in the manifest.
+func TagOf(image string) string {
+	tag, _, _ := strings.Cut(image, "@")
+	return tag
 }
 
 // PullSecrets returns the keys of a pod's imagePullSecrets.

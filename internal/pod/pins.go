@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -68,8 +67,7 @@ func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers
 // PullPolicyOf returns the pull policy for the next start of a container. Only a scheduled check asks the registry for a
 // followed tag, so a restart neither deploys a build nor needs the registry.
 func PullPolicyOf(p *corev1.Pod, c *corev1.Container) corev1.PullPolicy {
-	tag, _, _ := strings.Cut(c.Image, "@")
-	if c.ImagePullPolicy == corev1.PullAlways && slices.Contains(PinsOf(p).Followed, tag) {
+	if c.ImagePullPolicy == corev1.PullAlways && slices.Contains(PinsOf(p).Followed, TagOf(c.Image)) {
 		return corev1.PullIfNotPresent
 	}
 	return c.ImagePullPolicy

@@ -32,22 +32,18 @@ type Follower struct {
 	Good   map[string]tags.Build
 }
 
-// followsTags reports whether an object has the annotation. Without it, the builds that were found stay until a restart
-// request, so that removing it changes no pod.
-func followsTags(o objects.Object) bool { return o.GetAnnotations()[apps.FollowTagsAnnotation] != "" }
-
 // followedTags returns [pod.Pins.Followed]. A tag counts once it has had a good build, so a first start pulls as the pod asks.
 func (s *sidecars) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
 	add := func(h revision.History) {
 		for _, c := range h.LastGood().Containers {
-			followed = append(followed, tags.TagOf(c.Image))
+			followed = append(followed, pod.TagOf(c.Image))
 		}
 	}
 	if owner, _ := apps.OwnerOf(desired); pod.FromWorkload(desired) && s.workloads.states[owner].FollowsTags {
 		add(*s.workloads.history(owner))
 	}
 	for name := range injections {
-		if latest, _ := s.histories[name].Latest(); latest.Set != nil && followsTags(latest.Set) {
+		if latest, _ := s.histories[name].Latest(); latest.Set != nil && apps.FollowsTags(latest.Set) {
 			for _, group := range latest.Groups {
 				add(group)
 			}
@@ -78,7 +74,7 @@ func (m *Manager) Followers() (out []Follower) {
 		out = append(out, f)
 	}
 	for _, p := range m.workloads.order {
-		if followsTags(p.object) && p.key.Kind != "Job" {
+		if apps.FollowsTags(p.object) && p.key.Kind != "Job" {
 			template := p.templatePod()
 			images := pod.NeededImages(template)
 			for image, need := range images {
@@ -88,7 +84,7 @@ func (m *Manager) Followers() (out []Follower) {
 		}
 	}
 	for _, set := range m.sidecars.active {
-		if followsTags(set) {
+		if apps.FollowsTags(set) {
 			declared, images := sidecarset.WithFollowed(set, tags.State{}), map[string]pod.PrePullOptions{}
 			m.sidecars.addPrePulls(images, declared)
 			spec := &corev1.PodSpec{} // without the empty images of hot upgrades
@@ -114,7 +110,7 @@ func (m *Manager) visitContainers(key apps.Key, visit func(tag string, c pod.Con
 	for _, instance := range instances {
 		for spec := range pod.Containers(&instance.pod.Spec) {
 			if c, exists := instance.report.Observed.Latest(spec.Name); exists && pod.Injected(spec) == isSet {
-				visit(tags.TagOf(c.Image), c)
+				visit(pod.TagOf(c.Image), c)
 			}
 		}
 	}
@@ -133,12 +129,12 @@ func (e TagsChecked) apply(m *Manager) {
 		return
 	}
 	switch set, p := m.sidecars.find(e.Key.Name), m.workloads.plans[e.Key]; {
-	case e.Key.Kind == kruise.Kind && set != nil && followsTags(set):
+	case e.Key.Kind == kruise.Kind && set != nil && apps.FollowsTags(set):
 		for _, tag := range updated {
 			m.emit(sidecarSetEvent(set.Name, corev1.EventTypeNormal, reasonTagMoved, e.describe(tag)))
 		}
 		m.sidecars.revise(inheritGeneration(sidecarset.WithFollowed(set, next), set), m.now)
-	case p != nil && followsTags(p.object) && e.Key.Kind != "CronJob": // its next run gets the tag that the check has pulled
+	case p != nil && apps.FollowsTags(p.object) && e.Key.Kind != "CronJob": // its next run gets the tag that the check has pulled
 		for _, tag := range updated {
 			m.emit(RecordEvent{Object: workloadReference(p.object), Type: corev1.EventTypeNormal, Reason: reasonTagMoved, Message: e.describe(tag)})
 		}
@@ -168,7 +164,7 @@ func (m *Manager) followedBuilds(key apps.Key) (tags.State, tags.Known) {
 		h := &histories[i]
 		containers := h.LastGood().Containers
 		for _, name := range slices.Sorted(maps.Keys(containers)) {
-			known.Good[tags.TagOf(containers[name].Image)] = tags.Build{ID: containers[name].ImageID, Name: containers[name].Image}
+			known.Good[pod.TagOf(containers[name].Image)] = tags.Build{ID: containers[name].ImageID, Name: containers[name].Image}
 		}
 		if h.Published() != nil {
 			known.HasFailed, known.FailedID = true, h.Failure.ImageID

@@ -108,7 +108,7 @@ func (c *referenceCollector) addHeld(problems []objects.Problem) {
 		}
 	}
 	for owner, o := range c.declared {
-		if origins[o.GetAnnotations()[pod.OriginAnnotation]] {
+		if origins[pod.Origin(o)] {
 			c.held[owner] = true
 		}
 	}

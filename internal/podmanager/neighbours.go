@@ -60,8 +60,8 @@ func (n neighbours) sharesOnlySchedule(e *entry, release pod.Timestamp) bool {
 		own = set
 	}
 	other := n.plans[e.owner()]
-	return release.BootID == n.now.BootID && own != nil && other != nil && followsTags(own) && followsTags(other.object) &&
-		own.GetAnnotations()[pod.OriginAnnotation] != other.origin()
+	return release.BootID == n.now.BootID && own != nil && other != nil && apps.FollowsTags(own) && apps.FollowsTags(other.object) &&
+		pod.Origin(own) != other.origin()
 }
 
 func (n neighbours) isRecent(release, at pod.Timestamp) bool {

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -107,7 +108,7 @@ func (s *sidecars) restart(name, token string, now pod.Timestamp) {
 	if set == nil {
 		return
 	}
-	if !followsTags(set) {
+	if !apps.FollowsTags(set) {
 		set = sidecarset.WithFollowed(set, tags.State{})
 	}
 	s.revise(sidecarset.WithRestartToken(set, token), now)

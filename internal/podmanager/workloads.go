@@ -314,7 +314,7 @@ func (w *workloads) forgetRollout(p *corev1.Pod) {
 func (w *workloads) restart(key apps.Key, token string) {
 	w.editState(key, func(state *workload.State) {
 		state.Restart = token
-		if p := w.plans[key]; p != nil && !followsTags(p.object) {
+		if p := w.plans[key]; p != nil && !apps.FollowsTags(p.object) {
 			state.Followed = tags.State{}
 		}
 	})

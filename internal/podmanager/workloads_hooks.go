@@ -27,7 +27,7 @@ type hookJob struct {
 	job  *batchv1.Job
 }
 
-func (p *workloadPlan) origin() string { return p.object.GetAnnotations()[pod.OriginAnnotation] }
+func (p *workloadPlan) origin() string { return pod.Origin(p.object) }
 
 func (p *workloadPlan) asHook() (hook hookJob, isHook bool) {
 	if job, isJob := p.object.(*batchv1.Job); isJob {

@@ -83,7 +83,7 @@ func (r compatChecker) update(removed, added []objects.Object) {
 		delete(r.differences, o)
 		if difference := r.difference(o); difference != "" {
 			kind, _, _ := strings.Cut(apis.KindOf(o), ".")
-			origin, i := o.GetAnnotations()[pod.OriginAnnotation], id{kind: kind, key: pod.KeyOf(o)}
+			origin, i := pod.Origin(o), id{kind: kind, key: pod.KeyOf(o)}
 			r.differences[o] = objects.Problem{
 				Origin: origin, Reason: apis.ReasonNeedsCluster, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
 			}

@@ -116,7 +116,7 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
 	m := p.historyOf(o.GetUID())
 	if m.created.IsZero() {
-		m.created = earliest(latest, p.ManifestChangeTime(o.GetAnnotations()[pod.OriginAnnotation]))
+		m.created = earliest(latest, p.ManifestChangeTime(pod.Origin(o)))
 	}
 	o.SetCreationTimestamp(metav1.NewTime(m.created))
 }

@@ -45,7 +45,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 		}
 	}
 	for _, w := range snapshot.Workloads {
-		add(w.Key.Kind, w.Key.NamespacedName, w.Object.GetAnnotations()[pod.OriginAnnotation], workloadRollout(w, pods))
+		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods))
 	}
 	for _, s := range snapshot.SidecarSets {
 		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, s.Set.Annotations[pod.OriginAnnotation], sidecarSetRollout(s, pods))

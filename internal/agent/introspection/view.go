@@ -115,7 +115,7 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 	for _, w := range snapshot.Workloads {
 		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
 			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status,
-			Source: w.Source, Origin: w.Object.GetAnnotations()[pod.OriginAnnotation],
+			Source: w.Source, Origin: pod.Origin(w.Object),
 		})
 	}
 	out.FailedSidecarSets = failedSidecarSets(snapshot)

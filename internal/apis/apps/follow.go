@@ -6,11 +6,16 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // FollowTagsAnnotation on a workload or a SidecarSet is a cron schedule. At those times, a new build of one of its image tags
 // becomes a new revision.
 const FollowTagsAnnotation = "nodelet.dev/follow-tags"
+
+// FollowsTags reports whether an object has the annotation. Without it, the builds that were found stay until a restart
+// request, so that removing it changes no pod.
+func FollowsTags(o metav1.Object) bool { return o.GetAnnotations()[FollowTagsAnnotation] != "" }
 
 // ParseFollowSchedule parses a value of [FollowTagsAnnotation]. The time zone is the host's, unless CRON_TZ=ZONE comes first.
 func ParseFollowSchedule(text string) (cron.Schedule, error) {

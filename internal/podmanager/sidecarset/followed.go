@@ -6,6 +6,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
@@ -31,7 +32,7 @@ func WithFollowed(set *kruise.SidecarSet, state tags.State) *kruise.SidecarSet {
 	for _, list := range [][]kruise.Container{out.Spec.InitContainers, out.Spec.Containers} {
 		for i := range list {
 			image := list[i].Image
-			if tag := tags.TagOf(image); before.NameOf(tag) == image {
+			if tag := pod.TagOf(image); before.NameOf(tag) == image {
 				image = tag
 			}
 			images, list[i].Image = append(images, image), state.NameOf(image)

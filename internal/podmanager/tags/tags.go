@@ -44,12 +44,6 @@ type Known struct {
 // CanMove reports whether an image name is a tag without a digest.
 func CanMove(image string) bool { return !strings.Contains(image, "@") }
 
-// TagOf returns the name in the manifest for one that [State.NameOf] has returned.
-func TagOf(image string) string {
-	tag, _, _ := strings.Cut(image, "@")
-	return tag
-}
-
 // NameOf returns the name to declare for an image of the manifest.
 func (s State) NameOf(image string) string {
 	if build, moved := s.Builds[image]; moved {

@@ -67,7 +67,7 @@ func decideReplicas(in Input) Decision {
 
 func newReconciler(in *Input, out *Decision) *reconciler {
 	r := &reconciler{strategy: strategyOf(in.Workload, in.Node), in: in, out: out, rollout: &out.State.Rollout}
-	out.State.FollowsTags = in.Workload.GetAnnotations()[apps.FollowTagsAnnotation] != ""
+	out.State.FollowsTags = apps.FollowsTags(in.Workload)
 	r.declared = in.declaredRevision(out.State.withFollowedBuilds(r.spec))
 	for i := range r.replicas {
 		ordinal := r.firstOrdinal + i

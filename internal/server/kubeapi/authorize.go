@@ -144,7 +144,7 @@ func adviceFor(q request, o objects.Object) string {
 		flag = " -n " + q.namespace
 	}
 	name := strings.ToLower(q.kind.name) + "/" + q.name
-	origin, owner := o.GetAnnotations()[pod.OriginAnnotation], strings.ToLower(o.GetAnnotations()[apps.Annotation])
+	origin, owner := pod.Origin(o), strings.ToLower(o.GetAnnotations()[apps.Annotation])
 	from := name + " comes from " + origin
 	if owner != "" {
 		from = name + " belongs to " + owner + ", which comes from " + origin

@@ -25,8 +25,6 @@ func idOf(o objects.Object) objectID {
 	return objectID{apis.KindOf(o), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}}
 }
 
-func originOf(o objects.Object) string { return o.GetAnnotations()[pod.OriginAnnotation] }
-
 // Contents returns all objects of a set, except its SidecarSets.
 func Contents(s *objects.Set) []objects.Object {
 	return objects.Append(objects.Append(slices.Clip(s.Objects), s.Pods...), s.Workloads...)
@@ -46,7 +44,7 @@ func HookOrigins(s *objects.Set) (origins []string) {
 	for _, o := range s.Workloads {
 		if job, isJob := o.(*batchv1.Job); isJob {
 			if _, isHook := apis.PreHookOf(job.Annotations); isHook {
-				origins = append(origins, originOf(job))
+				origins = append(origins, pod.Origin(job))
 			}
 		}
 	}
@@ -63,15 +61,15 @@ func Defer(next objects.Set, before []objects.Object, origins []string) (_ objec
 	}
 	successor := map[string]string{} // of each origin before, because the release may rename its file
 	for _, old := range before {
-		if o := declared[idOf(old)]; o != nil && slices.Contains(origins, originOf(o)) && !isShared(o) {
-			successor[originOf(old)] = originOf(o)
+		if o := declared[idOf(old)]; o != nil && slices.Contains(origins, pod.Origin(o)) && !isShared(o) {
+			successor[pod.Origin(old)] = pod.Origin(o)
 		}
 	}
 	for _, origin := range origins {
 		successor[origin] = origin
 	}
 	for _, old := range before {
-		o, origin := declared[idOf(old)], successor[originOf(old)]
+		o, origin := declared[idOf(old)], successor[pod.Origin(old)]
 		if origin == "" || o == old || !staysUntilHooks(old, o == nil) {
 			continue
 		}
