@@ -9,8 +9,9 @@ import (
 
 // Inputs is what a container starts from besides its spec. An empty field is unknown or does not apply.
 type Inputs struct {
-	// ImageID is the image that the spec's name resolved to.
-	ImageID string `json:"imageID,omitempty"`
+	// ImageID is the image that the spec's name resolved to. ImageDigest gets it from the registry again, should it be removed.
+	ImageID     string `json:"imageID,omitempty"`
+	ImageDigest string `json:"imageDigest,omitempty"`
 	// ConfigMaps has the version of each ConfigMap that the container reads.
 	ConfigMaps ConfigVersions `json:"configMaps,omitempty"`
 	// ValuesHash covers only the keys that it reads from them, and SecretsHash those that it reads from Secrets.
@@ -64,8 +65,11 @@ func (in Inputs) ChangedConfigMaps(other Inputs) (names []string) {
 
 // Or returns the restorable inputs, with the unknown ones taken from fallback.
 func (in Inputs) Or(fallback Inputs) Inputs {
+	if in.ImageID == "" {
+		in.ImageID, in.ImageDigest = fallback.ImageID, fallback.ImageDigest
+	}
 	return Inputs{
-		ImageID:    cmp.Or(in.ImageID, fallback.ImageID),
+		ImageID: in.ImageID, ImageDigest: in.ImageDigest,
 		ConfigMaps: in.ConfigMaps.Or(fallback.ConfigMaps),
 		ValuesHash: cmp.Or(in.ValuesHash, fallback.ValuesHash),
 	}

@@ -59,7 +59,7 @@ func WithPins(p *corev1.Pod, pins Pins) *corev1.Pod {
 }
 
 // WithoutPins returns the pod as it would start from today's tags and ConfigMaps.
-func WithoutPins(p *corev1.Pod) *corev1.Pod { return WithPins(p, Pins{}) }
+func WithoutPins(p *corev1.Pod) *corev1.Pod { return WithPins(p, Pins{Followed: PinsOf(p).Followed}) }
 
 // PinOf returns the inputs that a container must start from. They are zero if it follows today's tags and ConfigMaps.
 func PinOf(p *corev1.Pod, container string) Inputs { return PinsOf(p).Containers[container] }

@@ -2,9 +2,7 @@ package podmanager
 
 import (
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -151,30 +149,11 @@ func (e TagsChecked) describe(tag string) string {
 
 // followedBuilds returns the state of a workload or a SidecarSet, and the builds of its histories and its pods.
 func (m *Manager) followedBuilds(key apps.Key) (tags.State, tags.Known) {
-	state, histories := m.workloads.states[key].Followed, []revision.History{*m.workloads.history(key)}
+	state, known := m.workloads.states[key].Followed, tags.KnownOf(*m.workloads.history(key))
 	if key.Kind == kruise.Kind {
 		latest, _ := m.sidecars.histories[key.Name].Latest()
-		state = sidecarset.FollowedOf(latest.Set)
-		for _, group := range slices.Sorted(maps.Keys(latest.Groups)) {
-			histories = append(histories, latest.Groups[group])
-		}
+		state, known = sidecarset.FollowedOf(latest.Set), latest.Groups.KnownBuilds()
 	}
-	known := tags.Known{Good: map[string]tags.Build{}, Running: map[string][]string{}, Digests: map[string]string{}}
-	for i := range histories {
-		h := &histories[i]
-		containers := h.LastGood().Containers
-		for _, name := range slices.Sorted(maps.Keys(containers)) {
-			known.Good[pod.TagOf(containers[name].Image)] = tags.Build{ID: containers[name].ImageID, Name: containers[name].Image}
-		}
-		if h.Published() != nil {
-			known.HasFailed, known.FailedID = true, h.Failure.ImageID
-		}
-	}
-	m.visitContainers(key, func(tag string, c pod.Container) {
-		known.Running[tag] = append(known.Running[tag], c.Inputs.ImageID)
-		if _, digest, named := strings.Cut(c.ImageID, "@"); named {
-			known.Digests[c.Inputs.ImageID] = digest
-		}
-	})
+	m.visitContainers(key, func(tag string, c pod.Container) { known.Running[tag] = append(known.Running[tag], c.Inputs.ImageID) })
 	return state, known
 }

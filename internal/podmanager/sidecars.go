@@ -15,7 +15,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
-	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 // sidecars holds the SidecarSets and their revisions, injects them into pods and plans their rollouts. In this
@@ -87,7 +86,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	revised := map[string]sidecarset.History{}
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		accepted[i] = inheritGeneration(sidecarset.WithFollowed(set, sidecarset.FollowedOf(before.Set)), before.Set)
+		accepted[i] = inheritGeneration(sidecarset.WithBuildsOf(set, before), before.Set)
 		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now)
 		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
@@ -108,9 +107,7 @@ func (s *sidecars) restart(name, token string, now pod.Timestamp) {
 	if set == nil {
 		return
 	}
-	if !apps.FollowsTags(set) {
-		set = sidecarset.WithFollowed(set, tags.State{})
-	}
+	set = sidecarset.WithFollowed(set, sidecarset.FollowedOf(set).Restarted(apps.FollowsTags(set)))
 	s.revise(sidecarset.WithRestartToken(set, token), now)
 }
 

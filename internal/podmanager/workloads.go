@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/tags"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -314,9 +313,7 @@ func (w *workloads) forgetRollout(p *corev1.Pod) {
 func (w *workloads) restart(key apps.Key, token string) {
 	w.editState(key, func(state *workload.State) {
 		state.Restart = token
-		if p := w.plans[key]; p != nil && !apps.FollowsTags(p.object) {
-			state.Followed = tags.State{}
-		}
+		state.Followed = state.Followed.Restarted(state.FollowsTags)
 	})
 }
 

@@ -46,7 +46,8 @@ func (r *Report) Describe(name string) revision.Container {
 	if f := record.Failure; r.Current && cannotBeCreated(f) && r.waitsFor(name, f.Reason, f.Message) {
 		out.CreateError = record.Failure.Message
 	}
-	out.Pulling = !out.Started && (r.waitsFor(name, "ContainerCreating", "") || plan.IsPullFailureOf(record.Failure, spec.Image))
+	mayPull := !out.Started || out.RunningSince.IsZero() && pod.PullPolicyOf(r.Pod, spec) == corev1.PullAlways
+	out.Pulling = mayPull && (r.waitsFor(name, "ContainerCreating", "") || plan.IsPullFailureOf(record.Failure, spec.Image))
 	out.Blocked = r.blocked(spec)
 	if !podutil.IsPodReadyConditionTrue(*r.Status) {
 		out.Next = r.NextInputs(spec)
@@ -137,6 +138,7 @@ func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 		return
 	}
 	out.ID, out.Inputs = latest.ID, latest.Inputs
+	_, out.ImageDigest, _ = strings.Cut(latest.ImageID, "@")
 	if latest.State == pod.StateRunning {
 		record := r.Record.Container(spec.Name)
 		out.Started = true

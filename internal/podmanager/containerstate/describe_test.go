@@ -186,3 +186,14 @@ func TestDescribeReload(t *testing.T) {
 		assert.Equal(t, tt.want, r.Describe("main").ReloadFailedAt, name)
 	}
 }
+
+func TestRestartThatWaitsForTheRegistryIsPulling(t *testing.T) {
+	for policy, want := range map[corev1.PullPolicy]bool{corev1.PullAlways: true, corev1.PullIfNotPresent: false} {
+		r := newReport()
+		spec := &r.Pod.Spec.Containers[0]
+		spec.ImagePullPolicy = policy
+		r.Record.Containers = map[string]pod.ContainerRecord{"main": {Exit: &pod.Exit{SandboxID: "live", Hash: pod.ContainerSpecHash(r.Pod, spec)}}}
+		r.Waits = []pod.Wait{{Container: "main", Reason: "ContainerCreating"}}
+		assert.Equal(t, want, r.Describe("main").Pulling, policy)
+	}
+}

@@ -234,6 +234,13 @@ func (h *History) FailedBefore(change pod.Timestamp) bool {
 	return h.Failure != nil && h.Failure.At.Before(change) && h.Since.Add(releaseWindow).Before(change)
 }
 
+// IsEditedBy reports whether a desired revision replaces an earlier one.
+func (h *History) IsEditedBy(desired Desired) bool {
+	before, after := h.Desired.Values, desired.Values
+	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
+	return h.Desired.Template != "" && (h.Desired.Template != desired.Template || !sameValues)
+}
+
 // Declare returns the history with a desired revision. Any edit may be the fix, so it ends a failure.
 func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	out := h.clone()
@@ -243,8 +250,7 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	if h.Desired.Template != "" && (before.ValuesHash != after.ValuesHash || h.Desired.Configuration != desired.Configuration) {
 		out.ConfiguredAt, out.Urgent = now, false
 	}
-	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
-	if h.Desired.Template == desired.Template && sameValues || h.Desired.Template == "" {
+	if !h.IsEditedBy(desired) {
 		return out
 	}
 	if i := h.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.Withheld && h.Since.Age(now) > releaseWindow {
@@ -293,7 +299,7 @@ func (h *History) Inherit(sameNamespace bool) History {
 		for name, start := range containers {
 			start.ConfigHash = ""
 			if !sameNamespace {
-				start.Inputs = pod.Inputs{ImageID: start.ImageID}
+				start.Inputs = pod.Inputs{ImageID: start.ImageID, ImageDigest: start.ImageDigest}
 			}
 			containers[name] = start
 		}

@@ -94,7 +94,7 @@ type Container struct {
 	Init, HasData, HasScratch bool
 	// MayHaveCompleted covers the runs of an init container in earlier sandboxes too, and one with data that a reboot cut off.
 	MayHaveCompleted bool
-	// Started means that an instance has run in the pod's present sandbox. Pulling means that the first is being prepared.
+	// Started means that an instance has run in the pod's present sandbox. Pulling means that the next waits for its image.
 	Started, Pulling, Ready bool
 	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
 	RunningSince time.Time

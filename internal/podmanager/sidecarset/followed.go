@@ -2,11 +2,13 @@ package sidecarset
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
@@ -40,4 +42,25 @@ func WithFollowed(set *kruise.SidecarSet, state tags.State) *kruise.SidecarSet {
 	}
 	out.Annotations = apps.Merge(set.Annotations, map[string]string{followedAnnotation: string(kruise.Encode(state.Only(images)))})
 	return &out
+}
+
+// KnownBuilds returns the good and the failed builds of all groups.
+func (g Groups) KnownBuilds() tags.Known {
+	var histories []revision.History
+	for _, key := range slices.Sorted(maps.Keys(g)) {
+		histories = append(histories, g[key])
+	}
+	return tags.KnownOf(histories...)
+}
+
+// WithBuildsOf returns a declared set with the builds of its latest revision. An edit leaves the failed ones behind.
+func WithBuildsOf(set *kruise.SidecarSet, latest Revision) *kruise.SidecarSet {
+	state := FollowedOf(latest.Set)
+	same := WithFollowed(set, state)
+	if len(state.Builds) == 0 || revisionName(same) == latest.Name {
+		return same
+	}
+	known := latest.Groups.KnownBuilds()
+	state.Failed = state.FailedIDs(known)
+	return WithFollowed(set, state.WithoutFailed(known))
 }

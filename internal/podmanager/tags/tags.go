@@ -5,10 +5,12 @@
 package tags
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
 )
 
 // maxFailed is how many failed builds are remembered.
@@ -34,11 +36,28 @@ type Known struct {
 	// Good has the builds of the last good revision, and Running the IDs of the containers, by tag.
 	Good    map[string]Build
 	Running map[string][]string
-	// Digests has the digest of some IDs.
-	Digests map[string]string
 	// HasFailed means that the declared revision has failed, and FailedID is the image of the container at fault, if known.
 	HasFailed bool
 	FailedID  string
+	// IsHeld means that some pod must not go back, as after a migration.
+	IsHeld bool
+}
+
+// KnownOf returns what the histories of a workload or a SidecarSet know, which is all but Running.
+func KnownOf(histories ...revision.History) Known {
+	known := Known{Good: map[string]Build{}, Running: map[string][]string{}}
+	for i := range histories {
+		h := &histories[i]
+		containers := h.LastGood().Containers
+		for _, name := range slices.Sorted(maps.Keys(containers)) {
+			known.Good[pod.TagOf(containers[name].Image)] = Build{ID: containers[name].ImageID, Name: containers[name].Image}
+		}
+		known.IsHeld = known.IsHeld || len(h.Held) > 0
+		if h.Published() != nil {
+			known.HasFailed, known.FailedID = true, h.Failure.ImageID
+		}
+	}
+	return known
 }
 
 // CanMove reports whether an image name is a tag without a digest.
@@ -74,17 +93,29 @@ func (s State) Next(found map[string]Build, k Known) (next State, updated []stri
 	if len(updated) == 0 {
 		return s, nil
 	}
-	// The new build of one tag is tried without the failed build of another, which its plain name would still mean.
-	for tag, good := range k.Good {
-		if id := cmp.Or(next.Builds[tag].ID, found[tag].ID); slices.Contains(next.Failed, id) {
-			if digest := k.Digests[good.ID]; digest != "" && CanMove(good.Name) {
-				good.Name = tag + "@" + digest
-			}
-			next.Builds[tag] = good
+	return next.WithoutFailed(k), updated
+}
+
+// WithoutFailed returns the state with the good builds in place of failed ones. A failed build stays declared, so that the status
+// shows its failure, until something else starts a new revision: an edit, or the new build of another tag.
+func (s State) WithoutFailed(k Known) State {
+	s.Builds = maps.Clone(s.Builds)
+	for tag, build := range s.Builds {
+		if good := k.Good[tag]; good.ID != "" && !k.IsHeld && slices.Contains(s.Failed, build.ID) {
+			s.Builds[tag] = good
 		}
 	}
-	maps.DeleteFunc(next.Builds, func(tag string, build Build) bool { return build.Name == tag })
-	return next, updated
+	maps.DeleteFunc(s.Builds, func(tag string, build Build) bool { return build.Name == tag })
+	return s
+}
+
+// Restarted returns the state after a restart request, which is how an operator asks to try failed builds again. An object that
+// no longer follows its tags returns to them.
+func (s State) Restarted(follows bool) State {
+	if !follows {
+		return State{}
+	}
+	return State{Builds: s.Builds}
 }
 
 // moves reports whether an ID differs from the declared build of a tag or, if there is none, from what runs.

@@ -15,7 +15,7 @@ type rollout struct {
 }
 
 func newRollout() *rollout {
-	return &rollout{Known: Known{Good: map[string]Build{"a": {ID: "a1", Name: "a"}, "b": {ID: "b1", Name: "b"}}, Digests: map[string]string{"a1": "a1"}}}
+	return &rollout{Known: Known{Good: map[string]Build{"a": {ID: "a1", Name: "a"}, "b": {ID: "b1", Name: "b"}}}}
 }
 
 // check returns the declared names after a check.
@@ -42,7 +42,7 @@ func TestFailedBuildIsNotTriedAgain(t *testing.T) {
 		r.HasFailed, r.FailedID = true, blamed
 		require.Equal(t, "a@a2 b", r.check("a2", "b1"), "the failure stays")
 		require.True(t, r.HasFailed)
-		require.Equal(t, "a@a1 b@b2", r.check("a2", "b2"), "not even with another tag's update")
+		require.Equal(t, "a b@b2", r.check("a2", "b2"), "not even with another tag's update")
 		require.Equal(t, "a@a3 b@b2", r.check("a3", "b2"))
 		require.Equal(t, "a@a3 b@b2", r.check("a2", "b2"), "nor when it is pushed again")
 	}
@@ -52,7 +52,7 @@ func TestBuildThatARestartHasTriedCounts(t *testing.T) {
 	r := newRollout()
 	r.HasFailed, r.FailedID = true, "a2"
 	require.Equal(t, "a b", r.check("a2", "b1"))
-	require.Equal(t, "a@a1 b@b2", r.check("a2", "b2"))
+	require.Equal(t, "a b@b2", r.check("a2", "b2"))
 
 	r = newRollout()
 	r.Good["a"], r.Running = Build{ID: "a2", Name: "a"}, map[string][]string{"a": {"a1", "a2"}}
@@ -64,4 +64,14 @@ func TestFirstInstallFollowsOnlyOnceItHasStarted(t *testing.T) {
 	require.Equal(t, "a b", r.check("a1", "b1"))
 	r.Running = map[string][]string{"a": {"a1"}}
 	require.Equal(t, "a@a2 b", r.check("a2", "b1"))
+}
+
+func TestEditLeavesFailedBuildBehind(t *testing.T) {
+	r := newRollout()
+	r.check("a2", "b1")
+	r.Failed = []string{"a2"}
+	require.Equal(t, "a", r.WithoutFailed(r.Known).NameOf("a"))
+	require.Equal(t, "a@a2", r.Restarted(true).WithoutFailed(r.Known).NameOf("a"), "a restart tries it again")
+	r.IsHeld = true
+	require.Equal(t, "a@a2", r.WithoutFailed(r.Known).NameOf("a"), "it may have migrated data")
 }

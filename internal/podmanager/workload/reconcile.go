@@ -68,7 +68,7 @@ func decideReplicas(in Input) Decision {
 func newReconciler(in *Input, out *Decision) *reconciler {
 	r := &reconciler{strategy: strategyOf(in.Workload, in.Node), in: in, out: out, rollout: &out.State.Rollout}
 	out.State.FollowsTags = apps.FollowsTags(in.Workload)
-	r.declared = in.declaredRevision(out.State.withFollowedBuilds(r.spec))
+	r.declare()
 	for i := range r.replicas {
 		ordinal := r.firstOrdinal + i
 		rep := in.replica(r.declared.name(ordinal))

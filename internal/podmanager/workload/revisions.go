@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 // This file connects the reconciler to package revision.
@@ -30,6 +31,9 @@ func (r *reconciler) judgeRevisions() {
 	rollout.History = verdict.History
 	r.out.Failed, r.out.Revoked = verdict.Failed, verdict.Revoked
 	r.keepGoodTemplates()
+	if followed := &r.out.State.Followed; len(followed.Builds) > 0 {
+		followed.Failed = followed.FailedIDs(tags.KnownOf(rollout.History))
+	}
 
 	retries := before.Failure != nil && verdict.Since != before.Since
 	returns := !r.in.State.ManifestRemovedAt.IsZero()

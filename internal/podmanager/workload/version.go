@@ -12,6 +12,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/revision"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
 )
 
 // restartedAt is the annotation that `kubectl rollout restart` sets.
@@ -101,6 +103,16 @@ func NeedsReplacement(o apps.Object, before, after *corev1.Pod) bool {
 	}
 	// With Recreate, all old pods stop before a new one starts, unless only labels change.
 	return UsesRecreateStrategy(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
+}
+
+// declare finds the declared version. An edit leaves the failed builds of followed tags behind.
+func (r *reconciler) declare() {
+	state, history := &r.out.State, r.rollout.History
+	r.declared = r.in.declaredRevision(state.withFollowedBuilds(r.spec))
+	if len(state.Followed.Failed) > 0 && history.IsEditedBy(revision.Desired{Template: r.declared.id, Values: r.in.Values}) {
+		state.Followed = state.Followed.WithoutFailed(tags.KnownOf(history))
+		r.declared = r.in.declaredRevision(state.withFollowedBuilds(r.spec))
+	}
 }
 
 // withFollowedBuilds returns a template with the builds that its tags have moved to, and forgets those of other tags.
