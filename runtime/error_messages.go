@@ -138,6 +138,8 @@ func explainPullError(class pod.Class, reason, image string, err error) error {
 		return fmt.Errorf("%s: %w", advice, err)
 	case isForOtherPlatform(err):
 		return fmt.Errorf("it is for another architecture: build it for %s/%s: %w", goruntime.GOOS, goruntime.GOARCH, err)
+	case messageContains(err, "unexpected commit"):
+		return fmt.Errorf("a layer arrived damaged: if that repeats, push the image again or check the proxy: %w", err)
 	case reason == ReasonRegistry:
 		return &registryUnreachableError{registry, err}
 	case reason == ReasonPull && class == pod.ClassNotFound:

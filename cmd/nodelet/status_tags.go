@@ -34,19 +34,24 @@ func printFollowedTags(w io.Writer, followed []agentapi.FollowedTag, now time.Ti
 		for _, digest := range t.Running {
 			running = append(running, short(digest))
 		}
-		text := fmt.Sprintf("%s %s: runs %s, ", manifests.NewRef(t.Kind, t.Namespace, t.Name), t.Image,
-			cmp.Or(strings.Join(running, " and "), "nowhere"))
+		text := fmt.Sprintf("%s %s: ", manifests.NewRef(t.Kind, t.Namespace, t.Name), t.Image)
+		if len(running) > 0 {
+			text += "runs " + strings.Join(running, " and ") + ", "
+		}
 		if t.LastCheck.IsZero() {
 			text += "not checked yet"
 		} else {
 			text += "last check " + duration.HumanDuration(now.Sub(t.LastCheck)) + " ago"
 		}
 		if t.Found != "" && (len(t.Running) != 1 || t.Running[0] != t.Found) {
-			text += " found " + short(t.Found)
+			text += ", found " + short(t.Found)
+		}
+		if t.Failed {
+			text += ", which has failed here"
 		}
 		if t.NextCheck.After(now) {
 			text += ", next in " + duration.HumanDuration(t.NextCheck.Sub(now))
 		}
-		fmt.Fprintf(w, "follows  %s\n", printable.Line(withDetail(text, t.Problem)))
+		fmt.Fprintf(w, "follows  %s\n", printable.Line(withDetail(text, cmp.Or(t.Progress, t.Problem))))
 	}
 }

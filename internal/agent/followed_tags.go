@@ -9,8 +9,7 @@ import (
 
 func (a *Agent) newTagWatcher() *tagwatch.Watcher {
 	return &tagwatch.Watcher{
-		Node: a.components.NodeInfo.Name, Changed: a.loop.sourcesChanged, Check: a.components.Images.CheckTag,
-		Restore: a.components.Images.RestoreTag, HasCutDownload: a.components.Images.HasCutDownload,
+		Node: a.components.NodeInfo.Name, Changed: a.loop.sourcesChanged, Images: a.components.Images, Store: a.components.Images.Store,
 		Followers: func(ctx context.Context) ([]podmanager.Follower, error) {
 			followers := make(chan []podmanager.Follower, 1)
 			if err := a.loop.call(ctx, func() error { followers <- a.loop.manager.Followers(); return nil }); err != nil {

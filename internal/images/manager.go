@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -107,24 +108,44 @@ func (m *Manager) resolve(ctx context.Context, image string) (string, error) {
 	return m.runtime.ImageRef(ctx, image)
 }
 
-// pinnedImage returns the image of a container's pin, if it has one and that is present. There is no access check,
-// because the pod's revision has already run the image.
-func (m *Manager) pinnedImage(ctx context.Context, p *corev1.Pod, c *corev1.Container) (runtime.Image, error) {
-	id := pod.PinOf(p, c.Name).ImageID
-	if id == "" {
+// pinnedImage returns the image of a container's pin, if it has one and that is present or can be pulled again. There is no
+// access check for a present one, because the pod's revision has already run it.
+func (m *Manager) pinnedImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
+	pin := pod.PinOf(p, c.Name)
+	if pin.ImageID == "" {
 		return runtime.Image{}, nil
 	}
-	ref, err := m.runtime.ImageRef(ctx, id)
-	if err == nil && ref == "" {
-		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
-			fmt.Sprintf("Image %s of the last good revision was removed from the node; using %q instead", id, c.Image))
+	if ref, err := m.runtime.ImageRef(ctx, pin.ImageID); err != nil || ref != "" {
+		return runtime.Image{Ref: ref, Present: ref != ""}, err
 	}
-	return runtime.Image{Ref: ref, Present: ref != ""}, err
+	if pin.ImageDigest != "" {
+		byDigest := withImage(c, pod.TagOf(c.Image)+"@"+pin.ImageDigest)
+		if image, err := m.pullWith(ctx, p, byDigest, m.podAuths(p, c.Image), pulling); err == nil {
+			return image, nil
+		}
+	}
+	m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
+		fmt.Sprintf("Image %s of the last good revision was removed from the node; using %q instead", pin.ImageID, c.Image))
+	return runtime.Image{}, nil
 }
 
-// pull ensures that a container's image is present.
+// pull ensures that a container's image is present. The manifest of a follower asks for a tag, so the tag stands in for a
+// build that neither the node nor the registry has any more.
 func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
-	return m.pullWith(ctx, p, c, m.podAuths(p, c.Image), pulling)
+	auths, tag := m.podAuths(p, c.Image), pod.TagOf(c.Image)
+	image, err := m.pullWith(ctx, p, c, auths, pulling)
+	if pod.ClassOf(err) == pod.ClassNotFound && tag != c.Image && slices.Contains(pod.PinsOf(p).Followed, tag) {
+		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
+			fmt.Sprintf("Image %q is neither on the node nor in the registry; using %q instead", c.Image, tag))
+		return m.pullWith(ctx, p, withImage(c, tag), auths, pulling)
+	}
+	return image, err
+}
+
+func withImage(c *corev1.Container, image string) *corev1.Container {
+	out := *c
+	out.Image = image
+	return &out
 }
 
 // pullWith counts a stalled download as an outage of the registry, if the pod can then use a local image.

@@ -19,9 +19,9 @@ import (
 // in-place updates and back-off cover the volumes too, and a failure affects only this container.
 func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	volumes := imageVolumes(p, c)
-	image, err := m.pinnedImage(ctx, p, c)
+	image, err := m.pinnedImage(ctx, p, c, pulling)
 	switch {
-	case err != nil || image.Present:
+	case err != nil || image.Ref != "":
 	case len(volumes) == 0:
 		return m.pull(ctx, p, c, pulling)
 	default:

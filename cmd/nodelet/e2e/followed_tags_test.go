@@ -80,7 +80,10 @@ func TestRealFollowedTag(t *testing.T) {
 
 		n.startClients()
 		before, sent := n.pods(), r.Sent.Load()
-		awaitChecks("all have checked again", func(status string) bool { return strings.Count(status, "last check") == 3 })
+		since := time.Now()
+		awaitChecks("all have checked again", func(status string) bool {
+			return time.Since(since) > 65*time.Second && strings.Count(status, "which has failed here") == 3
+		})
 		require.Less(t, r.Sent.Load()-sent, int64(10e3), "an unchanged tag downloads no layer")
 		for name, p := range n.awaitOnlyReady("web-0", "offline-0", "app") {
 			require.Equal(t, before[name].Status.ContainerStatuses, p.Status.ContainerStatuses, "a failed build is not tried again")

@@ -13,19 +13,19 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
+	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/images"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/tags"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 const (
 	// minInterval separates two checks of one object. It is also the window over which the checks of a schedule are spread.
 	minInterval = time.Minute
-	// refreshPeriod is how often the running digests and the clock are read, while any object follows its tags.
+	// refreshPeriod is how often the tags on the node, the running digests and the clock are read, while any object follows its tags.
 	refreshPeriod = 5 * time.Second
 )
 
@@ -34,33 +34,29 @@ type Watcher struct {
 	// Followers returns the objects to check, and Changed signals that there may be others.
 	Followers func(context.Context) ([]podmanager.Follower, error)
 	Changed   <-chan struct{}
-	// Check, Restore and HasCutDownload are methods of [images.Manager].
-	Check          func(ctx context.Context, tag string, need pod.PrePullOptions) images.TagCheck
-	Restore        func(ctx context.Context, tag string, failed []string, good string)
-	HasCutDownload func(ctx context.Context, tag string) (bool, error)
-	Report         func(context.Context, podmanager.TagsChecked)
+	Report    func(context.Context, podmanager.TagsChecked)
+	Images    Images
+	Store     *store.Store
 	// Node gives the nodes of a fleet different times.
 	Node string
 
 	entries map[apps.Key]*entry
+	tags    map[string]*followedTag
+	stored  map[string]record // those of the previous run that no follower has needed yet
 	states  atomic.Pointer[[]agentapi.FollowedTag]
 }
 
-// entry is the timing and the last result of one object.
+// entry is the timing of one object.
 type entry struct {
-	schedule        string
-	due, startedAt  time.Time
-	cancel          context.CancelFunc // nil unless a check is running
-	lastCheck       time.Time
-	problems, found map[string]string // by tag
-	restored        []string          // the failed builds from which the tags have been moved back
-	resumed         bool              // see resume
+	schedule       string
+	due, startedAt time.Time
+	cancel         context.CancelFunc // nil unless a check is running
+	resumed        bool               // see resume
 }
 
 type result struct {
-	entry           *entry
-	problems, found map[string]string
-	cut             bool
+	entry *entry
+	cut   bool
 }
 
 // States returns the state of each followed tag.
@@ -75,6 +71,10 @@ func (w *Watcher) States() []agentapi.FollowedTag {
 func (w *Watcher) Run(ctx context.Context) error {
 	var checks sync.WaitGroup
 	defer checks.Wait()
+	var err error
+	if w.stored, err = records.Load(w.Store); err != nil {
+		klog.ErrorS(err, "Cannot load the state of the followed tags")
+	}
 	results := make(chan result)
 	for {
 		followers, err := w.Followers(ctx)
@@ -83,6 +83,10 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 		now := time.Now()
 		w.refresh(followers, now)
+		w.refreshTags(followers)
+		for _, t := range w.tags {
+			w.settle(ctx, t, verdictsOn(t.name, followers))
+		}
 		var timer <-chan time.Time
 		wait := refreshPeriod
 		for _, f := range followers {
@@ -90,21 +94,17 @@ func (w *Watcher) Run(ctx context.Context) error {
 			if e == nil || e.cancel != nil {
 				continue
 			}
-			switch w.resume(ctx, f, e); {
-			case !slices.Equal(e.restored, f.Failed):
-				e.restored, wait = f.Failed, 0
-				w.restore(ctx, f)
-			case e.untilDue(now) > 0:
+			if w.resume(ctx, f, e); e.untilDue(now) > 0 {
 				wait = min(wait, e.untilDue(now))
-			default:
-				checkCtx := e.start(ctx, now)
-				checks.Go(func() {
-					select {
-					case results <- w.check(checkCtx, f, e):
-					case <-ctx.Done():
-					}
-				})
+				continue
 			}
+			checkCtx, known := e.start(ctx, now), w.tags
+			checks.Go(func() {
+				select {
+				case results <- result{e, w.check(checkCtx, f, known)}:
+				case <-ctx.Done():
+				}
+			})
 		}
 		if w.publish(followers); len(w.entries) > 0 {
 			timer = time.After(wait)
@@ -166,9 +166,9 @@ func (e *entry) start(ctx context.Context, now time.Time) context.Context {
 
 func (e *entry) finish(r result) {
 	e.cancel()
-	e.cancel, e.lastCheck, e.problems, e.found = nil, time.Now(), r.problems, r.found
+	e.cancel = nil
 	if r.cut { // the download continues without waiting for the schedule
-		e.due = e.lastCheck
+		e.due = time.Now()
 	}
 }
 
@@ -178,7 +178,7 @@ func (w *Watcher) resume(ctx context.Context, f podmanager.Follower, e *entry) {
 		return
 	}
 	for tag := range f.Tags {
-		cut, err := w.HasCutDownload(ctx, tag)
+		cut, err := w.Images.HasCutDownload(ctx, tag)
 		if err != nil {
 			return
 		}
@@ -189,52 +189,47 @@ func (w *Watcher) resume(ctx context.Context, f podmanager.Follower, e *entry) {
 	e.resumed = true
 }
 
-func (w *Watcher) restore(ctx context.Context, f podmanager.Follower) {
-	for tag := range f.Tags {
-		if good := f.Good[tag].ID; good != "" && len(f.Failed) > 0 {
-			w.Restore(ctx, tag, f.Failed, good)
-		}
-	}
-}
-
 // check reports the builds of all tags together, so that those of one release make one revision.
-func (w *Watcher) check(ctx context.Context, f podmanager.Follower, e *entry) result {
-	out := result{entry: e, problems: map[string]string{}, found: map[string]string{}}
+func (w *Watcher) check(ctx context.Context, f podmanager.Follower, known map[string]*followedTag) (anyCut bool) {
 	checked := podmanager.TagsChecked{Key: f.Key, Builds: map[string]tags.Build{}}
 	for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
-		c := w.Check(ctx, tag, f.Tags[tag])
-		if out.cut = out.cut || c.Cut; c.Err != nil {
-			out.problems[tag] = c.Err.Error()
-		}
-		isRestored := !c.FromRegistry && len(f.Failed) > 0 && c.ID == f.Good[tag].ID
-		if c.ID != "" && !isRestored {
-			checked.Builds[tag], out.found[tag] = tags.Build{ID: c.ID, Name: tag + "@" + c.Digest}, c.Digest
+		newest, cut := w.checkTag(ctx, known[tag], f)
+		if anyCut = anyCut || cut; newest.ID != "" {
+			checked.Builds[tag] = tags.Build{ID: newest.ID, Name: tag + "@" + newest.Digest}
 		}
 	}
-	w.restore(ctx, f)
-	if ctx.Err() == nil && !out.cut {
+	if ctx.Err() == nil && !anyCut {
 		w.Report(ctx, checked)
 	}
-	return out
+	return anyCut
 }
 
 func (w *Watcher) publish(followers []podmanager.Follower) {
 	var states []agentapi.FollowedTag
 	for _, f := range followers {
-		e := w.entries[f.Key]
-		if e == nil {
-			continue
-		}
-		for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
-			state := agentapi.FollowedTag{
-				Kind: f.Key.Kind, Namespace: f.Key.Namespace, Name: f.Key.Name, Image: tag,
-				Found: e.found[tag], LastCheck: e.lastCheck, NextCheck: e.due, Problem: e.problems[tag],
+		if e := w.entries[f.Key]; e != nil {
+			for _, tag := range slices.Sorted(maps.Keys(f.Tags)) {
+				states = append(states, w.stateOf(f, e, tag))
 			}
-			for _, ref := range f.Running[tag] {
-				state.Running = append(state.Running, ref[strings.LastIndex(ref, "@")+1:])
-			}
-			states = append(states, state)
 		}
 	}
 	w.states.Store(&states)
+}
+
+func (w *Watcher) stateOf(f podmanager.Follower, e *entry, tag string) agentapi.FollowedTag {
+	r := w.tags[tag].record.Load()
+	state := agentapi.FollowedTag{
+		Kind: f.Key.Kind, Namespace: f.Key.Namespace, Name: f.Key.Name, Image: tag,
+		Found: r.Newest.Digest, Failed: slices.Contains(f.Failed, r.Newest.ID), LastCheck: r.LastCheck, NextCheck: e.due, Problem: r.Problem,
+	}
+	if e.cancel != nil {
+		state.Progress = w.Images.ProgressMessage(tag)
+	}
+	for _, ref := range f.Running[tag] {
+		if ref == r.Newest.ID { // the runtime reports no digest for an image from an archive
+			ref = r.Newest.Digest
+		}
+		state.Running = append(state.Running, ref[strings.LastIndex(ref, "@")+1:])
+	}
+	return state
 }

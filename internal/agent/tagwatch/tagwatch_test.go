@@ -2,7 +2,7 @@ package tagwatch
 
 import (
 	"context"
-	"errors"
+	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,9 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // cutThrice is the schedule of a follower whose download is cut three times.
@@ -21,6 +22,36 @@ const cutThrice = "0 1 * * *"
 
 // interrupted is the schedule of a follower whose download the previous agent has left unfinished.
 const interrupted = "0 5 1 6 *"
+
+// cuttingRegistry fails all pulls, and records their times.
+type cuttingRegistry struct {
+	fakeNode
+	mu    sync.Mutex
+	start time.Time
+	times map[string][]time.Duration
+}
+
+func (r *cuttingRegistry) PullTag(_ context.Context, tag string, _ pod.PrePullOptions) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.times[tag] = append(r.times[tag], time.Since(r.start))
+	return pod.Errorf(pod.ClassUnavailable, runtime.ReasonRegistry, "unreachable")
+}
+
+func (r *cuttingRegistry) HasCutDownload(_ context.Context, tag string) (bool, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	pulls := len(r.times[tag])
+	return tag == interrupted && pulls == 0 || tag == cutThrice && pulls > 0 && pulls <= 3, nil
+}
+
+func openStore(t *testing.T) *store.Store {
+	t.Helper()
+	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
+}
 
 // checksWithin runs a watcher for a period, with one follower for each schedule. It returns the times of the checks by schedule.
 func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *Watcher, times map[string][]time.Duration) {
@@ -31,23 +62,16 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 			Key: apps.ParseKey("deployment/" + s), Schedule: s, Tags: map[string]pod.PrePullOptions{s: {}},
 		})
 	}
-	var mu sync.Mutex
-	times, start := map[string][]time.Duration{}, time.Now()
+	images := &cuttingRegistry{times: map[string][]time.Duration{}, start: time.Now()}
 	w = &Watcher{
 		Followers: func(context.Context) ([]podmanager.Follower, error) { return followers, nil },
-		Check: func(_ context.Context, tag string, _ pod.PrePullOptions) images.TagCheck {
-			mu.Lock()
-			defer mu.Unlock()
-			times[tag] = append(times[tag], time.Since(start))
-			return images.TagCheck{Err: errors.New("unreachable"), Cut: tag == cutThrice && len(times[tag]) <= 3}
-		},
-		HasCutDownload: func(_ context.Context, tag string) (bool, error) { return tag == interrupted, nil },
-		Report:         func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
+		Report:    func(_ context.Context, e podmanager.TagsChecked) { require.Empty(t, e.Builds) },
+		Images:    images, Store: openStore(t),
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), period)
 	defer cancel()
 	require.NoError(t, w.Run(ctx))
-	return w, times
+	return w, images.times
 }
 
 func TestChecksFollowTheScheduleAndAreSpreadOut(t *testing.T) {

@@ -56,10 +56,14 @@ type FollowedTag struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
 	Image     string `json:"image"`
-	// Running has the digests of the running containers, and Found is that of the tag at the last check.
+	// Running has the digests of the running containers, and Found is that of the newest build of the tag.
 	Running []string `json:"running,omitempty"`
 	Found   string   `json:"found,omitempty"`
-	// LastCheck is zero before the first check since the agent started.
+	// Failed means that the build in Found has failed on this node, and is not tried again.
+	Failed bool `json:"failed,omitempty"`
+	// Progress describes the download of a check that is running.
+	Progress string `json:"progress,omitempty"`
+	// LastCheck is zero before the first check of the tag.
 	LastCheck time.Time `json:"lastCheck,omitzero"`
 	NextCheck time.Time `json:"nextCheck,omitzero"`
 	// Problem is why the last check could not ask the registry.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
@@ -77,46 +79,60 @@ func isEmulated(architecture string) bool {
 	})
 }
 
-// NameByDigest returns the ID and the digest of a tag's image, both empty if the tag is missing. It gives the image a name with
-// that digest, which one from an archive lacks.
-func (c *Client) NameByDigest(ctx context.Context, tag string) (id, digest string, err error) {
+// Tagged is the image that a tag has on the node. It is zero if the tag is missing.
+type Tagged struct {
+	ID     string `json:"id"`
+	Digest string `json:"digest"`
+	// Pulled means that the image came from a registry, and not from an archive.
+	Pulled bool `json:"pulled,omitempty"`
+}
+
+// NameByDigest returns a tag's image. It gives the image a name with its digest, which one from an archive lacks.
+func (c *Client) NameByDigest(ctx context.Context, tag string) (Tagged, error) {
 	record, found, err := c.lookup(ctx, tag)
 	if !found {
-		return "", "", err
+		return Tagged{}, err
 	}
-	if id, _, err = c.idAndSize(ctx, record); err != nil {
-		return "", "", fmt.Errorf("cannot read image %s: %w", record.Name, err)
+	out := Tagged{Digest: record.Target.Digest.String(), Pulled: c.wasPulled(ctx, record)}
+	if out.ID, _, err = c.idAndSize(ctx, record); err != nil {
+		return Tagged{}, fmt.Errorf("cannot read image %s: %w", record.Name, err)
 	}
-	digest = record.Target.Digest.String()
-	named := images.Image{Name: repository(record.Name) + "@" + digest, Target: record.Target, Labels: map[string]string{}}
+	named := images.Image{Name: repository(record.Name) + "@" + out.Digest, Target: record.Target, Labels: map[string]string{}}
 	if imported := record.Labels[labelImported]; imported != "" {
 		named.Labels[labelImported] = imported
 	}
 	if _, err := c.client.ImageService().Get(ctx, named.Name); err == nil {
-		return id, digest, nil
+		return out, nil
 	}
 	if _, err := c.client.ImageService().Create(ctx, named); err != nil && !errdefs.IsAlreadyExists(err) {
-		return "", "", fmt.Errorf("cannot name image %s by its digest: %w", record.Name, err)
+		return Tagged{}, fmt.Errorf("cannot name image %s by its digest: %w", record.Name, err)
 	}
-	return id, digest, nil
+	return out, nil
 }
 
-// MoveTag points a tag to the image with the ID to, if it has one of the IDs in from.
-func (c *Client) MoveTag(ctx context.Context, tag string, from []string, to string) error {
+// wasPulled relies on the label with which containerd records the registry of each blob that it downloads.
+func (c *Client) wasPulled(ctx context.Context, record images.Image) bool {
+	info, _ := c.client.ContentStore().Info(ctx, record.Target.Digest) // a missing blob has no labels
+	hasSource := slices.ContainsFunc(slices.Collect(maps.Keys(info.Labels)), func(l string) bool { return strings.HasPrefix(l, labelSource) })
+	return hasSource && record.Labels[labelImported] != record.Target.Digest.String()
+}
+
+// MoveTag points a tag to the image with an ID. It reports false if either is not on the node.
+func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err error) {
 	record, found, err := c.lookup(ctx, tag)
 	if !found {
-		return err
+		return false, err
 	}
-	if id, _, err := c.idAndSize(ctx, record); err != nil || !slices.Contains(from, id) {
-		return err
+	target, err := c.client.ImageService().Get(ctx, id)
+	if errdefs.IsNotFound(err) {
+		return false, nil
 	}
-	target, err := c.client.ImageService().Get(ctx, to)
 	if err == nil {
 		record.Target = target.Target
 		_, err = c.client.ImageService().Update(ctx, record, "target")
 	}
 	if err != nil {
-		return fmt.Errorf("cannot move the tag %s: %w", tag, err)
+		return false, fmt.Errorf("cannot move the tag %s: %w", tag, err)
 	}
-	return nil
+	return true, nil
 }

@@ -80,6 +80,7 @@ type Tracker struct {
 	reports       int
 	stalls        int
 	stalled       bool
+	queued        bool
 }
 
 // Begin returns the tracker of a pull that starts now.
@@ -104,7 +105,7 @@ func (c Tracker) Next(s Sample, now time.Time) (Tracker, []Notice) {
 	}
 	c.Latest = Sample{DoneBytes: s.DoneBytes, TotalBytes: s.TotalBytes, Receiving: s.Receiving}
 	var out []Notice
-	if !s.expectsData() || s.isQueued() {
+	if c.queued = s.isQueued(); c.queued || !s.expectsData() {
 		c.lastData = now
 	}
 	if idle := now.Sub(c.lastData); idle >= StallAfter && !c.stalled {
@@ -145,8 +146,13 @@ func (c Tracker) progressText(now time.Time) string {
 	return text
 }
 
+const queuedMessage = "pulling image: waiting for other downloads"
+
 // Waiting returns the message for a waiting container, or "" while the size is unknown.
 func (c Tracker) Waiting() string {
+	if c.queued {
+		return queuedMessage
+	}
 	if c.Latest.TotalBytes == 0 {
 		return ""
 	}

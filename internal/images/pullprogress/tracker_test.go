@@ -110,6 +110,8 @@ func TestTrackerBounds(t *testing.T) {
 
 func TestWaiting(t *testing.T) {
 	require.Empty(t, Tracker{}.Waiting())
+	queued, _ := Begin(time.Time{}).Next(Sample{othersReceive: true}, time.Time{})
+	require.Equal(t, "pulling image: waiting for other downloads", queued.Waiting())
 	require.Equal(t, "pulling image: 42% of 980.0 MiB", Tracker{Latest: Sample{DoneBytes: 412 * mib, TotalBytes: 980 * mib}}.Waiting())
 	require.Equal(t, "pulling image: unpacking 2.5 GiB", Tracker{Latest: Sample{DoneBytes: 2560 * mib, TotalBytes: 2560 * mib}}.Waiting())
 	require.Equal(t, "pulling image: 0% of 12.0 KiB", Tracker{Latest: Sample{TotalBytes: 12 << 10}}.Waiting())

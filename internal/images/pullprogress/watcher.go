@@ -125,6 +125,9 @@ func (w *Watcher) Waiting(image string) string {
 	if f := w.pulls[fullName(image)]; f != nil {
 		return f.tracker.Waiting()
 	}
+	if len(w.subscribers[fullName(image)]) > 0 && len(w.pulls) > 0 { // it has not got past maxParallelImagePulls
+		return queuedMessage
+	}
 	return ""
 }
 

@@ -1,0 +1,115 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// rarely is a schedule whose time no test reaches. The tests report the builds themselves.
+const rarely = "0 0 1 7 *"
+
+var newBuild = "app:1@sha256:" + strings.Repeat("2", 64)
+
+// findBuild reports a new build of app:1, as a check does.
+func (r *rolloutFixture) findBuild(key apps.Key) {
+	r.cri.SetImage(fakecri.Image{Ref: newBuild, ID: "sha256:new", Present: true})
+	checked := podmanager.TagsChecked{Key: key, Builds: map[string]tags.Build{"app:1": {ID: "sha256:new", Name: newBuild}}}
+	require.NoError(r, r.a.loop.call(r.Context(), func() error { r.a.loop.Handle(checked); return nil }))
+	r.advance(time.Minute)
+}
+
+// withFollower runs web as a follower whose new build has a version.
+func withFollower(t *testing.T, version string, test func(r *rolloutFixture)) {
+	t.Helper()
+	programs := map[string]fakecri.Program{}
+	var fixture *rolloutFixture
+	programs[newBuild] = func(ctx context.Context, p *fakecri.Process) int { return fixture.program(version)(ctx, p) }
+	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+		fixture = r
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.FollowTagsAnnotation, rarely)
+		r.setConfig("env", "a")
+		r.setEnvFrom("env")
+		test(r)
+	})
+}
+
+func TestEditDoesNotRetryFailedBuild(t *testing.T) {
+	for name, edit := range map[string]func(r *rolloutFixture){
+		"template": func(r *rolloutFixture) { r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: "b"}} },
+		"value":    func(r *rolloutFixture) { r.setConfig("env", "b") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFollower(t, "bad", func(r *rolloutFixture) {
+				r.apply()
+				r.findBuild(apps.ParseKey("shop/deployment/web"))
+				r.expect(apps.ReasonRolledBack, "web-0=1a")
+				edit(r)
+				r.apply()
+				r.reboot()
+				r.expect(apps.ReasonAvailable, "web-0=1b")
+			})
+		})
+	}
+}
+
+func TestTagStandsInForLostBuild(t *testing.T) {
+	withFollower(t, "2", func(r *rolloutFixture) {
+		r.apply()
+		r.findBuild(apps.ParseKey("shop/deployment/web"))
+		r.expect(apps.ReasonAvailable, "web-0=2a")
+		r.cri.SetImage(fakecri.Image{Ref: newBuild, ID: "sha256:new", PullError: status.Error(codes.NotFound, "not found")})
+		r.reboot()
+		r.expect(apps.ReasonAvailable, "web-0=1a")
+	})
+}
+
+func TestRemovedGoodImageIsPulledByDigest(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.apply()
+		r.applyImage("bad")
+		r.cri.SetImage(fakecri.Image{Ref: "app:1"}) // only the registry has it
+		r.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "app:1", Times: -1, Err: errors.New("the tag must not be pulled")})
+		r.reboot()
+		require.Empty(r, r.eventsWithReason("web-0", "PinnedImageMissing"))
+		require.Equal(r, corev1.PodRunning, r.getPod("web-0").Status.Phase)
+	})
+}
+
+func TestFollowingSidecarRestartsWithoutRegistryAndLeavesFailedBuild(t *testing.T) {
+	withFollower(t, "bad", func(r *rolloutFixture) {
+		applySidecar := func(more string) {
+			spec := strings.Replace(coldUpgradeSpec("app:1"), "image:", "imagePullPolicy: Always, "+more+"image:", 1)
+			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", spec, apps.FollowTagsAnnotation+`: "`+rarely+`"`)}
+			r.apply()
+		}
+		delete(r.web.Annotations, apps.FollowTagsAnnotation)
+		r.web.Spec.Template.Labels, r.mainContainer().Image = map[string]string{"app": "web"}, "app:2"
+		applySidecar("")
+		r.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1, Err: errors.New("401 Unauthorized")})
+		r.reboot()
+		require.Equal(r, "log=app:1 main=app:2", r.images("web-0"))
+
+		r.findBuild(apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: "logs"}})
+		require.Len(r, r.a.Status(r.Context()).FailedSidecarSets, 1)
+		applySidecar("env: [{name: EDIT, value: x}], ")
+		r.advance(time.Minute)
+		require.Empty(r, r.a.Status(r.Context()).FailedSidecarSets)
+		require.Equal(r, "log=app:1 main=app:2", r.images("web-0"))
+	})
+}

@@ -1,0 +1,142 @@
+package tagwatch
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// records is the collection in the state file, by tag.
+const records store.Collection[record] = "FollowedTags"
+
+// Images is the part of the image manager that checks use.
+type Images interface {
+	PullTag(ctx context.Context, tag string, need pod.PrePullOptions) error
+	ReadTag(ctx context.Context, tag string) (local.Tagged, error)
+	MoveTag(ctx context.Context, tag, id string) (moved bool, err error)
+	HasCutDownload(ctx context.Context, tag string) (bool, error)
+	ProgressMessage(image string) string
+}
+
+// followedTag is shared by all followers of a tag.
+type followedTag struct {
+	name string
+	// busy is held while the tag on the node is read or moved. Only its holder changes record.
+	busy   sync.Mutex
+	record atomic.Pointer[record]
+	// settledFor is what the last call of [Watcher.settle] knew.
+	settledFor verdicts
+}
+
+func newFollowedTag(name string, r record) *followedTag {
+	t := &followedTag{name: name}
+	t.record.Store(&r)
+	return t
+}
+
+func (w *Watcher) save(t *followedTag, r record) {
+	if *t.record.Swap(&r) == r {
+		return
+	}
+	if err := w.Store.PutEntry(string(records), t.name, r); err != nil {
+		klog.ErrorS(err, "Cannot store the state of a followed tag", "image", t.name)
+	}
+}
+
+// read notices what else has moved the tag, before nodelet overwrites it.
+func (w *Watcher) read(ctx context.Context, t *followedTag) error {
+	image, err := w.Images.ReadTag(ctx, t.name)
+	w.save(t, t.record.Load().afterReading(image))
+	return err
+}
+
+// checkTag returns the newest build of a tag, and whether a part of a newer one has arrived.
+func (w *Watcher) checkTag(ctx context.Context, t *followedTag, f podmanager.Follower) (newest local.Tagged, cut bool) {
+	t.busy.Lock()
+	defer t.busy.Unlock()
+	err := w.read(ctx, t)
+	r := *t.record.Load()
+	r.RegistryID = cmp.Or(r.RegistryID, f.Good[t.name].ID) // an archive may have come before the first answer
+	t.settledFor = nil
+	if need := f.Tags[t.name]; err == nil && !need.PullNever {
+		r, err = w.pull(ctx, t.name, r, need)
+	}
+	if ctx.Err() != nil {
+		return local.Tagged{}, false
+	}
+	if pod.ReasonOf(err, "") == runtime.ReasonRegistry {
+		cut, _ = w.Images.HasCutDownload(ctx, t.name) // if in doubt, the next check continues it
+	}
+	if r.LastCheck, r.Problem = time.Now(), ""; err != nil {
+		r.Problem = err.Error()
+	}
+	w.save(t, r)
+	return r.Newest, cut
+}
+
+func (w *Watcher) pull(ctx context.Context, tag string, r record, need pod.PrePullOptions) (record, error) {
+	if err := w.Images.PullTag(ctx, tag, need); err != nil {
+		return r, err
+	}
+	image, err := w.Images.ReadTag(ctx, tag)
+	if image.ID == "" {
+		return r, err
+	}
+	return r.afterPulling(image), nil
+}
+
+// settle points the tag on the node to its proven build, whenever that may have changed. It waits for a check to end.
+func (w *Watcher) settle(ctx context.Context, t *followedTag, v verdicts) {
+	if !t.busy.TryLock() {
+		return
+	}
+	defer t.busy.Unlock()
+	if reflect.DeepEqual(t.settledFor, v) || w.read(ctx, t) != nil {
+		return
+	}
+	t.settledFor = v
+	r := *t.record.Load()
+	if id := cmp.Or(r.provenID(v), r.NodeID); id != r.NodeID {
+		moved, err := w.Images.MoveTag(ctx, t.name, id)
+		if moved {
+			r.NodeID = id
+			w.save(t, r)
+		} else if err != nil && ctx.Err() == nil {
+			klog.ErrorS(err, "Cannot move a followed tag to its last good build", "image", t.name)
+		}
+	}
+}
+
+// refreshTags keeps the tags of the followers, and forgets the others. At the start, a follower may only be missing because its
+// source has not been read yet, so the stored records stay until a tag has been followed and no longer is.
+func (w *Watcher) refreshTags(followers []podmanager.Follower) {
+	next := map[string]*followedTag{}
+	for _, f := range followers {
+		for name := range f.Tags {
+			if next[name] = cmp.Or(next[name], w.tags[name]); next[name] == nil {
+				next[name] = newFollowedTag(name, w.stored[name])
+				delete(w.stored, name)
+			}
+		}
+	}
+	for name := range w.tags {
+		if next[name] != nil {
+			continue
+		}
+		if err := w.Store.SaveEntries(string(records), nil, []string{name}); err != nil {
+			klog.ErrorS(err, "Cannot forget a tag that is no longer followed", "image", name)
+		}
+	}
+	w.tags = next
+}

@@ -1,0 +1,116 @@
+package tagwatch
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/tags"
+)
+
+// fakeNode has one tag. registry is empty while it is unreachable.
+type fakeNode struct {
+	registry, onNode string
+	imported         map[string]bool
+}
+
+func (n *fakeNode) PullTag(context.Context, string, pod.PrePullOptions) error {
+	if n.registry == "" {
+		return errors.New("unreachable")
+	}
+	n.onNode = n.registry
+	return nil
+}
+
+func (n *fakeNode) ReadTag(context.Context, string) (local.Tagged, error) {
+	return local.Tagged{ID: n.onNode, Digest: n.onNode, Pulled: !n.imported[n.onNode]}, nil
+}
+
+func (n *fakeNode) MoveTag(_ context.Context, _, id string) (bool, error) {
+	n.onNode = id
+	return true, nil
+}
+
+func (*fakeNode) HasCutDownload(context.Context, string) (bool, error) { return false, nil }
+func (*fakeNode) ProgressMessage(string) string                        { return "" }
+
+// site has one follower, which runs v1 from the registry.
+type site struct {
+	*fakeNode
+	t        *testing.T
+	watcher  *Watcher
+	follower podmanager.Follower
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	s := &site{t: t, fakeNode: &fakeNode{registry: "v1", onNode: "v1", imported: map[string]bool{}}}
+	s.watcher = &Watcher{Images: s.fakeNode, Store: openStore(t)}
+	s.follower.Tags = map[string]pod.PrePullOptions{"web": {}}
+	s.judge("v1")
+	return s
+}
+
+func (s *site) archive(id string) { s.onNode, s.imported[id] = id, true }
+
+func (s *site) judge(good string, failed ...string) {
+	s.follower.Good, s.follower.Failed = map[string]tags.Build{"web": {ID: good}}, failed
+	s.settle()
+}
+
+func (s *site) settle() {
+	followers := []podmanager.Follower{s.follower}
+	s.watcher.refreshTags(followers)
+	s.watcher.settle(s.t.Context(), s.watcher.tags["web"], verdictsOn("web", followers))
+}
+
+func (s *site) check() string {
+	newest, _ := s.watcher.checkTag(s.t.Context(), s.watcher.tags["web"], s.follower)
+	s.settle()
+	return newest.ID
+}
+
+func (s *site) restartAgent() {
+	stored, err := records.Load(s.watcher.Store)
+	require.NoError(s.t, err)
+	s.watcher = &Watcher{Images: s.fakeNode, Store: s.watcher.Store, stored: stored}
+	s.settle()
+}
+
+func TestTagOnTheNodeMovesOnlyToGoodBuilds(t *testing.T) {
+	s := newSite(t)
+	s.registry = "bad"
+	require.Equal(t, "bad", s.check())
+	require.Equal(t, "v1", s.onNode, "on trial")
+	s.judge("v1", "bad")
+	require.Equal(t, "v1", s.onNode)
+
+	s.registry = "v3"
+	require.Equal(t, "v3", s.check())
+	s.registry = ""
+	require.Equal(t, "v3", s.check(), "an outage does not end the trial")
+	s.judge("v3", "bad")
+	require.Equal(t, "v3", s.onNode)
+}
+
+func TestSourceThatHasChangedLastCounts(t *testing.T) {
+	s := newSite(t)
+	s.archive("v2")
+	require.Equal(t, "v2", s.check())
+	s.judge("v2")
+	s.restartAgent()
+	require.False(t, s.watcher.tags["web"].record.Load().LastCheck.IsZero())
+	require.Equal(t, "v2", s.check(), "the registry's tag is unchanged")
+	require.Equal(t, "v2", s.onNode)
+
+	s.registry = "v3"
+	require.Equal(t, "v3", s.check())
+	s.judge("v3")
+	s.onNode = "withdrawn" // another pod has pulled it
+	require.Equal(t, "v3", s.check())
+}
