@@ -28,6 +28,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
@@ -48,6 +49,9 @@ type hostOverrides struct {
 	shutdownWatcher shutdownWatcher
 	statsSource     pressure.StatsSource
 	sources         []podSource
+	checkPath       func(pod.RequiredPath) error
+	// onLoop is called on the goroutine of the sync loop before that starts.
+	onLoop func()
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
 	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead
@@ -61,6 +65,9 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 	}
 	if overrides.allocatable != nil {
 		nodeInfo.Allocatable = overrides.allocatable
+	}
+	if overrides.checkPath == nil {
+		overrides.checkPath = volumes.CheckPath
 	}
 	if overrides.clock == nil {
 		clock, err := node.NewClock(nodeInfo.BootID)
@@ -162,7 +169,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
-		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped,
+		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped, pathChecker: newPathChecker(overrides.checkPath),
 	}
 	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports))
 	if err != nil {
@@ -170,7 +177,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	manager := r.newPodManager(overrides.sources, securityChecker)
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
-	a.loop.storedObjects = lastGood
+	a.loop.storedObjects, a.loop.onStart = lastGood, overrides.onLoop
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
@@ -220,6 +227,7 @@ func (a *Agent) newSyncLoop(
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		sourcesChanged: make(chan struct{}, 1), updates: map[string]sourceUpdate{},
+		paths: host.pathChecker, claimsLane: newClaimsLane(),
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }

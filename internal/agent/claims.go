@@ -15,7 +15,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -26,6 +28,9 @@ const (
 	measureOneTimeout = 5 * time.Second
 )
 
+// deleteWait replaces laneWait for the deletion of a claim, which reads the mount tables of all processes.
+const deleteWait = 3 * time.Second
+
 // bindClaims assigns storage to the declared PersistentVolumeClaims. It returns the claims that changed, and records
 // events for them.
 func (l *syncLoop) bindClaims(references objects.InUse) (changed []objects.Ref) {
@@ -34,21 +39,51 @@ func (l *syncLoop) bindClaims(references objects.InUse) (changed []objects.Ref) 
 	for _, key := range store.RetainForOwners(superseded) { // first, so that no pod misses a claim that Bind releases
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}
-	for _, key := range store.Bind(l.objects.Storage(), node, references.ClaimInUse) {
+	for _, c := range l.bindInLane(references) {
+		key := c.Key
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
-		switch c, found := store.Get(key); {
-		case !found:
+		switch {
+		case !c.found:
 		case !c.Declared:
 			l.recordClaim(key, corev1.EventTypeNormal, "ClaimReleased", "No manifest declares the claim; its data stays in "+c.Path)
 		case c.Pending != "":
-			l.recordClaim(key, corev1.EventTypeWarning, "FailedBinding", claimMessage(c))
+			l.recordClaim(key, corev1.EventTypeWarning, "FailedBinding", claimMessage(c.Claim))
 		case c.Warning != "":
-			l.recordClaim(key, corev1.EventTypeWarning, "VolumeMismatch", claimMessage(c))
+			l.recordClaim(key, corev1.EventTypeWarning, "VolumeMismatch", claimMessage(c.Claim))
 		case c.Volume.Name != "":
 			l.recordClaim(key, corev1.EventTypeNormal, "ClaimBound", "Bound to PersistentVolume "+c.Volume.Name+" at "+c.Path)
 		}
 	}
+	return changed
+}
+
+// boundClaim is a claim after a change. found is false if it is gone.
+type boundClaim struct {
+	volumes.Claim
+	found bool
+}
+
+func newClaimsLane() *host.Lane { return &host.Lane{Freed: make(chan struct{}, 1)} }
+
+// bindInLane returns the claims that have changed. If their directory does not answer, new claims wait until it frees the lane.
+// What changed meanwhile is not known then, so all claims count.
+func (l *syncLoop) bindInLane(references objects.InUse) []boundClaim {
+	store, declared, reportAll := l.claims, l.objects.Storage(), l.claimsOutdated
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}
+	changed, ok := host.RunIn(l.claimsLane, laneWait, func() (changed []boundClaim) {
+		keys := store.Bind(declared, node, references.ClaimInUse)
+		for _, c := range declared.Claims {
+			if key := pod.KeyOf(c); reportAll && !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+		for _, key := range keys {
+			c, found := store.Get(key)
+			changed = append(changed, boundClaim{c, found})
+		}
+		return changed
+	})
+	l.claimsOutdated = !ok
 	return changed
 }
 
@@ -92,6 +127,10 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 	out := a.View.Status(ctx)
 	if a.stateLostWarning != "" {
 		out.Warnings = append(out.Warnings, a.stateLostWarning)
+	}
+	if waited := a.loop.claimsLane.BusyFor(); waited > measureOneTimeout {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("The directory of claims has not answered for %s, so new claims wait; "+
+			"check its disk or file server", waited.Round(time.Second)))
 	}
 	for _, c := range a.loop.claims.Unresolved() {
 		out.Warnings = append(out.Warnings, claimMessage(c))
@@ -153,8 +192,10 @@ func unsyncedSourceReason(references objects.InUse) string {
 // DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
 func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
+	c, found := store.Get(key)
+	refusal := store.CheckDelete(c)
+	defer l.housekeeper.SweepClaims(ctx, laneWait) // on a full disk, the user waits for the space
 	return l.call(ctx, func() error {
-		c, found := store.Get(key)
 		references := l.manager.InUse()
 		switch pods, owners := references.ClaimUsers(key); {
 		case !found:
@@ -169,12 +210,15 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 				"it may be in use: the agent has not identified all running pods; see nodelet status")
 		case unsyncedSourceReason(references) != "":
 			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", unsyncedSourceReason(references))
+		case refusal != nil:
+			return agentapi.NewStatusError(http.StatusConflict, "%v", refusal)
 		}
-		if err := store.Delete(c); err != nil {
+		if err, ok := host.RunIn(l.claimsLane, deleteWait, func() error { return store.Delete(c) }); !ok {
+			return agentapi.NewStatusError(http.StatusServiceUnavailable, "the directory of claims has not answered; see nodelet claims later")
+		} else if err != nil {
 			return agentapi.NewStatusError(http.StatusConflict, "%v", err)
 		}
 		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
-		l.housekeeper.SweepClaims(ctx)
 		l.rebindClaims()
 		return nil
 	})

@@ -166,9 +166,10 @@ func (r *components) newServices(overrides hostOverrides) *proxy.Proxy {
 	return proxy.New(o)
 }
 
-// checkObjects returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim.
-func (r *components) checkObjects(p *corev1.Pod) error {
-	return cmp.Or(r.Volumes.CheckSources(p), convert.CheckEnvSources(p, r.Objects))
+// checkObjects returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim, and its host paths.
+func (r *components) checkObjects(p *corev1.Pod) ([]pod.RequiredPath, error) {
+	paths, err := r.Volumes.CheckSources(p)
+	return paths, cmp.Or(err, convert.CheckEnvSources(p, r.Objects))
 }
 
 // hashContainerConfig hashes the ConfigMap and Secret values that a container uses.

@@ -26,6 +26,8 @@ import (
 
 // hostNode implements executor.Node.
 type hostNode struct {
+	*pathChecker
+	logsLane host.Lane // for reads of the log directory
 	images   *images.Manager
 	logs     *logs.Manager
 	cgroups  *cgroups.Manager
@@ -46,7 +48,10 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 		}
 	}
 	n.activity.TrackPod(p.UID, podsync.ReportFromCheckpoint(p, rec).Status.Phase)
-	return n.logs.RestoreAttemptCounts(p, rec)
+	if restored, ok := host.RunIn(&n.logsLane, laneWait, func() pod.Record { return n.logs.RestoreAttemptCounts(p, rec) }); ok {
+		return restored
+	}
+	return rec.Clone() // at worst, a container appends to the log of an earlier instance
 }
 
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
@@ -57,8 +62,11 @@ func (n *hostNode) PullImages(needed map[string]pod.PrePullOptions) { n.images.S
 const failureLogLines, failureLogBytes = 10, 2048
 
 func (n *hostNode) LastLogLines(path string) []string {
-	text, err := logfile.Last(path, failureLogLines, failureLogBytes)
-	if err != nil || text == "" { // a container that never started has no log
+	text, _ := host.RunIn(&n.logsLane, laneWait, func() string {
+		text, _ := logfile.Last(path, failureLogLines, failureLogBytes) // a container that never started has no log
+		return text
+	})
+	if text == "" {
 		return nil
 	}
 	return strings.Split(strings.TrimSuffix(text, "\n"), "\n")

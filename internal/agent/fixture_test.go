@@ -34,9 +34,10 @@ type testAgent struct {
 	cfg            config.Configuration
 	sourceNames    []string
 	sourceChannels map[string]chan objects.Set
-	logind         *fakeLogind          // nil disables graceful shutdown
-	allocatable    corev1.ResourceList  // overrides the host's resources
-	statsSource    pressure.StatsSource // nil unless the test simulates node pressure
+	logind         *fakeLogind                  // nil disables graceful shutdown
+	allocatable    corev1.ResourceList          // overrides the host's resources
+	statsSource    pressure.StatsSource         // nil unless the test simulates node pressure
+	checkPath      func(pod.RequiredPath) error // nil for the real check
 
 	clock *node.Clock
 	a     *Agent
@@ -71,6 +72,7 @@ func (s *testAgent) start() {
 	}
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
+		checkPath: s.checkPath, onLoop: forbidIO,
 		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {

@@ -38,8 +38,7 @@ func TestStuckDirectory(t *testing.T) {
 	})
 }
 
-// Cleaning up many orphaned directories does not block the sync loop. Those left at the deadline are removed later,
-// without an error.
+// Orphaned directories that a cancelled cleanup has left are removed later, without an error.
 func TestOrphanCleanupResumesAfterDeadline(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
@@ -49,7 +48,8 @@ func TestOrphanCleanupResumesAfterDeadline(t *testing.T) {
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "one-of-many"), nil, 0o600))
 		canceled, cancel := context.WithCancel(s.Context())
 		cancel()
-		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.RunOnce(canceled, s.a.loop.manager); return nil }))
+		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.RunOnce(canceled, s.a.loop.knownPods); return nil }))
+		s.settle()
 		require.DirExists(s, dir)
 		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))

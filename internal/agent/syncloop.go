@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
@@ -30,9 +31,15 @@ import (
 // syncPeriod is how often every worker syncs its pod. It only guards against a lost wake-up.
 const syncPeriod = 5 * time.Minute
 
+// laneWait is how long the sync loop waits for a [host.Lane], which spares it an event for an answer that usually comes at once.
+const laneWait = 500 * time.Millisecond
+
 // run is the sync loop. It turns every change into an event for the pod manager, whose decisions
-// are dispatched to the pod workers.
+// are dispatched to the pod workers. It waits only for the state file; all other I/O belongs to other goroutines (INV-45).
 func (l *syncLoop) run(ctx context.Context) error {
+	if l.onStart != nil {
+		l.onStart()
+	}
 	plegCh := l.pleg.Changes().Wait()
 	syncCh := time.Tick(syncPeriod)
 	housekeepingCh := time.Tick(housekeeping.Period)
@@ -58,6 +65,10 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.Handle(podmanager.Tick{DiskErr: l.store.Check()})
 		case <-l.images.StatesChanged():
 			l.Handle(podmanager.ImagesPulled{States: l.images.States()})
+		case <-l.paths.answered:
+			l.handlePathAnswers()
+		case <-l.claimsLane.Freed:
+			l.rebindClaims()
 		case <-l.devices.Changes():
 			l.handleDevices()
 		case <-l.reloadCh:
@@ -99,6 +110,10 @@ type syncLoop struct {
 	storedObjects     map[string]map[string][]objects.Object // by source and origin, until the source has synced
 	claims            *volumes.ClaimStore
 	hasRetainedClaims bool // claims are retained for superseded revisions; any local source update may release them
+	claimsLane        *host.Lane
+	claimsOutdated    bool // the last call of bindClaims has not got its result
+	paths             *pathChecker
+	onStart           func() // see hostOverrides.onLoop
 	userNamespaces    *node.UserRanges
 	devices           *devices.Manager
 	config            func() podmanager.Config
@@ -144,12 +159,27 @@ func (l *syncLoop) applySet(set objects.Set) {
 }
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
-	l.housekeeper.RunOnce(ctx, l.manager)
+	l.housekeeper.RunOnce(ctx, l.knownPods)
 	l.devices.Retain(l.manager.HasPod)
 	l.applyDeferredChanges()
 	l.objects.DropUnused(l.manager.InUse)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()
+	}
+}
+
+// knownPods implements [housekeeping.KnownPods].
+func (l *syncLoop) knownPods(ctx context.Context) sets.Set[types.UID] {
+	uids := make(chan sets.Set[types.UID], 1)
+	if l.call(ctx, func() error { uids <- sets.New(slices.Collect(l.manager.PodUIDs())...); return nil }) != nil {
+		return nil
+	}
+	return <-uids
+}
+
+func (l *syncLoop) handlePathAnswers() {
+	for _, answer := range l.paths.takeAnswers() {
+		l.Handle(answer)
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package host has operating system helpers that know nothing about pods: file system usage, directory watches, waiting
-// and the filtering of repeated errors.
+// Package host has operating system helpers that know nothing about pods: file system usage, directory watches, waiting,
+// calls that may hang, and the filtering of repeated errors.
 //
 //   - atomicfile replaces files atomically.
 //   - backoff computes exponential delays.

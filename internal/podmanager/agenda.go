@@ -12,7 +12,7 @@ const (
 	imagesChanged                       // the states of the images that are pulled ahead of updates
 	sourceUpdated                       // a source delivered a snapshot
 	sourceCoverageChanged               // a source synced for the first time, or other manifests are unreadable now
-	objectsChanged                      // a ConfigMap, Secret, claim or ServiceAccount
+	objectsChanged                      // a ConfigMap, Secret, claim, ServiceAccount or host path
 	runtimeListed                       // the initial relist has completed
 	storedStateOutdated                 // the initial relist differs from the state file
 

@@ -27,8 +27,9 @@ type Settings struct {
 	// Objects, if not nil, has the ConfigMaps and Secrets that revisions are made of. HashKey hashes the Secrets.
 	Objects values.Objects
 	HashKey values.Key
-	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
-	CheckObjects func(*corev1.Pod) error
+	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing, and
+	// otherwise the host paths that it needs. Like the other functions here, it must read only memory.
+	CheckObjects func(*corev1.Pod) ([]pod.RequiredPath, error)
 	// AccountSecrets, if not nil, returns the pull secrets that a pod inherits from its ServiceAccount.
 	AccountSecrets func(*corev1.Pod) []pod.ObjectKey
 }
@@ -117,6 +118,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 
 	// Step 6: decide whether the next Tick must advance the rollouts.
 	m.scheduleRollout()
+	m.emit(m.node.paths.ask()...)
 
 	effects := m.effects
 	m.effects = nil

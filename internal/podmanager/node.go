@@ -38,6 +38,7 @@ type node struct {
 	pressures  []eviction.Pressure
 	// images has the states of the images that are pulled ahead of updates.
 	images map[string]pod.ImageState
+	paths  pathFacts
 	// clusterNode is the cluster's Node object, or nil. It arrives with a source update, which repeats admission.
 	clusterNode *corev1.Node
 }

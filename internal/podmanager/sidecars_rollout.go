@@ -129,7 +129,7 @@ func (s *sidecars) startBlockReason(name string, instance *podInstance, hashes p
 	for container := range pod.Containers(&next.Spec) {
 		images = append(images, container.Image)
 	}
-	missing := s.node.checkDependencies(next, images)
+	missing := s.node.checkDependencies(next, images, now)
 	if missing.objectErr != nil && missing.failedImage == "" { // a pull that succeeds later is an event
 		s.retryLater(now)
 	}

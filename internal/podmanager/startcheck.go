@@ -24,7 +24,8 @@ func (n *node) checkGrowth(current, next *corev1.Pod, admittedPods []admission.A
 
 // missingDependencies is what new containers lack in order to start.
 type missingDependencies struct {
-	objectErr error // a ConfigMap, Secret or claim is missing
+	objectErr error  // a ConfigMap, Secret, claim or host path is missing
+	pathWait  string // a host path has not answered
 	missingImages
 }
 
@@ -35,10 +36,14 @@ type missingImages struct {
 }
 
 // checkDependencies checks the objects that next references, and the given images.
-func (n *node) checkDependencies(next *corev1.Pod, images []string) missingDependencies {
+func (n *node) checkDependencies(next *corev1.Pod, images []string, now pod.Timestamp) missingDependencies {
 	missing := missingDependencies{missingImages: n.checkImages(images)}
-	if n.CheckObjects != nil {
-		missing.objectErr = n.CheckObjects(next)
+	if n.CheckObjects == nil {
+		return missing
+	}
+	paths, err := n.CheckObjects(next)
+	if missing.objectErr = err; err == nil {
+		missing.pathWait, missing.objectErr = n.paths.check(paths, now)
 	}
 	return missing
 }
@@ -69,6 +74,8 @@ func (m missingDependencies) podRejection() *rejection {
 		return newRejection("ErrImagePull", m.pullFailure)
 	case m.pullingImage != "":
 		return newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", m.pullingImage))
+	case m.pathWait != "":
+		return newRejection(reasonPathPending, m.pathWait)
 	}
 	return nil
 }
@@ -85,5 +92,5 @@ func (m missingDependencies) sidecarBlockReason(next *corev1.Pod) string {
 	if m.objectErr != nil {
 		return m.objectErr.Error()
 	}
-	return ""
+	return m.pathWait
 }

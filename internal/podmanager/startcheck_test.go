@@ -26,9 +26,9 @@ func TestMissingDependenciesHoldBackPodsAndSidecars(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, next := testNode(t), testPod("web")
-			n.CheckObjects = func(*corev1.Pod) error { return tt.objectErr }
+			n.CheckObjects = func(*corev1.Pod) ([]pod.RequiredPath, error) { return nil, tt.objectErr }
 			n.setImages(map[string]pod.ImageState{"busybox": tt.image})
-			missing := n.checkDependencies(next, []string{"busybox"})
+			missing := n.checkDependencies(next, []string{"busybox"}, pod.Timestamp{})
 			podReason := ""
 			if why := missing.podRejection(); why != nil {
 				podReason = why.Reason

@@ -116,8 +116,9 @@ func (p *updatePlanner) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) boo
 
 // Transient reasons for postponing an update, which get no event.
 const (
-	reasonPulling    = "Pulling"
-	reasonUnobserved = "RuntimeNotReady"
+	reasonPulling     = "Pulling"
+	reasonUnobserved  = "RuntimeNotReady"
+	reasonPathPending = "WaitingForHostPath"
 )
 
 // check returns why the active pod must keep its version, or nil. It completes the plan, and turns it into a replacement
@@ -155,7 +156,7 @@ func (p *updatePlanner) check(e *entry, update *updatePlan, now pod.Timestamp) *
 	}
 
 	images := update.neededImages(instance)
-	missing := p.node.checkDependencies(update.next, slices.Sorted(maps.Keys(images)))
+	missing := p.node.checkDependencies(update.next, slices.Sorted(maps.Keys(images)), now)
 	if missing.objectErr == nil {
 		update.images = images
 	}

@@ -121,7 +121,7 @@ func (m *Manager) postpone(instance *podInstance, why *rejection) {
 		}
 	})
 	m.emit(instance.statusUpdate())
-	transient := why.Reason == reasonPulling || why.Reason == reasonUnobserved
+	transient := why.Reason == reasonPulling || why.Reason == reasonUnobserved || why.Reason == reasonPathPending
 	reported := before != nil && before.cause == why.cause
 	if !transient && !reported {
 		m.emit(podEvent(instance.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))

@@ -101,6 +101,8 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Node.ClaimPorts(e.Pod)
 	case podmanager.PullImages:
 		x.Node.PullImages(e.Images)
+	case podmanager.CheckPaths:
+		x.Node.CheckPaths(e.Paths)
 	case podmanager.ReadFailureLog:
 		return podmanager.FailureLogRead{ReadFailureLog: e, Lines: x.Node.LastLogLines(e.Path)}
 	case podmanager.NodeSuspended:

@@ -48,6 +48,7 @@ type Node interface {
 	AddPod(p *corev1.Pod, workerState pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
 	PullImages(images map[string]pod.PrePullOptions)
+	CheckPaths(paths []pod.RequiredPath)
 	LastLogLines(path string) []string
 	SetSuspended(reason string)
 	PodsStopped(e podmanager.NodeSuspensionFinished)

@@ -18,6 +18,8 @@ import (
 
 // Time limits for one iteration of a main loop.
 const (
+	// stallThreshold is the threshold at which /readyz fails and the status says so. An idle loop iterates every ten seconds.
+	stallThreshold = 14 * time.Second
 	// livenessThreshold is the threshold at which /livez fails, as in the kubelet.
 	livenessThreshold = 5 * time.Minute
 	// watchdogThreshold is the threshold at which watchdog pings stop, so that systemd restarts the agent. The loops iterate at
@@ -79,9 +81,12 @@ func (h *Health) sinceHeartbeat() time.Duration {
 func (h *Health) SetShuttingDown(shuttingDown bool) { h.shuttingDown.Store(shuttingDown) }
 
 // Live implements server.Agent.
-func (h *Health) Live() error {
-	if since := h.sinceHeartbeat(); since > livenessThreshold {
-		return fmt.Errorf("the sync loop has been blocked for %s", since.Round(time.Second))
+func (h *Health) Live() error { return h.checkLoop(livenessThreshold) }
+
+func (h *Health) checkLoop(threshold time.Duration) error {
+	if since := h.sinceHeartbeat(); since > threshold {
+		return fmt.Errorf("the sync loop has been blocked for %s, so no pod is restarted and their status is stale; "+
+			"check the disk of the state file", since.Round(time.Second))
 	}
 	return nil
 }
@@ -103,7 +108,7 @@ func (h *Health) Checks(ctx context.Context) []server.Check {
 	runtimeErr, networkErr := h.checkRuntime(ctx)
 	checks := []server.Check{
 		{Name: "ping"},
-		{Name: "syncloop", Err: h.Live()},
+		{Name: "syncloop", Err: h.checkLoop(stallThreshold)},
 		{Name: "state", Err: h.Store.Check()},
 		{Name: "runtime", Err: runtimeErr},
 		{Name: "network", Err: networkErr},

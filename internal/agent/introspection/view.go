@@ -118,6 +118,9 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 			Source: w.Source, Origin: pod.Origin(w.Object),
 		})
 	}
+	if err := v.checkLoop(stallThreshold); err != nil {
+		out.Problem = err.Error()
+	}
 	out.FailedSidecarSets = failedSidecarSets(snapshot)
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	for _, p := range *v.pressures.Load() {
@@ -209,8 +212,12 @@ func (v *View) uninspected() status.Uninspected {
 // few seconds, so they are not part of the workers' status, which is computed from durable state.
 func (v *View) PodList(s *Snapshot) *corev1.PodList {
 	list := s.Pods.PodList(v.uninspected())
+	stall := v.checkLoop(stallThreshold)
 	for i := range list.Items {
 		p := &list.Items[i]
+		if stall != nil {
+			p.Status.Message = stall.Error()
+		}
 		slow := v.Activity.SlowCalls(p.UID)
 		p.Status.Message = cmp.Or(p.Status.Message, slow[""])
 		p.Status.InitContainerStatuses = v.withProgress(p.Status.InitContainerStatuses, slow)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
@@ -89,17 +90,24 @@ func (m *Manager) RemoveOrphans(ctx context.Context, knownPods func(yield func(t
 	if err != nil || d == "" {
 		return err
 	}
-	keep := sets.New[string]()
+	var failures []error
+	classes := qosCgroupNames(m.root)
+	children := map[corev1.PodQOSClass][]string{}
+	for qos, class := range classes {
+		children[qos], err = m.kernel.children(class, d)
+		failures = append(failures, err)
+	}
+	keep := sets.New[string]() // after the listing, so that it has the pods that have just started
 	for uid := range knownPods {
 		for _, name := range podNames(m.root, uid) {
 			keep.Insert(name.dirName(d))
 		}
 	}
-	var failures []error
-	for _, class := range qosCgroupNames(m.root) {
-		dirs, err := m.kernel.children(class, d)
-		failures = append(failures, err)
-		for _, dir := range dirs {
+	if ctx.Err() != nil {
+		return ctx.Err() // the pods may be incomplete
+	}
+	for qos, class := range classes {
+		for _, dir := range children[qos] {
 			if keep.Has(dir) || !isPod(class, dir, d) {
 				continue
 			}

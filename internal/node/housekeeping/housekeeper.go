@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
+	"maps"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/logs"
@@ -26,9 +28,8 @@ import (
 const (
 	// Period is the housekeeping interval.
 	Period = 10 * time.Second
-	// sweepTimeout limits the removal of orphaned pod directories in one RunOnce, and separately that of deleted
-	// claims. There may be very many files; the next call continues.
-	sweepTimeout = 300 * time.Millisecond
+	// orphanWait is how long a cleanup waits for the removal of one pod's files before it turns to the next.
+	orphanWait = time.Second
 	// cgroupSweepPeriod is the interval of scans for orphaned cgroups. They remain only after an agent crash, and a
 	// scan reads every directory of every hierarchy.
 	cgroupSweepPeriod = time.Minute
@@ -50,18 +51,17 @@ type Options struct {
 	Now            func() pod.Timestamp
 }
 
-// KnownPods are the pods whose files and cgroups must stay.
-type KnownPods interface {
-	HasPod(uid types.UID) bool
-	PodUIDs() iter.Seq[types.UID]
-}
+// KnownPods returns the pods whose files and cgroups must stay. It returns nil only if ctx is done.
+type KnownPods func(ctx context.Context) sets.Set[types.UID]
 
-// Housekeeper cleans up after deleted pods. ListRuntimePods and ReleaseNetworks have their own goroutines; the rest
-// runs on the sync loop.
+// Housekeeper cleans up after deleted pods. RunOnce belongs to the sync loop, and leaves all I/O to other goroutines.
+// ListRuntimePods and ReleaseNetworks have their own.
 type Housekeeper struct {
 	Options
 	startedAt time.Time
 	ready     readiness
+	// Each directory that may be on another file system has its own lane. The one for pods owns the next two fields.
+	podsLane, logsLane, claimsLane host.Lane
 	// teardownErrors holds the last error for each orphaned pod directory that cannot be removed.
 	teardownErrors map[types.UID]string
 	// lastCgroupSweep is the time of the last cgroup scan.
@@ -75,22 +75,21 @@ func New(o Options) *Housekeeper {
 	return &Housekeeper{Options: o, startedAt: time.Now(), staleSandboxes: make(chan []string, 1)}
 }
 
-// RunOnce runs one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
-func (h *Housekeeper) RunOnce(ctx context.Context, m KnownPods) {
+// RunOnce starts one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
+func (h *Housekeeper) RunOnce(ctx context.Context, known KnownPods) {
 	h.recordReadiness(time.Now())
-	h.Logs.RetryRemovals()
-	if err := h.Store.RemoveOldCorruptFiles(time.Now()); err != nil {
-		klog.V(2).InfoS("Cannot tidy up the state directory", "err", err)
-	}
-	h.SweepClaims(ctx)
-	if !h.Pods.Sources().Complete() {
-		return
-	}
-	h.Runtime.KillOrphanedShims()
-	h.sweepCgroups(ctx, m)
-	sweepCtx, cancel := context.WithTimeout(ctx, sweepTimeout)
-	defer cancel()
-	h.removeLeftovers(sweepCtx, m)
+	h.logsLane.Run(0, h.Logs.RetryRemovals)
+	h.SweepClaims(ctx, 0)
+	h.podsLane.Run(0, func() {
+		if err := h.Store.RemoveOldCorruptFiles(time.Now()); err != nil {
+			klog.V(2).InfoS("Cannot tidy up the state directory", "err", err)
+		}
+		if h.Pods.Sources().Complete() {
+			h.Runtime.KillOrphanedShims()
+			h.sweepCgroups(ctx, known)
+			h.removeLeftovers(ctx, known)
+		}
+	})
 }
 
 // readiness is the node readiness last recorded in an event.
@@ -119,38 +118,34 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 	}
 }
 
-func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
+func (h *Housekeeper) sweepCgroups(ctx context.Context, known KnownPods) {
 	if time.Since(h.lastCgroupSweep) < cgroupSweepPeriod {
 		return
 	}
 	h.lastCgroupSweep = time.Now()
-	if err := h.Cgroups.RemoveOrphans(ctx, m.PodUIDs()); err != nil {
+	uids := func(yield func(types.UID) bool) { maps.Keys(known(ctx))(yield) }
+	if err := h.Cgroups.RemoveOrphans(ctx, uids); err != nil && ctx.Err() == nil {
 		h.Events.Node(corev1.EventTypeWarning, "FailedToRemoveCgroup", err.Error())
 	}
 }
 
 // removeLeftovers removes the files of unknown pods until ctx is done.
-func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
+func (h *Housekeeper) removeLeftovers(ctx context.Context, known KnownPods) {
 	uids, err := h.Volumes.ListPodUIDs()
 	if err != nil {
 		klog.V(2).InfoS("Cannot look for directories of vanished pods", "err", err)
 		return
 	}
-	teardownErrors := map[types.UID]string{}
+	teardownErrors, keep := map[types.UID]string{}, known(ctx)
 	for _, uid := range uids {
 		if ctx.Err() != nil {
 			return
 		}
-		// The log directory is shared with other agents. A pod directory under our root proves that these logs are ours.
-		if m.HasPod(uid) {
-			if !h.tornDown(uid) {
-				continue
-			}
-		} else if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil {
-			klog.ErrorS(err, "Cannot remove the logs of a vanished pod", "podUID", uid)
+		if keep.Has(uid) && !h.tornDown(uid) {
 			continue
 		}
-		if err := h.tearDown(ctx, uid); errors.Is(err, volumes.ErrPending) {
+		err := h.Volumes.TearDownOrphan(ctx, uid, orphanWait, func() (bool, error) { return h.prepareTearDown(ctx, uid) })
+		if errors.Is(err, volumes.ErrPending) {
 			teardownErrors[uid] = h.teardownErrors[uid]
 		} else if err != nil && ctx.Err() == nil {
 			teardownErrors[uid] = err.Error()
@@ -169,26 +164,25 @@ func (h *Housekeeper) tornDown(uid types.UID) bool {
 	return found && r.Record.TornDown && pod.FromCluster(r.Pod)
 }
 
-// tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later call gets the result.
-func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
-	if !h.Volumes.TearDownMayBlock(uid) {
-		return TearDown(ctx, h.Cgroups, h.Volumes, uid)
+// prepareTearDown removes the processes and the logs of an orphan. It returns false if a pod with that UID has started meanwhile.
+func (h *Housekeeper) prepareTearDown(ctx context.Context, uid types.UID) (bool, error) {
+	if h.Pods.Has(uid) {
+		if !h.tornDown(uid) {
+			return false, nil
+		}
+	} else if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil { // other agents log there too, but our pod directory proves the owner
+		return false, fmt.Errorf("cannot remove the logs of pod %s, which is gone: %w", uid, err)
 	}
-	if err := h.Cgroups.Remove(ctx, uid); err != nil {
-		return err
-	}
-	canceledCtx, cancel := context.WithCancel(ctx)
-	cancel()
-	return h.Volumes.TearDown(canceledCtx, uid)
+	return true, h.Cgroups.Remove(ctx, uid)
 }
 
-// SweepClaims erases the data of explicitly deleted claims for a short time; the next call continues.
-func (h *Housekeeper) SweepClaims(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
-	defer cancel()
-	if err := h.Volumes.Claims.Sweep(ctx); err != nil {
-		h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
-	}
+// SweepClaims erases the data of explicitly deleted claims until ctx is done, and waits for that up to a limit.
+func (h *Housekeeper) SweepClaims(ctx context.Context, wait time.Duration) {
+	h.claimsLane.Run(wait, func() {
+		if err := h.Volumes.Claims.Sweep(ctx); err != nil {
+			h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
+		}
+	})
 }
 
 // CgroupRemover removes pod cgroups.

@@ -32,8 +32,8 @@ const (
 	bindingsBytesMax = 16 << 20
 )
 
-// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind, RetainForOwners and Delete belong
-// to one goroutine; the other methods are safe for concurrent use.
+// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind and Delete must not run
+// concurrently, nor two calls of RetainForOwners; the other methods are safe for concurrent use.
 type ClaimStore struct {
 	root        string
 	state       atomic.Pointer[claimState]
@@ -65,15 +65,21 @@ func newClaimStore(root string) *ClaimStore {
 
 // Get returns a claim. found is false if it is neither declared nor has storage.
 func (s *ClaimStore) Get(key types.NamespacedName) (c Claim, found bool) {
+	c, found = s.lookUp(key)
+	return c, found || s.hasDir(key)
+}
+
+// lookUp is Get without the file system. known is false if the claim is neither declared nor bound to a PersistentVolume.
+func (s *ClaimStore) lookUp(key types.NamespacedName) (c Claim, known bool) {
 	state := s.state.Load()
 	c.Key = key
 	if c.Binding, c.Declared = state.declared[key]; !c.Declared {
-		c.Volume, found = state.bound[key]
+		c.Volume, known = state.bound[key]
 	}
 	if c.Pending == "" {
 		c.Path = cmp.Or(c.Volume.Path, s.dir(key))
 	}
-	return c, c.Declared || found || s.hasDir(key)
+	return c, c.Declared || known
 }
 
 // List returns all claims, ordered by namespace and name.
@@ -116,7 +122,7 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	for _, c := range m.Claims {
 		key := pod.KeyOf(c)
 		previous, found := s.Get(key)
-		in.DirectoryInUse[key] = mayHaveData(s.dir(key)) || found && previous.Path == s.dir(key) && inUse(key)
+		in.DirectoryInUse[key] = found && previous.Path == s.dir(key) && inUse(key) || mayHaveData(s.dir(key))
 	}
 	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
 	for key, b := range next.declared {
@@ -187,12 +193,20 @@ func (c *claimState) changedSince(before *claimState) (keys []types.NamespacedNa
 }
 
 // Delete discards the claim's dynamically provisioned directory, or unbinds its PersistentVolume, whose files it never
-// touches. The caller ensures that no pod uses the claim.
+// touches. The caller ensures that no pod uses the claim, and that [ClaimStore.CheckDelete] has passed.
 func (s *ClaimStore) Delete(c Claim) error {
 	if c.Volume.Path != "" {
 		return s.unbind(c.Key)
 	}
 	if !s.hasDir(c.Key) {
+		return nil
+	}
+	return s.discard(s.dir(c.Key))
+}
+
+// CheckDelete refuses a claim whose directory holds the data of another. It visits the paths of all claims, which may not answer.
+func (s *ClaimStore) CheckDelete(c Claim) error {
+	if c.Volume.Path != "" || !s.hasDir(c.Key) {
 		return nil
 	}
 	dir := s.dir(c.Key)
@@ -206,7 +220,7 @@ func (s *ClaimStore) Delete(c Claim) error {
 			return fmt.Errorf("%s holds the data of claim %s", dir, other.Key)
 		}
 	}
-	return s.discard(dir)
+	return nil
 }
 
 func (s *ClaimStore) unbind(key types.NamespacedName) error {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -117,6 +118,13 @@ func (cp claimPlugin) setUpDirectory(
 // resolveClaim returns the PersistentVolume of a claim, or why the pod must wait. The volume is zero for a claim backed by a
 // nodelet-managed directory. firstSetUp is false for a pod that already uses the claim.
 func (cp claimPlugin) resolveClaim(p *corev1.Pod, name string, firstSetUp bool) (volume claims.Volume, problem string) {
+	return cp.resolveClaimWith(cp.Claims.hasDir, p, name, firstSetUp)
+}
+
+// resolveClaimWith takes the only question that needs the file system as a function.
+func (cp claimPlugin) resolveClaimWith(
+	hasDir func(types.NamespacedName) bool, p *corev1.Pod, name string, firstSetUp bool,
+) (volume claims.Volume, problem string) {
 	key := pod.RefKey(p, name)
 	o, stored := cp.objects.Claim(pod.RefKey(p, pod.PerPodClaimName(p, name)))
 	if !stored { // a standalone claim, or a cluster's claim that an earlier release stored
@@ -140,10 +148,10 @@ func (cp claimPlugin) resolveClaim(p *corev1.Pod, name string, firstSetUp bool) 
 		// A claim that is no longer in any manifest never gets new storage. It stays available to its current pods and
 		// to earlier workload revisions that need it. Any pod may use it while its object is still stored, as for a
 		// scaled-down StatefulSet or a source that has not synced yet.
-		switch c, found := cp.Claims.Get(key.NamespacedName); {
+		switch c, known := cp.Claims.lookUp(key.NamespacedName); {
 		case c.Pending != "":
 			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
-		case c.Declared, found && (stored || !firstSetUp || cp.Claims.isRetainedFor(p, key.NamespacedName)):
+		case c.Declared, (stored || !firstSetUp || cp.Claims.isRetainedFor(p, key.NamespacedName)) && (known || hasDir(c.Key)):
 			return c.Volume, ""
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -156,38 +155,6 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 		return cmp.Compare(errorRank(a), errorRank(b))
 	})
 	return errors.Join(errs...)
-}
-
-// CheckSources returns the error that a new pod would get for a missing ConfigMap, Secret, key, claim or host path. It
-// changes nothing.
-func (m *Manager) CheckSources(p *corev1.Pod) error {
-	for i := range p.Spec.Volumes {
-		if v := &p.Spec.Volumes[i]; !isUnused(p, v) && v.Ephemeral == nil {
-			if err := m.checkSource(p, v); err != nil && !errors.Is(err, errNotSynced) {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (err error) {
-	var volume claims.Volume
-	if name, _, isClaim := pod.ClaimOf(p, v); isClaim {
-		var problem string
-		if volume, problem = (claimPlugin{m.host}).resolveClaim(p, name, true); problem != "" {
-			return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
-		}
-	} else if h := v.HostPath; h != nil && h.Type != nil {
-		volume = claims.Volume{Path: h.Path, Type: string(*h.Type)}
-	} else {
-		_, err = contentPlugin{m.host}.payload(p, v)
-	}
-	switch volume.Type {
-	case "", claims.TypeCSI, claims.TypeNFS, string(corev1.HostPathDirectoryOrCreate), string(corev1.HostPathFileOrCreate):
-		return err // no path has to exist yet
-	}
-	return checkVolume(v.Name, volume)
 }
 
 // errorRank sorts errors about missing objects first.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -22,25 +23,42 @@ import (
 const ReasonFailedUnmount = "FailedUnMount"
 
 // TearDown unmounts what SetUp and Mounts mounted, unpublishes CSI volumes and removes the directory of a pod. It
-// deletes nothing while something else is mounted below, and it never descends into a mount (INV-15). If
-// TearDownMayBlock is true, it can return ErrPending; the work then continues, and a later call returns its result.
+// deletes nothing while something else is mounted below, and it never descends into a mount (INV-15). For
+// a volume that may not answer, it can return ErrPending; the work then continues, and a later call returns its result.
 func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	if err := checkUID(uid); err != nil {
 		return err
 	}
-	if m.TearDownMayBlock(uid) {
+	if m.tearDownMayBlock(uid) {
 		err = m.jobs.run(ctx, m.PodDir(uid), func() error { return m.tearDown(context.Background(), uid) })
 	} else {
 		err = m.tearDown(ctx, uid)
 	}
+	return tearDownError(uid, err)
+}
+
+// TearDownOrphan is TearDown for a pod without a worker, and always can return ErrPending. No pod with that UID is set up while it
+// runs. It tears down nothing unless prepare returns true.
+func (m *Manager) TearDownOrphan(ctx context.Context, uid types.UID, wait time.Duration, prepare func() (bool, error)) error {
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	return m.jobs.run(waitCtx, m.PodDir(uid), func() error {
+		if proceed, err := prepare(); !proceed || err != nil {
+			return err
+		}
+		return tearDownError(uid, m.tearDown(ctx, uid))
+	})
+}
+
+func tearDownError(uid types.UID, err error) error {
 	if err != nil {
 		return pod.Errorf(pod.ClassUnknown, ReasonFailedUnmount, "cannot tear down the volumes of pod %s: %w", uid, err)
 	}
 	return nil
 }
 
-// TearDownMayBlock reports whether the teardown of a pod depends on a CSI driver, a file server or another disk.
-func (h *host) TearDownMayBlock(uid types.UID) bool {
+// tearDownMayBlock reports whether the teardown of a pod depends on a CSI driver, a file server or another disk.
+func (h *host) tearDownMayBlock(uid types.UID) bool {
 	dir := filepath.Join(h.PodDir(uid), volumesDir)
 	return h.jobs.running(h.PodDir(uid)) || slices.Contains(h.csiPods(), uid) ||
 		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir)) || exists(filepath.Join(dir, localDir))

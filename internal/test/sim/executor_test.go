@@ -3,12 +3,14 @@ package sim
 import (
 	"cmp"
 	"reflect"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -79,6 +81,16 @@ func (s podStore) Delete(uid types.UID) error {
 }
 
 func (p executorDeps) PullImages(needed map[string]pod.PrePullOptions) { p.a.prepull(needed) }
+
+func (p executorDeps) CheckPaths(paths []pod.RequiredPath) {
+	for _, path := range paths {
+		p.w.after(time.Millisecond, func() {
+			if p.a.alive() {
+				p.a.handle(podmanager.PathChecked{Path: path, Err: volumes.CheckPath(path)})
+			}
+		})
+	}
+}
 
 func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)

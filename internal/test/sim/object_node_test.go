@@ -60,8 +60,9 @@ func (n *objectNode) close() {
 func (n *objectNode) agentStarts(a *agent, settings *podmanager.Settings) {
 	n.objectCache = objects.NewCache()
 	n.objects, n.volumes = checkpoint.Open(n.file, n.objectCache), volumes.New(volumes.Options{Root: n.root, Objects: n.objectCache})
-	settings.CheckObjects = func(p *corev1.Pod) error {
-		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.objectCache))
+	settings.CheckObjects = func(p *corev1.Pod) ([]pod.RequiredPath, error) {
+		paths, err := n.volumes.CheckSources(p)
+		return paths, cmp.Or(err, convert.CheckEnvSources(p, n.objectCache))
 	}
 	settings.Objects, settings.HashKey = n.objectCache, hashKey
 	settings.ConfigHash = func(p *corev1.Pod, container string) string { return n.configHash(p, container, "") }

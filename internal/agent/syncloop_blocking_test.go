@@ -1,0 +1,114 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	goruntime "runtime"
+	"testing"
+	"time"
+	"unsafe"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// forbidIO makes the calling goroutine crash the tests, with SIGSYS and its stack, if it uses a path, a socket or a child process.
+// Every test of this package runs the sync loop so, which checks INV-45 for all that they make it call.
+func forbidIO() {
+	_ = time.Now().String()                                                      // loads the local time zone
+	goruntime.LockOSThread()                                                     // the filter applies to the thread, which ends with the goroutine
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the system call
+	for _, call := range []uint32{
+		unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_NEWFSTATAT, unix.SYS_STATX, unix.SYS_STATFS, unix.SYS_READLINKAT, unix.SYS_FACCESSAT,
+		unix.SYS_FACCESSAT2, unix.SYS_MKDIRAT, unix.SYS_UNLINKAT, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2, unix.SYS_MOUNT, unix.SYS_UMOUNT2,
+		unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SOCKET, unix.SYS_CONNECT, unix.SYS_WAITID,
+	} {
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_TRAP})
+	}
+	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW})
+	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+	if err == nil {
+		err = unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(program)), 0, 0)
+	}
+	if goruntime.KeepAlive(program); err != nil {
+		panic(err)
+	}
+}
+
+func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
+	for _, pathType := range []corev1.HostPathType{corev1.HostPathDirectory, corev1.HostPathUnset} {
+		share := t.TempDir()
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			answer := make(chan struct{})
+			r.checkPath = func(pod.RequiredPath) error { <-answer; return nil }
+			r.restart()
+			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{
+				Name: "share", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: share, Type: &pathType}},
+			}}
+			r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "share", MountPath: "/share"}}
+			r.setMaxUnavailable(1)
+			r.apply()
+			r.set.Pods = []*corev1.Pod{{ObjectMeta: metaOf("other"), Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "other:1"}}}}}
+			r.applyImage("2")
+			require.Equal(r, "main=other:1", r.images("other"))
+			r.expect(apps.ReasonUpdating, "web-0=1")
+			require.Contains(r, status.RowOf(r.getPod("web-0")).Why, "host path "+share+` of volume "share" has not answered`)
+
+			close(answer)
+			r.advance(30 * time.Second)
+			r.expect(apps.ReasonAvailable, "web-0=2")
+		})
+	}
+}
+
+func TestClaimsWaitForTheirDirectory(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		answer := make(chan struct{})
+		s.a.loop.claimsLane.Run(0, func() { <-answer })
+		spec := corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "app:1"}}}
+		other, db := &corev1.Pod{ObjectMeta: metaOf("other"), Spec: *spec.DeepCopy()}, &corev1.Pod{ObjectMeta: metaOf("db"), Spec: spec}
+		db.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+		db.Spec.Volumes = []corev1.Volume{{
+			Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}},
+		}}
+		s.sendSet(objects.Set{
+			Source: "file", Pods: []*corev1.Pod{other, db}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}},
+		})
+		s.advance(time.Minute)
+		require.Equal(s, []string{"other main"}, s.running())
+		require.Contains(s, s.a.Status(s.Context()).Warnings[0], "The directory of claims has not answered")
+
+		close(answer)
+		s.settle()
+		require.Equal(s, []string{"db main", "other main"}, s.running())
+		_, err := os.Stat(filepath.Join(s.cfg.RootDirectory, "claims", "shop", "data"))
+		require.NoError(s, err)
+	})
+}
+
+func TestStalledLoopShowsWithin15Seconds(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.applyFor(time.Hour)
+		require.NoError(r, r.check("syncloop"))
+		resume := make(chan struct{})
+		r.a.loop.requestCh <- request{fn: func() error { <-resume; return nil }, done: make(chan error, 1)}
+		r.advance(15 * time.Second)
+		require.ErrorContains(r, r.check("syncloop"), "blocked")
+		require.Contains(r, r.a.Status(r.Context()).Problem, "blocked")
+		require.Contains(r, r.getPod("web-0").Status.Message, "stale")
+
+		close(resume)
+		r.settle()
+		require.NoError(r, r.check("syncloop"))
+		require.Empty(r, r.a.Status(r.Context()).Problem)
+	})
+}

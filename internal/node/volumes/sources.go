@@ -1,0 +1,70 @@
+package volumes
+
+import (
+	"cmp"
+	"errors"
+	"os"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// CheckSources returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim, or else the paths to pass to
+// [CheckPath]. It reads only memory, because it runs on the sync loop.
+func (m *Manager) CheckSources(p *corev1.Pod) (paths []pod.RequiredPath, err error) {
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		if isUnused(p, v) || v.Ephemeral != nil {
+			continue
+		}
+		volume, err := m.checkSource(p, v)
+		if err != nil && !errors.Is(err, errNotSynced) {
+			return nil, err
+		}
+		switch volume.Type {
+		case claims.TypeCSI, claims.TypeNFS:
+			continue
+		case string(corev1.HostPathDirectoryOrCreate), string(corev1.HostPathFileOrCreate):
+			volume.Type = ""
+		}
+		if volume.Path != "" {
+			paths = append(paths, pod.RequiredPath{Volume: v.Name, Path: volume.Path, Type: volume.Type})
+		}
+	}
+	return paths, nil
+}
+
+func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (claims.Volume, error) {
+	if h := v.HostPath; h != nil {
+		return claims.Volume{Path: h.Path, Type: string(*cmp.Or(h.Type, new(corev1.HostPathUnset)))}, nil
+	}
+	name, _, isClaim := pod.ClaimOf(p, v)
+	if !isClaim {
+		_, err := contentPlugin{m.host}.payload(p, v)
+		return claims.Volume{}, err
+	}
+	key := pod.RefKey(p, name)
+	claim, known := m.Claims.lookUp(key.NamespacedName)
+	volume, problem := (claimPlugin{m.host}).resolveClaimWith(func(types.NamespacedName) bool { return true }, p, name, true)
+	if problem != "" {
+		return volume, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+	}
+	if volume.Path == "" && !key.Cluster {
+		if volume.Path = claim.Path; !known { // it never gets new storage
+			volume.Type = string(corev1.HostPathDirectory)
+		}
+	}
+	return volume, nil
+}
+
+// CheckPath returns why a pod could not use a path. It changes nothing, and blocks for as long as the file system does not answer.
+func CheckPath(p pod.RequiredPath) error {
+	if p.Type == "" {
+		_, _ = os.Stat(p.Path) // any answer will do
+		return nil
+	}
+	return checkVolume(p.Volume, claims.Volume{Path: p.Path, Type: p.Type})
+}

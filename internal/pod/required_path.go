@@ -1,0 +1,8 @@
+package pod
+
+// RequiredPath is a path of the host that must answer before a pod can start.
+type RequiredPath struct {
+	Volume, Path string
+	// Type is that of a hostPath or a PersistentVolume. It is empty if the path need not exist.
+	Type string
+}
