@@ -83,7 +83,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
 		a.openKubeAPI()
-		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
+		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, socketAgent{a}) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			record := a.listenerEventRecorder("Metrics", "The metrics are served on "+address)
 			a.backends.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })
@@ -101,6 +101,11 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	klog.InfoS("Stopping the agent; pods keep running", "uptime", a.Uptime().Round(time.Second))
 	return a.stop()
 }
+
+// socketAgent is the agent as the commands see it. Unlike the clients of other listeners, they may read everything.
+type socketAgent struct{ *Agent }
+
+func (a socketAgent) Pods(ctx context.Context) *corev1.PodList { return a.DiagnosedPods(ctx) }
 
 // listenerEventRecorder returns a function that records the event NAMEUnavailable when an endpoint fails, and NAMEAvailable when
 // it recovers.

@@ -114,7 +114,7 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 	r.Client = r.newClient(overrides, sources)
 	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
-	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.ProbeMetrics)
+	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.ProbeMetrics, r.Activity)
 	r.containerGC = &gc.Collector{
 		Runtime: r.Client, HasWorker: o.Pods.Has, Reports: o.Pods.Started,
 		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),

@@ -97,8 +97,11 @@ const (
 	ReasonStatusUnknown = "ContainerStatusUnknown"
 )
 
-// ReasonStartError is containerd's reason for a container that failed to start.
-const ReasonStartError = "StartError"
+// containerd's reasons for a container that failed to start, and for one that the kernel killed for its memory.
+const (
+	ReasonStartError = "StartError"
+	ReasonOOMKilled  = "OOMKilled"
+)
 
 // The exit codes of a process terminated by SIGKILL or SIGTERM.
 const (
@@ -135,7 +138,7 @@ type Exit struct {
 // or was lost in a reboot.
 func (e *Exit) HasExternalCause() bool {
 	switch e.Reason {
-	case "OOMKilled":
+	case ReasonOOMKilled:
 		return false
 	case ReasonStatusUnknown, ReasonStartError, "Unknown":
 		return true

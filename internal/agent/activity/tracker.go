@@ -48,6 +48,8 @@ type podActivity struct {
 	background map[string]time.Time // start times of in-flight hooks and stops
 	pulling    map[string]time.Time // start times of pulls, by container and image
 	calls      map[*plan.Action]time.Time
+
+	failures map[string]*containerFailures // by container
 }
 
 // New returns a Tracker. The tracer may be nil.
@@ -62,6 +64,7 @@ func (t *Tracker) TrackPod(uid types.UID, phase corev1.PodPhase) {
 	t.pods[uid] = &podActivity{
 		start: time.Now(), reachedRunning: phase != corev1.PodPending, startupDone: phase != corev1.PodPending,
 		background: map[string]time.Time{}, pulling: map[string]time.Time{}, calls: map[*plan.Action]time.Time{},
+		failures: map[string]*containerFailures{},
 	}
 }
 
@@ -104,8 +107,8 @@ func (t *Tracker) RecordChanges(before, r podsync.Report) {
 	t.recordWaitingReasons(before.Waits, r)
 }
 
-// recordExits counts new container exits. A container that vanished without an exit status also gets an event, to
-// explain its restart.
+// recordExits counts new container exits. One that vanished without an exit status, or was killed for its memory, also
+// gets an event to explain its restart.
 func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 	for name, c := range r.Record.Containers {
 		known := before.Containers[name].Exit
@@ -113,8 +116,12 @@ func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 			continue
 		}
 		t.metrics.ContainerTerminated(containerType(r.Pod, name), c.Exit.ExitCode)
-		if c.Exit.Reason == pod.ReasonStatusUnknown {
+		t.recordStop(r.Pod, name, c.Exit)
+		switch c.Exit.Reason {
+		case pod.ReasonStatusUnknown:
 			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonStatusUnknown, c.Exit.Message)
+		case pod.ReasonOOMKilled:
+			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonOOMKilled, status.OutOfMemoryMessage(r.Pod, name))
 		}
 	}
 }

@@ -23,7 +23,7 @@ import (
 
 // RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
 func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
-	pods := v.PodList(snapshot).Items
+	pods := v.withDiagnoses(v.PodList(snapshot)).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
 	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely

@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -54,6 +55,9 @@ type View struct {
 
 	mu        sync.Mutex // guards published
 	published podmanager.Status
+
+	logsMu   sync.Mutex // lets concurrent requests take turns in logsLane
+	logsLane host.Lane
 }
 
 // ReloadResult is the result of the last configuration reload.

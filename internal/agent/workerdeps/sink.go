@@ -55,6 +55,9 @@ func releasesDevices(r podworkers.Report) bool {
 // Event records an event of a pod.
 func (s Sink) Event(p *corev1.Pod, e plan.Event) {
 	s.Events.Pod(p, e.Container, e.Type, e.Reason, e.Message)
+	if e.Reason == plan.ReasonPostStartFailed {
+		s.Activity.RecordHookFailure(p.UID, e.Container, e.Message)
+	}
 }
 
 // Finished releases the last resources of a pod whose worker has exited.

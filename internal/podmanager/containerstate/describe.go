@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/revision"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // Report is a worker's latest report, with the version of the pod that the worker has been given.
@@ -208,10 +209,10 @@ func describeExit(exit *pod.Exit) revision.Exit {
 	case exit.Unhealthy:
 		reason = "stopped after a failed probe or postStart hook"
 	case exit.Reason == pod.ReasonStartError:
-		reason += ": " + exit.Message
+		reason += ": " + status.Cause(exit.Message)
 	}
 	return revision.Exit{
-		ContainerID: exit.ContainerID, Attempt: exit.Attempt, Killed: exit.Unhealthy || exit.Reason == "OOMKilled",
+		ContainerID: exit.ContainerID, Attempt: exit.Attempt, Killed: exit.Unhealthy || exit.Reason == pod.ReasonOOMKilled,
 		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), StartedAt: exit.StartedAt,
 	}
 }

@@ -34,18 +34,29 @@ func withRetryTimes(waits []pod.Wait) []pod.Wait {
 	return waits
 }
 
-// WithCountdown rewrites the retry time in a status message as a countdown. It moves to the front because tables may
-// truncate the message.
-func WithCountdown(message string, now time.Time) string {
-	for _, prefix := range []string{restartTimePrefix, retryTimePrefix} {
-		before, rest, found := strings.Cut(message, prefix)
-		text := rest[:min(len(rest), len("2006-01-02T15:04:05Z"))]
-		at, err := time.Parse(time.RFC3339, text)
-		if !found || err != nil {
-			continue
-		}
-		verb := strings.TrimSuffix(strings.TrimPrefix(prefix, "; "), " at ")
-		return fmt.Sprintf("%s in %s; %s%s", verb, duration.HumanDuration(max(at.Sub(now), 0).Round(time.Second)), before, rest[len(text):])
+// cutRetryTime splits a message before its retry time, if it has one.
+func cutRetryTime(message string) (before, retry string) {
+	at := max(strings.LastIndex(message, restartTimePrefix), strings.LastIndex(message, retryTimePrefix))
+	if at < 0 {
+		return message, ""
 	}
-	return message
+	return message[:at], message[at:]
+}
+
+// WithoutRetryTime returns a message that stays the same over the attempts.
+func WithoutRetryTime(message string) string {
+	before, _ := cutRetryTime(message)
+	return before
+}
+
+// WithCountdown rewrites the retry time in a status message as a countdown.
+func WithCountdown(message string, now time.Time) string {
+	before, retry := cutRetryTime(message)
+	verb, rest, _ := strings.Cut(retry, " at ")
+	text := rest[:min(len(rest), len("2006-01-02T15:04:05Z"))]
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return message
+	}
+	return fmt.Sprintf("%s%s in %s%s", before, verb, duration.HumanDuration(max(at.Sub(now), 0).Round(time.Second)), rest[len(text):])
 }

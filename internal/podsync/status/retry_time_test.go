@@ -13,8 +13,8 @@ import (
 // A waiting message contains the retry time, and does not change until then.
 func TestWaitingMessageHasRetryTime(t *testing.T) {
 	for _, c := range []struct{ reason, reported, shown string }{
-		{"CrashLoopBackOff", "why; restarts at 2032-02-03T10:01:40Z", "restarts in 25s; web: why"},
-		{"ImagePullBackOff", "why; next try at 2032-02-03T10:01:40Z", "next try in 25s; web: why"},
+		{"CrashLoopBackOff", "why; restarts at 2032-02-03T10:01:40Z", "why; restarts in 25s"},
+		{"ImagePullBackOff", "why; next try at 2032-02-03T10:01:40Z", "why; next try in 25s"},
 	} {
 		in := newInput(t)
 		in.Pod.Spec.InitContainers = nil
@@ -29,7 +29,7 @@ func TestWaitingMessageHasRetryTime(t *testing.T) {
 	}
 	for message, want := range map[string]string{
 		"why": "why", "": "", "x; restarts at": "x; restarts at", "x; restarts at some time": "x; restarts at some time",
-		"x; restarts at 2032-02-03T10:00:00Z; y": "restarts in 0s; x; y",
+		"x; restarts at 2032-02-03T10:00:00Z; y": "x; restarts in 0s; y",
 	} {
 		require.Equal(t, want, status.WithCountdown(message, clock(0).Add(time.Minute)))
 	}

@@ -17,7 +17,7 @@ type Row struct {
 	Total    int
 	Status   string
 	Restarts int32
-	Why      string // why the pod is not in its desired state, or ""
+	Why      string // why the pod is not in its desired state or has lately restarted, cause first, or ""
 }
 
 // RowOf summarizes a pod with its status.
@@ -26,7 +26,7 @@ func RowOf(p *corev1.Pod) Row {
 	if p.Status.Reason != "" {
 		r.Status = p.Status.Reason
 	}
-	r.Why = p.Status.Message
+	r.Why = Cause(p.Status.Message)
 	initializing := r.addInitContainers(p)
 	for i := len(p.Status.ContainerStatuses) - 1; i >= 0; i-- { // in reverse, so that the first container wins
 		s := &p.Status.ContainerStatuses[i]
@@ -35,11 +35,12 @@ func RowOf(p *corev1.Pod) Row {
 			r.Ready++
 		}
 		if !initializing && !ignoreState(p, s) {
-			r.setContainerState(s)
+			r.setContainerState(p, s)
 		}
 	}
-	if r.Why == "" {
-		r.Why = cmp.Or(updatePending(p), unreadyMessage(p))
+	r.Why = cmp.Or(r.Why, updatePending(p))
+	if r.Why == "" && p.DeletionTimestamp == nil && !Terminal(p.Status.Phase) {
+		r.Why = cmp.Or(probeErrorMessage(p), joinMessages(unreadyMessage(p), restartMessage(p)))
 	}
 	if p.Status.Phase == corev1.PodSucceeded && p.Status.Reason == "" {
 		r.Status, r.Why = "Completed", cmp.Or(p.Status.Message, updatePending(p))
@@ -51,11 +52,18 @@ func RowOf(p *corev1.Pod) Row {
 	return r
 }
 
+func joinMessages(first, second string) string {
+	if first == "" || second == "" {
+		return first + second
+	}
+	return first + "; " + second
+}
+
 // updatePending returns the message of a pending update, or "".
 func updatePending(p *corev1.Pod) string {
 	for _, c := range p.Status.Conditions {
 		if c.Type == pod.ConditionUpdatePending && c.Status == corev1.ConditionTrue {
-			return "update pending: " + c.Message
+			return "update pending: " + Cause(c.Message)
 		}
 	}
 	return ""
@@ -81,9 +89,11 @@ func (r *Row) addInitContainers(p *corev1.Pod) bool {
 		r.Status = fmt.Sprintf("Init:%d/%d", i, len(p.Spec.InitContainers))
 		switch {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing" && s.State.Waiting.Reason != "ContainerCreating":
-			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, waitingMessage(s)
+			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, waitingMessage(p, s)
 		case s.State.Terminated != nil:
-			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), exitMessage(s.Name, s.State.Terminated)
+			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), ExitMessage(p, s.Name, s.State.Terminated)
+		case s.State.Running != nil && kind == pod.KindInit:
+			r.Why = cmp.Or(r.Why, runningInitMessage(p, s.Name))
 		}
 	}
 	return waiting
@@ -113,14 +123,14 @@ func initDone(s *corev1.ContainerStatus, kind pod.Kind) bool {
 }
 
 // setContainerState shows a waiting or failed container as the status of the pod.
-func (r *Row) setContainerState(s *corev1.ContainerStatus) {
+func (r *Row) setContainerState(p *corev1.Pod, s *corev1.ContainerStatus) {
 	switch {
 	case s.State.Waiting != nil && s.State.Waiting.Reason != "":
 		r.Status = s.State.Waiting.Reason
-		r.Why = waitingMessage(s)
+		r.Why = waitingMessage(p, s)
 	case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
 		r.Status = terminationReason(s.State.Terminated)
-		r.Why = exitMessage(s.Name, s.State.Terminated)
+		r.Why = ExitMessage(p, s.Name, s.State.Terminated)
 	}
 }
 
@@ -129,11 +139,4 @@ func terminationReason(t *corev1.ContainerStateTerminated) string {
 		return t.Reason
 	}
 	return fmt.Sprintf("ExitCode:%d", t.ExitCode)
-}
-
-func containerMessage(name, message string) string {
-	if message = strings.TrimSpace(message); message == "" {
-		return ""
-	}
-	return name + ": " + message
 }

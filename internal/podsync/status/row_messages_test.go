@@ -21,9 +21,9 @@ func TestRowNamesWhatBlocksReadiness(t *testing.T) {
 	s.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{Reason: "Completed"}
 	require.Equal(t, "c exited with code 0; restarts at T", RowOf(p).Why)
 	s.State = corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	require.Equal(t, "c: startup probe has not passed yet (gRPC port 90)", RowOf(p).Why)
+	require.Equal(t, "startup probe has not passed yet (gRPC port 90)", RowOf(p).Why)
 	s.Started = new(true)
-	require.Equal(t, "c: readiness probe is not passing (gRPC port 90)", RowOf(p).Why)
+	require.Equal(t, "readiness probe is not passing (gRPC port 90)", RowOf(p).Why)
 	s.Ready = true
 	require.Equal(t, "readiness gate lb is not True", RowOf(p).Why)
 	p.Status.Conditions = []corev1.PodCondition{{Type: "lb", Status: corev1.ConditionTrue}}

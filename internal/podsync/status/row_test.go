@@ -59,7 +59,7 @@ func TestRow(t *testing.T) {
 		"in back-off": {
 			"main:b1", corev1.PodRunning,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "CrashLoopBackOff", "back-off 10s") },
-			status.Row{Total: 1, Status: "CrashLoopBackOff", Why: "main0: back-off 10s"},
+			status.Row{Total: 1, Status: "CrashLoopBackOff", Why: "back-off 10s"},
 		},
 		"the first container takes precedence": {
 			"main:w, main:w", corev1.PodPending,
@@ -112,7 +112,7 @@ func TestRow(t *testing.T) {
 				reason(&p.Status.InitContainerStatuses[2], "PodInitializing", "")
 				reason(&p.Status.ContainerStatuses[0], "PodInitializing", "")
 			},
-			status.Row{Total: 1, Status: "Init:1/3"},
+			status.Row{Total: 1, Status: "Init:1/3", Why: "init container init1 has not finished"},
 		},
 		"about to initialise": {
 			"init:w, main:w", corev1.PodPending,

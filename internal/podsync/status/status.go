@@ -134,7 +134,7 @@ func (g *generator) blockedMessage(out corev1.PodStatus) string {
 			case w.Reason == "PostStartHook":
 				return fmt.Sprintf("container %s has not started: %s", w.Container, w.Message)
 			default:
-				return fmt.Sprintf("container %s keeps running unchanged: %s: %s", w.Container, w.Reason, w.Message)
+				return fmt.Sprintf("container %s keeps running unchanged: %s: %s", w.Container, w.Reason, Cause(w.Message))
 			}
 		}
 	}

@@ -1,0 +1,108 @@
+package activity
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/probes"
+)
+
+// maxFailureRunes limits the output of a probe or a hook in a pod's reason. Its event has more.
+const maxFailureRunes = 200
+
+// containerFailures has the failures of a container that its status in the API omits. They are not stored.
+type containerFailures struct {
+	// probes has the last run of each kind, unless that passed.
+	probes map[pod.ProbeKind]probeRun
+	hook   string
+	// stoppedFor is [status.Diagnosis.StoppedFor].
+	stoppedFor string
+}
+
+type probeRun struct {
+	couldRun bool
+	output   string
+}
+
+func (t *Tracker) updateFailures(uid types.UID, container string, f func(*containerFailures)) {
+	t.update(uid, func(p *podActivity) {
+		if p.failures[container] == nil {
+			p.failures[container] = &containerFailures{probes: map[pod.ProbeKind]probeRun{}}
+		}
+		f(p.failures[container])
+	})
+}
+
+// RecordProbe records the result of one run of a probe. The event with its output follows.
+func (t *Tracker) RecordProbe(uid types.UID, container string, kind pod.ProbeKind, r probes.Result) {
+	t.updateFailures(uid, container, func(f *containerFailures) {
+		if r == probes.Success {
+			delete(f.probes, kind)
+		} else {
+			f.probes[kind] = probeRun{r != probes.None, f.probes[kind].output}
+		}
+	})
+}
+
+// RecordProbeEvent adds the output to a failed run. The message has the kubelet's form, "KIND probe OUTCOME: OUTPUT".
+func (t *Tracker) RecordProbeEvent(uid types.UID, e probes.Event) {
+	head, output, _ := strings.Cut(e.Message, ": ")
+	t.updateFailures(uid, e.Container, func(f *containerFailures) {
+		for kind, run := range f.probes {
+			if strings.HasPrefix(head, kind.String()) {
+				f.probes[kind] = probeRun{run.couldRun, summarize(cmp.Or(strings.TrimSpace(output), "no output"))}
+			}
+		}
+	})
+}
+
+// RecordHookFailure records the message of the event for a failed postStart hook.
+func (t *Tracker) RecordHookFailure(uid types.UID, container, message string) {
+	t.updateFailures(uid, container, func(f *containerFailures) { f.hook = summarize(message) })
+}
+
+func summarize(output string) string {
+	return fmt.Sprintf("%.*s", maxFailureRunes, status.Cause(output))
+}
+
+// recordStop keeps the failure for which an instance was stopped, and forgets the others.
+func (t *Tracker) recordStop(p *corev1.Pod, container string, exit *pod.Exit) {
+	t.updateFailures(p.UID, container, func(f *containerFailures) {
+		stoppedFor := f.hook
+		for _, kind := range []pod.ProbeKind{pod.Startup, pod.Liveness} {
+			if run := f.probes[kind]; run.couldRun && run.output != "" {
+				stoppedFor = strings.ToLower(kind.String()) + " probe failed: " + run.output
+			}
+		}
+		if *f = (containerFailures{probes: map[pod.ProbeKind]probeRun{}}); exit.Unhealthy {
+			f.stoppedFor = stoppedFor
+		}
+	})
+}
+
+// Diagnose returns what probes and hooks have reported about a container.
+func (t *Tracker) Diagnose(uid types.UID, container string) (out status.Diagnosis) {
+	t.update(uid, func(p *podActivity) {
+		f := p.failures[container]
+		if f == nil {
+			return
+		}
+		out.StoppedFor = f.stoppedFor
+		for _, kind := range []pod.ProbeKind{pod.Readiness, pod.Liveness, pod.Startup} {
+			switch run := f.probes[kind]; {
+			case run.output == "":
+			case !run.couldRun:
+				out.ProbeError = strings.ToLower(kind.String()) + " probe cannot run: " + run.output
+			case kind != pod.Liveness:
+				out.ProbeFailure = run.output
+			}
+		}
+	})
+	return out
+}

@@ -1,0 +1,90 @@
+package introspection
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+const (
+	// recentExitAge is how long the reason of a pod that runs again names its last failure.
+	recentExitAge = time.Hour
+	// The last line of a log that is not empty is searched within these limits.
+	tailLines, tailBytes, maxLineRunes = 5, 4096, 200
+	// logWait is how long one request waits for all the logs that it quotes.
+	logWait = 2 * time.Second
+)
+
+// DiagnosedPods is Pods for clients that may also read logs.
+func (v *View) DiagnosedPods(ctx context.Context) *corev1.PodList {
+	return v.withDiagnoses(v.Pods(ctx))
+}
+
+// withDiagnoses adds what [status.RowOf] needs to name causes. It omits the logs if they do not answer.
+func (v *View) withDiagnoses(list *corev1.PodList) *corev1.PodList {
+	deadline := time.Now().Add(logWait)
+	for i := range list.Items {
+		p, diagnoses := &list.Items[i], map[string]status.Diagnosis{}
+		if report, found := v.Cache.Get(p.UID); found {
+			for _, s := range pod.Statuses(p) {
+				diagnosis, logPath := v.diagnose(&report, s.Name)
+				if logPath != "" {
+					diagnosis.LastLine = v.lastLine(logPath, deadline)
+				}
+				if diagnosis != (status.Diagnosis{}) {
+					diagnoses[s.Name] = diagnosis
+				}
+			}
+		}
+		status.SetDiagnoses(p, diagnoses)
+	}
+	return list
+}
+
+// diagnose returns the diagnosis of a container without its LastLine, and the log to take that from, if any.
+func (v *View) diagnose(r *podsync.Report, name string) (out status.Diagnosis, logPath string) {
+	out = v.Activity.Diagnose(r.Pod.UID, name)
+	latest, _ := r.Observed.Latest(name)
+	if latest.Kind == pod.KindInit && latest.State == pod.StateRunning {
+		return out, latest.LogPath
+	}
+	exit := r.Record.Container(name).Exit
+	if exit == nil || !hasFailed(r.Pod, name, exit) {
+		return out, ""
+	}
+	out.FailedLately = exit.At.Age(v.Now()) < recentExitAge
+	if exit.Unhealthy { // the details do not outlast the agent
+		out.StoppedFor = cmp.Or(out.StoppedFor, "a liveness probe, a startup probe or the postStart hook failed")
+		return out, ""
+	}
+	if exited, exists := r.Observed.ByID(exit.ContainerID); exists && (out.FailedLately || latest.State != pod.StateRunning) {
+		logPath = exited.LogPath
+	}
+	return out, logPath
+}
+
+// hasFailed is false for an instance that nodelet has stopped for another reason, that a reboot has ended, or that has done its work.
+func hasFailed(p *corev1.Pod, name string, exit *pod.Exit) bool {
+	completed := exit.ExitCode == 0 && (pod.KindOf(&p.Spec, name) == pod.KindInit || p.Spec.RestartPolicy != corev1.RestartPolicyAlways)
+	return exit.Unhealthy || exit.Reason == pod.ReasonStartError || !exit.HasExternalCause() && !completed
+}
+
+func (v *View) lastLine(path string, deadline time.Time) string {
+	v.logsMu.Lock()
+	defer v.logsMu.Unlock()
+	text, _ := host.RunIn(&v.logsLane, time.Until(deadline), func() string {
+		text, _ := logfile.Last(path, tailLines, tailBytes) // a container that never started has no log
+		return strings.TrimSpace(text)
+	})
+	return fmt.Sprintf("%.*s", maxLineRunes, text[strings.LastIndexByte(text, '\n')+1:])
+}
