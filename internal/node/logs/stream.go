@@ -44,8 +44,23 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 		return nil, agentapi.NewStatusError(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
-		return l.send(ctx, logfile.NewOutput(w, flush, outputOptions(&q.Options, time.Now())), q, attempt, l.file(index, attempt))
+		out := logfile.NewOutput(contextWriter{ctx, w}, flush, outputOptions(&q.Options, time.Now()))
+		return l.send(ctx, out, q, attempt, l.file(index, attempt))
 	}, nil
+}
+
+// contextWriter fails once its request is canceled. A client that is slower than the container never reaches the end of
+// the log, where the reader would notice the cancellation.
+type contextWriter struct {
+	ctx context.Context //nolint:containedctx // of the request
+	w   io.Writer
+}
+
+func (c contextWriter) Write(p []byte) (int, error) {
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return c.w.Write(p)
 }
 
 // podOf finds a started pod that has the container. The errors match the kubelet's.

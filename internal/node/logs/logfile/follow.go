@@ -16,6 +16,7 @@ const pollTime = 500 * time.Millisecond
 // neither a current nor a rotated file.
 func Read(out *Output, path string, tail int64) error {
 	out.beginAttempt()
+	out.linesLeft = tail // the container may write more lines while these are read
 	r := &reader{path: path}
 	defer r.close()
 	if err := r.open(tail, out); err != nil {
@@ -81,7 +82,7 @@ func (r *reader) finish(out *Output, now time.Time) error {
 	return r.flush(out)
 }
 
-// ignoreLimit treats reaching LimitBytes as success.
+// ignoreLimit treats reaching a limit of the output as success.
 func ignoreLimit(err error) error {
 	if errors.Is(err, errLimit) {
 		return nil

@@ -23,7 +23,7 @@ type Options struct {
 	LimitBytes int64
 }
 
-// errLimit means that LimitBytes was reached.
+// errLimit means that LimitBytes or the requested number of lines was reached.
 var errLimit = errors.New("the limit is reached")
 
 // Output filters and writes log lines. It is not safe for concurrent use.
@@ -32,6 +32,8 @@ type Output struct {
 	w         *bufio.Writer
 	flush     func() error
 	remaining int64 // bytes, if there is a limit
+	// linesLeft is how many more lines of the stream are read. Negative means unlimited.
+	linesLeft int64
 	// midLine means that the last write did not end a line.
 	midLine bool
 	newest  time.Time // of the lines seen, for lines without a time
@@ -41,7 +43,7 @@ type Output struct {
 
 // NewOutput returns an Output that writes to w. The optional flush is called by Flush.
 func NewOutput(w io.Writer, flush func() error, o Options) *Output {
-	return &Output{o: o, w: bufio.NewWriterSize(w, chunkBytes), flush: flush, remaining: o.LimitBytes}
+	return &Output{o: o, w: bufio.NewWriterSize(w, chunkBytes), flush: flush, remaining: o.LimitBytes, linesLeft: -1}
 }
 
 // Full reports whether the limit is reached.
@@ -55,6 +57,16 @@ func (o *Output) line(l line) error {
 	if o.o.Stream != "" && string(l.stream) != o.o.Stream {
 		return nil
 	}
+	if o.linesLeft == 0 {
+		return errLimit
+	}
+	if o.linesLeft > 0 && !l.partial {
+		o.linesLeft--
+	}
+	return o.writeLine(l)
+}
+
+func (o *Output) writeLine(l line) error {
 	var at time.Time
 	if o.o.Timestamps || !o.o.Since.IsZero() {
 		var ok bool
