@@ -9,6 +9,9 @@ import (
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/rbac"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
@@ -27,6 +30,11 @@ func (a *Agent) openKubeAPI() {
 		return nil
 	})
 	if podAPI := a.components.PodAPI; podAPI != nil {
+		podAPI.TrackAccounts()
+		a.backends.run("service accounts", func(ctx context.Context) error {
+			podAPI.MaintainAccounts(ctx, a.components.Volumes)
+			return nil
+		})
 		a.backends.run("pod API", func(ctx context.Context) error {
 			// The node's IPs can change, so the server listens on all interfaces and filters by client address.
 			podAPI.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
@@ -57,15 +65,25 @@ func (a *Agent) Status(ctx context.Context) agentapi.Status {
 			Service: fmt.Sprintf("%s:%d", service.ClusterIP, service.Ports[0].Port), Problem: podAPI.Problem(),
 		}
 		for _, r := range a.components.Pods.Started() {
-			if token := a.components.Volumes.ServiceAccountToken(r.Pod.UID); len(token) > 0 && r.Observed.Live() &&
-				!podAPI.Accepts(r.Pod, token) {
-				out.Warnings = append(out.Warnings, fmt.Sprintf(
-					"pod %[1]s/%[2]s cannot read the Kubernetes API, because the keys of its token were lost; run: nodelet restart %[2]s -n %[1]s",
-					r.Pod.Namespace, r.Pod.Name))
+			if why := a.tokenProblem(r); why != "" {
+				out.Warnings = append(out.Warnings, fmt.Sprintf("pod %s cannot read the Kubernetes API, because %s", pod.KeyOf(r.Pod), why))
 			}
 		}
 	}
 	return out
+}
+
+// tokenProblem returns why the token of a running pod is refused and what to do about it, or "".
+func (a *Agent) tokenProblem(r *podsync.Report) string {
+	p, podAPI := r.Pod, a.components.PodAPI
+	switch token := a.components.Volumes.ServiceAccountToken(p.UID); {
+	case len(token) == 0 || !r.Observed.Live():
+	case !podAPI.Signed(p, token):
+		return fmt.Sprintf("the keys of its token were lost; run: nodelet restart %s -n %s", p.Name, p.Namespace)
+	case podAPI.AccountDeleted(p) && r.Record.Stop == nil:
+		return fmt.Sprintf("its ServiceAccount %s was deleted; apply it again to restore access", rbac.AccountOf(p.Namespace, &p.Spec).Name)
+	}
+	return ""
 }
 
 // EnableKubeAPI implements server.Credentials.

@@ -52,7 +52,8 @@ type Cache struct {
 	// versions has earlier versions of local ConfigMaps. Only the method ConfigMap finds them.
 	versions map[pod.ObjectKey]*corev1.ConfigMap
 	// removedSecrets is the same for the method Secret.
-	removedSecrets map[pod.ObjectKey]*corev1.Secret
+	removedSecrets   map[pod.ObjectKey]*corev1.Secret
+	onAccountsChange func()
 }
 
 type byKey map[pod.ObjectKey]Object
@@ -64,6 +65,7 @@ func NewCache() *Cache {
 
 // Replace replaces all objects of a source, and returns the changes as Update does.
 func (c *Cache) Replace(source string, all ...Object) (changes []Ref) {
+	defer func() { c.notify(changes) }()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.sources[source]
@@ -74,6 +76,7 @@ func (c *Cache) Replace(source string, all ...Object) (changes []Ref) {
 // Update removes and then adds objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
 func (c *Cache) Update(source string, removed, added []Object) (changes []Ref) {
 	before, after := byKind(removed), byKind(added)
+	defer func() { c.notify(changes) }()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sources[source] == nil {
@@ -93,6 +96,22 @@ func (c *Cache) Update(source string, removed, added []Object) (changes []Ref) {
 		maps.Copy(current[kind], list)
 	}
 	return changesOf(before, after)
+}
+
+// OnAccountsChange sets a function that is called after each change to the ServiceAccounts. It must not block.
+func (c *Cache) OnAccountsChange(handler func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onAccountsChange = handler
+}
+
+func (c *Cache) notify(changes []Ref) {
+	c.mu.RLock()
+	handler := c.onAccountsChange
+	c.mu.RUnlock()
+	if handler != nil && slices.ContainsFunc(changes, func(r Ref) bool { return r.Kind == apis.KindServiceAccount }) {
+		handler()
+	}
 }
 
 func byKind(list []Object) map[Kind]byKey {

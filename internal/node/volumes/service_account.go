@@ -26,19 +26,34 @@ func (m *Manager) MountServiceAccount(
 	if slices.ContainsFunc(mounts, func(mount pod.Mount) bool { return filepath.Clean(mount.ContainerPath) == serviceAccountPath }) {
 		return mounts, nil
 	}
-	want := payload{}
-	for name, data := range files {
-		want[name] = file{data: data, mode: 0o644}
-	}
 	m.serviceAccountMu.Lock()
 	defer m.serviceAccountMu.Unlock()
 	c, v := contentPlugin{m.host}, &corev1.Volume{Name: serviceAccountVolume}
 	return append(slices.Clip(mounts), pod.Mount{
 		HostPath: c.contentDir(p.UID, v), ContainerPath: serviceAccountPath, ReadOnly: true, Propagation: corev1.MountPropagationNone,
-	}), c.writePayload(ctx, p, v, want)
+	}), c.writePayload(ctx, p, v, serviceAccountPayload(files))
 }
 
-// ServiceAccountToken returns the token that MountServiceAccount last wrote for a pod, or nil.
+// WriteServiceAccount replaces the credentials that MountServiceAccount wrote. Running containers see the new ones.
+func (m *Manager) WriteServiceAccount(ctx context.Context, p *corev1.Pod, files map[string][]byte) error {
+	m.serviceAccountMu.Lock()
+	defer m.serviceAccountMu.Unlock()
+	c, v := contentPlugin{m.host}, &corev1.Volume{Name: serviceAccountVolume}
+	if !isPopulated(c.contentDir(p.UID, v)) {
+		return nil // the pod's volumes were removed
+	}
+	return c.writePayload(ctx, p, v, serviceAccountPayload(files))
+}
+
+func serviceAccountPayload(files map[string][]byte) payload {
+	want := payload{}
+	for name, data := range files {
+		want[name] = file{data: data, mode: 0o644}
+	}
+	return want
+}
+
+// ServiceAccountToken returns the token that was last written for a pod, or nil.
 func (m *Manager) ServiceAccountToken(uid types.UID) []byte {
 	dir := contentPlugin{m.host}.contentDir(uid, &corev1.Volume{Name: serviceAccountVolume})
 	token, _ := readlimit.File(filepath.Join(dir, corev1.ServiceAccountTokenKey), readlimit.System) // most pods have none

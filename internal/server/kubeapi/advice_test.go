@@ -26,3 +26,10 @@ func TestAdviceForDelete(t *testing.T) {
 		require.Contains(t, adviceFor(q, claim), c.advice)
 	}
 }
+
+func TestAdviceForCreateToken(t *testing.T) {
+	q := request{Request: httptest.NewRequest(http.MethodPost, "/", nil), kind: &kind{name: "ServiceAccount"}, subresource: "token"}
+	account := &corev1.ServiceAccount{}
+	account.Annotations = map[string]string{pod.OriginAnnotation: "/m/login.yaml"}
+	require.Contains(t, adviceFor(q, account), "tokens are issued only to pods")
+}

@@ -88,7 +88,7 @@ func (h *handler) review(w *response, q request) error {
 
 func (s *state) reviewAccess(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
 	if a := spec.NonResourceAttributes; a != nil && a.Verb == "get" &&
-		(s.catalog.discovery[a.Path] != nil || isHealthPath(a.Path) || isMetricsPath(a.Path)) {
+		(s.catalog.discovery[a.Path] != nil || isHealthPath(a.Path) || len(nodeSubresources(a.Path)) > 0) {
 		return s.authorizePod(user, rbac.Request{Verb: a.Verb, Path: a.Path})
 	}
 	if a := spec.ResourceAttributes; a != nil {
@@ -156,6 +156,8 @@ func adviceFor(q request, o objects.Object) string {
 		return name + " is derived from the agent's state and has no manifest"
 	case q.subresource == "ephemeralcontainers":
 		return fmt.Sprintf("%s; run `nodelet debug %s%s --image IMAGE`", from, name, flag)
+	case q.subresource == "token":
+		return "tokens are issued only to pods; to log in to a dashboard, see `nodelet help kubectl`"
 	case q.subresource == "eviction":
 		return fmt.Sprintf("%s; run `nodelet stop %s%s`, or `nodelet drain` for all pods", from, name, flag)
 	case q.Method == http.MethodDelete && o.GetAnnotations()[pod.SourceAnnotation] == "StatefulSet": // from a volumeClaimTemplate

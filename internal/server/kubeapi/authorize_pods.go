@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/apis/rbac"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
@@ -25,17 +27,39 @@ func (s *state) authorizePod(user access.User, a rbac.Request) error {
 	why := ""
 	if !isRead(a.Verb) || isSession(subresource) {
 		why = ": on nodelet, a token allows only get, list and watch"
-	} else if s.policy.Allows(user.Account, a) || s.allowsKubeletPath(user, a) {
+	} else if s.allowsKubeletPath(user, a) || !isPodsPath(a.Path) && s.policy.Allows(user.Account, a) {
 		return nil
 	}
 	target := fmt.Sprintf("resource %q in API group %q at the cluster scope", a.Resource, a.Group)
-	if a.Path != "" {
+	if isPodsPath(a.Path) { // a rule for all non-resource URLs must not reveal the specs of pods
+		target = `resource "nodes/pods" or "nodes/proxy" in API group "" at the cluster scope`
+	} else if a.Path != "" {
 		target = fmt.Sprintf("path %q", a.Path)
 	} else if a.Namespace != "" {
 		target = fmt.Sprintf("resource %q in API group %q in the namespace %q", a.Resource, a.Group, a.Namespace)
 	}
 	return apierrors.NewForbidden(schema.GroupResource{Group: a.Group, Resource: a.Resource}, a.Name,
 		fmt.Errorf("user %q cannot %s %s%s", rbac.UserName(user.Account), a.Verb, target, why))
+}
+
+// whileAuthorized returns a context for a stream, which is canceled when RBAC no longer allows the request, or when the
+// rules cannot be read.
+func (h *handler) whileAuthorized(q request) (_ context.Context, stop func()) {
+	if q.user.Pod == "" {
+		return q.Context(), func() {}
+	}
+	attributes := q.attributes()
+	return host.While(q.Context(), func(ctx context.Context) bool {
+		st, err := h.store.state(ctx, watchBatchInterval, bookmarkPeriod)
+		if err != nil || st.authorizePod(q.user, attributes) != nil {
+			return false
+		}
+		select {
+		case <-st.StateChanged:
+		case <-ctx.Done():
+		}
+		return host.Sleep(ctx, watchBatchInterval)
+	})
 }
 
 func isRead(verb string) bool { return verb == "get" || verb == "list" || verb == "watch" }
@@ -55,10 +79,12 @@ func isPublic(a rbac.Request) bool {
 		slices.Contains([]string{"api", "apis", "openapi", "version", "healthz", "livez", "readyz"}, firstSegment(a.Path))
 }
 
-// allowsKubeletPath applies the kubelet's rule to its paths: /metrics needs nodes/metrics, and /stats needs nodes/stats.
+// allowsKubeletPath applies the kubelet's rules to its paths.
 func (s *state) allowsKubeletPath(user access.User, a rbac.Request) bool {
-	return isMetricsPath(a.Path) && slices.ContainsFunc(s.list("Node"), func(node objects.Object) bool {
-		return s.policy.Allows(user.Account, rbac.Request{Verb: a.Verb, Resource: "nodes/" + firstSegment(a.Path), Name: node.GetName()})
+	return slices.ContainsFunc(nodeSubresources(a.Path), func(subresource string) bool {
+		return slices.ContainsFunc(s.list("Node"), func(node objects.Object) bool {
+			return s.policy.Allows(user.Account, rbac.Request{Verb: a.Verb, Resource: "nodes/" + subresource, Name: node.GetName()})
+		})
 	})
 }
 

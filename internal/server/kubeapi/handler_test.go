@@ -160,7 +160,7 @@ func TestErrorsAreStatuses(t *testing.T) {
 		{"GET /api/v1/pods/a", 404, "could not find"},
 		{"GET /api/v1/namespaces/shop/nodes", 404, "could not find"},
 		{"GET " + podsPath + "/a/proxy", 404, "could not find"},
-		{"GET /pods", 404, "could not find"},
+		{"GET /runningpods", 404, "could not find"},
 		{"GET " + podsPath + "?fieldSelector=spec.color%3Dred", 400, "field label not supported: spec.color"},
 		{"GET " + podsPath + "?labelSelector=%3D%3D", 400, "found"},
 		{"GET " + podsPath + "?resourceVersion=x", 400, "invalid resource version"},

@@ -52,7 +52,7 @@ func TestPodTokenCannotWriteOrExec(t *testing.T) {
 	for line, want := range map[string]int{
 		"GET " + podsPath + "/a": 200, "DELETE " + podsPath + "/a": 403, "POST " + podsPath: 403, "list " + podsPath: 403,
 		"GET " + podsPath + "/a/exec": 403, "POST " + podsPath + "/a/attach": 403, "GET " + podsPath + "/a/portforward": 403,
-		"GET /exec/shop/a/main": 404, "GET /api/v1/nodes/edge/proxy/exec/shop/a/main": 404, "GET /api/v1/nodes/edge/proxy/pods": 404,
+		"GET /exec/shop/a/main": 404, "GET /api/v1/nodes/edge/proxy/exec/shop/a/main": 404, "GET /api/v1/nodes/edge/proxy/pods": 200,
 		"GET /api/v1/nodes/edge/proxy/metrics/../pods": 404, "GET /api/v1/nodes/edge:10250/proxy/healthz": 200,
 	} {
 		method, target, _ := strings.Cut(line, " ")

@@ -42,7 +42,9 @@ func (h *handler) stream(w *response, q request) error {
 			return err
 		}
 	}
-	r := q.Clone(server.WithUser(q.Context(), q.user.Name))
+	ctx, stop := h.whileAuthorized(q)
+	defer stop()
+	r := q.Clone(server.WithUser(ctx, q.user.Name))
 	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = path.Join("/", route, p.Namespace, p.Name, container), "", query.Encode()
 	out := &errorCapturingWriter{response: w}
 	h.kubelet.ServeHTTP(out, r)

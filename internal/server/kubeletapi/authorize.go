@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -24,24 +25,53 @@ const (
 	defaultDenyTTL  = 30 * time.Second
 )
 
+// recheckPeriod is how often an open request is checked again. Cached decisions apply.
+const recheckPeriod = 5 * time.Second
+
 // mastersGroup bypasses authorization, as in the API server.
 const mastersGroup = "system:masters"
 
-// authFilter authenticates and authorizes each request.
+// authFilter authenticates and authorizes each request, for as long as it is open.
 type authFilter struct {
 	next          http.Handler
 	authenticator *authenticator
 	authorizer    *authorizer
+	recheckPeriod time.Duration
+}
+
+// check returns the user of a request, and an error unless that user may make it.
+func (g *authFilter) check(r *http.Request) (authenticationv1.UserInfo, error) {
+	user, err := g.authenticator.authenticate(r)
+	if err != nil {
+		return user, err
+	}
+	return user, g.authorizer.authorize(r.Context(), user, r)
+}
+
+// whileAllowed returns a context that is canceled once a new request like r would be refused. An outage of the API
+// server is no refusal.
+func (g *authFilter) whileAllowed(r *http.Request) (_ context.Context, stop func()) {
+	r = r.Clone(r.Context()) // the handler may modify the original
+	return host.While(r.Context(), func(ctx context.Context) bool {
+		if !host.Sleep(ctx, g.recheckPeriod) {
+			return false
+		}
+		_, err := g.check(r.WithContext(ctx))
+		_, refused := errors.AsType[*agentapi.StatusError](err)
+		if refused {
+			klog.InfoS("Closing a stream whose access has ended", "path", r.URL.Path, "from", r.RemoteAddr, "err", err)
+		}
+		return !refused
+	})
 }
 
 // ServeHTTP implements [http.Handler].
 func (g *authFilter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	user, err := g.authenticator.authenticate(r)
+	user, err := g.check(r)
 	if err == nil {
-		err = g.authorizer.authorize(r.Context(), user, r)
-	}
-	if err == nil {
-		g.next.ServeHTTP(w, r.WithContext(server.WithUser(r.Context(), user.Username)))
+		ctx, stop := g.whileAllowed(r)
+		defer stop()
+		g.next.ServeHTTP(w, r.WithContext(server.WithUser(ctx, user.Username)))
 		return
 	}
 	code := http.StatusServiceUnavailable // the API server is unreachable

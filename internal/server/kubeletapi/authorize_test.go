@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	authorizationv1 "k8s.io/api/authorization/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/cert"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -161,4 +163,37 @@ func TestClientCertificates(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, text, 0o600))
 	code, _ = request(admin, "/metrics")
 	require.Equal(t, http.StatusUnauthorized, code)
+}
+
+func TestStreamSurvivesAnOutageAndEndsWithItsGrant(t *testing.T) {
+	api, client := newFakeAPIServer(t, "get proxy")
+	var c config.Configuration
+	c.Authorization.Webhook.CacheAuthorizedTTL = &metav1.Duration{}
+	o := options(&fakeAgent{}, client, c)
+	started, ended := make(chan struct{}), make(chan struct{})
+	filter := &authFilter{authenticator: newAuthenticator(o), authorizer: newAuthorizer(o), recheckPeriod: 10 * time.Millisecond}
+	filter.next = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(started)
+		<-r.Context().Done()
+		close(ended)
+	})
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/containerLogs/shop/web/app?follow=1", http.NoBody)
+	r.Header.Set("Authorization", "Bearer alice's")
+	go filter.ServeHTTP(httptest.NewRecorder(), r)
+	<-started
+	hasEnded := func() bool {
+		select {
+		case <-ended:
+			return true
+		default:
+			return false
+		}
+	}
+	api.setDown(true)
+	require.Never(t, hasEnded, 200*time.Millisecond, 10*time.Millisecond)
+	api.mu.Lock()
+	clear(api.granted)
+	api.mu.Unlock()
+	api.setDown(false)
+	require.Eventually(t, hasEnded, time.Minute, 10*time.Millisecond)
 }

@@ -101,7 +101,7 @@ func newHandler(o Options) http.Handler {
 		http.Error(w, "this node does not serve system logs; use journalctl on the node", http.StatusNotFound)
 	})
 	usage{agent.nameOf, o}.routes(mux)
-	filter := &authFilter{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o)}
+	filter := &authFilter{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o), recheckPeriod: recheckPeriod}
 	if config.IsOff(o.Config.Load().EnableDebuggingHandlers) {
 		filter.next = withoutDebugging(mux)
 	}

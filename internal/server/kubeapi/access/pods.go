@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"crypto/hmac"
 	"maps"
 	"net"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/apis/rbac"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
@@ -30,9 +30,11 @@ const maxPodConnections = 96
 // PodServer issues ServiceAccount tokens to pods, and runs the listener that authenticates them.
 type PodServer struct {
 	health
-	keys    podKeys
-	pods    *cache.Cache
-	objects *objects.Cache
+	keys     podKeys
+	pods     *cache.Cache
+	objects  *objects.Cache
+	db       *store.Store
+	accounts accounts
 
 	mu sync.Mutex // guards podIPs
 	// podIPs has the addresses of pods with a token, because a container can connect before its pod's status has them.
@@ -45,12 +47,14 @@ func NewPodServer(db *store.Store, pods *cache.Cache, objectCache *objects.Cache
 	if err != nil {
 		klog.ErrorS(err, "Cannot store the keys of podAPIAccess; restart the pods that use the API after the agent's next start")
 	}
-	return &PodServer{keys: keys, pods: pods, objects: objectCache, podIPs: map[types.UID][]string{}}
+	return &PodServer{
+		keys: keys, pods: pods, objects: objectCache, db: db, accounts: accounts{records: loadAccounts(db)}, podIPs: map[types.UID][]string{},
+	}
 }
 
 // Issue returns the service account files for a new container of a pod with these addresses, or nil if it gets none.
 func (srv *PodServer) Issue(p *corev1.Pod, ips []string) map[string][]byte {
-	user := podUser(p)
+	user := srv.user(p)
 	if !rbac.Automounts(&p.Spec, srv.objects.ServiceAccount(user.Account)) || !rbac.New(srv.objects.StoredOnlyObjects()).Bound(user.Account) {
 		return nil
 	}
@@ -61,9 +65,20 @@ func (srv *PodServer) Issue(p *corev1.Pod, ips []string) map[string][]byte {
 	}
 	maps.DeleteFunc(srv.podIPs, func(uid types.UID, _ []string) bool { return !srv.pods.Has(uid) })
 	srv.podIPs[p.UID] = ips
+	return srv.files(user)
+}
+
+// user returns the user that a pod's current token stands for.
+func (srv *PodServer) user(p *corev1.Pod) User {
+	user := podUser(p)
+	user.Generation = srv.accounts.get(user.Account).Generation
+	return user
+}
+
+func (srv *PodServer) files(user User) map[string][]byte {
 	return map[string][]byte{
 		corev1.ServiceAccountTokenKey: srv.keys.token(user), corev1.ServiceAccountRootCAKey: srv.keys.Authority.Certificate,
-		corev1.ServiceAccountNamespaceKey: []byte(p.Namespace),
+		corev1.ServiceAccountNamespaceKey: []byte(user.Account.Namespace),
 	}
 }
 
@@ -111,34 +126,51 @@ func (srv *PodServer) allowsSource(source netip.Addr) bool {
 	return slices.ContainsFunc(hostAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") })
 }
 
-// Accepts reports whether token is the pod's token under the current signing key.
-func (srv *PodServer) Accepts(p *corev1.Pod, token []byte) bool {
-	return hmac.Equal(token, srv.keys.token(podUser(p)))
+// Signed reports whether token was issued to the pod under the current signing key. It may have been revoked since.
+func (srv *PodServer) Signed(p *corev1.Pod, token []byte) bool {
+	user := podUser(p)
+	user.Generation = unverifiedClaims(string(token)).Generation
+	return srv.keys.verifies(token, user)
 }
 
-// authenticate requires the token of an active pod, and cancels the request when that pod terminates.
+// valid reports whether the pod of a token is active, and its ServiceAccount was not deleted since the token was issued.
+func (srv *PodServer) valid(user User) bool {
+	a := srv.accounts.get(user.Account)
+	return !a.revoked() && a.Generation == user.Generation && srv.activePod(user.Pod) != nil
+}
+
+// userOf returns the user of a request that has a valid token.
+func (srv *PodServer) userOf(r *http.Request) (user User, ok bool) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	p := srv.activePod(unverifiedClaims(token).Pod)
+	if p == nil || !strings.EqualFold(scheme, "Bearer") {
+		return user, false
+	}
+	user = srv.user(p)
+	return user, srv.keys.verifies([]byte(token), user) && srv.valid(user)
+}
+
+// authenticate requires a valid token, and cancels the request when the token becomes invalid.
 func (srv *PodServer) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		p := srv.activePod(unverifiedPodUID(token))
-		if p == nil || !strings.EqualFold(scheme, "Bearer") || !srv.Accepts(p, []byte(token)) {
+		user, ok := srv.userOf(r)
+		if !ok {
 			refuse(w, apierrors.NewUnauthorized("Unauthorized"))
 			return
 		}
-		ctx, cancel := context.WithCancel(r.Context())
-		var watcher sync.WaitGroup
-		defer watcher.Wait()
-		defer cancel()
-		watcher.Go(func() {
-			defer cancel()
-			for changed := srv.pods.Changed.Next(); srv.activePod(p.UID) != nil; changed = srv.pods.Changed.Next() {
-				select {
-				case <-changed:
-				case <-ctx.Done():
-					return
-				}
+		ctx, stop := host.While(r.Context(), func(ctx context.Context) bool {
+			podsChanged, accountsChanged := srv.pods.Changed.Next(), srv.accounts.changed.Next()
+			if !srv.valid(user) {
+				return false
 			}
+			select {
+			case <-podsChanged:
+			case <-accountsChanged:
+			case <-ctx.Done():
+			}
+			return true
 		})
-		serveAs(podUser(p), next, w, r.WithContext(ctx))
+		defer stop()
+		serveAs(user, next, w, r.WithContext(ctx))
 	})
 }

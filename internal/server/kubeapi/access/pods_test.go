@@ -119,7 +119,7 @@ func FuzzToken(f *testing.F) {
 	f.Add(string(keys.token(User{Pod: "a"})))
 	f.Add("..")
 	f.Fuzz(func(t *testing.T, token string) {
-		uid := unverifiedPodUID(token)
-		require.Equal(t, uid, unverifiedPodUID(string(keys.token(User{Pod: uid}))))
+		c := unverifiedClaims(token)
+		require.Equal(t, c, unverifiedClaims(string(keys.token(User{Name: c.Subject, Pod: c.Pod, Generation: c.Generation}))))
 	})
 }

@@ -40,10 +40,11 @@ func loadPodKeys(db *store.Store) (k podKeys, err error) {
 }
 
 // claims are the JWT claims. They have no expiry, because the node's clock may be wrong. A token is valid while its pod
-// runs.
+// runs and its ServiceAccount is not deleted.
 type claims struct {
-	Subject string    `json:"sub"`
-	Pod     types.UID `json:"nodelet.dev/pod-uid"`
+	Subject    string    `json:"sub"`
+	Pod        types.UID `json:"nodelet.dev/pod-uid"`
+	Generation int       `json:"nodelet.dev/account-generation,omitempty"`
 }
 
 func podUser(p *corev1.Pod) User {
@@ -55,20 +56,23 @@ func podUser(p *corev1.Pod) User {
 // from it.
 func (k podKeys) token(user User) []byte {
 	encode := base64.RawURLEncoding.AppendEncode
-	payload, _ := json.Marshal(claims{Subject: user.Name, Pod: user.Pod}) // strings always encode
+	payload, _ := json.Marshal(claims{Subject: user.Name, Pod: user.Pod, Generation: user.Generation}) // these types always encode
 	signed := encode(append(encode(nil, []byte(`{"alg":"HS256","typ":"JWT"}`)), '.'), payload)
 	mac := hmac.New(sha256.New, []byte(k.TokenKey))
 	mac.Write(signed)
 	return encode(append(signed, '.'), mac.Sum(nil))
 }
 
-// unverifiedPodUID returns the pod that an unverified token names, or "".
-func unverifiedPodUID(token string) types.UID {
+// verifies reports whether token is the token of user.
+func (k podKeys) verifies(token []byte, user User) bool { return hmac.Equal(token, k.token(user)) }
+
+// unverifiedClaims returns the claims of an unverified token, or none.
+func unverifiedClaims(token string) claims {
 	_, rest, _ := strings.Cut(token, ".")
 	encoded, _, _ := strings.Cut(rest, ".")
 	var c claims
 	if payload, err := base64.RawURLEncoding.DecodeString(encoded); err != nil || json.Unmarshal(payload, &c) != nil {
-		return ""
+		return claims{}
 	}
-	return c.Pod
+	return c
 }

@@ -23,6 +23,8 @@ type User struct {
 	// Pod is set for the token of a pod. The RBAC rules of Account then decide what it may read.
 	Pod     types.UID
 	Account types.NamespacedName
+	// Generation is that of Account when the token was issued.
+	Generation int
 }
 
 type userKey struct{}
