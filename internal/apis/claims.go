@@ -19,7 +19,7 @@ func claimRules() rules {
 	return merge(
 		supports("resources", "volumeName", "selector", "storageClassName"),
 		rules{
-			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", warnIf: always, accepts: onlyListValues(
+			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", accepts: onlyListValues(
 				string(corev1.ReadWriteOnce), string(corev1.ReadOnlyMany), string(corev1.ReadWriteMany))},
 			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: onlyValues(string(corev1.PersistentVolumeFilesystem))},
 		},

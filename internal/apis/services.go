@@ -43,7 +43,7 @@ func serviceTable() map[string]rules {
 			ignoresSilently(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
 			rules{
 				"ipFamilyPolicy": {
-					support: fieldIgnored, reason: ipv4Only, warnIf: always,
+					support: fieldIgnored, reason: ipv4Only, warns: true,
 					accepts: onlyValues(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
 				},
 				"ipFamilies": {support: fieldRejected, reason: "Services without an IPv4 address", accepts: withIPv4()},

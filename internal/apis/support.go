@@ -32,8 +32,8 @@ type rule struct {
 	accepts valueFilter
 	// clusterOnly is set if the field is supported in cluster pods and rejected in others.
 	clusterOnly bool
-	// warnIf, if set, selects the values of an ignored field that would have changed behavior in a cluster.
-	warnIf func(parent, value reflect.Value) bool
+	// warns is set if an ignored field always changes behavior in a cluster.
+	warns bool
 }
 
 // valueFilter selects field values. The zero value selects none.
@@ -106,7 +106,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
 		switch at := path.String(); {
 		case r.support != fieldIgnored:
-		case r.warnIf != nil:
+		case r.warns:
 			out = append(out, IgnoredField{at, ReasonNeedsCluster, at + " is ignored and needs a cluster: " + r.reason})
 		case k.name != KindPod && k.name != KindSidecarSet && !strings.HasPrefix(at, k.template+"."):
 			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
@@ -172,9 +172,6 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	}
 	if r.accepts.matches != nil && r.accepts.matches(parent, value) {
 		return
-	}
-	if r.warnIf != nil && !r.warnIf(parent, value) {
-		r.warnIf = nil
 	}
 	report(path, r)
 }

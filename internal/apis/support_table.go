@@ -28,9 +28,7 @@ var supportTable = sync.OnceValue(func() map[string]rules {
 // affinityTable has the rules for node and pod affinity.
 func affinityTable() map[string]rules {
 	return map[string]rules{
-		"Affinity": merge(supports("nodeAffinity"), sameRule(
-			rule{support: fieldIgnored, reason: "there is only one node", warnIf: hasRequiredTerms},
-			[]string{"podAffinity", "podAntiAffinity"})),
+		"Affinity": merge(supports("nodeAffinity"), ignores("there is only one node", "podAffinity", "podAntiAffinity")),
 		"NodeAffinity": merge(supports("requiredDuringSchedulingIgnoredDuringExecution"),
 			ignores("there is only one node", "preferredDuringSchedulingIgnoredDuringExecution")),
 		"NodeSelector":            supports("nodeSelectorTerms"),
@@ -226,15 +224,10 @@ func ignores(reason string, names ...string) rules {
 
 // ignoresWithWarning ignores fields with a warning, because they would have changed behavior in a cluster.
 func ignoresWithWarning(reason string, names ...string) rules {
-	return sameRule(rule{support: fieldIgnored, reason: reason, warnIf: always}, names)
+	return sameRule(rule{support: fieldIgnored, reason: reason, warns: true}, names)
 }
 
 func always(_, _ reflect.Value) bool { return true }
-
-// hasRequiredTerms selects pod affinities that could keep a pod from being scheduled.
-func hasRequiredTerms(_, affinity reflect.Value) bool {
-	return affinity.Elem().FieldByName("RequiredDuringSchedulingIgnoredDuringExecution").Len() > 0
-}
 
 func sameRule(r rule, names []string) rules {
 	out := rules{}

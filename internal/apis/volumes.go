@@ -40,7 +40,7 @@ func volumeTable() map[string]rules {
 		rejects("VolumeAttributesClasses", "volumeAttributesClassName"),
 		rules{
 			"mountOptions": {
-				support: fieldIgnored, reason: "mount the file system with these options on the machine", warnIf: always,
+				support: fieldIgnored, reason: "mount the file system with these options on the machine", warns: true,
 				accepts: valueFilter{"those of an nfs volume", func(spec, _ reflect.Value) bool { return !spec.FieldByName("NFS").IsNil() }},
 			},
 			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: onlyValues(string(corev1.PersistentVolumeFilesystem))},

@@ -117,7 +117,7 @@ func (a *setBuilder) apply(next map[id][]objects.Object) {
 	s.Objects = patch(s.Objects, drop.Objects, add.Objects)
 	s.SidecarSets = patch(s.SidecarSets, drop.SidecarSets, add.SidecarSets)
 	s.Workloads = patch(s.Workloads, drop.Workloads, add.Workloads)
-	if len(objects.OfType[*apis.StoredOnlyObject](slices.Concat(removed, added))) > 0 {
+	if a.compat.all == nil || len(objects.OfType[*apis.StoredOnlyObject](slices.Concat(removed, added))) > 0 {
 		a.compat = newCompatChecker(a.objectsToCheck, a.podAPIAccess)
 	} else {
 		a.compat.update(removed, added)

@@ -1,19 +1,16 @@
 package source
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -28,34 +25,31 @@ func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Pr
 	return newCompatChecker(func() []objects.Object { return all }, podAPIAccess).warnings()
 }
 
-// compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing, which is
-// correct without stored-only objects: those of kinds that nodelet does not reconcile, such as Ingress.
+// compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing.
 type compatChecker struct {
-	policy          rbac.Policy
-	kinds           map[string]bool // built in, or defined by a CustomResourceDefinition
-	accounts        map[types.NamespacedName]*corev1.ServiceAccount
-	ingressClasses  []string
-	networkPolicies []objects.Object
-	podAPIAccess    bool
+	policy         rbac.Policy
+	kinds          map[string]bool // built in, or defined by a CustomResourceDefinition
+	accounts       map[types.NamespacedName]*corev1.ServiceAccount
+	ingressClasses []string
+	podAPIAccess   bool
 
 	all         func() []objects.Object
 	differences map[objects.Object]objects.Problem
+	// dependents are the objects whose warning depends on the pods of other objects.
+	dependents map[objects.Object]bool
 }
 
 func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChecker {
 	list := all()
-	storedOnly := objects.OfType[*apis.StoredOnlyObject](list)
-	if len(storedOnly) == 0 {
-		return compatChecker{}
-	}
 	r := compatChecker{
 		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), kinds: map[string]bool{},
 		accounts: map[types.NamespacedName]*corev1.ServiceAccount{}, differences: map[objects.Object]objects.Problem{},
+		dependents: map[objects.Object]bool{},
 	}
 	for _, b := range apis.BuiltinResources() {
 		r.kinds[b.String()] = true
 	}
-	for _, o := range storedOnly {
+	for _, o := range objects.OfType[*apis.StoredOnlyObject](list) {
 		switch account, _ := o.Typed.(*corev1.ServiceAccount); {
 		case account != nil:
 			r.accounts[pod.KeyOf(o)] = account
@@ -63,8 +57,6 @@ func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChec
 			r.kinds[o.Defines.String()] = true
 		case apis.KindOf(o) == apis.KindIngressClass:
 			r.ingressClasses = append(r.ingressClasses, o.Name)
-		case apis.KindOf(o) == apis.KindNetworkPolicy:
-			r.networkPolicies = append(r.networkPolicies, o)
 		}
 	}
 	r.update(nil, list)
@@ -78,10 +70,16 @@ func (r compatChecker) update(removed, added []objects.Object) {
 	}
 	for _, o := range removed {
 		delete(r.differences, o)
+		delete(r.dependents, o)
 	}
-	for _, o := range slices.Concat(added, r.networkPolicies) { // these depend on the ports of pods
+	groups := sync.OnceValue(func() []podGroup { return podGroups(r.all()) })
+	for _, o := range slices.AppendSeq(slices.Clip(added), maps.Keys(r.dependents)) {
 		delete(r.differences, o)
-		if difference := r.difference(o); difference != "" {
+		difference := r.difference(o, func() []podGroup {
+			r.dependents[o] = true
+			return groups()
+		})
+		if difference != "" {
 			kind, _, _ := strings.Cut(apis.KindOf(o), ".")
 			origin, i := pod.Origin(o), id{kind: kind, key: pod.KeyOf(o)}
 			r.differences[o] = objects.Problem{
@@ -100,21 +98,35 @@ func (r compatChecker) warnings() []objects.Problem {
 	return warnings
 }
 
-func (r compatChecker) difference(o objects.Object) string {
-	if template := podTemplate(o); template != nil {
-		return r.accountDifference(o.GetNamespace(), &template.Spec)
+// difference describes how an object behaves differently, or returns "". It calls groups only if the result depends on
+// other objects' pods.
+func (r compatChecker) difference(o objects.Object, groups func() []podGroup) string {
+	if g := podGroupOf(o); g.template != nil {
+		both := []string{r.accountDifference(o.GetNamespace(), &g.template.Spec), g.affinityDifference(groups)}
+		return strings.Join(slices.DeleteFunc(both, func(s string) bool { return s == "" }), "; ")
 	}
 	p, isStoredOnly := o.(*apis.StoredOnlyObject)
 	switch kind := apis.KindOf(o); {
+	case isEmptyTokenSecret(o):
+		return "gets no token, because tokens are issued only to pods; to log in to a dashboard, see nodelet help kubectl"
+	case isSinglePodClaim(o) && claimUsers(o, groups()) > 1:
+		return "ReadWriteOncePod is not enforced, and several pods may use the claim at the same time"
 	case !isStoredOnly || !apis.CanWorkStandalone(p.GroupKind()):
 	case kind == apis.KindIngress && !r.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
-	case kind == apis.KindNetworkPolicy && r.restricts(p):
+	case kind == apis.KindNetworkPolicy && restricts(p, groups()):
 		return "not enforced, all traffic is allowed: network policies need a cluster"
 	case !r.kinds[kind]:
 		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object"
 	}
 	return ""
+}
+
+// isEmptyTokenSecret reports whether an object is a Secret to which a cluster would add a ServiceAccount's token.
+func isEmptyTokenSecret(o objects.Object) bool {
+	s, isSecret := o.(*corev1.Secret)
+	return isSecret && s.Type == corev1.SecretTypeServiceAccountToken &&
+		len(s.Data[corev1.ServiceAccountTokenKey]) == 0 && s.StringData[corev1.ServiceAccountTokenKey] == ""
 }
 
 func (r compatChecker) hasClass(ingress *apis.StoredOnlyObject) bool {
@@ -158,68 +170,4 @@ func writable(rules []rbacv1.PolicyRule) (resources []string) {
 	return slices.DeleteFunc(slices.Compact(resources), func(name string) bool {
 		return name == "events" || strings.HasSuffix(name, "/status")
 	})
-}
-
-// networkRule is an ingress or egress rule of a NetworkPolicy.
-type networkRule struct {
-	From  []json.RawMessage `json:"from"`
-	To    []json.RawMessage `json:"to"`
-	Ports []struct {
-		Protocol corev1.Protocol     `json:"protocol"`
-		Port     *intstr.IntOrString `json:"port"`
-		EndPort  int32               `json:"endPort"`
-	} `json:"ports"`
-}
-
-func (n networkRule) allowsAll() bool { return len(n.From)+len(n.To)+len(n.Ports) == 0 }
-
-// allowsPort reports whether any peer may connect to a port.
-func (n networkRule) allowsPort(port corev1.ContainerPort) bool {
-	for _, p := range n.Ports {
-		if cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP) &&
-			(p.Port == nil || p.Port.String() == port.Name ||
-				p.Port.IntVal <= port.ContainerPort && port.ContainerPort <= max(p.Port.IntVal, p.EndPort)) {
-			return len(n.From) == 0
-		}
-	}
-	return false
-}
-
-// restricts reports whether a NetworkPolicy would block any egress, or ingress to a declared port. The default policy
-// of many charts blocks neither.
-func (r compatChecker) restricts(policy *apis.StoredOnlyObject) bool {
-	var spec struct {
-		PodSelector metav1.LabelSelector `json:"podSelector"`
-		PolicyTypes []string             `json:"policyTypes"`
-		Ingress     []networkRule        `json:"ingress"`
-		Egress      []networkRule        `json:"egress"`
-	}
-	decodeErr := json.Unmarshal(policy.Fields["spec"], &spec)
-	selector, err := metav1.LabelSelectorAsSelector(&spec.PodSelector)
-	switch {
-	case decodeErr != nil || err != nil,
-		(len(spec.Egress) > 0 || slices.Contains(spec.PolicyTypes, "Egress")) && !slices.ContainsFunc(spec.Egress, networkRule.allowsAll):
-		return true
-	case slices.Equal(spec.PolicyTypes, []string{"Egress"}), slices.ContainsFunc(spec.Ingress, networkRule.allowsAll):
-		return false
-	}
-	ports := r.declaredPorts(policy.Namespace, selector)
-	return len(ports) == 0 || slices.ContainsFunc(ports, func(port corev1.ContainerPort) bool {
-		return !slices.ContainsFunc(spec.Ingress, func(n networkRule) bool { return n.allowsPort(port) })
-	})
-}
-
-func (r compatChecker) declaredPorts(namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
-	for _, o := range r.all() {
-		template := apis.TemplateOf(o)
-		if p, ok := o.(*corev1.Pod); ok {
-			template = &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-		}
-		if template != nil && o.GetNamespace() == namespace && selector.Matches(labels.Set(template.Labels)) {
-			for c := range pod.Containers(&template.Spec) {
-				ports = append(ports, c.Ports...)
-			}
-		}
-	}
-	return ports
 }

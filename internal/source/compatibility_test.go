@@ -17,6 +17,8 @@ func TestCompatibilityWarnings(t *testing.T) {
 	const binding = "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: b}, " +
 		"roleRef: {kind: Role, name: r}, subjects: [{kind: ServiceAccount, name: default}]}\n"
 	const noAutomount = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}\n"
+	const tokenSecret = "{apiVersion: v1, kind: Secret, type: kubernetes.io/service-account-token, " +
+		"metadata: {name: s, annotations: {kubernetes.io/service-account.name: a}}"
 	reads := binding + role("r", "verbs: [get], resources: [pods]")
 	policy := func(spec string) string { return document("networking.k8s.io/v1", "NetworkPolicy", "a", spec) }
 	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", ""), document("example.com/v1", "Route", "a", "")
@@ -44,6 +46,11 @@ func TestCompatibilityWarnings(t *testing.T) {
 		{text: policy("ingress: [{ports: [{port: http}]}]")},
 		{text: policy("ingress: [{ports: [{port: 81}]}]"), want: "not enforced"},
 		{text: policy("ingress: [{ports: [{port: 80}], from: [{podSelector: {}}]}]"), want: "not enforced"},
+		{text: policy("ingress: [{ports: [{port: 80}]}, {ports: [{port: 5432}], from: [{podSelector: {}}]}]"), want: "not enforced"},
+		{text: policy("ingress: [{ports: [{port: 80}]}, {from: [{ipBlock: {cidr: 192.0.2.0/24}}]}]"), want: "not enforced"},
+		{text: policy("ingress: [{}, {from: [{podSelector: {}}]}]")},
+		{text: tokenSecret + "}\n", want: "gets no token"},
+		{text: tokenSecret + ", stringData: {token: abc}}\n"},
 		{text: policy("policyTypes: [Ingress, Egress], ingress: [{}]"), want: "not enforced"},
 	} {
 		h := newLastGoodStore(objects.FileSource, nil)

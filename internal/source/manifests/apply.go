@@ -120,7 +120,7 @@ func (p *Plan) warnLabelConflicts() {
 	}
 }
 
-// addCompatWarnings adds the warnings that depend on stored-only (not reconciled) objects, such as RBAC rules. An
+// addCompatWarnings adds the warnings that depend on other objects, such as RBAC rules and the pods of an affinity. An
 // installed workload gets one if the inputs cause it.
 func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess bool) {
 	others := slices.Concat(p.Kept, kept)
