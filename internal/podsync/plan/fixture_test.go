@@ -294,7 +294,14 @@ func (w *fixture) run(t *testing.T, faults string) string {
 // render prints the plan and the changes to the stored record.
 func (w *fixture) render(before pod.Phase) string {
 	var b strings.Builder
-	b.WriteString(w.lastPlan.String())
+	shown := w.lastPlan
+	shown.Why = append([]pod.Wait(nil), shown.Why...)
+	for i, wait := range shown.Why {
+		if wait.Reason == "Terminating" {
+			shown.Why[i].Message += fmt.Sprintf(", %ds of grace left", max(wait.Until.Until(w.now)+time.Second-1, 0)/time.Second)
+		}
+	}
+	b.WriteString(shown.String())
 	if w.lastPlan.InspectFirst {
 		return b.String()
 	}

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -31,8 +30,7 @@ func (b *builder) terminateContainers() bool {
 	if !b.stopContainers(b.rec.Stop.Deadline, "") {
 		return false
 	}
-	remaining := b.rec.Stop.Deadline.Until(b.Now)
-	b.setWaiting("", "Terminating", fmt.Sprintf("stopping containers, %ds of grace left", ceilSeconds(remaining)))
+	b.setWaitingUntil(b.rec.Stop.Deadline, "", "Terminating", "stopping containers")
 	return true
 }
 

@@ -15,6 +15,7 @@ import (
 const (
 	restartTimePrefix = "; restarts at "
 	retryTimePrefix   = "; next try at "
+	graceTimePrefix   = "; grace period ends at "
 )
 
 // withRetryTimes returns a copy of waits with the retry times appended to the messages.
@@ -26,8 +27,11 @@ func withRetryTimes(waits []pod.Wait) []pod.Wait {
 			continue
 		}
 		prefix := retryTimePrefix
-		if w.Reason == "CrashLoopBackOff" {
+		switch w.Reason {
+		case "CrashLoopBackOff":
 			prefix = restartTimePrefix
+		case "Terminating":
+			prefix = graceTimePrefix
 		}
 		w.Message += prefix + w.Until.Wall.UTC().Format(time.RFC3339)
 	}
@@ -36,7 +40,8 @@ func withRetryTimes(waits []pod.Wait) []pod.Wait {
 
 // cutRetryTime splits a message before its retry time, if it has one.
 func cutRetryTime(message string) (before, retry string) {
-	at := max(strings.LastIndex(message, restartTimePrefix), strings.LastIndex(message, retryTimePrefix))
+	at := max(strings.LastIndex(message, restartTimePrefix), strings.LastIndex(message, retryTimePrefix),
+		strings.LastIndex(message, graceTimePrefix))
 	if at < 0 {
 		return message, ""
 	}
@@ -58,5 +63,10 @@ func WithCountdown(message string, now time.Time) string {
 	if err != nil {
 		return message
 	}
-	return fmt.Sprintf("%s%s in %s%s", before, verb, duration.HumanDuration(max(at.Sub(now), 0).Round(time.Second)), rest[len(text):])
+	left := max(at.Sub(now), 0).Round(time.Second)
+	shown := duration.HumanDuration(left)
+	if strings.HasPrefix(retry, graceTimePrefix) { // keeps its seconds, so that a long period visibly counts down
+		shown = left.String()
+	}
+	return fmt.Sprintf("%s%s in %s%s", before, verb, shown, rest[len(text):])
 }
