@@ -38,6 +38,10 @@ func (d Document) LineOf(path string) int { return d.firstLine + lineOf(d.node, 
 func Decode(data []byte) iter.Seq2[Document, *Error] {
 	return func(yield func(Document, *Error) bool) {
 		d := decoder{yield: yield, bytes: len(data)}
+		if advice := adviceForQuadlet(data); advice != "" {
+			d.fail(Error{Line: 1, Reason: ReasonForeign, Detail: advice})
+			return
+		}
 		for c := range split(data) {
 			if d.chunk(c); d.done {
 				return
@@ -233,6 +237,9 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 	case n.Kind != yaml3.MappingNode:
 		detail := cmp.Or(yamldoc.InvisibleCharacter(n.Value), "the document is not an object with apiVersion and kind")
 		d.report(h, []Error{{Line: d.tree.line(n), Reason: "Syntax", Detail: detail}})
+		return
+	case d.isCompose(n, h):
+		d.report(h, []Error{{Line: d.tree.line(n), Reason: ReasonForeign, Detail: composeAdvice}})
 		return
 	}
 	if field, reason, detail := checkKind(h); detail != "" {

@@ -10,6 +10,8 @@ import (
 const (
 	// ReasonEmpty marks a file without any document.
 	ReasonEmpty = "Empty"
+	// ReasonForeign marks a file of another tool, such as Compose. The detail says how to convert it.
+	ReasonForeign = "NotKubernetes"
 	// ReasonWithoutEffect marks an object that has no effect on a single node.
 	ReasonWithoutEffect = "WithoutEffect"
 	// ReasonNeedsCluster marks an ignored object or field that would have changed behaviour in a cluster.

@@ -62,6 +62,8 @@ type parsedManifest struct {
 	upgradeHooks []item
 	// notManifest means that the text does not resemble a manifest.
 	notManifest bool
+	// foreignAdvice is set for a file of another container tool.
+	foreignAdvice string
 
 	groups                  []skipGroup
 	errors, warnings, infos problemCount
@@ -180,8 +182,11 @@ func (p *parsedManifest) reject(origin string, e *apis.Error) {
 	key := idOf(e).key
 	p.brokenHook = p.brokenHook || e.IsPreHook
 	message := fmt.Sprintf("%s: %s", origin, e)
-	if e.Reason == apis.ReasonEmpty {
+	switch e.Reason {
+	case apis.ReasonEmpty:
 		message = "cannot find any object in " + origin
+	case apis.ReasonForeign:
+		message, p.foreignAdvice = "cannot use "+origin+": "+e.Detail, e.Detail
 	}
 	p.report(objects.Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason, Message: message})
 	switch {

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -274,7 +275,11 @@ func (s *scanner) awaitParse(name string, state *fileState, timeout time.Duratio
 	case result := <-state.parseResult:
 		state.parseResult = nil
 		if result.notManifest && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
-			result = parsedManifest{problems: []objects.Problem{ignoredFileProblem(name, "it is not a manifest")}}
+			problem := ignoredFileProblem(name, cmp.Or(result.foreignAdvice, "it is not a manifest"))
+			if result.foreignAdvice != "" {
+				problem.Reason = objects.ReasonIgnoredForeign
+			}
+			result = parsedManifest{problems: []objects.Problem{problem}}
 		}
 		state.edit = &result
 		return true

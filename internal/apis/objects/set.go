@@ -130,7 +130,9 @@ func (p Problem) IsInformational() bool {
 
 // Warning reports whether the problem is about ignored input that would have changed behavior.
 func (p Problem) Warning() bool {
-	return slices.Contains([]string{apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden}, p.Reason)
+	return slices.Contains([]string{
+		apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden, ReasonIgnoredForeign,
+	}, p.Reason)
 }
 
 // ReasonMissing means that the path does not exist.
@@ -141,3 +143,6 @@ const ReasonDuplicate = "Duplicate"
 
 // ReasonIgnored means that a file is skipped because of its name.
 const ReasonIgnored = "Ignored"
+
+// ReasonIgnoredForeign means that a skipped file belongs to another container tool. Its owner probably expects it to run.
+const ReasonIgnoredForeign = "IgnoredForeign"
