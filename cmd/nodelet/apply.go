@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -67,7 +67,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			inputs = []*manifests.Manifest{previous}
 		}
 		warnings := printProblems(cmd, inputs)
-		rollouts := newInstalledRollouts(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath)
+		rollouts := newInstalledRollouts(cmd.Context(), clientFor(cmd), l.Config.StaticPodPath)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
 			Undo: f.undo, IsHookFailing: rollouts.isHookFailing, IsReleaseFailing: rollouts.isReleaseFailing,
@@ -165,9 +165,8 @@ func (f *manifestFlags) warnIfAgentNotWatching(cmd *cobra.Command, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), agentCheckTimeout)
 	defer cancel()
-	var list agentapi.RolloutList
-	err = newClient(l.Config.RunDirectory).get(ctx, "/rollouts?sync=false", &list)
-	if errors.Is(err, errNotRunning) && !f.dryRun {
+	list, err := clientFor(cmd).Rollouts(ctx, false)
+	if errors.Is(err, client.ErrNotRunning) && !f.dryRun {
 		printWarnings(cmd, []string{"the agent is not running, so changes take effect when it starts; run systemctl start nodelet"})
 	}
 	if err == nil && list.Pending == "" && !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
@@ -191,7 +190,7 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	if err != nil {
 		return err
 	}
-	w := rolloutWaiter{client: newClient(l.Config.RunDirectory), out: cmd.OutOrStdout(), appliedDir: l.Config.StaticPodPath}
+	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), appliedDir: l.Config.StaticPodPath}
 	return errors.Join(w.wait(cmd.Context(), applied, timeout), unsupported)
 }
 

@@ -3,9 +3,9 @@ package main
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -15,12 +15,12 @@ import (
 // installedRollouts queries the agent at most once. Without an agent, nothing counts as failing.
 type installedRollouts func() map[manifests.Ref]agentapi.Rollout
 
-func newInstalledRollouts(ctx context.Context, runDir, manifestDir string) installedRollouts {
+func newInstalledRollouts(ctx context.Context, c *client.Client, manifestDir string) installedRollouts {
 	return sync.OnceValue(func() map[manifests.Ref]agentapi.Rollout {
 		ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
 		defer cancel()
-		var list agentapi.RolloutList
-		if newClient(runDir).get(ctx, "/rollouts?sync=true", &list) != nil || !sameFile(manifestDir, list.ManifestDir) {
+		list, err := c.Rollouts(ctx, true)
+		if err != nil || !sameFile(manifestDir, list.ManifestDir) {
 			return nil
 		}
 		byRef := map[manifests.Ref]agentapi.Rollout{}
@@ -42,14 +42,10 @@ func (rollouts installedRollouts) isHookFailing(hook manifests.Ref) bool {
 func (rollouts installedRollouts) isReleaseFailing(ref manifests.Ref, isNew bool) bool {
 	r := rollouts()[ref]
 	unfinished := []string{apps.ReasonUpdating, apps.ReasonWaitingForHook, apps.ReasonHookFailed, apps.ReasonProgressDeadlineExceeded}
-	return r.Failure != nil || r.Unproven || slices.Contains(unfinished, r.Reason) || isNew && (isFailing(r) || r.Pod.Status == "NotReady")
+	return r.Failure != nil || r.Unproven || slices.Contains(unfinished, r.Reason) ||
+		isNew && (isFailing(r) || r.Pod.State == agentapi.PodUnready)
 }
 
 func isFailing(r agentapi.Rollout) bool {
-	return r.Phase == apps.RolloutFailed || r.Pod.LastExit != "" || cannotStart(r.Pod.Status)
-}
-
-// cannotStart matches waiting reasons such as ImagePullBackOff and CreateContainerConfigError.
-func cannotStart(status string) bool {
-	return strings.Contains(status, "Image") || strings.HasSuffix(status, "Error")
+	return r.Phase == apps.RolloutFailed || r.Pod.LastExit != "" || r.Pod.State == agentapi.PodCannotStart
 }

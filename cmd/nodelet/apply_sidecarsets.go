@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -90,11 +89,10 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (agentState agentS
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), agentQueryTimeout)
 	defer cancel()
-	var list agentapi.RolloutList
-	var states []agentapi.SidecarSetState
-	c := newClient(l.Config.RunDirectory)
-	reached := c.get(ctx, "/rollouts?sync=true", &list) == nil && c.get(ctx, "/sidecarsets", &states) == nil
-	if !reached || !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
+	c := clientFor(cmd)
+	list, rolloutsErr := c.Rollouts(ctx, true)
+	states, setsErr := c.SidecarSets(ctx)
+	if reached := rolloutsErr == nil && setsErr == nil; !reached || !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
 		return agentState, nil
 	}
 	agentState.histories = map[string]sidecarset.History{}

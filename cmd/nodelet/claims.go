@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -30,8 +30,8 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var list agentapi.ClaimList
-		if err := clientFor(cmd).get(cmd.Context(), "/claims", &list); err != nil {
+		list, err := clientFor(cmd).Claims(cmd.Context(), true)
+		if err != nil {
 			return err
 		}
 		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return filter.excludes(c.Namespace) })
@@ -93,8 +93,8 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 		if len(args) == 0 {
 			return usageError(cmd, "no claim specified")
 		}
-		var list agentapi.ClaimList
-		if err := clientFor(cmd).get(cmd.Context(), "/claims?size="+strconv.FormatBool(!yes), &list); err != nil {
+		list, err := clientFor(cmd).Claims(cmd.Context(), !yes)
+		if err != nil {
 			return err
 		}
 		selected, err := selectUnusedClaims(list.Items, args, namespace)
@@ -149,11 +149,11 @@ func deleteClaims(cmd *cobra.Command, selected []*agentapi.ClaimState, yes bool)
 		}
 	}
 	for _, s := range selected {
-		name := s.Namespace + "/" + s.Name
-		if err := c.post(cmd.Context(), "delete claim "+name, "/delete/claim/"+name, &struct{}{}); err != nil {
+		key := types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
+		if err := c.DeleteClaim(cmd.Context(), key); err != nil {
 			return err
 		}
-		line := "claim " + name + " deleted"
+		line := "claim " + key.String() + " deleted"
 		if s.Volume != "" {
 			line += "; kept the files in " + printable.Line(s.Path)
 		}

@@ -12,7 +12,6 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -78,8 +77,9 @@ func completeNameOfKind(kind string) cobra.CompletionFunc {
 
 func completeClaims(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 	const kind = apis.KindPersistentVolumeClaim
-	var list agentapi.ClaimList
-	tryGet(cmd, "/claims?size=false", &list)
+	ctx, cancel := completionContext()
+	defer cancel()
+	list, _ := clientFor(cmd).Claims(ctx, false)
 	var objects []target.Query
 	for _, c := range list.Items {
 		objects = append(objects, target.Query{Kind: kind, Namespace: c.Namespace, Name: c.Name})
@@ -124,13 +124,6 @@ func tryOpenDir(cmd *cobra.Command) *manifests.Dir {
 	return new(manifests.Dir)
 }
 
-// tryGet queries the agent and ignores errors, which a completion cannot show.
-func tryGet(cmd *cobra.Command, path string, into any) {
-	ctx, cancel := completionContext()
-	defer cancel()
-	_ = clientFor(cmd).get(ctx, path, into)
-}
-
 // knownObjects returns the agent's pods, workloads, SidecarSets and Services.
 func knownObjects(cmd *cobra.Command) (objects []target.Query) {
 	add := func(kind, namespace, name string) {
@@ -142,15 +135,16 @@ func knownObjects(cmd *cobra.Command) (objects []target.Query) {
 			add(owner.Kind, owner.Namespace, owner.Name)
 		}
 	}
-	var rollouts agentapi.RolloutList
-	tryGet(cmd, "/rollouts?sync=false", &rollouts)
+	ctx, cancel := completionContext()
+	defer cancel()
+	c := clientFor(cmd)
+	rollouts, _ := c.Rollouts(ctx, false)
 	for _, r := range rollouts.Items {
 		if hasRollout(r.Kind) {
 			add(r.Kind, r.Namespace, printable.Line(r.Name))
 		}
 	}
-	var services agentapi.ServiceList
-	tryGet(cmd, "/services", &services)
+	services, _ := c.Services(ctx)
 	for _, s := range services.Items {
 		add(apis.KindService, s.Namespace, s.Name)
 	}
@@ -166,7 +160,7 @@ func completeContainer(cmd *cobra.Command, args []string, _ string) (names []str
 	}
 	ctx, cancel := completionContext()
 	defer cancel()
-	t, _ := clientFor(cmd).resolve(ctx, q) // without pods there is nothing to offer
+	t, _ := clientFor(cmd).Resolve(ctx, q) // without pods there is nothing to offer
 	for i := range t.Pods {
 		names = append(names, target.Containers(&t.Pods[i])...)
 	}
@@ -186,12 +180,13 @@ func completeNamespace(cmd *cobra.Command, _ []string, _ string) ([]string, cobr
 
 // knownPods returns the agent's pods, or nil if it is unreachable.
 func knownPods(cmd *cobra.Command) []corev1.Pod {
-	var list corev1.PodList
-	tryGet(cmd, "/pods", &list)
-	return list.Items
+	ctx, cancel := completionContext()
+	defer cancel()
+	pods, _ := clientFor(cmd).Pods(ctx)
+	return pods
 }
 
-// completionContext limits a request, because a completion has no context of its own.
+// completionContext limits a request, because a completion has no context of its own. It cannot show errors either.
 func completionContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), completionTimeout)
 }

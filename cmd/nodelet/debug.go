@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/utils/ptr"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
@@ -103,7 +102,7 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 		}
 	}
 	session := f.session(cmd)
-	d := debugContainer{agent: clientFor(cmd), pod: p, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
+	d := debugContainer{agent: clientFor(cmd), pod: p, target: f.target, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
 	spec := corev1.EphemeralContainer{TargetContainerName: f.target, EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 		Name: d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
 		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: f.securityContext(p),
@@ -112,18 +111,16 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 		spec.Env = append(spec.Env, corev1.EnvVar{Name: name, Value: f.env[name]})
 	}
 	ctx, key := cmd.Context(), pod.KeyOf(p)
-	var events corev1.EventList
-	if err := d.agent.get(ctx, d.failureEventsPath(), &events); err != nil {
+	events, err := d.failureEvents(ctx)
+	if err != nil {
 		return err
 	}
 	d.eventsSince = events.ResourceVersion
-	// A pod that waits for admission has no UID, and the agent explains that.
-	path := "/debugContainers/" + url.PathEscape(cmp.Or(string(p.UID), "none"))
-	if err := d.agent.postJSON(ctx, "debug pod "+key.String(), path, spec, &struct{}{}); err != nil {
+	if err := d.agent.AddDebugContainer(ctx, p, spec); err != nil {
 		return err
 	}
 	f.printNote(cmd, fmt.Sprintf("added container %s to pod %s", d.name, key))
-	err := f.follow(cmd, &d, session, command)
+	err = f.follow(cmd, &d, session, command)
 	if err != nil && ctx.Err() != nil {
 		f.printNote(cmd, fmt.Sprintf("container %s stays in the pod; see nodelet status %s", d.name, key))
 	}
@@ -178,16 +175,18 @@ func (f *debugFlags) securityContext(p *corev1.Pod) *corev1.SecurityContext {
 
 // debugContainer is a container that the agent has added to a pod.
 type debugContainer struct {
-	agent *client
-	pod   *corev1.Pod // the latest version
-	name  string
+	agent  *client.Client
+	pod    *corev1.Pod // the latest version
+	name   string
+	target string // the container whose processes it shares, or ""
 	// eventsSince excludes the failures of earlier containers with the same name.
 	eventsSince string
 }
 
 // attach connects the session to the container and returns the container's exit code as an error.
 func (d *debugContainer) attach(ctx context.Context, s stream.Session, running bool) error {
-	printer := logs.Printer{Open: d.agent.openLog, Query: url.Values{"follow": {"true"}}, Container: d.name, Stdout: s.Stdout}
+	printer := logs.Printer{Open: d.agent.Logs, Container: d.name, Stdout: s.Stdout}
+	printer.Request.Options.Follow = true
 	awaitExit := func() (corev1.ContainerState, error) {
 		return d.await(ctx, debugExitTimeout, "exit", func(s corev1.ContainerState) bool { return s.Terminated != nil })
 	}
@@ -223,7 +222,7 @@ func (d *debugContainer) await(
 ) (state corev1.ContainerState, err error) {
 	key := pod.KeyOf(d.pod)
 	err = waitFor(ctx, timeout, func(ctx context.Context) (bool, error) {
-		p, err := d.agent.pod(ctx, key)
+		p, err := d.agent.Pod(ctx, key)
 		if err != nil {
 			return false, err
 		}
@@ -244,20 +243,22 @@ func (d *debugContainer) await(
 
 // startFailure returns an error if the agent has removed the container because it could not start.
 func (d *debugContainer) startFailure(ctx context.Context) error {
-	var events corev1.EventList
-	err := d.agent.get(ctx, d.failureEventsPath(), &events)
+	events, err := d.failureEvents(ctx)
 	for i := range events.Items {
-		if _, cause, found := strings.Cut(events.Items[i].Message, podmanager.DebugFailurePrefix(d.name)); found {
-			if strings.Contains(cause, "its target container") { // the event has no separate reason for this
-				cause += "; omit --target"
-			}
-			return fmt.Errorf("container %s was removed because it cannot start: %s", d.name, cause)
+		e := &events.Items[i]
+		// The events of older agents have no annotations.
+		if cmp.Or(e.Annotations[podmanager.DebugContainerAnnotation], d.name) != d.name {
+			continue
 		}
+		cause := cmp.Or(e.Annotations[podmanager.DebugCauseAnnotation], e.Message)
+		if d.target != "" && target.StatusOf(d.pod, d.target).State.Running == nil {
+			cause += "; omit --target"
+		}
+		return fmt.Errorf("container %s was removed because it cannot start: %s", d.name, cause)
 	}
 	return err
 }
 
-func (d *debugContainer) failureEventsPath() string {
-	selector := "reason=" + podmanager.ReasonDebugContainerFailed + ",involvedObject.uid=" + string(d.pod.UID)
-	return "/events?" + url.Values{"fieldSelector": {selector}, "resourceVersion": {d.eventsSince}}.Encode()
+func (d *debugContainer) failureEvents(ctx context.Context) (corev1.EventList, error) {
+	return d.agent.Events(ctx, client.EventFilter{Reason: podmanager.ReasonDebugContainerFailed, Object: d.pod.UID, After: d.eventsSince})
 }

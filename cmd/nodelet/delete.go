@@ -16,28 +16,35 @@ func deleteCommand() *cobra.Command {
 	var f manifestFlags
 	var selection manifests.Selection
 	var selector string
+	var grace graceFlags
 	cmd := &cobra.Command{
 		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | POD | --name APP",
 		Short: "Remove objects from the manifest directory",
 		Long: `Remove objects from their files in the manifest directory. Their pods stop
 within their grace period. A pod of a workload is deleted and then recreated by the
-workload. If any object is not found, nothing changes. See nodelet help applying.`,
+workload. If any object is not found, nothing changes.
+--grace-period and --force also shorten a termination that has begun. See nodelet help applying.`,
 		Example: `  sudo nodelet delete -f shop.yaml
   sudo nodelet delete deployment web -n shop
   sudo nodelet delete pod/web-0
+  sudo nodelet delete pod/web-0 --force
   sudo nodelet delete pod -l app=web
   sudo nodelet delete deployment/web shop/configmap/settings`,
 		Args: func(cmd *cobra.Command, args []string) error { return checkSelection(cmd, &f, args) },
 	}
 	f.add(cmd)
 	f.addDryRun(cmd)
+	grace.add(cmd)
 	cmd.ValidArgsFunction = completeDeletable
 	cmd.PostRun = f.warnIfAgentNotWatching
 	addSelector(cmd, &selector)
 	cmd.Flags().Lookup("name").Usage = "delete the application that was applied with --name `APP`"
 	cmd.Flags().BoolVar(&selection.IgnoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var err error
+		shortener, err := grace.newShortener(cmd)
+		if err != nil {
+			return err
+		}
 		if cmd.Flags().Changed("selector") {
 			args, err = podsByLabel(cmd, args, targetFlags{Options: target.Options{Namespace: f.namespace, Selector: selector}})
 			if isTargetNotFound(err) {
@@ -54,7 +61,7 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		if selection.Inputs, err = f.load(cmd, manifests.LoadForDelete); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
-		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, args) })
+		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, args, shortener) })
 	}
 	return cmd
 }
@@ -68,33 +75,31 @@ func podsByLabel(cmd *cobra.Command, args []string, f targetFlags) (names []stri
 	if err != nil {
 		return nil, err
 	}
-	l, err := loadConfig(cmd)
-	if err != nil {
-		return nil, err
-	}
-	_, pods, err := newClient(l.Config.RunDirectory).resolvePods(cmd.Context(), q)
+	_, pods, err := clientFor(cmd).ResolvePods(cmd.Context(), q)
 	for _, p := range pods {
 		names = append(names, p.Namespace+"/pod/"+p.Name)
 	}
 	return names, err
 }
 
-func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string) error {
+func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string, s *shortener) error {
 	objects, err := target.ParseObjects(args, target.Options{Namespace: f.namespace, Dir: dir})
 	if err != nil {
 		return usageError(cmd, "nothing was deleted: %v", err)
 	}
+	selection.Terminating = s.terminating()
 	var pods []types.NamespacedName
 	for i, o := range objects {
 		ref := manifests.NewRef(o.Kind, o.Namespace, o.Name)
 		if o.IsPod() && !dir.Has(ref) {
+			_, terminating := selection.Terminating[ref]
 			switch owned, err := isWorkloadPod(cmd, o.Key()); {
 			case err != nil:
 				return fmt.Errorf("nothing was deleted: %w", err)
 			case owned:
 				pods = append(pods, o.Key())
 				continue
-			case o.KindOmitted: // more likely a missing or misspelled kind
+			case o.KindOmitted && !terminating: // more likely a missing or misspelled kind
 				return usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i])
 			}
 		}
@@ -108,7 +113,10 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 	if err := f.commitDeletion(cmd, plan); err != nil {
 		return err
 	}
-	return deleteWorkloadPods(cmd, pods, f.dryRun)
+	if err := deleteWorkloadPods(cmd, pods, f.dryRun); err != nil || f.dryRun {
+		return err
+	}
+	return s.shorten(cmd, plan.Changes, pods)
 }
 
 // checkSelection requires exactly one way of selecting the objects to delete.

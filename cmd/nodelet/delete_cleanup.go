@@ -14,6 +14,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -55,12 +56,8 @@ func printRetainedData(cmd *cobra.Command, deleted []objects.Object) error {
 	if !hasClaims {
 		return nil
 	}
-	l, err := loadConfig(cmd)
+	list, err := clientFor(cmd).Claims(cmd.Context(), false)
 	if err != nil {
-		return err
-	}
-	var list agentapi.ClaimList
-	if newClient(l.Config.RunDirectory).get(cmd.Context(), "/claims?size=false", &list) != nil {
 		fmt.Fprintln(out, "kept the data of all claims; nodelet claims lists them when the agent is running")
 	}
 	for i := range list.Items {
@@ -92,16 +89,19 @@ func forgetWorkload(cmd *cobra.Command, key apps.Key) (hadState bool, err error)
 	if err != nil {
 		return false, err
 	}
-	c := newClient(l.Config.RunDirectory)
+	c := clientFor(cmd)
 	var response agentapi.ForgottenWorkload
 	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
-		err := c.post(ctx, "update the state", "/forget/"+strings.ToLower(key.Kind)+"/"+pathOf(key.NamespacedName), &response)
+		latest, err := c.ForgetWorkload(ctx, key)
+		if err == nil {
+			response = latest
+		}
 		return !response.Declared, err
 	})
-	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {
+	if client.IsUnreachable(err) {
 		response.Forgotten, err = agent.ForgetStoredWorkload(l.Config.RootDirectory, key)
 		if err != nil {
-			err = fmt.Errorf("no agent at %s, and %w; check --run-dir", c.socket, err)
+			err = fmt.Errorf("no agent at %s, and %w; check --run-dir", c.Socket, err)
 		}
 	}
 	if errors.Is(err, errTimeout) && response.Declared {
@@ -116,7 +116,7 @@ func forgetWorkload(cmd *cobra.Command, key apps.Key) (hadState bool, err error)
 	case key.Kind == "Job":
 		printWarnings(cmd, []string{fmt.Sprintf(
 			"cannot forget Job %s: %v; if it has finished, applying it again will not run it", key.NamespacedName, err)})
-	case !errors.Is(err, fs.ErrNotExist) && !isNotFound(err): // otherwise there is no state, or the agent is an older one
+	case !errors.Is(err, fs.ErrNotExist) && !client.IsNotFound(err): // otherwise there is no state, or the agent is an older one
 		printWarnings(cmd, []string{fmt.Sprintf("cannot forget the revisions of %s: %v; they expire in an hour", key, err)})
 	}
 	return err == nil && response.Forgotten, nil

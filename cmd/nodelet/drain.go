@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 )
 
 func drainCommand() *cobra.Command {
@@ -29,10 +29,10 @@ last. Each pod gets its normal termination order and grace period. Manifests and
 	flags := cmd.Flags()
 	flags.BoolVar(&noWait, "no-wait", false, "do not wait for the pods to stop")
 	cmd.PreRun = warnIfDiskFull
-	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait")
+	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait; 0 means no limit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c := clientFor(cmd)
-		if err := c.post(cmd.Context(), "drain", "/drain", &struct{}{}); err != nil || noWait {
+		if err := c.Drain(cmd.Context()); err != nil || noWait {
 			return err
 		}
 		return awaitDrained(cmd.Context(), cmd.OutOrStdout(), c, timeout)
@@ -49,7 +49,7 @@ func undrainCommand() *cobra.Command {
 	}
 	addRunDir(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := clientFor(cmd).post(cmd.Context(), "undrain", "/undrain", &struct{}{}); err != nil {
+		if err := clientFor(cmd).Undrain(cmd.Context()); err != nil {
 			return err
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), "the node is undrained; its pods are starting")
@@ -58,21 +58,17 @@ func undrainCommand() *cobra.Command {
 	return cmd
 }
 
-func awaitDrained(ctx context.Context, w io.Writer, c *client, timeout time.Duration) error {
-	var state agentapi.DrainState
-	err := waitFor(ctx, timeout, func(ctx context.Context) (bool, error) {
-		state = agentapi.DrainState{}
-		if err := c.get(ctx, "/drain", &state); err != nil {
-			return false, err
+func awaitDrained(ctx context.Context, w io.Writer, c *client.Client, timeout time.Duration) error {
+	err := awaitRequest(ctx, timeout, "the drain", func(ctx context.Context) (bool, string, error) {
+		state, err := c.DrainState(ctx)
+		switch {
+		case err != nil:
+			return false, "", err
+		case !state.Drained:
+			return false, "", errors.New("the drain was canceled by nodelet undrain")
 		}
-		if !state.Drained {
-			return false, errors.New("the drain was canceled by nodelet undrain")
-		}
-		return len(state.RemainingPods) == 0, nil
+		return len(state.RemainingPods) == 0, "these pods are still stopping: " + strings.Join(state.RemainingPods, ", "), nil
 	})
-	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("timed out waiting for the drain; these pods are still stopping: %s", strings.Join(state.RemainingPods, ", "))
-	}
 	if err != nil {
 		return err
 	}

@@ -2,11 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -17,8 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
@@ -49,19 +46,14 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 	f.SidecarSets = true
 	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		query := url.Values{}
-		switch f.types {
-		case "":
-		case corev1.EventTypeNormal, corev1.EventTypeWarning:
-			query.Set("fieldSelector", "type="+f.types)
-		default:
+		if !slices.Contains([]string{"", corev1.EventTypeNormal, corev1.EventTypeWarning}, f.types) {
 			return &exitError{exitUsage, fmt.Errorf("invalid --type %q: must be Normal or Warning", f.types)}
 		}
 		q, err := f.query(cmd, args)
 		if err != nil {
 			return err
 		}
-		err = f.run(cmd, q, query)
+		err = f.run(cmd, q)
 		if f.watch && cmd.Context().Err() != nil {
 			err = nil // an interrupt is the normal end of a watch
 		}
@@ -70,13 +62,13 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 	return cmd
 }
 
-func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) error {
+func (f *eventFlags) run(cmd *cobra.Command, q target.Query) error {
 	ctx, w, c := cmd.Context(), cmd.OutOrStdout(), clientFor(cmd)
-	var list corev1.EventList
-	if err := c.get(ctx, "/events?"+query.Encode(), &list); err != nil {
+	list, err := c.Events(ctx, client.EventFilter{Type: f.types})
+	if err != nil {
 		return err
 	}
-	t, err := c.resolve(ctx, q)
+	t, err := c.Resolve(ctx, q)
 	if err != nil && !isTargetNotFound(err) {
 		return err
 	}
@@ -94,37 +86,29 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) e
 	if err := f.print(w, list.Items, true); err != nil || !f.watch {
 		return err
 	}
-	query.Set("watch", "true")
-	query.Set("resourceVersion", list.ResourceVersion)
-	body, err := c.open(ctx, "/events?"+query.Encode())
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.follow(ctx, w, c, t, body), body.Close())
+	return f.follow(ctx, w, c, t, list.ResourceVersion)
 }
 
-// follow prints the target's events from a watch until ctx is canceled or the agent stops.
-func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t target.Target, watch io.Reader) error {
-	changes := json.NewDecoder(watch) //nolint:forbidigo // an unbounded stream from the trusted agent
-	for {
-		var change agentapi.WatchEvent
-		err := changes.Decode(&change)
+// follow prints the target's events after a resource version, until ctx is canceled or the agent stops.
+func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client.Client, t target.Target, after string) error {
+	for event, err := range c.WatchEvents(ctx, client.EventFilter{Type: f.types, After: after}) {
 		if err != nil {
-			return fmt.Errorf("lost the connection: the agent at %s has stopped: %w", c.socket, err)
+			return err
 		}
-		object := change.Object.InvolvedObject
+		object := event.InvolvedObject
 		if t.IsStaleFor(object) {
-			if t, err = c.resolve(ctx, t.Query); err != nil && !isTargetNotFound(err) {
+			if t, err = c.Resolve(ctx, t.Query); err != nil && !isTargetNotFound(err) {
 				return err
 			}
 		}
 		if !t.MatchesEventObject(object) {
 			continue
 		}
-		if err := f.print(w, []corev1.Event{change.Object}, false); err != nil {
+		if err := f.print(w, []corev1.Event{event}, false); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // print prints events as table rows, or as one document each.

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/util/exec"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/pod"
@@ -99,7 +100,7 @@ func (f *sessionFlags) printNote(cmd *cobra.Command, text string) {
 // session connects the command's streams without the filter for control characters.
 func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
 	s := stream.Session{
-		Agent: clientFor(cmd).transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
+		Agent: clientFor(cmd).Transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
 	}
 	if f.stdin {
 		s.Stdin = cmd.InOrStdin()
@@ -193,10 +194,10 @@ affect the others. The command fails at the first connection after the pod is st
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
-		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = clientFor(cmd).transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
+		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = clientFor(cmd).Transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
 		err = forwarder.Run(cmd.Context(), p, t.Service)
 		if errors.Is(err, stream.ErrSandboxGone) {
-			return clientFor(cmd).explainLostPod(cmd.Context(), p)
+			return explainLostPod(cmd.Context(), clientFor(cmd), p)
 		}
 		return err
 	}
@@ -204,8 +205,8 @@ affect the others. The command fails at the first connection after the pod is st
 }
 
 // explainLostPod returns an error that says why the sandbox of a pod is gone.
-func (c *client) explainLostPod(ctx context.Context, old *corev1.Pod) error {
-	switch current, err := c.pod(ctx, pod.KeyOf(old)); {
+func explainLostPod(ctx context.Context, c *client.Client, old *corev1.Pod) error {
+	switch current, err := c.Pod(ctx, pod.KeyOf(old)); {
 	case isTargetNotFound(err), err == nil && current.DeletionTimestamp != nil:
 		return fmt.Errorf("pod %s was deleted", old.Name)
 	case err != nil:

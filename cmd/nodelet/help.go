@@ -3,15 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
-
-// allPodsAdvice is the command annotation that names the alternative to --all.
-const allPodsAdvice = "all-pods-advice"
 
 // flagError turns a flag parsing error into a usage error, and suggests a similar flag for an unknown one.
 func flagError(cmd *cobra.Command, err error) error {
@@ -19,8 +15,8 @@ func flagError(cmd *cobra.Command, err error) error {
 		return unknownError(cmd, "command", args[0]) // the real mistake is the unknown subcommand
 	}
 	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		name, advice := missing.GetSpecifiedName(), cmd.Annotations[allPodsAdvice]
-		if advice != "" && slices.Contains([]string{"all", "all-namespaces", "a", "A"}, name) {
+		name := missing.GetSpecifiedName()
+		if advice := adviceFor(cmd, "--"+name); advice != "" {
 			return &exitError{exitUsage, fmt.Errorf("%w; %s", err, advice)}
 		}
 		if near := nearestFlag(cmd, name); near != "" && missing.GetSpecifiedShortnames() == "" {

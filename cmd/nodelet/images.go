@@ -14,7 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images"
@@ -78,8 +77,7 @@ func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration
 		return err
 	}
 	c.RevisionOwners = sync.OnceValue(func() map[string][]string {
-		var images agentapi.RevisionImages
-		_ = newClient(l.Config.RunDirectory).get(cmd.Context(), "/revisions/images", &images) // these commands need no agent
+		images, _ := clientFor(cmd).RevisionImages(cmd.Context()) // these commands need no agent
 		return images.Owners
 	})
 	return errors.Join(f(cmd.Context(), l.Config, c), c.Close())

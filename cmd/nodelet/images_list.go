@@ -34,7 +34,7 @@ listed below the table, with the reason if the agent is running.`,
 				if err != nil {
 					return err
 				}
-				shown := withPrepulls(list, prepulls(ctx, cfg))
+				shown := withPrepulls(list, prepulls(ctx, clientFor(cmd), cfg))
 				if out.structured() {
 					return out.print(cmd.OutOrStdout(), shown)
 				}

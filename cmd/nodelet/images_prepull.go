@@ -10,6 +10,7 @@ import (
 
 	"github.com/distribution/reference"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images/local"
@@ -32,9 +33,8 @@ const (
 )
 
 // prepulls returns the prepull states from the agent, or the configured images if the agent is not running.
-func prepulls(ctx context.Context, cfg config.Configuration) []agentapi.PrepullState {
-	var st agentapi.Status
-	if err := newClient(cfg.RunDirectory).get(ctx, "/status", &st); err == nil && st.Problem == "" {
+func prepulls(ctx context.Context, c *client.Client, cfg config.Configuration) []agentapi.PrepullState {
+	if st, err := c.Status(ctx); err == nil && st.Problem == "" {
 		return st.Prepull
 	}
 	var out []agentapi.PrepullState

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/url"
 
 	"github.com/spf13/cobra"
 )
@@ -32,19 +31,14 @@ The file can exec into containers and read Secrets, so protect it like a root pa
 			if view || address != "" {
 				return &exitError{exitUsage, errors.New("--disable revokes all credentials and cannot be combined with --view or --address")}
 			}
-			if err := clientFor(cmd).post(cmd.Context(), "disable the Kubernetes API", "/kubeconfig/disable", &struct{}{}); err != nil {
+			if err := clientFor(cmd).DisableKubeAPI(cmd.Context()); err != nil {
 				return err
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "the Kubernetes API is disabled, and its credentials are revoked")
 			return nil
 		}
-		role := "admin"
-		if view {
-			role = "view"
-		}
-		var config map[string]any
-		path := "/kubeconfig/" + role + "?address=" + url.QueryEscape(address)
-		if err := clientFor(cmd).post(cmd.Context(), "enable the Kubernetes API", path, &config); err != nil {
+		config, err := clientFor(cmd).EnableKubeAPI(cmd.Context(), address, view)
+		if err != nil {
 			return err
 		}
 		return (&output{format: outputYAML}).print(cmd.OutOrStdout(), config)

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
@@ -67,7 +66,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 			return err
 		}
 		if err = f.takeContainer(rest); err == nil {
-			f.printer.Query, err = f.parameters()
+			f.printer.Request, err = f.request()
 		}
 		if err != nil {
 			return &exitError{exitUsage, err}
@@ -99,52 +98,48 @@ func (f *logFlags) takeContainer(args []string) error {
 	return nil
 }
 
-// parameters returns the flags as the kubelet's query parameters.
-func (f *logFlags) parameters() (url.Values, error) {
-	q := url.Values{}
-	for name, set := range map[string]bool{
-		"follow": f.follow, agentapi.RestartsParameter: f.follow, "previous": f.previous, "timestamps": f.timestamps,
-	} {
-		if set {
-			q.Set(name, "true")
-		}
+// request returns the flags as a request that names no container yet.
+func (f *logFlags) request() (agentapi.LogRequest, error) {
+	q := agentapi.LogRequest{
+		Options: corev1.PodLogOptions{Follow: f.follow, Previous: f.previous, Timestamps: f.timestamps}, FollowRestarts: f.follow,
 	}
 	switch {
 	case f.tail < -1:
-		return nil, fmt.Errorf("invalid --tail %d: must be a number of lines, or -1 for all", f.tail)
+		return q, fmt.Errorf("invalid --tail %d: must be a number of lines, or -1 for all", f.tail)
 	case f.tail >= 0:
-		q.Set("tailLines", strconv.FormatInt(f.tail, 10))
+		q.Options.TailLines = &f.tail
 	}
 	switch {
 	case f.limitBytes < 0:
-		return nil, fmt.Errorf("invalid --limit-bytes %d: must not be negative", f.limitBytes)
+		return q, fmt.Errorf("invalid --limit-bytes %d: must not be negative", f.limitBytes)
 	case f.limitBytes > 0:
-		q.Set("limitBytes", strconv.FormatInt(f.limitBytes, 10))
+		q.Options.LimitBytes = &f.limitBytes
 	}
 	switch {
 	case f.since != 0 && f.sinceTime != "":
-		return nil, errors.New("cannot show logs: --since and --since-time cannot be combined")
+		return q, errors.New("cannot show logs: --since and --since-time cannot be combined")
 	case f.since < 0:
-		return nil, fmt.Errorf("invalid --since %s: must not be negative", f.since)
+		return q, fmt.Errorf("invalid --since %s: must not be negative", f.since)
 	case f.since > 0:
-		q.Set("sinceSeconds", strconv.FormatInt(int64((f.since+time.Second-1)/time.Second), 10))
+		q.Options.SinceSeconds = new(int64((f.since + time.Second - 1) / time.Second))
 	case f.sinceTime != "":
-		if _, err := time.Parse(time.RFC3339, f.sinceTime); err != nil {
-			return nil, fmt.Errorf("cannot show logs: --since-time %q is not a time such as 2026-01-02T03:04:05Z", f.sinceTime)
+		since, err := time.Parse(time.RFC3339, f.sinceTime)
+		if err != nil {
+			return q, fmt.Errorf("cannot show logs: --since-time %q is not a time such as 2026-01-02T03:04:05Z", f.sinceTime)
 		}
-		q.Set("sinceTime", f.sinceTime)
+		q.Options.SinceTime = &metav1.Time{Time: since}
 	}
 	return q, nil
 }
 
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
-	t, err := c.resolve(ctx, q)
+	t, err := c.Resolve(ctx, q)
 	if err != nil {
 		return err
 	}
 	pods, noPods := t.CurrentPods()
-	p.Open, p.Stdout, p.Stderr = c.openLog, cmd.OutOrStdout(), cmd.ErrOrStderr()
+	p.Open, p.Stdout, p.Stderr = c.Logs, cmd.OutOrStdout(), cmd.ErrOrStderr()
 	if !cmd.Flags().Changed("prefix") {
 		p.Prefix = len(pods) > 1 || t.IsSidecarSet()
 	}
@@ -162,7 +157,7 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)
 	}
 	return p.FollowGroup(ctx, func(ctx context.Context) ([]*corev1.Pod, bool, error) {
-		now, err := c.resolve(ctx, t.Query)
+		now, err := c.Resolve(ctx, t.Query)
 		if isTargetNotFound(err) { // it was deleted
 			return nil, true, nil
 		}

@@ -10,10 +10,10 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -41,11 +41,17 @@ func main() {
 		return
 	}
 	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", withSudoHint(err, os.Geteuid()))
-	code := exitFailure
+	os.Exit(exitCode(err))
+}
+
+func exitCode(err error) int {
 	if e, ok := errors.AsType[*exitError](err); ok {
-		code = e.code
+		return e.code
 	}
-	os.Exit(code)
+	if client.IsUnreachable(err) {
+		return exitUnavailable
+	}
+	return exitFailure
 }
 
 // needsSudo reports whether err is a permission error that root would not get.
@@ -53,7 +59,7 @@ func needsSudo(err error, uid int) bool { return uid != 0 && errors.Is(err, fs.E
 
 // withSudoHint adds advice to the permission error of any command, unless the error has its own.
 func withSudoHint(err error, uid int) error {
-	if needsSudo(err, uid) && !strings.Contains(err.Error(), "with sudo") {
+	if _, hasAdvice := errors.AsType[*client.PermissionError](err); needsSudo(err, uid) && !hasAdvice {
 		return fmt.Errorf("%w; run with sudo", err)
 	}
 	return err

@@ -24,7 +24,7 @@ func checkRepeatedFlags(cmd *cobra.Command, args []string) error {
 		return nil
 	})
 	for _, name := range repeated {
-		if slices.Contains([]string{"namespace", "container", "name", "type", "selector", "image", "target"}, name) {
+		if slices.Contains([]string{"namespace", "container", "name", "type", "selector", "image", "target", "from"}, name) {
 			return usageError(cmd, "--%s is given more than once, but takes one value", name)
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: --%s is given more than once; only the last value is used\n", name)

@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -38,14 +33,13 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 	cmd.Flags().StringSliceVarP(&containers, "container", "c", nil, "containers to restart, in order")
 	f.SidecarSets = true
 	f.add(cmd, "do not wait for the containers to become ready")
-	cmd.Annotations = map[string]string{allPodsAdvice: "to restart all pods, run nodelet drain and then nodelet undrain"}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := f.query(cmd, args)
 		if err != nil {
 			return err
 		}
 		q.PreferWorkload = true
-		t, err := clientFor(cmd).resolve(cmd.Context(), q)
+		t, err := clientFor(cmd).Resolve(cmd.Context(), q)
 		switch {
 		case t.IsWorkload() && len(containers) > 0:
 			return &exitError{exitUsage, errors.New("cannot restart: --container is for a pod, not for a workload")}
@@ -58,13 +52,17 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 		case t.IsWorkload():
 			return restartWorkload(cmd, &f, t.Query)
 		}
-		query := url.Values{"container": containers}
-		return requestEach(cmd, t, "restart", query, func(key types.NamespacedName, accepted agentapi.RestartAccepted) error {
+		c, token := clientFor(cmd), ""
+		send := func(ctx context.Context, key types.NamespacedName) (err error) {
+			token, err = c.RestartPod(ctx, key, containers)
+			return err
+		}
+		return requestEach(cmd, t, send, func(key types.NamespacedName) error {
 			if f.noWait {
-				fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", key, accepted.Token)
+				fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", key, token)
 				return nil
 			}
-			return awaitRestart(cmd, key, accepted.Token, f.timeout)
+			return awaitRestart(cmd, key, token, f.timeout)
 		})
 	}
 	return cmd
@@ -73,12 +71,12 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 // restartSidecarSet restarts the sidecars of a set and waits for the rollout.
 func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
 	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout()}
-	var accepted agentapi.RestartAccepted
-	if err := w.client.post(cmd.Context(), "restart", "/sidecarsets/"+url.PathEscape(q.Name)+"/restart", &accepted); err != nil {
+	token, err := w.client.RestartSidecarSet(cmd.Context(), q.Name)
+	if err != nil {
 		return err
 	}
 	if f.noWait {
-		fmt.Fprintf(w.out, "restart of %s requested (request %s)\n", q, accepted.Token)
+		fmt.Fprintf(w.out, "restart of %s requested (request %s)\n", q, token)
 		return nil
 	}
 	if err := w.wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
@@ -91,42 +89,19 @@ func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) er
 	return nil
 }
 
-// awaitRestart polls the pod's ContainersRestarted condition until the restart finishes.
+// awaitRestart waits until the restart request with the given token has finished.
 func awaitRestart(cmd *cobra.Command, key types.NamespacedName, token string, timeout time.Duration) error {
-	c, last := clientFor(cmd), ""
-	err := waitFor(cmd.Context(), timeout, func(ctx context.Context) (bool, error) {
-		pods, err := c.pods(ctx)
-		if err != nil {
-			return false, err
+	c := clientFor(cmd)
+	return awaitRequest(cmd.Context(), timeout, "the restart of pod "+key.String(), func(ctx context.Context) (bool, string, error) {
+		state, err := c.RestartState(ctx, key)
+		switch {
+		case err != nil || state.Token != token:
+			return false, "", err
+		case state.Failed:
+			return false, "", fmt.Errorf("cannot restart pod %s: %s", key, state.Steps)
+		case state.Succeeded:
+			fmt.Fprintln(cmd.OutOrStdout(), state.Steps)
 		}
-		r := restartCondition(pods, key)
-		if r == nil || !strings.HasPrefix(r.Message, "request "+token+":") {
-			return false, nil
-		}
-		last = strings.TrimPrefix(r.Message, "request "+token+": ")
-		if r.Reason == "Failed" && r.Status != corev1.ConditionTrue {
-			return false, fmt.Errorf("cannot restart pod %s: %s", key, last)
-		}
-		return r.Status == corev1.ConditionTrue, nil
+		return state.Succeeded, state.Steps, nil
 	})
-	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("timed out waiting for the restart of pod %s, still in progress: %s", key, last)
-	}
-	if err == nil {
-		fmt.Fprintln(cmd.OutOrStdout(), last)
-	}
-	return err
-}
-
-func restartCondition(pods []corev1.Pod, key types.NamespacedName) *corev1.PodCondition {
-	p, err := target.FindPod(pods, key)
-	if err != nil {
-		return nil
-	}
-	for i := range p.Status.Conditions {
-		if c := &p.Status.Conditions[i]; c.Type == status.ContainersRestarted {
-			return c
-		}
-	}
-	return nil
 }

@@ -22,12 +22,6 @@ To pause or resume a rollout, apply a changed manifest. To restart the pods, use
 		RunE:    runGroup,
 	}
 	cmd.AddCommand(rolloutStatusCommand(), rolloutUndoCommand())
-	addRedirects(cmd, map[string]string{
-		"restart": "use nodelet restart KIND/NAME",
-		"pause":   "set spec.paused in the Deployment's manifest and use nodelet apply -f FILE",
-		"resume":  "remove spec.paused from the Deployment's manifest and use nodelet apply -f FILE",
-		"history": "nodelet applications shows which applications have a previous manifest for nodelet rollout undo",
-	})
 	return cmd
 }
 
@@ -114,7 +108,7 @@ func rolloutsByLabel(cmd *cobra.Command, f targetFlags) (refs []manifests.Ref, e
 	if err != nil {
 		return nil, err
 	}
-	_, pods, err := clientFor(cmd).resolvePods(cmd.Context(), q)
+	_, pods, err := clientFor(cmd).ResolvePods(cmd.Context(), q)
 	for _, p := range pods {
 		ref := manifests.NewRef(apis.KindPod, p.Namespace, p.Name)
 		if owner, owned := apps.OwnerOf(p); owned {

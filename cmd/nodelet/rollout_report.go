@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -41,7 +43,7 @@ type diagnostics struct {
 	container, log string
 }
 
-func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.Rollout) {
+func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
 	before := r.state
 	r.state = state
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
@@ -55,7 +57,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 		r.latest = diagnostics{container: name}
 	}
 	// The restart after a crash is less informative than the crash.
-	if r.latest.pod.LastExit == "" || state.Pod.Status != "ContainerCreating" {
+	if r.latest.pod.LastExit == "" || state.Pod.State != agentapi.PodCreating {
 		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
 	}
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
@@ -95,7 +97,10 @@ func (r *watchedRollout) failure(outcome string) error {
 
 // describeOutcome returns the outcome of a rollout with its full reason and the stored log lines.
 func describeOutcome(s agentapi.Rollout, outcome string) string {
-	cause := strings.TrimPrefix(withDetail(s.Reason, s.Message), "Failed: ") // outcome says that already
+	cause := withDetail(s.Reason, s.Message)
+	if s.Reason == string(corev1.PodFailed) { // outcome says that already
+		cause = cmp.Or(s.Message, s.Reason)
+	}
 	return fmt.Sprintf("%s %s: %s%s", manifests.NewRef(s.Kind, s.Namespace, s.Name), outcome, printable.Line(cause), storedExcerpt(s.Failure))
 }
 
@@ -137,9 +142,10 @@ func withDetail(text, detail string) string {
 
 // readExcerpt returns the last log lines of a container, or "" if there are none. Errors are expected: the container
 // may not have started, or be gone.
-func readExcerpt(ctx context.Context, c *client, p agentapi.RolloutPod) string {
-	body, err := c.open(ctx, fmt.Sprintf("/containerLogs/%s/%s/%s?tailLines=%d",
-		url.PathEscape(p.Namespace), url.PathEscape(p.Name), url.PathEscape(p.Container), excerptLines))
+func readExcerpt(ctx context.Context, c *client.Client, p agentapi.RolloutPod) string {
+	body, err := c.Logs(ctx, agentapi.LogRequest{
+		Namespace: p.Namespace, Pod: p.Name, Container: p.Container, Options: corev1.PodLogOptions{TailLines: new(int64(excerptLines))},
+	})
 	if err != nil {
 		return ""
 	}

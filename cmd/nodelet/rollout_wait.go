@@ -6,12 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -20,7 +19,7 @@ import (
 
 // rolloutWaiter polls the agent until rollouts have finished.
 type rolloutWaiter struct {
-	client *client
+	client *client.Client
 	out    io.Writer
 	once   bool // print the current state and return
 	// appliedDir is the directory that apply has just changed, empty for other commands.
@@ -38,10 +37,7 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	for _, ref := range refs {
 		w.watch(ref)
 	}
-	err := waitFor(ctx, cmp.Or(timeout, math.MaxInt64), w.poll)
-	if ctx.Err() != nil {
-		return &exitError{exitInterrupted, errInterrupted}
-	}
+	err := waitFor(ctx, timeout, w.poll)
 	if !errors.Is(err, errTimeout) {
 		return err
 	}
@@ -111,18 +107,18 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 
 // fetch returns the rollouts, or a pending list while the agent restarts.
 func (w *rolloutWaiter) fetch(ctx context.Context) (list agentapi.RolloutList, err error) {
-	err = w.client.get(ctx, "/rollouts?sync="+strconv.FormatBool(!w.synced), &list)
+	list, err = w.client.Rollouts(ctx, !w.synced)
 	switch {
 	case ctx.Err() != nil:
 		return list, ctx.Err()
-	case isNotFound(err):
-		return list, errors.New("cannot wait: the running agent is older than this command; restart it")
-	case isUnavailable(err) && (w.agentResponded || w.appliedDir != ""):
-		return agentapi.RolloutList{Pending: "the agent is not reachable at " + w.client.socket}, nil
+	case errors.Is(err, client.ErrOlderAgent):
+		return list, fmt.Errorf("cannot wait: %w", client.ErrOlderAgent)
+	case client.IsUnavailable(err) && (w.agentResponded || w.appliedDir != ""):
+		return agentapi.RolloutList{Pending: "the agent is not reachable at " + w.client.Socket}, nil
 	case err != nil:
 		return list, err
 	case list.Pending == "" && w.appliedDir != "" && !sameFile(w.appliedDir, list.ManifestDir):
-		return list, fmt.Errorf("cannot wait: the agent at %s does not read %s; check --run-dir", w.client.socket, w.appliedDir)
+		return list, fmt.Errorf("cannot wait: the agent at %s does not read %s; check --run-dir", w.client.Socket, w.appliedDir)
 	}
 	w.agentResponded = true
 	return list, nil

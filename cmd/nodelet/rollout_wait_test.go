@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/server"
@@ -53,10 +54,10 @@ func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) err
 			}}})
 		}
 	}))
-	c := newClient(dir)
+	c := client.New(dir)
 	require.NoError(t, s.Listener.Close())
 	var err error
-	s.Listener, err = server.Listen(c.socket, "")
+	s.Listener, err = server.Listen(c.Socket, "")
 	require.NoError(t, err)
 	s.Start()
 	defer s.Close()
@@ -90,10 +91,12 @@ func TestWaitReportsTheCrashedContainer(t *testing.T) {
 	pod := func(status, container, exit string) agentapi.RolloutPod {
 		return agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: status, Container: container, LastExit: exit}
 	}
+	creating := pod("any text", "", "")
+	creating.State = agentapi.PodCreating
 	err := waitWithScriptedAgent(t,
 		agentStep{phase: apps.RolloutProgressing, pod: pod("Init:0/1", "init", ""), log: "healthy\n"},
 		agentStep{phase: apps.RolloutProgressing, pod: pod("Error", "main", "exit code 1")},
-		agentStep{phase: apps.RolloutFailed, pod: pod("ContainerCreating", "", ""), reason: "Late"})
+		agentStep{phase: apps.RolloutFailed, pod: creating, reason: "Late"})
 	require.EqualError(t, err, "deployment/web failed: Late\npod/web-0: Error\nContainer main terminated with exit code 1")
 }
 

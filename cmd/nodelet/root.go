@@ -36,7 +36,8 @@ func root() *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true // see completionCommand
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
-	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand())
+	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand(),
+		createCommand())
 	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), topCommand(), servicesCommand(),
 		sidecarSetsCommand())
 	addGroup(cmd, "Debugging Commands", execCommand(), debugCommand(), portForwardCommand())
@@ -44,7 +45,7 @@ func root() *cobra.Command {
 	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand(),
 		kubeconfigCommand())
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
-	addRedirects(cmd, rootRedirects())
+	addRedirects(cmd)
 	cmd.SetHelpCommandGroupID("Other Commands")
 	disableFileCompletion(cmd)
 	return cmd
@@ -80,40 +81,10 @@ func maxArgs(n int) cobra.PositionalArgs {
 	}
 }
 
-// rootRedirects maps the verbs of kubectl and docker that nodelet lacks to their equivalents.
-func rootRedirects() map[string]string {
-	const kubectl = "nodelet kubeconfig gives kubectl access"
-	const edit = "change the manifest and use nodelet apply -f FILE"
-	return map[string]string{
-		"create":   "write a manifest and use nodelet apply -f FILE",
-		"expose":   "write a Service manifest and use nodelet apply -f FILE",
-		"undo":     "apply the previous manifest, or use nodelet rollout undo APP",
-		"edit":     edit,
-		"patch":    edit,
-		"replace":  edit,
-		"label":    edit,
-		"annotate": edit,
-		"get":      "use nodelet status [TARGET] [-o yaml], or nodelet services, claims or events; for other kinds, " + kubectl,
-		"ps":       "use nodelet status for pods, nodelet status POD for containers, or nodelet top for their usage",
-		"describe": "use nodelet status TARGET and nodelet events TARGET, or kubectl describe; " + kubectl,
-		"scale":    "change spec.replicas in the manifest and use nodelet apply -f FILE",
-		"cp":       "use nodelet exec POD -- cat FILE > COPY, or kubectl cp; " + kubectl,
-		"rm":       "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE",
-	}
-}
-
-// addRedirects adds hidden commands that fail with advice on what to use instead.
-func addRedirects(parent *cobra.Command, advice map[string]string) {
-	for name, instead := range advice {
-		err := fmt.Errorf("there is no command %q: %s", strings.TrimPrefix(parent.Name()+" "+name, "nodelet "), instead)
-		parent.AddCommand(&cobra.Command{
-			Use: name, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
-			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, err} },
-		})
-	}
-}
-
 func unknownError(cmd *cobra.Command, what, given string) error {
+	if instead := adviceFor(cmd, anyArgument); instead != "" {
+		return &exitError{exitUsage, fmt.Errorf("unknown %s %q for %q; %s", what, given, cmd.CommandPath(), instead)}
+	}
 	err := fmt.Errorf("unknown %s %q for %q, see %s --help", what, given, cmd.CommandPath(), cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(given); len(near) > 0 {

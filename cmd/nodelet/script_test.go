@@ -22,6 +22,7 @@ import (
 	common "go.opentelemetry.io/proto/otlp/common/v1"
 	"google.golang.org/grpc"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -143,9 +144,9 @@ func httpGetMain() {
 }
 
 func httpGet(ctx context.Context, address, path string) error {
-	client := newClient(address).http
+	c := &http.Client{Transport: client.New(address).Transport}
 	if strings.Contains(address, ":") {
-		client = http.DefaultClient
+		c = http.DefaultClient
 	} else {
 		address = "nodelet"
 	}
@@ -153,7 +154,7 @@ func httpGet(ctx context.Context, address, path string) error {
 	if err != nil {
 		return err
 	}
-	resp, err := client.Do(req)
+	resp, err := c.Do(req)
 	if err != nil {
 		return err
 	}

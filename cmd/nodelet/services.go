@@ -31,8 +31,8 @@ func servicesCommand() *cobra.Command {
 	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var list agentapi.ServiceList
-		if err := clientFor(cmd).get(cmd.Context(), "/services", &list); err != nil {
+		list, err := clientFor(cmd).Services(cmd.Context())
+		if err != nil {
 			return err
 		}
 		list.Items = slices.DeleteFunc(list.Items, func(s agentapi.ServiceState) bool { return filter.excludes(s.Namespace) })

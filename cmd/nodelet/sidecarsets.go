@@ -34,8 +34,8 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 	cmd.Flag("namespace").Usage = "list only the pods of this namespace"
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var sets []agentapi.SidecarSetState
-		if err := clientFor(cmd).get(cmd.Context(), "/sidecarsets", &sets); err != nil {
+		sets, err := clientFor(cmd).SidecarSets(cmd.Context())
+		if err != nil {
 			return err
 		}
 		for i := range sets {

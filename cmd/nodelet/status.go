@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -59,7 +60,7 @@ func statusCommand() *cobra.Command {
 		}
 		q.PreferWorkload = true
 		c := clientFor(cmd)
-		s, err := c.snapshot(cmd.Context(), q)
+		s, err := takeSnapshot(cmd.Context(), c, q)
 		switch {
 		case err != nil:
 			return err
@@ -83,17 +84,17 @@ type snapshot struct {
 	agent agentapi.Status // for a workload or a SidecarSet, only its FollowedTags
 }
 
-func (c *client) snapshot(ctx context.Context, q target.Query) (s snapshot, err error) {
+func takeSnapshot(ctx context.Context, c *client.Client, q target.Query) (s snapshot, err error) {
 	if q.Kind != "" {
-		if s.Target, err = c.resolve(ctx, q); err == nil && (q.IsWorkload() || q.IsSidecarSet()) {
-			s.agent.FollowedTags, err = c.followedTags(ctx, q)
+		if s.Target, err = c.Resolve(ctx, q); err == nil && (q.IsWorkload() || q.IsSidecarSet()) {
+			s.agent.FollowedTags, err = followedTags(ctx, c, q)
 		}
 		return s, err
 	}
-	if err := c.get(ctx, "/status", &s.agent); err != nil {
+	if s.agent, err = c.Status(ctx); err != nil {
 		return s, err
 	}
-	pods, err := c.pods(ctx)
+	pods, err := c.Pods(ctx)
 	if err == nil {
 		s.Target, err = q.Resolve(target.Objects{Pods: pods, Workloads: s.agent.Workloads})
 		s.agent.Workloads = s.Workloads
@@ -163,7 +164,7 @@ func (s *snapshot) rows(table podTable) []string {
 
 // watchStatus prints the table and then its changed rows, or a document for each change, until it fails or ctx is
 // canceled.
-func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s snapshot) error {
+func watchStatus(ctx context.Context, w io.Writer, c *client.Client, out *output, s snapshot) error {
 	// Rows are compared at a fixed time, so that a growing age does not count as a change.
 	fixed := podTable{now: time.Now(), wide: out.format == outputWide}
 	q := s.Query
@@ -184,7 +185,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 		if before = rows; err != nil || !host.Sleep(ctx, watchPeriod) {
 			return err
 		}
-		if s, err = c.snapshot(ctx, q); err != nil && !isTargetNotFound(err) {
+		if s, err = takeSnapshot(ctx, c, q); err != nil && !isTargetNotFound(err) {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -18,9 +19,8 @@ import (
 )
 
 // followedTags returns the tags that one workload or SidecarSet follows.
-func (c *client) followedTags(ctx context.Context, q target.Query) ([]agentapi.FollowedTag, error) {
-	var st agentapi.Status
-	err := c.get(ctx, "/status", &st)
+func followedTags(ctx context.Context, c *client.Client, q target.Query) ([]agentapi.FollowedTag, error) {
+	st, err := c.Status(ctx)
 	return slices.DeleteFunc(st.FollowedTags, func(t agentapi.FollowedTag) bool {
 		return manifests.NewRef(t.Kind, t.Namespace, t.Name) != manifests.NewRef(q.Kind, q.Key().Namespace, q.Key().Name)
 	}), err

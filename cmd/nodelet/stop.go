@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -30,31 +27,30 @@ type lifecycleFlags struct {
 func (f *lifecycleFlags) add(cmd *cobra.Command, noWait string) {
 	cmd.Args, cmd.PreRun = targetArgs(0), warnIfDiskFull
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, noWait)
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload; 0 means no limit")
 	f.targetFlags.add(cmd)
 }
 
-// requestEach sends a request for each pod of a target, and passes each response to accepted. Pods whose state
-// conflicts with the request are skipped with a warning; it is an error only if all of them do.
-func requestEach[Response any](
-	cmd *cobra.Command, t target.Target, verb string, query url.Values, accepted func(types.NamespacedName, Response) error,
-) error {
+// podRequest sends a request for one pod to the agent.
+type podRequest func(ctx context.Context, key types.NamespacedName) error
+
+// requestEach sends a request for each pod of a target, and calls accepted after each. Pods whose state conflicts with
+// the request are skipped with a warning; it is an error only if all of them do.
+func requestEach(cmd *cobra.Command, t target.Target, send podRequest, accepted func(types.NamespacedName) error) error {
 	pods, err := t.CurrentPods()
 	if err != nil {
 		return err
 	}
-	c, changed := clientFor(cmd), false
+	changed := false
 	for i, p := range pods {
-		var response Response
-		err := c.do(cmd.Context(), http.MethodPost, "/"+verb+"/"+pathOf(pod.KeyOf(p))+"?"+query.Encode(), &response)
-		switch {
-		case hasStatus(err, http.StatusConflict) && (changed || i < len(pods)-1):
-			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", operationError(verb, err))
+		switch err := send(cmd.Context(), pod.KeyOf(p)); {
+		case client.IsConflict(err) && (changed || i < len(pods)-1):
+			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
 		case err != nil:
-			return operationError(verb, err)
+			return err
 		default:
 			changed = true
-			if err := accepted(pod.KeyOf(p), response); err != nil {
+			if err := accepted(pod.KeyOf(p)); err != nil {
 				return err
 			}
 		}
@@ -75,17 +71,19 @@ For a workload, a Service or a selector, this stops the pods that exist now.`,
   nodelet stop deploy/web -n shop --grace-period 5`,
 	}
 	f.add(cmd, "do not wait for the pod to stop")
-	cmd.Annotations = map[string]string{allPodsAdvice: "to stop all pods, run nodelet drain"}
 	cmd.Flags().Int64Var(&grace, "grace-period", -1, "grace period in seconds; the pod's own if not given")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		query := url.Values{}
+		var graceSeconds *int64
 		if cmd.Flags().Changed("grace-period") {
 			if grace < 0 {
 				return &exitError{exitUsage, fmt.Errorf("invalid --grace-period %d: must not be negative", grace)}
 			}
-			query.Set("graceSeconds", strconv.FormatInt(grace, 10))
+			graceSeconds = &grace
 		}
-		return f.stopOrStart(cmd, "stop", args, query, isStopped, "stopped")
+		stop := func(ctx context.Context, key types.NamespacedName) error {
+			return clientFor(cmd).StopPod(ctx, key, graceSeconds)
+		}
+		return f.stopOrStart(cmd, args, stop, isStopped, "stopped")
 	}
 	return cmd
 }
@@ -99,35 +97,34 @@ func startCommand() *cobra.Command {
 		Example: `  nodelet start web
   nodelet start deploy/web -n shop --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.stopOrStart(cmd, "start", args, nil, isReadyOrTerminal, "started")
+			return f.stopOrStart(cmd, args, clientFor(cmd).StartPod, isReadyOrTerminal, "started")
 		},
 	}
 	f.add(cmd, "do not wait for the pod to become ready")
-	cmd.Annotations = map[string]string{allPodsAdvice: "to start all pods after a drain, run nodelet undrain"}
 	return cmd
 }
 
 // stopOrStart asks the agent to stop or start the selected pods, and then waits until each has reached that state.
 func (f *lifecycleFlags) stopOrStart(
-	cmd *cobra.Command, verb string, args []string, query url.Values, reached func(*corev1.Pod) bool, done string,
+	cmd *cobra.Command, args []string, send podRequest, reached func(*corev1.Pod) bool, done string,
 ) error {
 	q, err := f.query(cmd, args)
 	if err != nil {
 		return err
 	}
-	t, err := clientFor(cmd).resolve(cmd.Context(), q)
+	t, err := clientFor(cmd).Resolve(cmd.Context(), q)
 	if err != nil {
 		return err
 	}
 	var changing []types.NamespacedName
-	err = requestEach(cmd, t, verb, query, func(key types.NamespacedName, _ struct{}) error {
+	err = requestEach(cmd, t, send, func(key types.NamespacedName) error {
 		changing = append(changing, key)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if verb == "start" && clientFor(cmd).isDrained(cmd.Context()) {
+	if cmd.Name() == "start" && isDrained(cmd) {
 		err := errors.New("the node is drained, so the pods will start only after nodelet undrain")
 		if !f.noWait {
 			return err
@@ -147,26 +144,21 @@ func (f *lifecycleFlags) stopOrStart(
 }
 
 func (f *lifecycleFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
-	c, why := clientFor(cmd), "requested"
-	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
-		p, err := c.pod(ctx, key)
+	c := clientFor(cmd)
+	return awaitRequest(cmd.Context(), f.timeout, fmt.Sprintf("pod %s to be %s", key, done), func(ctx context.Context) (bool, string, error) {
+		p, err := c.Pod(ctx, key)
 		if err != nil {
-			return false, err
+			return false, "", err
 		}
 		row := status.RowOf(p)
-		why = withDetail(row.Status, row.Why)
-		return reached(p), nil
+		return reached(p), withDetail(row.Status, row.Why), nil
 	})
-	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("timed out waiting for pod %s to be %s, still in progress: %s", key, done, why)
-	}
-	return err
 }
 
 // isDrained reports whether the node is known to be drained.
-func (c *client) isDrained(ctx context.Context) bool {
-	var state agentapi.DrainState
-	return c.get(ctx, "/drain", &state) == nil && state.Drained
+func isDrained(cmd *cobra.Command) bool {
+	state, err := clientFor(cmd).DrainState(cmd.Context())
+	return err == nil && state.Drained
 }
 
 // isStopped reports whether a pod has stopped or terminated.

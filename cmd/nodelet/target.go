@@ -5,17 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -75,7 +72,7 @@ func (f *targetFlags) split(cmd *cobra.Command, args []string) (names, rest []st
 }
 
 func (f *targetFlags) podExists(cmd *cobra.Command, name string) bool {
-	_, err := clientFor(cmd).pod(cmd.Context(), target.Query{Namespace: f.Namespace, Name: name}.Key())
+	_, err := clientFor(cmd).Pod(cmd.Context(), target.Query{Namespace: f.Namespace, Name: name}.Key())
 	return err == nil
 }
 
@@ -100,69 +97,9 @@ func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, er
 	return q, nil
 }
 
-// resolve returns the objects that a query selects now.
-func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, error) {
-	var in target.Objects
-	var err error
-	switch key := q.Key(); {
-	case q.IsWorkload():
-		var st agentapi.Status
-		err = c.get(ctx, "/status", &st)
-		in.Workloads = st.Workloads
-	case q.IsSidecarSet():
-		var list agentapi.RolloutList
-		if err = c.get(ctx, "/rollouts?sync=false", &list); err == nil || isNotFound(err) { // older agents lack the route
-			in.Rollouts, err = list.Items, c.get(ctx, "/sidecarsets", &in.SidecarSets)
-		}
-	case q.Kind == apis.KindService:
-		if err = c.get(ctx, "/services/"+pathOf(key), &in.Service); isNotFound(err) {
-			err = nil
-		}
-	}
-	if err == nil {
-		in.Pods, err = c.pods(ctx)
-	}
-	if err != nil {
-		return target.Target{}, err
-	}
-	t, err := q.Resolve(in)
-	if st := new(agentapi.Status); err != nil && len(in.Pods) == 0 && c.get(ctx, "/status", st) == nil && st.Problem != "" {
-		return t, fmt.Errorf("the agent is not managing pods: %s", st.Problem)
-	}
-	return t, err
-}
-
-// resolvePods is resolve for a command that needs at least one pod.
-func (c *client) resolvePods(ctx context.Context, q target.Query) (t target.Target, pods []*corev1.Pod, err error) {
-	if t, err = c.resolve(ctx, q); err == nil {
-		pods, err = t.CurrentPods()
-	}
-	return t, pods, err
-}
-
 func isTargetNotFound(err error) bool {
 	_, is := errors.AsType[*target.NotFoundError](err)
 	return is
-}
-
-func (c *client) pods(ctx context.Context) ([]corev1.Pod, error) {
-	var list corev1.PodList
-	err := c.get(ctx, "/pods", &list)
-	return list.Items, err
-}
-
-// pod returns the current pod with the given name.
-func (c *client) pod(ctx context.Context, key types.NamespacedName) (*corev1.Pod, error) {
-	pods, err := c.pods(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return target.FindPod(pods, key)
-}
-
-// pathOf returns NAMESPACE/NAME for a URL.
-func pathOf(key types.NamespacedName) string {
-	return url.PathEscape(key.Namespace) + "/" + url.PathEscape(key.Name)
 }
 
 // connectFlags select the one pod that a command connects to.
@@ -189,7 +126,7 @@ func (f *connectFlags) pickPod(cmd *cobra.Command, args []string) (t target.Targ
 	}
 	c := clientFor(cmd)
 	usable := func(ctx context.Context) (bool, error) {
-		resolved, pods, err := c.resolvePods(ctx, q)
+		resolved, pods, err := c.ResolvePods(ctx, q)
 		if err != nil {
 			return false, err
 		}

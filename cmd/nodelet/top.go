@@ -1,20 +1,18 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
-	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/top"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 type topFlags struct {
@@ -85,10 +83,10 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 }
 
 func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
-	var usage statsapi.Summary
-	switch err := clientFor(cmd).get(cmd.Context(), "/usage", &usage); {
+	usage, err := clientFor(cmd).Usage(cmd.Context())
+	switch {
 	case err != nil:
-		return clientFor(cmd).usageFailure(cmd.Context(), err)
+		return usageFailure(cmd, err)
 	case name != "" && name != usage.Node.NodeName:
 		return fmt.Errorf("node %q not found; this is node %s", name, usage.Node.NodeName)
 	case f.out.structured():
@@ -99,15 +97,14 @@ func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
 
 func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 	c := clientFor(cmd)
-	t, err := c.resolve(cmd.Context(), q)
+	t, err := c.Resolve(cmd.Context(), q)
 	if err != nil {
 		return err
 	}
-	var usage statsapi.Summary
-	err = c.get(cmd.Context(), "/usage", &usage)
+	usage, err := c.Usage(cmd.Context())
 	pods := top.Pods(&usage, t.Pods, f.sortBy)
 	if len(pods) == 0 { // without the runtime, the request fails or the summary omits the pods
-		err = c.usageFailure(cmd.Context(), err)
+		err = usageFailure(cmd, err)
 	}
 	switch {
 	case err != nil:
@@ -125,10 +122,12 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 }
 
 // usageFailure returns an error with advice if the container runtime is unreachable, and otherwise err, which may be nil.
-func (c *client) usageFailure(ctx context.Context, err error) error {
-	var st agentapi.Status
+func usageFailure(cmd *cobra.Command, err error) error {
+	if client.IsUnavailable(err) {
+		return err
+	}
 	// A runtime that is reachable but not ready reports its name.
-	if !isUnavailable(err) && c.get(ctx, "/status", &st) == nil && st.Runtime.Problem != "" && st.Runtime.Name == "" {
+	if st, statusErr := clientFor(cmd).Status(cmd.Context()); statusErr == nil && st.Runtime.Problem != "" && st.Runtime.Name == "" {
 		return fmt.Errorf("cannot measure usage: %w", agent.RuntimeUnreachable(st.Runtime.Endpoint))
 	}
 	return err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -68,38 +67,32 @@ func workloadRow(state *agentapi.WorkloadState) string {
 // restartWorkload restarts the pods of a workload and waits until they are available again.
 func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
 	c, name := clientFor(cmd), q.String()
-	path := "/restart/" + q.Kind + "/" + pathOf(q.Key())
-	var accepted agentapi.RestartAccepted
-	if err := c.post(cmd.Context(), "restart", path, &accepted); err != nil {
+	token, err := c.RestartWorkload(cmd.Context(), apps.Key{Kind: q.Kind, NamespacedName: q.Key()})
+	if err != nil {
 		return err
 	}
 	if f.noWait {
-		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", name, accepted.Token)
+		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", name, token)
 		return nil
 	}
-	last := "requested"
-	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
-		var st agentapi.Status
-		if err := c.get(ctx, "/status", &st); err != nil {
-			return false, err
+	err = awaitRequest(cmd.Context(), f.timeout, "the restart of "+name, func(ctx context.Context) (bool, string, error) {
+		st, err := c.Status(ctx)
+		if err != nil {
+			return false, "", err
 		}
 		t, err := q.Resolve(target.Objects{Workloads: st.Workloads})
 		if err != nil {
-			return false, err
+			return false, "", err
 		}
 		s := &t.Workloads[0].Status
-		last = s.Message
 		switch phase := apps.RolloutPhase(q.Kind, s); {
-		case s.Restart != accepted.Token || phase == apps.RolloutProgressing:
-			return false, nil
+		case s.Restart != token || phase == apps.RolloutProgressing:
+			return false, s.Message, nil
 		case phase != apps.RolloutComplete:
-			return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
+			return false, "", fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
 		}
-		return true, nil
+		return true, "", nil
 	})
-	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("timed out waiting for the restart of %s, still in progress: %s", name, last)
-	}
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s restarted\n", name)
 	}

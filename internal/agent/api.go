@@ -167,6 +167,17 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	})
 }
 
+// RestartState implements server.Agent. A pod that does not exist has the zero state.
+func (a api) RestartState(key types.NamespacedName) (state agentapi.RestartState, err error) {
+	if r, _, found := a.Cache.Find(key); found && r.Record.Restart != nil {
+		restart := r.Record.Restart
+		state = agentapi.RestartState{Token: restart.Token, Steps: restart.DescribeSteps()}
+		state.Succeeded = restart.Finished() && restart.Succeeded()
+		state.Failed = restart.Finished() && !state.Succeeded
+	}
+	return state, nil
+}
+
 // RestartWorkload implements server.Agent. The restart has the same availability limits as an update.
 func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error) {
 	key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}

@@ -5,9 +5,11 @@ import (
 	"net/http"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -29,9 +31,23 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 	if !snapshot.Initialized {
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	return agentapi.RolloutList{
-		ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: a.RolloutsOf(snapshot),
-	}, nil
+	rollouts := a.RolloutsOf(snapshot)
+	addPodStates(rollouts, a.PodList(snapshot).Items)
+	return agentapi.RolloutList{ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: rollouts}, nil
+}
+
+// addPodStates classifies the pods that rollouts wait for.
+func addPodStates(rollouts []agentapi.Rollout, pods []corev1.Pod) {
+	states := map[types.NamespacedName]agentapi.PodState{}
+	for i := range pods {
+		if p := &pods[i]; p.DeletionTimestamp == nil {
+			states[pod.KeyOf(p)] = agentapi.StateOf(p)
+		}
+	}
+	for i := range rollouts {
+		p := &rollouts[i].Pod
+		p.State = states[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]
+	}
 }
 
 // waitForLoop waits until the sync loop has handled and published the source updates that it has received.
@@ -51,10 +67,49 @@ func (a api) syncSources(ctx context.Context) bool {
 	return true
 }
 
+func notSyncedError() error {
+	return agentapi.NewStatusError(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+}
+
+// ShortenGrace implements server.Workloads.
+func (a api) ShortenGrace(ctx context.Context, r agentapi.ShortenGraceRequest) (out agentapi.ShortenedGrace, err error) {
+	a.syncSources(ctx) // for a manifest that was just removed; pods that are terminating already do not depend on it
+	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		e := podmanager.ShortenGrace{Pods: r.Pods, GraceSeconds: r.GraceSeconds}
+		out.NotDeleted = e.NotDeleted(m)
+		return e, nil
+	})
+	if err != nil {
+		return agentapi.ShortenedGrace{}, err
+	}
+	return out, nil
+}
+
+// RunCronJob implements server.Workloads.
+func (a api) RunCronJob(ctx context.Context, cronJob types.NamespacedName, job string) (agentapi.CreatedJob, error) {
+	if !a.syncSources(ctx) { // the Job must get a template that was just applied
+		return agentapi.CreatedJob{}, notSyncedError()
+	}
+	e := podmanager.RunCronJob{CronJob: cronJob, Job: job}
+	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		if e.Job == "" {
+			e.Job = m.NewJobName(cronJob, time.Now())
+		}
+		if err := e.Check(m); err != nil {
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%v", err)
+		}
+		return e, nil
+	})
+	if err != nil {
+		return agentapi.CreatedJob{}, err
+	}
+	return agentapi.CreatedJob{Name: e.Job}, nil
+}
+
 // DeletePod implements server.Workloads.
 func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error {
 	if !a.syncSources(ctx) { // the replacement must get a template that was just applied
-		return agentapi.NewStatusError(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+		return notSyncedError()
 	}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch owned, err := m.CheckDelete(key); {
@@ -72,7 +127,7 @@ func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun boo
 // RestartSidecarSet implements server.Workloads.
 func (a api) RestartSidecarSet(ctx context.Context, name string) (token string, err error) {
 	if !a.syncSources(ctx) { // the set may have just been paused or resumed
-		return "", agentapi.NewStatusError(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+		return "", notSyncedError()
 	}
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {

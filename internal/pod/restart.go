@@ -124,8 +124,11 @@ func (r *Restart) Succeeded() bool {
 	return true
 }
 
-// String lists the state of each step.
-func (r *Restart) String() string {
+// String names the request and lists its steps.
+func (r *Restart) String() string { return "request " + r.Token + ": " + r.DescribeSteps() }
+
+// DescribeSteps lists the state of each step.
+func (r *Restart) DescribeSteps() string {
 	parts := make([]string, 0, len(r.Steps))
 	for _, s := range r.Steps {
 		text := s.Container + " " + string(s.State)
@@ -134,7 +137,7 @@ func (r *Restart) String() string {
 		}
 		parts = append(parts, text)
 	}
-	return "request " + r.Token + ": " + strings.Join(parts, ", ")
+	return strings.Join(parts, ", ")
 }
 
 // Swap is the state of a container's latest in-place image update.

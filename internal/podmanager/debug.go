@@ -78,10 +78,11 @@ func (e AddDebugContainer) addTo(p *corev1.Pod) *corev1.Pod {
 // ReasonDebugContainerFailed is the reason of the event for a debug container that was removed because it cannot start.
 const ReasonDebugContainerFailed = "DebugContainerFailed"
 
-// DebugFailurePrefix returns the text that precedes the cause in that event. nodelet debug matches it.
-func DebugFailurePrefix(container string) string {
-	return "Removed debug container " + container + ", which cannot start: "
-}
+// The annotations of that event have the name of the container and the cause.
+const (
+	DebugContainerAnnotation = "nodelet.dev/container"
+	DebugCauseAnnotation     = "nodelet.dev/cause"
+)
 
 // removeFailedDebugContainers removes the debug containers whose image pull or creation failed. They are in no manifest,
 // so the user could not stop the retries without replacing the pod.
@@ -101,8 +102,11 @@ func (m *Manager) removeFailedDebugContainers(instance *podInstance) {
 		next.Spec.EphemeralContainers = slices.DeleteFunc(next.Spec.EphemeralContainers,
 			func(e corev1.EphemeralContainer) bool { return e.Name == debug.Name })
 		m.emit(instance.applyPodUpdate(next, m.now)...)
-		m.emit(podEvent(instance.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
-			DebugFailurePrefix(debug.Name)+failure.Reason+": "+failure.Message))
+		cause := failure.Reason + ": " + failure.Message
+		event := podEvent(instance.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
+			"Removed debug container "+debug.Name+", which cannot start: "+cause)
+		event.Annotations = map[string]string{DebugContainerAnnotation: debug.Name, DebugCauseAnnotation: cause}
+		m.emit(event)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
@@ -32,6 +34,9 @@ func commandRoutes(mux *http.ServeMux, a Commands) {
 		}
 		token, err := a.Restart(r.Context(), r.PathValue("namespace"), r.PathValue("pod"), containers)
 		return agentapi.RestartAccepted{Token: token}, err
+	}))
+	mux.HandleFunc("GET /restarts/{namespace}/{pod}", jsonHandler(func(r *http.Request) (agentapi.RestartState, error) {
+		return a.RestartState(types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("pod")})
 	}))
 	mux.HandleFunc("POST /restart/{kind}/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		token, err := a.RestartWorkload(r.Context(), r.PathValue("kind"), r.PathValue("namespace"), r.PathValue("name"))

@@ -2,12 +2,18 @@ package server
 
 import (
 	"context"
+	"encoding/json"
+	"math"
 	"net/http"
 
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
+
+// shortenGraceBytesMax limits a request to shorten grace periods. It holds the UIDs of more than 20,000 pods.
+const shortenGraceBytesMax = 1 << 20
 
 // Workloads serves the progress of rollouts and the deletion of their pods.
 type Workloads interface {
@@ -16,6 +22,11 @@ type Workloads interface {
 	Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error)
 	// DeletePod deletes a pod that a workload owns. It returns a not-found error for any other pod.
 	DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error
+	// ShortenGrace shortens the grace period of pods that are being deleted.
+	ShortenGrace(ctx context.Context, r agentapi.ShortenGraceRequest) (agentapi.ShortenedGrace, error)
+	// RunCronJob starts a Job of a CronJob now. It generates a name if job is empty. It never returns a not-found error,
+	// by which clients recognize an agent without the route.
+	RunCronJob(ctx context.Context, cronJob types.NamespacedName, job string) (agentapi.CreatedJob, error)
 	// RestartSidecarSet starts a rollout that restarts the sidecars of a set.
 	RestartSidecarSet(ctx context.Context, name string) (token string, err error)
 }
@@ -27,6 +38,24 @@ func workloadRoutes(mux *http.ServeMux, w Workloads) {
 	mux.HandleFunc("POST /sidecarsets/{name}/restart", jsonHandler(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		token, err := w.RestartSidecarSet(r.Context(), r.PathValue("name"))
 		return agentapi.RestartAccepted{Token: token}, err
+	}))
+	mux.HandleFunc("POST /cronjobs/{namespace}/{name}/run", jsonHandler(func(r *http.Request) (agentapi.CreatedJob, error) {
+		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
+		return w.RunCronJob(r.Context(), key, r.URL.Query().Get("job"))
+	}))
+	mux.HandleFunc("POST /delete/grace", jsonHandler(func(r *http.Request) (none agentapi.ShortenedGrace, _ error) {
+		var request agentapi.ShortenGraceRequest
+		body, err := readlimit.All(r.Body, shortenGraceBytesMax)
+		if err == nil {
+			err = json.Unmarshal(body, &request)
+		}
+		switch {
+		case err != nil:
+			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)
+		case request.GraceSeconds < 0 || request.GraceSeconds > math.MaxInt32:
+			return none, agentapi.NewStatusError(http.StatusBadRequest, "graceSeconds must be from 0 to %d", math.MaxInt32)
+		}
+		return w.ShortenGrace(r.Context(), request)
 	}))
 	mux.HandleFunc("POST /delete/pod/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -50,6 +51,10 @@ type fakeAgent struct {
 }
 
 func (*fakeAgent) Inspection() server.Inspection { return nil } // covered by the CLI tests
+
+func (*fakeAgent) RestartState(types.NamespacedName) (agentapi.RestartState, error) {
+	return agentapi.RestartState{}, nil
+}
 
 func (a *fakeAgent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {

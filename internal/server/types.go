@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
@@ -68,6 +69,8 @@ type Commands interface {
 	// Restart restarts containers in place and in order, by default all long-running ones. The token identifies the
 	// request in the pod condition that reports the result.
 	Restart(ctx context.Context, namespace, name string, containers []string) (token string, err error)
+	// RestartState returns the progress of a pod's latest Restart.
+	RestartState(key types.NamespacedName) (agentapi.RestartState, error)
 	// RestartWorkload starts a rolling restart. The token identifies the request in the workload's status.
 	RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error)
 }

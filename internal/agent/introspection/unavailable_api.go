@@ -84,6 +84,21 @@ func (r unavailableAPI) DeletePod(context.Context, types.NamespacedName, bool) e
 	return r.unavailable()
 }
 
+// RestartState implements server.Agent.
+func (r unavailableAPI) RestartState(types.NamespacedName) (agentapi.RestartState, error) {
+	return agentapi.RestartState{}, r.unavailable()
+}
+
+// ShortenGrace implements server.Workloads.
+func (r unavailableAPI) ShortenGrace(context.Context, agentapi.ShortenGraceRequest) (agentapi.ShortenedGrace, error) {
+	return agentapi.ShortenedGrace{}, r.unavailable()
+}
+
+// RunCronJob implements server.Workloads.
+func (r unavailableAPI) RunCronJob(context.Context, types.NamespacedName, string) (agentapi.CreatedJob, error) {
+	return agentapi.CreatedJob{}, r.unavailable()
+}
+
 // Claims implements server.Storage.
 func (r unavailableAPI) Claims(context.Context, bool) (agentapi.ClaimList, error) {
 	return agentapi.ClaimList{}, r.unavailable()

@@ -119,6 +119,8 @@ type RolloutPod struct {
 	// Status and Why are the STATUS and WHY columns of `nodelet status`.
 	Status string `json:"status"`
 	Why    string `json:"why,omitempty"`
+	// State is for decisions, because the text of Status can change.
+	State PodState `json:"state,omitempty"`
 	// Container names a container that has crashed or is not ready.
 	Container string `json:"container,omitempty"`
 	// LastExit is the exit code and reason of Container, if it has failed and is not running.

@@ -61,3 +61,21 @@ type StreamRequest struct {
 	// Ports are the pod ports to forward, for clients that cannot send them on the stream.
 	Ports []int32
 }
+
+// ShortenGraceRequest is the body of POST /delete/grace.
+type ShortenGraceRequest struct {
+	Pods []types.UID `json:"pods"`
+	// GraceSeconds counts from now. It never extends a grace period.
+	GraceSeconds int64 `json:"graceSeconds"`
+}
+
+// ShortenedGrace is the response of POST /delete/grace.
+type ShortenedGrace struct {
+	// NotDeleted are the pods of the request that exist, but are not being deleted.
+	NotDeleted []types.UID `json:"notDeleted,omitempty"`
+}
+
+// CreatedJob is the response to a request to run a CronJob.
+type CreatedJob struct {
+	Name string `json:"name"`
+}

@@ -144,6 +144,16 @@ type RestartAccepted struct {
 	Token string `json:"token"`
 }
 
+// RestartState is the progress of a pod's latest restart request. It is zero if there was none.
+type RestartState struct {
+	Token string `json:"token,omitempty"`
+	// Succeeded and Failed are both false until the restart has finished.
+	Succeeded bool `json:"succeeded,omitempty"`
+	Failed    bool `json:"failed,omitempty"`
+	// Steps describes the state of each container.
+	Steps string `json:"steps,omitempty"`
+}
+
 // WatchEvent is one item of an event watch, in the Kubernetes wire format.
 type WatchEvent struct {
 	Type   watch.EventType `json:"type"`

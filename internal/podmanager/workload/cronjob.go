@@ -111,8 +111,7 @@ func (c *cronJob) dueTime() time.Time {
 // startDueRun starts the run that is due. If several were missed, only the most recent one starts.
 func (c *cronJob) startDueRun() {
 	at := c.dueTime()
-	template := c.out.State.JobTemplate // the declared one, unless that waits for a Helm hook
-	if at.IsZero() || c.suspended() || template == nil {
+	if at.IsZero() || c.suspended() || c.out.State.JobTemplate == nil {
 		return
 	}
 	if limit := c.object.Spec.StartingDeadlineSeconds; limit != nil && c.in.Now.Wall.Sub(at) > time.Duration(*limit)*time.Second {
@@ -125,21 +124,45 @@ func (c *cronJob) startDueRun() {
 	if _, found := c.out.State.Runs[name]; found {
 		return
 	}
-	for other, run := range c.out.State.Runs {
-		if run.Result != nil {
-			continue
-		}
-		switch c.object.Spec.ConcurrencyPolicy {
-		case batchv1.ForbidConcurrent:
-			return // starts when the active run has finished
-		case batchv1.ReplaceConcurrent:
-			delete(c.out.State.Runs, other)
-		case batchv1.AllowConcurrent:
-		}
+	if c.object.Spec.ConcurrencyPolicy == batchv1.ForbidConcurrent && len(c.out.State.activeRuns()) > 0 {
+		return // starts when the active run has finished
 	}
-	c.out.State.Runs[name] = Run{Spec: template.Spec, Started: c.in.Now}
+	c.out.State.StartRun(c.object, name, c.in.Now)
 	c.out.State.Scheduled = at
 	c.out.recordEvent(corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+name)
+}
+
+// activeRunsMax is the number of active runs at which a CronJob refuses a manual one.
+const activeRunsMax = 100
+
+// CheckManualRun returns an error if a run of a CronJob cannot start outside its schedule. As with kubectl, suspend and
+// startingDeadlineSeconds concern only the schedule.
+func (s *State) CheckManualRun(object *batchv1.CronJob) error {
+	switch active, policy := s.activeRuns(), object.Spec.ConcurrencyPolicy; {
+	case s.JobTemplate == nil:
+		return fmt.Errorf("CronJob %q waits for a Helm hook; see nodelet status", object.Name)
+	case len(active) > 0 && policy == batchv1.ForbidConcurrent:
+		return fmt.Errorf("job/%s is still active, and the concurrencyPolicy of CronJob %q is Forbid", active[0], object.Name)
+	case len(active) >= activeRunsMax && policy != batchv1.ReplaceConcurrent:
+		return fmt.Errorf("CronJob %q has %d active Jobs; the limit for starting another is %d", object.Name, len(active), activeRunsMax)
+	}
+	return nil
+}
+
+// StartRun adds a run of a CronJob. It gets the declared template, unless that waits for a Helm hook.
+func (s *State) StartRun(object *batchv1.CronJob, name string, now pod.Timestamp) {
+	runs := map[string]Run{name: {Spec: s.JobTemplate.Spec, Started: now}}
+	for other, run := range s.Runs {
+		if run.Result != nil || object.Spec.ConcurrencyPolicy != batchv1.ReplaceConcurrent {
+			runs[other] = run
+		}
+	}
+	s.Runs = runs
+}
+
+// activeRuns returns the sorted names of the runs without a result.
+func (s *State) activeRuns() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Runs)), func(name string) bool { return s.Runs[name].Result != nil })
 }
 
 // mostRecentTime returns the latest scheduled time in (after, until], or zero. It searches backwards with a doubling

@@ -59,6 +59,14 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 			take(key, SuffixOf(key, ownedPods[key]))
 		}
 	}
+	// A Job that was started by hand can have any name.
+	for key, pods := range ownedPods {
+		if key.Kind == "CronJob" {
+			for _, owned := range pods {
+				taken[types.NamespacedName{Namespace: key.Namespace, Name: nameOfJob(owned.Pod)}] = true
+			}
+		}
+	}
 	for _, key := range keys {
 		take(key, "")
 	}

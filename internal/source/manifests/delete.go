@@ -20,13 +20,17 @@ type Selection struct {
 	IgnoreNotFound bool
 	// ForgetWorkload, if set, deletes the stored state of a workload that is in no manifest, and reports whether there was one.
 	ForgetWorkload func(apps.Key) (bool, error)
+	// Terminating has the objects whose pods are still terminating, with the file that they came from. They count as
+	// found although they are in no manifest.
+	Terminating map[Ref]string
 }
 
 // Delete plans the removal of objects from their files. A file is removed with its last object.
 func (d *Dir) Delete(s Selection) (*Plan, error) {
 	plan := &Plan{dir: d.path}
 	targets, missing := d.locate(s)
-	if s.App != "" && len(targets) == 0 && !s.IgnoreNotFound {
+	missing = d.addTerminating(plan, s, missing)
+	if s.App != "" && len(targets)+len(plan.Changes) == 0 && !s.IgnoreNotFound {
 		return nil, fmt.Errorf("the application %q is not installed: there is no %s", s.App, d.appPath(s.App))
 	}
 	for _, f := range d.files {
@@ -46,6 +50,25 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	}
 	s.sort(plan.Changes)
 	return plan, nil
+}
+
+// addTerminating records the selected objects that an earlier deletion has left terminating, and returns the other
+// missing ones. That deletion has also removed the rest of their input.
+func (d *Dir) addTerminating(plan *Plan, s Selection, missing []Ref) []Ref {
+	found := filter(missing, func(r Ref) bool { _, is := s.Terminating[r]; return is })
+	for ref, origin := range s.Terminating {
+		if s.App != "" && origin == d.appPath(s.App) && !d.Has(ref) {
+			found = append(found, ref)
+		}
+	}
+	slices.SortFunc(found, func(a, b Ref) int { return cmp.Compare(a.String(), b.String()) })
+	for _, ref := range found {
+		plan.recordDeleted(ref, nil)
+	}
+	if len(found) > 0 && len(s.Inputs) > 0 {
+		return nil
+	}
+	return filter(missing, func(r Ref) bool { return !plan.deletedRefs[r] })
 }
 
 // Has reports whether an object is in any file.

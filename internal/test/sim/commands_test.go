@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis"
@@ -45,7 +46,7 @@ type commands struct {
 	suspensions *suspensions
 	devices     podmanager.DevicesChanged
 
-	jobDeclared, claimBound, claimMounted, removed bool
+	jobDeclared, cronJobDeclared, claimBound, claimMounted, removed bool
 }
 
 func (c *commands) runScenario() {
@@ -59,6 +60,7 @@ func (c *commands) runScenario() {
 	steps := []func(){
 		c.suspensions.runRound, c.suspensions.runRound, c.suspensions.orderedShutdown,
 		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetWorkload, c.registerDevice, c.bindClaim, c.moveTag,
+		c.shortenGrace, c.runCronJob,
 	}
 	for _, i := range w.rng.Perm(len(steps)) {
 		steps[i]()
@@ -99,6 +101,13 @@ func (c *commands) deliverManifests(set *objects.Set) {
 		job := &batchv1.Job{ObjectMeta: fileMeta("job"), Spec: batchv1.JobSpec{Template: plainTemplate("good-job", 1)}}
 		job.Spec.Template.Spec.RestartPolicy, job.Spec.Template.Spec.Containers[0].Args = corev1.RestartPolicyOnFailure, []string{"5s:0"}
 		set.Workloads = append(set.Workloads, apis.DefaultWorkload[apps.Object](job))
+	}
+	if c.cronJobDeclared {
+		cron := &batchv1.CronJob{ObjectMeta: fileMeta("cron"), Spec: batchv1.CronJobSpec{Schedule: "* * * * *", Suspend: new(true)}}
+		template := plainTemplate("good-cron", 1)
+		template.Spec.RestartPolicy, template.Spec.Containers[0].Args = corev1.RestartPolicyOnFailure, []string{"5s:0"}
+		cron.Spec.JobTemplate.Spec.Template = template
+		set.Workloads = append(set.Workloads, apis.DefaultWorkload[apps.Object](cron))
 	}
 	mesh := &kruise.SidecarSet{ObjectMeta: fileMeta("mesh")}
 	mesh.Namespace, mesh.Spec.Selector = "", &metav1.LabelSelector{MatchLabels: web.Spec.Template.Labels}
@@ -171,6 +180,65 @@ func (c *commands) deletePod() {
 	c.expectRestarts(podmanager.DeletePod{Key: key}, false, func(x *container) bool { return x.key == key })
 }
 
+// shortenGrace checks that ShortenGrace ends a long termination early, and affects no pod that is not being deleted.
+func (c *commands) shortenGrace() {
+	w, p := c.w, plainPod("slow")
+	p.Spec.TerminationGracePeriodSeconds, p.Spec.Containers[0].Args = new(int64(3600)), []string{"forever~1h"}
+	runs := func(want bool) func() string {
+		return func() string {
+			if (w.runningLocal(p.Name, "main") != nil) != want {
+				return fmt.Sprintf("%s should be running: %t", p.Name, want)
+			}
+			return ""
+		}
+	}
+	w.user.apply(p)
+	w.converge(runs(true))
+	e := podmanager.ShortenGrace{Pods: []types.UID{w.runningLocal(p.Name, "main").uid}, GraceSeconds: 1}
+	c.expectRestarts(e, true, func(*container) bool { return false })
+	w.user.remove(pod.KeyOf(p), nil)
+	w.run(w.now + time.Minute)
+	w.chaos.crashKeepingState()
+	w.run(w.now + time.Minute)
+	w.send(e)
+	if w.run(w.now + time.Minute); runs(false)() != "" {
+		w.violate("INV-5", "%s runs a minute after its grace period was shortened", p.Name)
+	}
+	w.converge(runs(false))
+}
+
+// runCronJob checks that a suspended CronJob runs exactly once on request.
+func (c *commands) runCronJob() {
+	w, e := c.w, podmanager.RunCronJob{CronJob: defaultKey("cron"), Job: "manual"}
+	c.cronJobDeclared = true
+	w.user.notifyAgent()
+	w.converge(func() string {
+		if err := e.Check(w.agent.manager); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	c.expectRestarts(e, true, func(*container) bool { return false })
+	w.converge(func() string {
+		if runs := c.completedRuns("good-cron"); runs != 1 {
+			return fmt.Sprintf("the CronJob has run %d times", runs)
+		}
+		return ""
+	})
+}
+
+// completedRuns counts the containers of an image that have exited by themselves.
+func (c *commands) completedRuns(image string) (runs int) {
+	for _, uid := range c.w.oracle.order {
+		for _, r := range c.w.oracle.pod(uid).runs {
+			if r.c.Image == image && r.selfExited {
+				runs++
+			}
+		}
+	}
+	return runs
+}
+
 // debug checks that a debug container runs to completion once, although no manifest declares it.
 func (c *commands) debug() {
 	w := c.w
@@ -207,15 +275,7 @@ func (c *commands) applyAndRemoveJob(totalRuns int) {
 		w.user.notifyAgent()
 		c.injectHarmlessFaults()
 		w.converge(func() string {
-			runs := 0
-			for _, uid := range w.oracle.order {
-				for _, r := range w.oracle.pod(uid).runs {
-					if r.c.Image == "good-job" && r.selfExited {
-						runs++
-					}
-				}
-			}
-			if runs != totalRuns {
+			if runs := c.completedRuns("good-job"); runs != totalRuns {
 				return fmt.Sprintf("the Job has run %d times instead of %d", runs, totalRuns)
 			}
 			// A Job that is removed before its pod has terminated is not recorded as finished.

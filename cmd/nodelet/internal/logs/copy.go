@@ -8,13 +8,15 @@ import (
 	"io"
 	"sync"
 	"syscall"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // log is the log of one container.
 type log struct {
-	open   func(ctx context.Context, path string) (io.ReadCloser, error)
-	path   string
-	prefix string // prepended to each line
+	open    func(context.Context, agentapi.LogRequest) (io.ReadCloser, error)
+	request agentapi.LogRequest
+	prefix  string // prepended to each line
 }
 
 // copy writes the log to w.
@@ -22,7 +24,7 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 	if l.prefix != "" {
 		return l.copyLines(ctx, w)
 	}
-	body, err := l.open(ctx, l.path)
+	body, err := l.open(ctx, l.request)
 	if err != nil {
 		return err
 	}
@@ -34,7 +36,7 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 
 // copyLines writes the log with one Write per line. A line that exceeds the buffer is written in parts.
 func (l log) copyLines(ctx context.Context, w io.Writer) error {
-	body, err := l.open(ctx, l.path)
+	body, err := l.open(ctx, l.request)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"sync"
 	"time"
 
@@ -70,9 +69,9 @@ func (p *Printer) FollowGroup(ctx context.Context, group Group) error {
 
 // update starts a stream for each container that has started since the last call.
 func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) error {
-	query := maps.Clone(f.Query)
+	request := f.Request
 	if !first {
-		query.Del("tailLines") // all lines of a later container are new
+		request.Options.TailLines = nil // all lines of a later container are new
 	}
 	seen := map[containerKey]string{}
 	var containerErr error
@@ -96,7 +95,7 @@ func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) e
 			if len(f.active) >= f.MaxRequests {
 				return f.tooManyLogsError()
 			}
-			f.start(ctx, key, f.log(p, name, query), p.Name)
+			f.start(ctx, key, f.log(p, name, request), p.Name)
 		}
 	}
 	f.lastContainerIDs = seen

@@ -6,20 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // Printer prints logs.
 type Printer struct {
-	// Open requests a path from the agent.
-	Open func(ctx context.Context, path string) (io.ReadCloser, error)
-	// Query has the kubelet's parameters for logs.
-	Query url.Values
+	// Open requests a log from the agent.
+	Open func(context.Context, agentapi.LogRequest) (io.ReadCloser, error)
+	// Request has the options for all logs. The Printer fills in the pod and the container.
+	Request agentapi.LogRequest
 	// Container is the name of the container, or empty for each pod's default one.
 	Container             string
 	AllContainers, Prefix bool
@@ -51,9 +51,9 @@ func (p *Printer) containers(pod *corev1.Pod) ([]string, error) {
 	return []string{name}, nil
 }
 
-func (p *Printer) log(pod *corev1.Pod, container string, query url.Values) log {
-	l := log{open: p.Open, path: fmt.Sprintf("/containerLogs/%s/%s/%s?%s",
-		url.PathEscape(pod.Namespace), url.PathEscape(pod.Name), url.PathEscape(container), query.Encode())}
+func (p *Printer) log(pod *corev1.Pod, container string, r agentapi.LogRequest) log {
+	r.Namespace, r.Pod, r.Container = pod.Namespace, pod.Name, container
+	l := log{open: p.Open, request: r}
 	if p.Prefix {
 		l.prefix = fmt.Sprintf("[pod/%s/%s] ", pod.Name, container)
 	}
@@ -101,7 +101,7 @@ func (p *Printer) logsOf(pods []*corev1.Pod) (logs []log, failed error) {
 		names, err := p.containers(pod)
 		failed = errors.Join(failed, err)
 		for _, name := range names {
-			logs = append(logs, p.log(pod, name, p.Query))
+			logs = append(logs, p.log(pod, name, p.Request))
 		}
 	}
 	return logs, failed

@@ -3,8 +3,8 @@ package logs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
-	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // newPod returns a pod whose container runs as id, or waits if id is empty.
@@ -27,13 +29,17 @@ func newPod(name, uid, id string) *corev1.Pod {
 	return p
 }
 
-// echoPrinter returns a Printer whose logs consist of their path, without a newline.
+// echoPrinter returns a Printer whose logs consist of their request, without a newline.
 func echoPrinter(out io.Writer) *Printer {
-	return &Printer{Stdout: out, Stderr: out, MaxRequests: 5, Open: func(_ context.Context, path string) (io.ReadCloser, error) {
-		if strings.Contains(path, "broken") {
+	return &Printer{Stdout: out, Stderr: out, MaxRequests: 5, Open: func(_ context.Context, r agentapi.LogRequest) (io.ReadCloser, error) {
+		if r.Pod == "broken" {
 			return nil, errors.New("no log")
 		}
-		return io.NopCloser(strings.NewReader(strings.TrimPrefix(path, "/containerLogs/ns/"))), nil
+		text := r.Pod + "/" + r.Container + "?"
+		if r.Options.TailLines != nil {
+			text += fmt.Sprint("tailLines=", *r.Options.TailLines)
+		}
+		return io.NopCloser(strings.NewReader(text)), nil
 	}}
 }
 
@@ -60,7 +66,7 @@ func TestFollowGroupStreamsEachInstanceOnce(t *testing.T) {
 		}
 		var out strings.Builder
 		p := echoPrinter(&out)
-		p.Query = url.Values{"tailLines": {"1"}}
+		p.Request.Options.TailLines = new(int64(1))
 		require.NoError(t, p.FollowGroup(t.Context(), func(context.Context) (pods []*corev1.Pod, final bool, err error) {
 			if len(steps) > 0 {
 				pods, steps = steps[:1], steps[1:]

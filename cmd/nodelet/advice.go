@@ -1,0 +1,117 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// anyArgument stands for every argument or subcommand that a command does not have.
+const anyArgument = "*"
+
+// advice says what to use in place of the commands and flags of kubectl, docker and podman that nodelet lacks.
+type advice struct {
+	// parent is the command of nodelet, such as "rollout", or "" for nodelet itself.
+	parent string
+	// words are its missing subcommands, its missing flags, each with two dashes, or anyArgument.
+	words   string
+	instead string
+}
+
+const (
+	adviceApply   = "nodelet apply -f FILE"
+	adviceKubectl = "nodelet kubeconfig gives kubectl access"
+	adviceBuild   = "nodelet does not build or publish images; use docker or podman, and then a registry or nodelet images import FILE"
+	adviceAll     = "--all --all-namespaces --a --A"
+)
+
+//nolint:gochecknoglobals // a constant table
+var adviceTable = []advice{
+	{"", "expose", "write a Service manifest and use " + adviceApply},
+	{"", "undo", "apply the previous manifest, or use nodelet rollout undo APP"},
+	{"", "edit patch replace label annotate update rename", "change the manifest and use " + adviceApply},
+	{"", "set", "change the image, variables or resources in the manifest and use " + adviceApply},
+	{"", "scale autoscale", "change spec.replicas in the manifest and use " + adviceApply},
+	{"", "get", "use nodelet status [TARGET] [-o yaml], or nodelet services, claims or events; for other kinds, " + adviceKubectl},
+	{"", "ps ls list pod pods container", "use nodelet status for pods, nodelet status POD for containers, or nodelet top for their usage"},
+	{"", "describe inspect", "use nodelet status TARGET and nodelet events TARGET, or kubectl describe; " + adviceKubectl},
+	{"", "info cluster-info system", "use nodelet status for the agent, and nodelet check for the machine"},
+	{"", "stats", "use nodelet top"},
+	{"", "wait", "use nodelet rollout status KIND/NAME, or nodelet apply --wait"},
+	{"", "explain api-resources api-versions", "nodelet explain-support lists the kinds and fields that nodelet supports"},
+	{"", "cp", "use nodelet exec POD -- cat FILE > COPY, or kubectl cp; " + adviceKubectl},
+	{"", "attach", "use nodelet logs -f POD for the output, or nodelet exec -it POD -- sh for a shell"},
+	{"", "port network", "nodelet services lists addresses and ports; see nodelet help services"},
+	{"", "volume", "nodelet claims lists the persistent volumes; see nodelet help storage"},
+	{"", "secret", "write a Secret manifest and use " + adviceApply},
+	{"", "rm remove", "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE"},
+	{"", "kill", "use nodelet stop POD --grace-period 0, or nodelet delete POD --force"},
+	{"", "pause unpause", "use nodelet stop TARGET and nodelet start TARGET"},
+	{"", "cordon uncordon taint", "nodelet drain stops all pods, and nodelet undrain starts them again"},
+	{"", "up compose", "use " + adviceApply + " with Kubernetes manifests; kompose convert makes them from a Compose file"},
+	{"", "down", "use nodelet delete -f FILE to remove an application, or nodelet stop TARGET to keep it"},
+	{"", "play kube", "use " + adviceApply + " and nodelet delete -f FILE"},
+	{"", "kustomize", "use kubectl kustomize DIR | nodelet apply -f -"},
+	{"", "login logout", "put the registry's credentials in a Secret that imagePullSecrets names; see nodelet help container-images"},
+	{"", "pull", "use nodelet images pull IMAGE"},
+	{"", "load import", "use nodelet images import FILE"},
+	{"", "rmi", "use nodelet images rm IMAGE"},
+	{"", "image", "use nodelet images"},
+	{"", "build push tag save commit", adviceBuild},
+	{"images", "build push tag save", adviceBuild},
+	{"images", "prune", "the agent removes unused images when the disk fills; to remove one now, use nodelet images rm IMAGE"},
+	{"rollout", "restart", "use nodelet restart KIND/NAME"},
+	{"rollout", "pause", "set spec.paused in the Deployment's manifest and use " + adviceApply},
+	{"rollout", "resume", "remove spec.paused from the Deployment's manifest and use " + adviceApply},
+	{"rollout", "history", "nodelet applications shows which applications have a previous manifest for nodelet rollout undo"},
+	{"create", "* --f --filename --k", "write a manifest and use " + adviceApply},
+	{"create job", "--image", "write a Job manifest and use " + adviceApply},
+	{
+		"run", "* --image --name --rm --d --detach --i --interactive --t --tty --p --publish --port --e --env --volume --restart",
+		"nodelet run starts the agent; to run a container, write a Pod manifest and use " + adviceApply + "; see nodelet help tutorial",
+	},
+	{"stop", adviceAll, "to stop all pods, run nodelet drain"},
+	{"start", adviceAll, "to start all pods after a drain, run nodelet undrain"},
+	{"restart", adviceAll, "to restart all pods, run nodelet drain and then nodelet undrain"},
+}
+
+func (a advice) isFor(cmd *cobra.Command) bool {
+	return cmd.CommandPath() == strings.TrimSpace("nodelet "+a.parent)
+}
+
+// adviceFor returns the advice for a word that a command does not know, or "".
+func adviceFor(cmd *cobra.Command, word string) string {
+	for _, a := range adviceTable {
+		if a.isFor(cmd) && slices.Contains(strings.Fields(a.words), word) {
+			return a.instead
+		}
+	}
+	return ""
+}
+
+// addRedirects adds the missing subcommands of the table to a tree of commands. They are hidden, and fail with their
+// advice whatever follows them.
+func addRedirects(parent *cobra.Command) {
+	for _, sub := range parent.Commands() {
+		if sub.HasSubCommands() {
+			addRedirects(sub)
+		}
+	}
+	for _, a := range adviceTable {
+		if !a.isFor(parent) {
+			continue
+		}
+		for name := range strings.FieldsSeq(a.words) {
+			if name == anyArgument || strings.HasPrefix(name, "--") {
+				continue
+			}
+			err := fmt.Errorf("there is no command %q: %s", strings.TrimSpace(a.parent+" "+name), a.instead)
+			parent.AddCommand(&cobra.Command{
+				Use: name, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
+				RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, err} },
+			})
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package client
+
+import (
+	"context"
+	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+)
+
+// Status returns the state of the node and its workloads.
+func (c *Client) Status(ctx context.Context) (agentapi.Status, error) {
+	return get[agentapi.Status](ctx, c, "get the status", "/status")
+}
+
+// Pods returns all pods, including those that are terminating.
+func (c *Client) Pods(ctx context.Context) ([]corev1.Pod, error) {
+	list, err := get[corev1.PodList](ctx, c, "list the pods", "/pods")
+	return list.Items, err
+}
+
+// Rollouts returns the progress of all rollouts. With sync, it reflects every manifest that was written before the call.
+func (c *Client) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error) {
+	list, err := get[agentapi.RolloutList](ctx, c, "get the rollouts", "/rollouts?sync="+strconv.FormatBool(sync))
+	return list, orOlderAgent(err)
+}
+
+// SidecarSets returns the active SidecarSets.
+func (c *Client) SidecarSets(ctx context.Context) ([]agentapi.SidecarSetState, error) {
+	return get[[]agentapi.SidecarSetState](ctx, c, "list the SidecarSets", "/sidecarsets")
+}
+
+// Services returns all Services with their endpoints.
+func (c *Client) Services(ctx context.Context) (agentapi.ServiceList, error) {
+	return get[agentapi.ServiceList](ctx, c, "list the Services", "/services")
+}
+
+// Service returns the manifest of a Service, with its defaults.
+func (c *Client) Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error) {
+	return get[*corev1.Service](ctx, c, "get Service "+key.String(), "/services/"+pathOf(key))
+}
+
+// Claims returns all PersistentVolumeClaims. measure adds their disk usage, which can take long.
+func (c *Client) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
+	return get[agentapi.ClaimList](ctx, c, "list the claims", "/claims?size="+strconv.FormatBool(measure))
+}
+
+// RevisionImages returns the images that stored revisions need.
+func (c *Client) RevisionImages(ctx context.Context) (agentapi.RevisionImages, error) {
+	return get[agentapi.RevisionImages](ctx, c, "list the images of revisions", "/revisions/images")
+}
+
+// Usage measures the CPU and memory usage of the node and its pods.
+func (c *Client) Usage(ctx context.Context) (statsapi.Summary, error) {
+	return get[statsapi.Summary](ctx, c, "get the usage", "/usage")
+}
+
+// DrainState returns the progress of a drain.
+func (c *Client) DrainState(ctx context.Context) (agentapi.DrainState, error) {
+	return get[agentapi.DrainState](ctx, c, "get the state of the drain", "/drain")
+}
+
+// RestartState returns the progress of a pod's latest restart request.
+func (c *Client) RestartState(ctx context.Context, key types.NamespacedName) (agentapi.RestartState, error) {
+	state, err := get[agentapi.RestartState](ctx, c, "follow the restart of pod "+key.String(), "/restarts/"+pathOf(key))
+	return state, orOlderAgent(err)
+}
