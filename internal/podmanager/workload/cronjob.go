@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/robfig/cron/v3"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -77,19 +76,10 @@ func jobOf(object *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.
 	return j
 }
 
-// ParseSchedule parses the schedule of a CronJob. The time zone defaults to the host's.
-func ParseSchedule(object *batchv1.CronJob) (cron.Schedule, error) {
-	text := object.Spec.Schedule
-	if zone := object.Spec.TimeZone; zone != nil {
-		text = "TZ=" + *zone + " " + text
-	}
-	return cron.ParseStandard(text)
-}
-
 // dueTime returns the most recent scheduled time since the last run, or zero. It also sets c.next, and schedules a
 // reconcile for it.
 func (c *cronJob) dueTime() time.Time {
-	schedule, err := ParseSchedule(c.object)
+	schedule, err := apps.ParseSchedule(c.object)
 	if err != nil {
 		return time.Time{} // rejected by validation
 	}
