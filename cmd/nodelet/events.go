@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // eventFlags are the flags of the events command.
@@ -136,9 +137,17 @@ func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) e
 	for i := range list {
 		e := &list[i]
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable.Line(e.InvolvedObject.Namespace), lastSeen(e, now), e.Type, e.Reason,
-			printable.Line(objectName(e.InvolvedObject)), printable.Line(strings.TrimSpace(e.Message)))
+			printable.Line(objectName(e.InvolvedObject)), printable.Line(eventText(e)))
 	}
 	return table.Flush()
+}
+
+// eventText puts the cause of a pod's warning first. The event itself has the kubelet's wording.
+func eventText(e *corev1.Event) string {
+	if e.Type == corev1.EventTypeWarning && e.InvolvedObject.Kind == "Pod" {
+		return status.Cause(e.Message)
+	}
+	return strings.TrimSpace(e.Message)
 }
 
 // lastSeen formats an event's age and count, as kubectl does.

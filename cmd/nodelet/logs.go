@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -132,6 +134,15 @@ func (f *logFlags) request() (agentapi.LogRequest, error) {
 	return q, nil
 }
 
+// printCauses says why pods are not ready, because their logs may be empty or end without a word.
+func printCauses(w io.Writer, pods []*corev1.Pod) {
+	for _, p := range pods {
+		if row := status.RowOf(p); row.Why != "" && row.Ready < row.Total {
+			fmt.Fprintf(w, "pod %s: %s: %s\n", p.Name, row.Status, status.WithCountdown(row.Why, time.Now()))
+		}
+	}
+}
+
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
 	t, err := c.Resolve(ctx, q)
@@ -146,6 +157,7 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	if t.IsSidecarSet() {
 		p.Sidecars = t.Sidecars
 	}
+	printCauses(p.Stderr, pods)
 	switch {
 	case noPods != nil && (!f.follow || t.Finished()):
 		return noPods

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -27,6 +28,12 @@ const (
 	excerptPeriod    = time.Second
 )
 
+// Every pod is unready for a moment, so its reason is printed only after causeDelay, and a changing one at most every causePeriod.
+const (
+	causeDelay  = 5 * time.Second
+	causePeriod = 15 * time.Second
+)
+
 // watchedRollout is the state of one rollout, with the diagnostics of the pod that it waits for.
 type watchedRollout struct {
 	ref    manifests.Ref
@@ -35,6 +42,9 @@ type watchedRollout struct {
 	readAt time.Time
 	// reportedCrashes has the containers whose crash was printed, and whether that included a log.
 	reportedCrashes map[string]bool
+	// statusSince is when the pod got its present status. reportedCause is the last result of newCause, without its countdown.
+	statusSince, reportedAt time.Time
+	reportedCause           string
 }
 
 // diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
@@ -46,6 +56,9 @@ type diagnostics struct {
 func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
 	before := r.state
 	r.state = state
+	if state.Pod.Name != before.Pod.Name || state.Pod.Status != before.Pod.Status {
+		r.statusSince = time.Now()
+	}
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
 		r.latest = diagnostics{}
 		return
@@ -74,6 +87,19 @@ func (r *watchedRollout) newCrash() string {
 	}
 	r.reportedCrashes[p.Container] = hasLog
 	return r.latest.String() + "\n"
+}
+
+// newCause returns a line with the reason why the pod is not ready, unless that was printed or may pass by itself. newCrash
+// reports exits.
+func (r *watchedRollout) newCause(now time.Time) string {
+	p := r.state.Pod
+	cause := status.WithoutRetryTime(p.Why)
+	isDue := now.Sub(r.reportedAt) >= causePeriod && (p.State == agentapi.PodCannotStart || now.Sub(r.statusSince) >= causeDelay)
+	if cause == "" || p.LastExit != "" || p.Name+cause == r.reportedCause || !isDue {
+		return ""
+	}
+	r.reportedCause, r.reportedAt = p.Name+cause, now
+	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(withDetail(p.Status, cause)))
 }
 
 // String returns the status of the pod, the exit reason and the log excerpt.
@@ -127,8 +153,8 @@ func progressLine(s agentapi.Rollout) string {
 		return withDetail("successfully rolled out", s.Message)
 	case s.Message == "" && s.Pod.LastExit != "":
 		return "is not ready: container " + s.Pod.Container + " has exited"
-	case s.Pod.Status != "":
-		return line + " (" + s.Pod.Status + ")"
+	case s.Kind == kruise.Kind && s.Pod.Name != "": // the message of a workload names its pod
+		return line + " (pod " + s.Pod.Name + ")"
 	}
 	return line
 }

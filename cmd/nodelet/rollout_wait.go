@@ -147,7 +147,7 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	case progressLine(before) != progressLine(state):
 		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
 	}
-	fmt.Fprint(w.out, r.newCrash())
+	fmt.Fprint(w.out, r.newCause(time.Now()), r.newCrash())
 	return nil
 }
 

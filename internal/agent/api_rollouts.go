@@ -5,11 +5,9 @@ import (
 	"net/http"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -31,23 +29,9 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 	if !snapshot.Initialized {
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	rollouts := a.RolloutsOf(snapshot)
-	addPodStates(rollouts, a.PodList(snapshot).Items)
-	return agentapi.RolloutList{ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: rollouts}, nil
-}
-
-// addPodStates classifies the pods that rollouts wait for.
-func addPodStates(rollouts []agentapi.Rollout, pods []corev1.Pod) {
-	states := map[types.NamespacedName]agentapi.PodState{}
-	for i := range pods {
-		if p := &pods[i]; p.DeletionTimestamp == nil {
-			states[pod.KeyOf(p)] = agentapi.StateOf(p)
-		}
-	}
-	for i := range rollouts {
-		p := &rollouts[i].Pod
-		p.State = states[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]
-	}
+	return agentapi.RolloutList{
+		ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: a.RolloutsOf(snapshot),
+	}, nil
 }
 
 // waitForLoop waits until the sync loop has handled and published the source updates that it has received.

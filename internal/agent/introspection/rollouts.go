@@ -146,7 +146,7 @@ func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) agentapi.Rol
 	}
 	container := failingContainer(newest)
 	return agentapi.RolloutPod{
-		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why,
+		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why, State: agentapi.StateOf(newest),
 		Container: container, LastExit: lastExit(newest, container),
 	}
 }
@@ -156,7 +156,7 @@ func lastExit(p *corev1.Pod, container string) string {
 	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
 		exit := cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated)
 		if s.Name == container && s.State.Running == nil && exit != nil && (exit.ExitCode != 0 || s.State.Waiting != nil) {
-			return strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, exit.Message))
+			return strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, status.Cause(exit.Message)))
 		}
 	}
 	return ""

@@ -11,6 +11,7 @@ import (
 // wrappers match a part of an error chain that only names an operation. A part with a path stays, because it may be the cause.
 var wrappers = regexp.MustCompile(`(^|: )(?:` + strings.Join([]string{
 	`Back-off pulling image "[^"]*": \w+`,
+	`Failed to pull image "[^"]*"|Error`,
 	`cannot (?:start|run|update) [Pp]od \S+`,
 	`cannot (?:configure|create|start|exec in) container \S+(?: of pod \S+)?`,
 	`cannot run (?:"[^"]*"|\[".*?"\])(?: in container \S+)?`,
