@@ -24,7 +24,8 @@ func checkCommand() *cobra.Command {
 		Use:   "check",
 		Short: "Check that this machine can run pods",
 		Long: `Check the machine, the container runtime and the configuration, and suggest a fix for each
-problem. The flags and environment are those of nodelet run. The command changes nothing.
+problem. The flags and environment are those of nodelet run. The command starts two trial sandboxes,
+tests the pod network with packets that stay on the machine, and removes the sandboxes again.
 It exits with 1 if a check fails; warnings do not affect the exit code.`,
 		Example: `  sudo nodelet check
   sudo nodelet check -o json | jq '.[] | select(.status == "fail")'`,

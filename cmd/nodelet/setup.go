@@ -35,11 +35,11 @@ func setupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Prepare this machine to run pods",
-		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the iptables
-FORWARD policy, containerd's cgroup driver, CNI plugin directory and registry directory, and
+		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the
+firewall, containerd's cgroup driver, CNI plugin directory and registry directory, and
 the sandbox image.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
-Each change is shown first. --undo restores the files that setup changed.
+Each change is shown first. --undo reverts the changes.
 --oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
@@ -100,11 +100,13 @@ type setupRun struct {
 	installer setup.Machine
 }
 
-// setupRounds limits the check-and-fix iterations. Some problems only appear after containerd's CRI plugin is enabled.
-const setupRounds = 3
+// setupRounds limits the check-and-fix iterations. Some problems only appear after containerd's CRI plugin is enabled, and
+// each firewall only after a pod starts and passes the one before.
+const setupRounds = 5
 
 func (s *setupRun) run(ctx context.Context) error {
 	results := preflight.Run(ctx, s.host, &s.loaded.Config)
+	previous := ""
 	for round := range setupRounds {
 		plan, err := s.installer.Plan(results)
 		if err == nil {
@@ -116,6 +118,10 @@ func (s *setupRun) run(ctx context.Context) error {
 		if plan.Empty() {
 			return s.printSummary(&plan, results, round > 0)
 		}
+		if plan.String() == previous {
+			break // it did not help
+		}
+		previous = plan.String()
 		if applied, err := s.apply(ctx, &plan); err != nil || !applied {
 			return err
 		}
@@ -233,7 +239,7 @@ const settleTimeout = 20 * time.Second
 // recheck repeats the checks until the transient failures caused by a restart are gone.
 func (s *setupRun) recheck(ctx context.Context, before []preflight.Result) (results []preflight.Result) {
 	// printSummary reports the checks that still fail after the timeout.
-	_ = waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
+	_ = waitFor(ctx, settleTimeout, func(context.Context) (bool, error) { // the timeout must not cut a check short
 		results = preflight.Run(ctx, s.host, &s.loaded.Config)
 		return !slices.ContainsFunc(results, func(r preflight.Result) bool {
 			return r.Status == preflight.Fail && r.Changes == nil &&

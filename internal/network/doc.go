@@ -4,4 +4,5 @@
 //   - dns serves the names and forwards other queries.
 //   - proxy writes them to nftables and hosts files, and runs the DNS server.
 //   - poddns keeps the resolv.conf of pods up to date.
+//   - reach tests the pod network with packets.
 package network

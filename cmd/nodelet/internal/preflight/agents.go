@@ -144,7 +144,7 @@ func RunningPods(ctx context.Context, m Machine, c *config.Configuration) []stri
 		return nil
 	}
 	names := make([]string, 0, len(list.GetItems()))
-	for _, s := range list.GetItems() {
+	for _, s := range slices.DeleteFunc(list.GetItems(), isTrial) {
 		names = append(names, s.GetMetadata().GetNamespace()+"/"+s.GetMetadata().GetName())
 	}
 	return names

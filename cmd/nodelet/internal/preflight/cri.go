@@ -14,7 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Runtime is a CRI client. Checks only read, and must not subscribe to events: in containerd 1.7 a second subscriber
+// Runtime is a CRI client. Checks must not subscribe to events: in containerd 1.7 a second subscriber
 // steals events from the running agent.
 type Runtime interface {
 	runtimeapi.RuntimeServiceClient

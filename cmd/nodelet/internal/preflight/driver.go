@@ -19,11 +19,12 @@ import (
 // writer, so reloading units can reset pod limits, and changing the driver later requires recreating all pods. With
 // cgroup v1 that combination is common, and only a warning. The systemd driver without systemd is a failure because no
 // container starts.
-func checkCgroupDriver(ctx context.Context, m Machine, cri Runtime, r runtimeInfo, configured string) Result {
+func (r *runtimeInfo) checkCgroupDriver(ctx context.Context, m Machine, cri Runtime, configured string) Result {
 	const name = "cgroup driver"
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	actual := config.CgroupDriverFS
+	r.systemdDriver = configured == config.CgroupDriverSystemd
 	response, err := cri.RuntimeConfig(ctx, &runtimeapi.RuntimeConfigRequest{})
 	switch {
 	case err == nil:
@@ -42,6 +43,7 @@ func checkCgroupDriver(ctx context.Context, m Machine, cri Runtime, r runtimeInf
 	case r.config.CgroupDriver() == config.CgroupDriverSystemd:
 		actual = config.CgroupDriverSystemd
 	}
+	r.systemdDriver = actual == config.CgroupDriverSystemd
 	return r.compareDriver(m, actual, configured)
 }
 
@@ -88,9 +90,8 @@ func (r *runtimeInfo) driverFix(want string) string {
 		r.driverSetting(want), section)
 }
 
-// checkSandboxImage checks that the pause image is present. Its absence is only a warning, because the runtime pulls it for
-// the first pod if the registry is reachable.
-func checkSandboxImage(ctx context.Context, m Machine, cri Runtime, r runtimeInfo) Result {
+// checkSandboxImage checks that the pause image is present. Its absence is a warning here, and fails the trial.
+func (r *runtimeInfo) checkSandboxImage(ctx context.Context, m Machine, cri Runtime) Result {
 	const name = "sandbox image"
 	image := r.config.SandboxImage
 	if image == "" && r.name == "containerd" {
@@ -107,6 +108,7 @@ func checkSandboxImage(ctx context.Context, m Machine, cri Runtime, r runtimeInf
 	case err != nil:
 		return fail(name, "check the runtime's log: journalctl -u containerd", "cannot look up %s: %s", image, errorMessage(err))
 	case response.GetImage() == nil:
+		r.imageMissing = true
 		missing := warn(name, fmt.Sprintf("pull it: ctr -n k8s.io images pull %s; or without a network: nodelet images import ARCHIVE", image),
 			"%s is not on this machine: the first pod pulls it, or fails where there is no network", image)
 		if r.name == "containerd" { // setup can import images only into containerd

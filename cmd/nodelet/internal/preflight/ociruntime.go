@@ -9,11 +9,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/util/wait"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -21,14 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
-const (
-	// runcShim is the runtime type that runs runc and compatible binaries.
-	runcShim = "io.containerd.runc.v2"
-	// trialName names the sandbox that tests a new OCI runtime, and its temporary runtime handler.
-	trialName = "nodelet-trial"
-	// trialTimeout bounds each step of a trial: containerd's startup, and the sandbox's start and removal.
-	trialTimeout = time.Minute
-)
+// runcShim is the runtime type that runs runc and compatible binaries.
+const runcShim = "io.containerd.runc.v2"
 
 // RuntimeSwitch replaces the OCI runtime binary of containerd's default handler. The handler keeps its name and other
 // settings, and containerd stores the binary with each sandbox, so existing pods are not affected.
@@ -102,17 +94,15 @@ func (s *RuntimeSwitch) Try(ctx context.Context) error {
 	if err := s.awaitHandler(ctx, trialName); err != nil {
 		return err
 	}
-	cri, err := s.machine.Runtime(s.socket, s.socket)
+	t, err := newTrial(ctx, s.machine, s.socket, s.runtime.systemdDriver)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = cri.Close() }()
-	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // an interrupted start would outlive its handler
-	if err = s.runSandbox(ctx, cri); err != nil {
-		reason := strings.TrimSpace(status.Convert(err).Message())
-		err = fmt.Errorf("the trial sandbox did not start: %s\n%s", reason, s.advice(reason))
+	// The host network keeps a fault of the pod network from counting against the binary.
+	if _, err = t.start(ctx, trialName, runtimeapi.NamespaceMode_NODE); err != nil {
+		err = fmt.Errorf("the trial sandbox did not start: %w\n%s", err, s.advice(ctx, t, err))
 	}
-	return errors.Join(err, removeTrialSandboxes(ctx, cri))
+	return errors.Join(err, t.close(ctx))
 }
 
 // Verify checks that containerd's default handler uses the desired binary.
@@ -141,50 +131,18 @@ func (s *RuntimeSwitch) awaitHandler(ctx context.Context, name string) error {
 	return nil
 }
 
-func trialLabels() map[string]string { return map[string]string{"nodelet.dev/trial": "true"} }
-
-func (s *RuntimeSwitch) runSandbox(ctx context.Context, cri Runtime) error {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
-	// An existing parent cgroup and the host network leave nothing to clean up but the sandbox.
-	parent := "/"
-	if s.runtime.config.CgroupDriver() == config.CgroupDriverSystemd {
-		parent = "/system.slice"
-	}
-	_, err := cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{RuntimeHandler: trialName, Config: &runtimeapi.PodSandboxConfig{
-		Metadata: &runtimeapi.PodSandboxMetadata{Name: trialName, Namespace: trialName, Uid: strconv.FormatInt(s.machine.Now.UnixNano(), 10)},
-		Labels:   trialLabels(),
-		Linux: &runtimeapi.LinuxPodSandboxConfig{CgroupParent: parent, SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{
-			NamespaceOptions: &runtimeapi.NamespaceOption{Network: runtimeapi.NamespaceMode_NODE},
-			Seccomp:          &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
-		}},
-	}})
-	return err
-}
-
-// removeTrialSandboxes selects by label, because a failed start or a killed setup can leave a sandbox too.
-func removeTrialSandboxes(ctx context.Context, cri Runtime) error {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
-	list, err := cri.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{Filter: &runtimeapi.PodSandboxFilter{LabelSelector: trialLabels()}})
-	for _, sandbox := range list.GetItems() {
-		_, errStop := cri.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandbox.GetId()})
-		_, errRemove := cri.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: sandbox.GetId()})
-		err = errors.Join(err, errStop, errRemove)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot remove the sandbox %s: %w; remove it with crictl rmp -f", trialName, err)
-	}
-	return nil
-}
-
-// advice says what to do about a failed trial.
-func (s *RuntimeSwitch) advice(reason string) string {
-	switch {
+// advice says what to do about a failed trial. It blames the binary only if a sandbox starts with the current one.
+func (s *RuntimeSwitch) advice(ctx context.Context, t *trial, failure error) string {
+	switch reason := failure.Error(); {
+	case errors.Is(failure, errTrialTimeout):
+		return "the machine may be too busy: try again later; if it is idle, see journalctl -u containerd"
 	case strings.Contains(reason, "unknown version specified"):
 		return fmt.Sprintf("%s is too old for containerd %s: install a newer release, such as crun 1.27", s.To, s.runtime.version)
 	case strings.Contains(reason, "hybrid mode"):
 		return "crun does not support hybrid cgroups: boot with systemd.unified_cgroup_hierarchy=1 to use cgroup v2"
+	}
+	if _, err := t.start(ctx, "", runtimeapi.NamespaceMode_NODE); err != nil {
+		return fmt.Sprintf("no sandbox starts with %s either, so the binary may not be the cause: run nodelet check", s.From)
 	}
 	return fmt.Sprintf("check that %s is a current OCI runtime that supports containerd's cgroup driver; see journalctl -u containerd", s.To)
 }

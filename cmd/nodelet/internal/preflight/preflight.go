@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -29,7 +30,7 @@ type Result struct {
 	Changes []Change `json:"-"`
 }
 
-// Change is one step of a fix: a file to edit or an image to pull.
+// Change is one step of a fix: a file to edit, an image to pull or a command to run.
 type Change struct {
 	File string
 	// Edit maps the file's current content, empty if it is missing, to its new content.
@@ -38,7 +39,18 @@ type Change struct {
 	Restart bool
 
 	Image string
+
+	Command Command
 }
+
+// Command is a program with its arguments, and the one that reverts it.
+type Command struct {
+	Run  []string `json:"run"`
+	Undo []string `json:"undo"`
+}
+
+// ShellLine formats arguments for display. They contain nothing that a shell would interpret.
+func ShellLine(args []string) string { return strings.Join(args, " ") }
 
 func (r Result) withChanges(changes ...Change) Result {
 	r.Changes = changes
@@ -66,7 +78,12 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownGroups())))
 	list = append(list, checkDisk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
 	list = append(list, checkCluster(ctx, m, c)...)
-	return append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, rootDirLock.pid, r.sandboxes))
+	list = append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, rootDirLock.pid, r.sandboxes))
+	if m.Root != "" {
+		return list // the running kernel does not belong to an alternate root
+	}
+	list = append(list, podTrial{machine: m, config: c, runtime: &r, agentRuns: rootDirLock.pid > 0}.run(ctx, list)...)
+	return append(list, r.checkPodNATRules(ctx)...)
 }
 
 func ok(name, format string, args ...any) Result {

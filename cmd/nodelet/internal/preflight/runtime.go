@@ -32,7 +32,9 @@ type runtimeInfo struct {
 	configFile string // path of the configuration file
 	config     criinfo.Config
 	status     *runtimeapi.StatusResponse
-	sandboxes  []*runtimeapi.PodSandbox
+	sandboxes  []*runtimeapi.PodSandbox // without those of trials
+	// systemdDriver is set if the runtime uses the systemd cgroup driver, and imageMissing if it lacks its sandbox image.
+	systemdDriver, imageMissing bool
 }
 
 // add adds results, and reports whether none is a failure.
@@ -68,10 +70,9 @@ func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runti
 		return r
 	}
 	if r.identify(ctx, m.Now, cri) && r.loadStatus(ctx, cri) {
-		r.add(checkCgroupDriver(ctx, m, cri, r, c.CgroupDriver), checkSandboxImage(ctx, m, cri, r))
+		r.add(r.checkCgroupDriver(ctx, m, cri, c.CgroupDriver), r.checkSandboxImage(ctx, m, cri))
 		r.add(r.checkRegistries(m)...)
 		r.add(r.checkNetwork(m)...)
-		r.add(r.checkFirewall(ctx, m)...)
 		r.add(r.checkEventSource())
 	}
 	if err := cri.Close(); err != nil {
@@ -161,7 +162,7 @@ func (r *runtimeInfo) loadStatus(ctx context.Context, cri Runtime) bool {
 	if err != nil {
 		r.add(fail("sandboxes", "check the runtime's log: journalctl -u containerd", "cannot list the sandboxes: %s", errorMessage(err)))
 	}
-	r.sandboxes = list.GetItems()
+	r.sandboxes = slices.DeleteFunc(list.GetItems(), isTrial)
 	return true
 }
 

@@ -56,9 +56,12 @@ func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) erro
 		}
 	}
 	if p.undo {
+		if err := p.revertCommands(ctx, progress); err != nil {
+			return err
+		}
 		return m.writeJournal(journal.afterUndo(p))
 	}
-	return nil
+	return m.runCommands(ctx, p, &journal)
 }
 
 // writeFile replaces a file atomically, preserving its mode and owner. It removes the file if text is nil.

@@ -8,12 +8,15 @@ import (
 	"strings"
 
 	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
 
 // undoJournal records the changes of setup so that they can be undone.
 type undoJournal struct {
-	Files  []File   `json:"files,omitempty"`
-	Images []string `json:"images,omitempty"`
+	Files    []File              `json:"files,omitempty"`
+	Images   []string            `json:"images,omitempty"`
+	Commands []preflight.Command `json:"commands,omitempty"`
 }
 
 func (m Machine) journalPath() string { return path.Join(m.JournalDir, "setup.json") }
@@ -35,7 +38,7 @@ func (m Machine) readJournal() (undoJournal, error) {
 
 // writeJournal stores the journal, or removes its file if it is empty.
 func (m Machine) writeJournal(n undoJournal) error {
-	if len(n.Files) == 0 && len(n.Images) == 0 {
+	if len(n.Files) == 0 && len(n.Images) == 0 && len(n.Commands) == 0 {
 		return m.writeFile(m.journalPath(), nil)
 	}
 	text, err := json.MarshalIndent(n, "", "  ")
@@ -72,6 +75,13 @@ func (n *undoJournal) recordImage(name string) undoJournal {
 	return *n
 }
 
+func (n *undoJournal) recordCommand(c preflight.Command) undoJournal {
+	if !slices.ContainsFunc(n.Commands, func(old preflight.Command) bool { return slices.Equal(old.Run, c.Run) }) {
+		n.Commands = append(n.Commands, c)
+	}
+	return *n
+}
+
 // afterUndo returns the entries that remain after an undo: the externally modified files.
 func (n *undoJournal) afterUndo(p *Plan) undoJournal {
 	return undoJournal{Files: slices.DeleteFunc(slices.Clone(n.Files), func(f File) bool { return !slices.Contains(p.skippedFiles, f.Path) })}
@@ -84,7 +94,8 @@ func (m Machine) Undo() (Plan, error) {
 	if err != nil {
 		return p, err
 	}
-	p.Images = done.Images
+	p.Images, p.Commands = done.Images, done.Commands
+	slices.Reverse(p.Commands)
 	for _, f := range slices.Backward(done.Files) {
 		current, err := m.readFile(f.Path)
 		switch {

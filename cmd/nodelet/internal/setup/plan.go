@@ -51,10 +51,12 @@ type File struct {
 }
 
 // Plan lists the steps of a setup or an undo. Files are written first, then the runtime is restarted if necessary, then
-// images are added or removed.
+// images are added or removed, then commands run.
 type Plan struct {
 	Files  []File
 	Images []string
+	// Commands are run, or reverted by an undo.
+	Commands []preflight.Command
 	// Notes are warnings for the user.
 	Notes []string
 	// undo is set if the plan reverts a setup.
@@ -67,11 +69,11 @@ type Plan struct {
 }
 
 // Empty reports whether there is nothing to do.
-func (p *Plan) Empty() bool { return len(p.Files) == 0 && len(p.Images) == 0 }
+func (p *Plan) Empty() bool { return len(p.Files) == 0 && len(p.Images) == 0 && len(p.Commands) == 0 }
 
 // NeedsDrain reports whether an undo may remove something that running pods depend on.
 func (p *Plan) NeedsDrain() bool {
-	return len(p.Images) > 0 || slices.ContainsFunc(p.Files, func(f File) bool { return !f.OnlyOCIRuntime })
+	return len(p.Images) > 0 || len(p.Commands) > 0 || slices.ContainsFunc(p.Files, func(f File) bool { return !f.OnlyOCIRuntime })
 }
 
 // Restarts reports whether the runtime has to be restarted.
@@ -89,12 +91,15 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	}
 	for _, r := range results {
 		for _, c := range r.Changes {
-			if c.Image != "" {
+			switch {
+			case c.Image != "":
 				p.Images = append(p.Images, c.Image)
-				continue
-			}
-			if err := m.edit(&p, c); err != nil {
-				p.Notes = append(p.Notes, fmt.Sprintf("cannot change %s: %v", c.File, err))
+			case c.Command.Run != nil:
+				p.Commands = append(p.Commands, c.Command)
+			default:
+				if err := m.edit(&p, c); err != nil {
+					p.Notes = append(p.Notes, fmt.Sprintf("cannot change %s: %v", c.File, err))
+				}
 			}
 		}
 	}
@@ -173,6 +178,9 @@ func (p *Plan) String() string {
 		} else {
 			fmt.Fprintf(&b, "pull the image %s, or build it locally if the registry is unreachable\n", image)
 		}
+	}
+	for _, c := range p.Commands {
+		fmt.Fprintf(&b, "run %s\n", preflight.ShellLine(p.arguments(c)))
 	}
 	for _, note := range p.Notes {
 		fmt.Fprintf(&b, "note: %s\n", note)

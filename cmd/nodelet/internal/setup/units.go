@@ -2,10 +2,7 @@ package setup
 
 import (
 	"context"
-	"fmt"
-	"os/exec"
 	"path"
-	"strings"
 )
 
 // isUnit reports whether a file is a systemd service, which setup enables and starts.
@@ -40,8 +37,5 @@ func (m Machine) install(ctx context.Context, f File) error {
 }
 
 func systemctl(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot run systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
-	}
-	return nil
+	return run(ctx, append([]string{"systemctl"}, args...))
 }

@@ -1,0 +1,181 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network/reach"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// The names of the checks that need a trial.
+const (
+	checkTrial   = "trial pod"
+	checkTraffic = "pod traffic"
+	checkDNS     = "pod dns"
+)
+
+// podTrial checks that a pod starts, and that its packets arrive.
+type podTrial struct {
+	machine Machine
+	config  *config.Configuration
+	runtime *runtimeInfo
+	// agentRuns is set if an agent uses the root directory.
+	agentRuns bool
+	// bridge is that of the pod network, or "".
+	bridge string
+}
+
+// run starts no sandbox after a failed check, which names a cause better than the runtime would. The bridge plugin
+// would also turn on forwarding, and a kubelet would kill the sandbox.
+func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
+	const untested = "not started, and the pod network was not tested: "
+	switch {
+	case p.machine.UID != 0:
+		return []Result{warn(checkTrial, "run it with sudo", untested+"this needs root")}
+	case slices.ContainsFunc(earlier, func(r Result) bool { return r.Status == Fail }):
+		return []Result{warn(checkTrial, "fix the failures above, and run the check again", untested+"another check failed")}
+	case p.runtime.imageMissing:
+		return []Result{fail(checkTrial, "get the sandbox image as described above, or run nodelet setup",
+			untested+"the sandbox image is missing, and the check pulls nothing")}
+	}
+	t, err := newTrial(ctx, p.machine, socketPath(p.config.ContainerRuntimeEndpoint), p.runtime.systemdDriver)
+	if err != nil {
+		return []Result{fail(checkTrial, "run the check again", untested+"%v", err)}
+	}
+	_, network := checkCNIConfig(p.machine, p.runtime.config.CNIConfDir())
+	p.bridge = network.bridge()
+	_, errBridge := netlink.LinkByName(p.bridge)
+	results := p.startPods(ctx, t)
+	errRemove := t.removeSandboxes(ctx)
+	if _, created := errors.AsType[netlink.LinkNotFoundError](errBridge); created && errRemove == nil {
+		removeUnusedBridge(p.bridge)
+	}
+	if err := t.close(ctx); err != nil {
+		results = append(results, fail("trial cleanup", "see journalctl -u containerd; the next check tries again", "%v", err))
+	}
+	return results
+}
+
+// removeUnusedBridge removes a bridge without ports. The bridge plugin creates it again for the next pod.
+func removeUnusedBridge(name string) {
+	bridge, err := netlink.LinkByName(name)
+	if err != nil {
+		return
+	}
+	links, err := netlink.LinkList()
+	if err == nil && !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().MasterIndex == bridge.Attrs().Index }) {
+		_ = netlink.LinkDel(bridge) // the first pod would create it anyway
+	}
+}
+
+func (p podTrial) startPods(ctx context.Context, t *trial) []Result {
+	if p.config.JoinsCluster() {
+		// A network add-on may look a sandbox up in the API server, and refuse one that is not a pod.
+		if _, err := t.start(ctx, "", runtimeapi.NamespaceMode_NODE); err != nil {
+			return []Result{startResult(err)}
+		}
+		return []Result{ok(checkTrial, "a sandbox starts on the host network; the cluster's pod network is not tested")}
+	}
+	var ids [2]string
+	for i := range ids {
+		var err error
+		if ids[i], err = t.start(ctx, "", runtimeapi.NamespaceMode_POD); err != nil {
+			return []Result{startResult(err)}
+		}
+	}
+	return append([]Result{ok(checkTrial, "a sandbox starts on the pod network")}, p.sendPackets(ctx, t, ids[0], ids[1])...)
+}
+
+// startResult reports a sandbox that did not start.
+func startResult(err error) Result {
+	fix := "see journalctl -u containerd"
+	switch reason := err.Error(); {
+	case errors.Is(err, errTrialTimeout):
+		fix = "run the check again when the machine is less busy; if it is idle, " + fix
+	case strings.Contains(reason, "no space left"):
+		fix = "free up disk space"
+	case strings.Contains(reason, "plugin type="):
+		fix = "correct the CNI configuration, or reinstall that plugin; " + fix
+	case strings.Contains(reason, "executable file not found"), strings.Contains(reason, "binary not installed"):
+		fix = "install that program, such as with apt install runc containerd"
+	}
+	return fail(checkTrial, fix, "no pod can start: %v", err)
+}
+
+func (p podTrial) sendPackets(ctx context.Context, t *trial, client, server string) []Result {
+	o := reach.Options{Domain: p.config.ClusterDomain}
+	var errs [4]error
+	o.ClusterIPs, errs[0] = netip.ParsePrefix(p.config.Services.ClusterIPRange)
+	o.Client, errs[1] = t.locate(ctx, client)
+	o.Server, errs[2] = t.locate(ctx, server)
+	table := cgroups.DefaultRoot(p.config.RootDirectory, config.Default().RootDirectory)
+	o.DNS, errs[3] = reach.DNSServer(strings.TrimPrefix(table, "/nodelet"))
+	var report reach.Report
+	var err error
+	if i := slices.IndexFunc(errs[:], func(err error) bool { return err != nil }); i >= 0 {
+		err = errs[i]
+	} else {
+		report, err = reach.Test(ctx, o)
+	}
+	switch {
+	case errors.Is(err, reach.ErrNoRoute) && !p.config.Services.Off():
+		return []Result{fail(checkTraffic, `add "routes": [{"dst": "0.0.0.0/0"}] to ipam in the CNI configuration`, "%v", err)}
+	case err != nil:
+		return []Result{warn(checkTraffic, "test it from a pod, with nodelet exec; see nodelet help services", "not tested: %v", err)}
+	}
+	if p.config.Services.Off() {
+		isService := func(path reach.Path) bool { return path == reach.ClusterIP }
+		report.Open, report.Blocked = slices.DeleteFunc(report.Open, isService), slices.DeleteFunc(report.Blocked, isService)
+	}
+	results := []Result{ok(checkTraffic, "packets pass %s", describePaths(report.Open))}
+	if len(report.Blocked) > 0 {
+		results[0] = blockedResult(report, readFirewalls(ctx, p.machine, p.bridge))
+	}
+	if !o.DNS.IsValid() {
+		results = append(results, p.explainNoDNS()...)
+	}
+	return results
+}
+
+// explainNoDNS says why the DNS server was not tested, if the configuration has one.
+func (p podTrial) explainNoDNS() []Result {
+	hasPods := slices.ContainsFunc(p.runtime.sandboxes, func(s *runtimeapi.PodSandbox) bool {
+		_, ours := convert.Owned(s.GetLabels())
+		return ours && s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
+	})
+	switch {
+	case p.config.Services.Off() || len(p.config.ClusterDNS) > 0 || p.config.ClusterDomain == "":
+		return nil
+	case !p.agentRuns:
+		return []Result{warn(checkDNS, "systemctl start nodelet, and run the check again", "not tested: the agent is not running")}
+	case hasPods:
+		return []Result{warn(checkDNS, "nodelet events shows the cause", "not tested: the agent has pods, but serves no DNS")}
+	}
+	return []Result{ok(checkDNS, "not tested: the server starts with the first pod; queries take the path to other networks")}
+}
+
+// describePaths returns a phrase such as "from pods to the host, and to node ports and host ports".
+func describePaths(paths []reach.Path) string {
+	var destinations, parts []string
+	for _, path := range paths {
+		if path != reach.Inbound {
+			destinations = append(destinations, path.String())
+		}
+	}
+	if len(destinations) > 0 {
+		parts = append(parts, "from pods to "+strings.Join(destinations, ", "))
+	}
+	if slices.Contains(paths, reach.Inbound) {
+		parts = append(parts, "from outside to "+reach.Inbound.String())
+	}
+	return strings.Join(parts, ", and ")
+}

@@ -1,0 +1,3 @@
+// Package reach tests the pod network by sending packets along the paths that pods use. No packet leaves the host: a
+// temporary network namespace stands in for other machines, and a temporary nftables table for a Service and a node port.
+package reach

@@ -1,0 +1,185 @@
+package reach
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	mdns "github.com/miekg/dns"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/network/dns"
+)
+
+// Path is a path of pod traffic through the host.
+type Path int
+
+// The paths, in the order of their importance.
+const (
+	// DNS leads from a pod to the agent's DNS server.
+	DNS Path = iota
+	// ClusterIP leads from a pod through a Service address to another pod.
+	ClusterIP
+	// Outbound leads from a pod to another interface of the host.
+	Outbound
+	// Host leads from a pod to a process of the host.
+	Host
+	// Inbound leads from another interface through a published port to a pod.
+	Inbound
+)
+
+// String returns the path's destination, in a form that fits after "from pods to".
+func (p Path) String() string {
+	return [...]string{"the DNS server", "ClusterIPs", "other networks", "the host", "node ports and host ports"}[p]
+}
+
+const (
+	// attempts and attemptTimeout bound each path's test. Repeating it tolerates a lost packet and a busy machine.
+	attempts       = 3
+	attemptTimeout = time.Second
+)
+
+// ErrNoRoute means that the pod network gives pods no route to Service addresses.
+var ErrNoRoute = errors.New("pods have no route to the DNS server and to ClusterIPs")
+
+// Pod is a sandbox on the pod network.
+type Pod struct {
+	// PID is a process in its network namespace.
+	PID int
+	IP  netip.Addr
+}
+
+// Options describe a test.
+type Options struct {
+	// Client sends to the other destinations, and Server is the endpoint of the Service and the node port.
+	Client, Server Pod
+	// ClusterIPs is the Service range.
+	ClusterIPs netip.Prefix
+	// DNS is the address of the agent's DNS server. If it is invalid, that path is not tested.
+	DNS netip.Addr
+	// Domain is the cluster domain, for which the server asks no other resolver.
+	Domain string
+}
+
+// Report lists the tested paths in order.
+type Report struct{ Open, Blocked []Path }
+
+// Test sends packets along each path. An error means that it could not test, or could not clean up.
+func Test(ctx context.Context, o Options) (report Report, err error) {
+	r := &rig{options: o}
+	defer func() { err = errors.Join(err, r.close()) }()
+	if err := r.open(ctx); err != nil {
+		return report, err
+	}
+	probes := [...]func(context.Context) error{
+		DNS:       r.query,
+		ClusterIP: r.connectTo(netip.AddrPortFrom(r.clusterIP, servicePort).String()),
+		Outbound:  r.connectTo(r.link.TCP.Addr().String()),
+		Host:      r.connectTo(r.host.Addr().String()),
+		Inbound:   r.receive,
+	}
+	first := DNS
+	if !o.DNS.IsValid() {
+		first++
+	}
+	var open [len(probes)]bool
+	var all sync.WaitGroup
+	for path := first; path <= Inbound; path++ {
+		all.Go(func() { open[path] = succeeds(ctx, probes[path]) })
+	}
+	all.Wait()
+	for path := first; path <= Inbound; path++ {
+		if open[path] {
+			report.Open = append(report.Open, path)
+		} else {
+			report.Blocked = append(report.Blocked, path)
+		}
+	}
+	return report, ctx.Err()
+}
+
+func succeeds(ctx context.Context, probe func(context.Context) error) bool {
+	for range attempts {
+		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+		err := probe(attempt)
+		cancel()
+		if err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// dial connects from the client. Binding its address proves that the socket is in the right namespace.
+func (r *rig) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	from := netip.AddrPortFrom(r.options.Client.IP, 0)
+	d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(from)}
+	if network == "udp4" {
+		d.LocalAddr = net.UDPAddrFromAddrPort(from)
+	}
+	err = r.options.Client.do(func() (err error) { conn, err = d.DialContext(ctx, network, address); return err })
+	return conn, err
+}
+
+func (r *rig) connectTo(address string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		conn, err := r.dial(ctx, "tcp4", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	}
+}
+
+// query asks the DNS server over both protocols. Any answer counts.
+func (r *rig) query(ctx context.Context) error {
+	question := new(mdns.Msg).SetQuestion(mdns.Fqdn(r.options.Domain), mdns.TypeSOA)
+	for _, network := range []string{"udp4", "tcp4"} {
+		conn, err := r.dial(ctx, network, netip.AddrPortFrom(r.options.DNS, dns.Port).String())
+		if err != nil {
+			return err
+		}
+		_, _, err = new(mdns.Client).ExchangeWithConnContext(ctx, question, &mdns.Conn{Conn: conn})
+		if err := errors.Join(err, conn.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// receive sends a datagram from the outside to the node port, and the server's reply back.
+func (r *rig) receive(ctx context.Context) error {
+	deadline, _ := ctx.Deadline()
+	to := netip.AddrPortFrom(dns.HostAddress(), servicePort)
+	message := []byte(Table)
+	for _, hop := range [][2]*net.UDPConn{{r.link.UDP, r.published}, {r.published, r.link.UDP}} {
+		_, err := hop[0].WriteToUDPAddrPort(message, to)
+		if err := errors.Join(err, hop[1].SetReadDeadline(deadline)); err != nil {
+			return err
+		}
+		if _, to, err = hop[1].ReadFromUDPAddrPort(message); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DNSServer returns the address at which an agent serves DNS now, or the zero value. agent is as for [dns.LinkName].
+func DNSServer(agent string) (netip.Addr, error) {
+	link, err := netlink.LinkByName(dns.LinkName(agent))
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
+		return netip.Addr{}, nil
+	} else if err != nil {
+		return netip.Addr{}, err
+	}
+	routes, err := netlink.RouteList(link, unix.AF_INET)
+	if err != nil || len(routes) == 0 {
+		return netip.Addr{}, err
+	}
+	address, _ := netip.AddrFromSlice(routes[0].Dst.IP.To4())
+	return address, routesThrough(address, link.Attrs().Index)
+}
