@@ -61,6 +61,9 @@ PROMETHEUS_DIR := $(BIN)/prometheus
 # Installing podman would enable services and add a CNI network, so only its dependencies are installed.
 PODMAN_DIR      := $(BIN)/podman
 PODMAN_PACKAGES := conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4
+# Installing firewalld or ufw could filter this machine's traffic, so they are only unpacked too.
+FIREWALLS_DIR   := $(BIN)/firewalls
+FIREWALLS       := python3-attr python3-pyrsistent python3-jsonschema python3-nftables python3-firewall firewalld ufw
 unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q; apt-get download -q $(1); }; \
 	dpkg-deb -x $(1)_*.deb .; rm $(1)_*.deb
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
@@ -128,7 +131,7 @@ test-all: ## run test, the other real tests and test-race, as root; HALF=1 or 2 
 		$(MAKE) -j1 --no-print-directory test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
 	$(MAKE) --no-print-directory race-others
 
-RELEASE_TESTS ?= test-real sim-faults test-openkruise test-conformance test-storage soak test-vm
+RELEASE_TESTS ?= test-real test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
 test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
@@ -309,6 +312,10 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd v
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
 	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
 
+test-firewalls: PACKAGES += dbus-daemon python3-dbus python3-gi
+test-firewalls: deps containerd $(FIREWALLS_DIR)/usr/sbin/ufw ## run check and setup behind Debian's firewalld and ufw, as root
+	go test $(ISOLATED) -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestFirewalls$$' -firewalls $(FIREWALLS_DIR)
+
 test-clients: PACKAGES += tmux
 test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Kubernetes API with k9s, stern and Prometheus, as root
 	E2E_CLIENTS=$(TOOLS)/clients/bin go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestKubernetesClients$$'
@@ -396,6 +403,9 @@ deps: ## install the Debian packages that are missing
 $(PROMETHEUS_DIR)/usr/bin/prometheus:
 	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
 
+$(FIREWALLS_DIR)/usr/sbin/ufw:
+	@for p in $(FIREWALLS); do echo "==> unpacking $$p"; $(call unpack,$${p},$(FIREWALLS_DIR)); done
+
 $(PODMAN_DIR)/usr/bin/podman:
 	@echo "==> unpacking podman"; $(call unpack,podman,$(PODMAN_DIR))
 
@@ -462,4 +472,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help

@@ -75,6 +75,7 @@ func TestRealCheck(t *testing.T) {
 				"cni config":     "network " + cniNetworkName(t, c) + " from " + c.CNIConfig(),
 				"cni plugins":    "bridge, host-local, loopback, portmap in /usr/lib/cni",
 				"network":        "ready",
+				"trial pod":      "a sandbox starts on the pod network",
 				"other agents":   "none on this runtime",
 			} {
 				require.Equal(t, preflight.Result{Name: name, Status: preflight.OK, Message: want}, got[name])
@@ -88,6 +89,9 @@ func TestRealCheck(t *testing.T) {
 			}
 			require.Contains(t, got["cgroup driver"].Message, "containerd uses cgroupfs (SystemdCgroup = false in "+toml+"), ")
 			require.Regexp(t, regexp.MustCompile(`^[0-9.]+ [GTM]iB of [0-9.]+ [GTM]iB free.* on / for `+n.dir+`/root, `+n.dir+`/logs, `+c.Dir()+`/root$`), got["disk"].Message)
+			require.Equal(t, preflight.OK, got["pod traffic"].Status, got["pod traffic"].Message)
+			require.Equal(t, "not tested: the agent is not running", got["pod dns"].Message)
+			require.Empty(t, strings.Fields(ctr(t, c, "containers", "ls", "-q")), "no trial sandbox remains")
 			entries, err := os.ReadDir(n.dir)
 			require.NoError(t, err)
 			require.Len(t, entries, 3, "check must create nothing beside config.yaml, manifests and out")
@@ -137,6 +141,7 @@ func TestRealCheck(t *testing.T) {
 			n.eventually("the image is reported missing", func() bool { return n.checkResults()["sandbox image"].Status == preflight.Warn })
 			want := testenv.PauseImage + " is not on this machine: the first pod pulls it, or fails where there is no network"
 			require.Equal(t, want, n.checkResults()["sandbox image"].Message)
+			require.Contains(t, failedChecks(n.runCheck(1))["trial pod"], "the sandbox image is missing")
 		})
 		t.Run("running agent", func(t *testing.T) {
 			n.start()

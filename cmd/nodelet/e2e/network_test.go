@@ -196,7 +196,6 @@ func TestRealFirewall(t *testing.T) {
 		direct := web.Status.PodIP
 		n.eventually("the LAN has a route to the pod", func() bool { return reachableFromLAN(direct) })
 		for _, iptables := range []string{"iptables", "iptables-legacy"} {
-			require.Zero(t, n.checkResult("firewall"))
 			runShell(t, "mkdir -p /run/systemd/system; "+iptables+" -P FORWARD DROP")
 			require.False(t, reachableFromLAN("192.0.2.1:30080"))
 			result := n.checkResult("firewall")
@@ -205,7 +204,7 @@ func TestRealFirewall(t *testing.T) {
 			require.NoError(t, err)
 			runUnit(t, unit, "ExecStart")
 			runUnit(t, unit, "ExecStart") // as after a saved ruleset was loaded
-			require.Equal(t, preflight.OK, n.checkResult("firewall").Status)
+			require.Equal(t, preflight.OK, n.checkResult("pod traffic").Status)
 			n.awaitLAN(ports...)
 			ctr(t, c, "task", "exec", "--exec-id", iptables, strings.TrimPrefix(containerID(&web, "main"), "containerd://"),
 				"sh", "-c", "timeout 20 wget -qO- http://192.0.2.2:81/hosts")
@@ -214,8 +213,10 @@ func TestRealFirewall(t *testing.T) {
 			runShell(t, "rm -r /run/systemd; "+iptables+" -P FORWARD ACCEPT; ! "+iptables+" -S | grep NODELET")
 		}
 
-		runShell(t, "iptables -A FORWARD -j REJECT; nft 'table inet own { chain c { type filter hook forward priority 0; policy drop; }; }'")
-		require.Equal(t, preflight.Warn, n.checkResult("firewall").Status)
-		require.Equal(t, preflight.Warn, n.checkResult("nftables").Status)
+		runShell(t, "nft 'table inet own { chain c { type filter hook forward priority 0; reject; }; }'")
+		result := n.checkResult("firewall")
+		require.Contains(t, result.Message, "the nftables table inet own blocks packets from pods to the DNS server, ClusterIPs, other networks")
+		runShell(t, result.Fix)
+		require.Equal(t, preflight.OK, n.checkResult("pod traffic").Status)
 	})
 }

@@ -154,7 +154,7 @@ func (r *rig) query(ctx context.Context) error {
 // receive sends a datagram from the outside to the node port, and the server's reply back.
 func (r *rig) receive(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
-	to := netip.AddrPortFrom(dns.HostAddress(), servicePort)
+	to := netip.AddrPortFrom(dns.HostAddress(), r.nodePort())
 	message := []byte(Table)
 	for _, hop := range [][2]*net.UDPConn{{r.link.UDP, r.published}, {r.published, r.link.UDP}} {
 		_, err := hop[0].WriteToUDPAddrPort(message, to)

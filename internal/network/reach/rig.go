@@ -29,7 +29,7 @@ const Table = "nodelet-check"
 const (
 	// rigTimeout bounds a call of nft, and the wait for another test on the same host.
 	rigTimeout = 30 * time.Second
-	// servicePort is the port of the temporary Service and of the temporary node port.
+	// servicePort is the port of the temporary Service.
 	servicePort = 80
 )
 
@@ -152,12 +152,15 @@ func (r *rig) listen(ctx context.Context) (err error) {
 	})
 }
 
+// nodePort differs between tests, because conntrack remembers the translation of a datagram from the same addresses and ports.
+func (r *rig) nodePort() uint16 { return netip.MustParseAddrPort(r.published.LocalAddr().String()).Port() }
+
 // rules returns the table. It translates addresses like the agent's, accepts nothing, and matches only the test's packets.
 func (r *rig) rules() string {
 	client := "ip saddr " + r.options.Client.IP.String()
 	incoming := []string{
 		fmt.Sprintf("%s ip daddr %s tcp dport %d dnat to %s", client, r.clusterIP, servicePort, r.backend.Addr()),
-		fmt.Sprintf("ip saddr %s udp dport %d dnat to %s", r.outside, servicePort, r.published.LocalAddr()),
+		fmt.Sprintf("ip saddr %s udp dport %d dnat to %s", r.outside, r.nodePort(), r.published.LocalAddr()),
 	}
 	if r.options.DNS.IsValid() {
 		// The agent marks only the queries from networks in which it has pods.

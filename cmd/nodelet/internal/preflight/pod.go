@@ -41,7 +41,7 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 	switch {
 	case p.machine.UID != 0:
 		return []Result{warn(checkTrial, "run it with sudo", untested+"this needs root")}
-	case slices.ContainsFunc(earlier, func(r Result) bool { return r.Status == Fail }):
+	case slices.ContainsFunc(earlier, p.prevents):
 		return []Result{warn(checkTrial, "fix the failures above, and run the check again", untested+"another check failed")}
 	case p.runtime.imageMissing:
 		return []Result{fail(checkTrial, "get the sandbox image as described above, or run nodelet setup",
@@ -63,6 +63,12 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 		results = append(results, fail("trial cleanup", "see journalctl -u containerd; the next check tries again", "%v", err))
 	}
 	return results
+}
+
+// prevents reports whether a result is a failure that concerns the start of a sandbox.
+func (p podTrial) prevents(r Result) bool {
+	unrelated := slices.Contains([]string{"clock", "kubeconfig", "API server", "cluster time"}, r.Name)
+	return r.Status == Fail && !unrelated && (r.Name != "cgroup driver" || p.runtime.systemdDriver)
 }
 
 // removeUnusedBridge removes a bridge without ports. The bridge plugin creates it again for the next pod.

@@ -156,16 +156,20 @@ func (f *firewalls) policyRemedy(path reach.Path) (remedy, bool) {
 	r := remedy{firewall: "the iptables " + chain + " policy DROP", volatile: true, manual: path == reach.Host}
 	var unit string
 	for _, t := range f.iptables {
-		if !slices.Contains(t.rules[chain], "DROP") || t.accepts(chain, rules) {
+		needed, isUFW := rules, len(t.rules["ufw-before-input"]) > 0
+		if isUFW && path == reach.Inbound {
+			needed = rules[1:2] // ufw accepts the replies
+		}
+		if !slices.Contains(t.rules[chain], "DROP") || t.accepts(chain, needed) {
 			continue
 		}
-		if len(t.rules["ufw-before-input"]) > 0 {
+		if isUFW {
 			r.firewall = "ufw"
 			if ufw, found := t.ufwRemedy(path, f.bridge); found {
 				return ufw, true
 			}
 		}
-		for _, rule := range rules {
+		for _, rule := range needed {
 			r.commands = append(r.commands, command(t.program+" -A "+chain+" "+rule, t.program+" -D "+chain+" "+rule))
 		}
 		unit += forwardCommands(t.program, f.bridge)
