@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,10 +37,9 @@ func TestFirewalls(t *testing.T) {
 	}
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
-		t.Setenv("PACKAGES", *firewallsDir)
-		t.Setenv("SCRATCH", t.TempDir())
-		t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.PrivateBusAddress(n.dir))
-		runShell(t, installFirewalls)
+		bus := testenv.PrivateBusAddress(n.dir)
+		require.NoError(t, os.Setenv("DBUS_SYSTEM_BUS_ADDRESS", bus)) //nolint:usetesting // the parallel test has its own process
+		runShell(t, fmt.Sprintf("PACKAGES=%q SCRATCH=%q", *firewallsDir, t.TempDir())+installFirewalls)
 		t.Cleanup(func() { runShell(t, "umount -l /etc") })
 		n.start()
 

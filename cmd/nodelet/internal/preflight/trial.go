@@ -104,7 +104,7 @@ func uninterruptible(ctx context.Context) (context.Context, context.CancelFunc) 
 // startFailure removes the runtime's chain of "failed to" phrases and the sandbox's ID, so that the cause comes first.
 func startFailure(message string) string {
 	message = regexp.MustCompile(`"?[0-9a-f]{64}"?`).ReplaceAllString(strings.TrimSpace(message), "ID")
-	wrappers := regexp.MustCompile(`^(failed to (start|create|setup|run|get) [\w ]+: )+`)
+	wrappers := regexp.MustCompile(`^(failed to (start|create|setup|run|get) [\w ]+: )+|unable to retrieve OCI runtime error \(.*?\): `)
 	return printable.Line(wrappers.ReplaceAllString(message, ""))
 }
 

@@ -64,6 +64,11 @@ func TestTrialPod(t *testing.T) {
 		"forwarding": {func(*podTrial, *trialRuntime) {}, fail("forwarding", "", ""), "another check failed", 0},
 		"cluster":    {func(p *podTrial, _ *trialRuntime) { p.config.Kubeconfig = "/k" }, Result{}, "ok trial pod: a sandbox starts on the host network", 1},
 		"busy":       {func(_ *podTrial, f *trialRuntime) { f.hangs = map[string]bool{"Run": true} }, Result{}, "1m0s | run the check again when the machine is less busy", 1},
+		"runc": {
+			fails("failed to start sandbox " + id + ": failed to create shim task: OCI runtime create failed: unable to retrieve OCI runtime error " +
+				`(open /run/log.json: no such file or directory): exec: "runc": executable file not found in $PATH`),
+			Result{}, `no pod can start: OCI runtime create failed: exec: "runc": executable file not found in $PATH | install that program`, 1,
+		},
 		"plugin": {
 			fails("failed to setup network for sandbox " + id + `: plugin type="bridge" failed (add): no IP ranges specified`),
 			Result{}, `fail trial pod: no pod can start: plugin type="bridge" failed (add): no IP ranges specified | correct the CNI`, 1,
