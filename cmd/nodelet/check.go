@@ -39,6 +39,9 @@ It exits with 1 if a check fails; warnings do not affect the exit code.`,
 			return err
 		}
 		results := check(cmd.Context(), cmd, machine)
+		if cmd.Context().Err() != nil { // the results would blame the machine
+			return &exitError{exitInterrupted, errInterrupted}
+		}
 		if out.structured() {
 			err = out.print(cmd.OutOrStdout(), results)
 		} else {

@@ -90,7 +90,6 @@ func TestRealCheck(t *testing.T) {
 			require.Contains(t, got["cgroup driver"].Message, "containerd uses cgroupfs (SystemdCgroup = false in "+toml+"), ")
 			require.Regexp(t, regexp.MustCompile(`^[0-9.]+ [GTM]iB of [0-9.]+ [GTM]iB free.* on / for `+n.dir+`/root, `+n.dir+`/logs, `+c.Dir()+`/root$`), got["disk"].Message)
 			require.Equal(t, preflight.OK, got["pod traffic"].Status, got["pod traffic"].Message)
-			require.Equal(t, "not tested: the agent is not running", got["pod dns"].Message)
 			require.Empty(t, strings.Fields(ctr(t, c, "containers", "ls", "-q")), "no trial sandbox remains")
 			entries, err := os.ReadDir(n.dir)
 			require.NoError(t, err)

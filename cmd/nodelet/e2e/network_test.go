@@ -137,6 +137,9 @@ func (n *node) checkResult(name string) preflight.Result {
 	n.t.Helper()
 	m, err := preflight.LocalMachine("")
 	require.NoError(n.t, err)
+	if name == "pod rules" {
+		m.UID = 1 // skips the trial, which takes seconds
+	}
 	cfg := config.Default()
 	cfg.ContainerRuntimeEndpoint, cfg.RootDirectory = n.endpoint, filepath.Join(n.dir, "root")
 	for _, r := range preflight.Run(n.t.Context(), m, &cfg) {
@@ -176,6 +179,7 @@ func TestRealFirewall(t *testing.T) {
 
 		// The stored endpoints outlive a restart with a broken manifest.
 		n.stop()
+		require.Equal(t, "not tested: the agent is not running", n.checkResult("pod dns").Message)
 		n.apply("services", "{")
 		n.start()
 		n.awaitReady("web")

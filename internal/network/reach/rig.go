@@ -153,7 +153,9 @@ func (r *rig) listen(ctx context.Context) (err error) {
 }
 
 // nodePort differs between tests, because conntrack remembers the translation of a datagram from the same addresses and ports.
-func (r *rig) nodePort() uint16 { return netip.MustParseAddrPort(r.published.LocalAddr().String()).Port() }
+func (r *rig) nodePort() uint16 {
+	return netip.MustParseAddrPort(r.published.LocalAddr().String()).Port()
+}
 
 // rules returns the table. It translates addresses like the agent's, accepts nothing, and matches only the test's packets.
 func (r *rig) rules() string {

@@ -154,7 +154,7 @@ func iptablesRules(path reach.Path, bridge string) (chain string, rules []string
 func (f *firewalls) policyRemedy(path reach.Path) (remedy, bool) {
 	chain, rules := iptablesRules(path, f.bridge)
 	r := remedy{firewall: "the iptables " + chain + " policy DROP", volatile: true, manual: path == reach.Host}
-	var unit string
+	var unit strings.Builder
 	for _, t := range f.iptables {
 		needed, isUFW := rules, len(t.rules["ufw-before-input"]) > 0
 		if isUFW && path == reach.Inbound {
@@ -172,10 +172,10 @@ func (f *firewalls) policyRemedy(path reach.Path) (remedy, bool) {
 		for _, rule := range needed {
 			r.commands = append(r.commands, command(t.program+" -A "+chain+" "+rule, t.program+" -D "+chain+" "+rule))
 		}
-		unit += forwardCommands(t.program, f.bridge)
+		unit.WriteString(forwardCommands(t.program, f.bridge))
 	}
 	if f.systemd && path != reach.Host {
-		r.unit = fmt.Sprintf(forwardUnitText, unit)
+		r.unit = fmt.Sprintf(forwardUnitText, unit.String())
 	}
 	return r, len(r.commands) > 0
 }

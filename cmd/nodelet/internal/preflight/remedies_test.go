@@ -20,16 +20,19 @@ func TestBlockedResult(t *testing.T) {
 		changes   int
 	}{
 		"firewalld": {
-			firewalls{firewalld: true}, blocked(reach.DNS, reach.Host),
+			firewalls{firewalld: true},
+			blocked(reach.DNS, reach.Host),
 			"fail firewall: firewalld blocks packets from pods to the DNS server, the host | " +
 				"firewall-cmd --permanent --zone=trusted --change-interface=cni0 && firewall-cmd --zone=trusted --change-interface=cni0", 2,
 		},
 		"ufw": {
-			firewalls{iptables: ufw}, blocked(reach.Outbound, reach.Host),
+			firewalls{iptables: ufw},
+			blocked(reach.Outbound, reach.Host),
 			"fail firewall: ufw blocks packets from pods to other networks, the host | ufw route allow in on cni0 && ufw allow in on cni0", 2,
 		},
 		"published ports behind ufw": {
-			firewalls{iptables: ufw, systemd: true}, blocked(reach.Inbound),
+			firewalls{iptables: ufw, systemd: true},
+			blocked(reach.Inbound),
 			"warn firewall: ufw blocks packets from outside to node ports and host ports | iptables -A FORWARD -o cni0 -m conntrack", 1,
 		},
 		"a rule behind a jump": {
@@ -41,7 +44,8 @@ func TestBlockedResult(t *testing.T) {
 			blocked(reach.Host), "warn firewall: the nftables table inet filter blocks packets from pods to the host | nft insert rule inet filter in iifname cni0 accept #", 0,
 		},
 		"only DNS is allowed": {
-			firewalls{}, reach.Report{Open: []reach.Path{reach.DNS}, Blocked: []reach.Path{reach.Outbound}},
+			firewalls{},
+			reach.Report{Open: []reach.Path{reach.DNS}, Blocked: []reach.Path{reach.Outbound}},
 			"warn pod traffic: an unknown filter blocks packets from pods to other networks | allow the pod network", 0,
 		},
 	} {

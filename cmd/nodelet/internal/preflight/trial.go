@@ -77,6 +77,9 @@ func newTrial(ctx context.Context, m Machine, socket string, systemdDriver bool)
 
 // start starts a sandbox and returns its ID. An empty handler is the runtime's default.
 func (t *trial) start(ctx context.Context, handler string, network runtimeapi.NamespaceMode) (string, error) {
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
 	ctx, cancel := uninterruptible(ctx)
 	defer cancel()
 	response, err := t.cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{RuntimeHandler: handler, Config: &runtimeapi.PodSandboxConfig{

@@ -67,11 +67,13 @@ func TestTrialPod(t *testing.T) {
 		"runc": {
 			fails("failed to start sandbox " + id + ": failed to create shim task: OCI runtime create failed: unable to retrieve OCI runtime error " +
 				`(open /run/log.json: no such file or directory): exec: "runc": executable file not found in $PATH`),
-			Result{}, `no pod can start: OCI runtime create failed: exec: "runc": executable file not found in $PATH | install that program`, 1,
+			Result{},
+			`no pod can start: OCI runtime create failed: exec: "runc": executable file not found in $PATH | install that program`, 1,
 		},
 		"plugin": {
 			fails("failed to setup network for sandbox " + id + `: plugin type="bridge" failed (add): no IP ranges specified`),
-			Result{}, `fail trial pod: no pod can start: plugin type="bridge" failed (add): no IP ranges specified | correct the CNI`, 1,
+			Result{},
+			`fail trial pod: no pod can start: plugin type="bridge" failed (add): no IP ranges specified | correct the CNI`, 1,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -56,10 +56,7 @@ func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) erro
 		}
 	}
 	if p.undo {
-		if err := p.revertCommands(ctx, progress); err != nil {
-			return err
-		}
-		return m.writeJournal(journal.afterUndo(p))
+		return m.revertCommands(ctx, p, &journal, progress)
 	}
 	return m.runCommands(ctx, p, &journal)
 }

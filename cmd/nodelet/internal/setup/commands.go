@@ -30,14 +30,18 @@ func (m Machine) runCommands(ctx context.Context, p *Plan, journal *undoJournal)
 	return nil
 }
 
-// revertCommands only reports a failed command, because the firewall may have been stopped, reset or removed since.
-func (p *Plan) revertCommands(ctx context.Context, progress func(string)) error {
+// revertCommands completes an undo. It only reports a failed command, because the firewall may have been stopped, reset or
+// removed since.
+func (m Machine) revertCommands(ctx context.Context, p *Plan, journal *undoJournal, progress func(string)) error {
 	for _, c := range p.Commands {
 		if err := run(ctx, c.Undo); err != nil {
 			progress("warning: " + err.Error())
 		}
 	}
-	return ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return m.writeJournal(journal.afterUndo(p))
 }
 
 func run(ctx context.Context, args []string) error {
