@@ -82,7 +82,7 @@ func execute(ctx context.Context, args []string) error {
 		if err := checkRepeatedFlags(cmd, rest); err != nil {
 			return err
 		}
-		if cmd.Name() == "run" || cmd.Name() == "setup" { // these must finish their cleanup
+		if cmd.Name() == "run" || cmd.Name() == "setup" || cmd.Name() == "check" { // these must finish their cleanup
 			return top.ExecuteContext(ctx)
 		}
 	}

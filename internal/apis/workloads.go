@@ -150,7 +150,6 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		})
 		errs = append(errs, validateJobMetadata(o)...)
 	case *batchv1.CronJob:
-		_, _ = .ParseSchedule(o) // loads the time zone; the validation below reports errors
 		errs = validateAs(o, batchapi.Convert_v1_CronJob_To_batch_CronJob, func(j *batch.CronJob) field.ErrorList {
 			return batchvalidation.ValidateCronJobCreate(j, podapi.GetValidationOptionsFromPodTemplate(&j.Spec.JobTemplate.Spec.Template, nil))
 		})
