@@ -50,8 +50,6 @@ type hostOverrides struct {
 	statsSource     pressure.StatsSource
 	sources         []podSource
 	checkPath       func(pod.RequiredPath) error
-	// onLoop is called on the goroutine of the sync loop before that starts.
-	onLoop func()
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
 	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead
@@ -177,7 +175,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	manager := r.newPodManager(overrides.sources, securityChecker)
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
-	a.loop.storedObjects, a.loop.onStart = lastGood, overrides.onLoop
+	a.loop.storedObjects = lastGood
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
@@ -204,6 +202,7 @@ func (r *components) newPodManager(sources []podSource, securityChecker *admissi
 		Objects:        r.Objects,
 		HashKey:        values.Key(r.configHashKey),
 		CheckObjects:   r.checkObjects,
+		LoadZone:       (&zones{byName: map[string]*time.Location{}}).load,
 	})
 }
 

@@ -72,7 +72,7 @@ func (s *testAgent) start() {
 	}
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
-		checkPath: s.checkPath, onLoop: forbidIO,
+		checkPath: s.checkPath,
 		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {
@@ -103,6 +103,7 @@ func (s *testAgent) start() {
 	require.NoError(s, err)
 	s.a = a
 	a.start(func() {})
+	require.NoError(s, a.loop.call(s.Context(), func() error { forbidIO(); return nil }))
 	s.settle()
 }
 

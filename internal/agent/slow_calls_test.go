@@ -13,11 +13,11 @@ import (
 
 // During a slow runtime call, the pod's status names the call and its start time.
 func TestSlowCalls(t *testing.T) {
-	for rpc, c := range map[string]struct{ why, prefix string }{
-		"RunPodSandbox":   {"the container runtime to create the sandbox", "main: "},
-		"CreateContainer": {"the container runtime to create the container", "main: "},
-		"StartContainer":  {"the container runtime to start the container", "main: "},
-		"StopPodSandbox":  {"the container runtime to stop the sandbox", ""},
+	for rpc, why := range map[string]string{
+		"RunPodSandbox":   "the container runtime to create the sandbox",
+		"CreateContainer": "the container runtime to create the container",
+		"StartContainer":  "the container runtime to start the container",
+		"StopPodSandbox":  "the container runtime to stop the sandbox",
 	} {
 		withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 			remove := s.cri.Inject(fakecri.Fault{RPC: rpc, Mode: fakecri.HangBefore, Times: -1})
@@ -28,7 +28,7 @@ func TestSlowCalls(t *testing.T) {
 			began := time.Now().Add(-500 * time.Millisecond).UTC().Format(time.RFC3339)
 			s.advance(10 * time.Second)
 			p := s.getPod("a")
-			require.Equal(s, c.prefix+"waiting since "+began+" for "+c.why, status.RowOf(p).Why, rpc)
+			require.Equal(s, "waiting since "+began+" for "+why, status.RowOf(p).Why, rpc)
 			s.advance(10 * time.Second)
 			require.Equal(s, p.Status, s.getPod("a").Status, "the status is stable")
 			remove()

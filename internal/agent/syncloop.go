@@ -37,9 +37,6 @@ const laneWait = 500 * time.Millisecond
 // run is the sync loop. It turns every change into an event for the pod manager, whose decisions
 // are dispatched to the pod workers. It waits only for the state file; all other I/O belongs to other goroutines (INV-45).
 func (l *syncLoop) run(ctx context.Context) error {
-	if l.onStart != nil {
-		l.onStart()
-	}
 	plegCh := l.pleg.Changes().Wait()
 	syncCh := time.Tick(syncPeriod)
 	housekeepingCh := time.Tick(housekeeping.Period)
@@ -113,7 +110,6 @@ type syncLoop struct {
 	claimsLane        *host.Lane
 	claimsOutdated    bool // the last call of bindClaims has not got its result
 	paths             *pathChecker
-	onStart           func() // see hostOverrides.onLoop
 	userNamespaces    *node.UserRanges
 	devices           *devices.Manager
 	config            func() podmanager.Config

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
@@ -20,7 +19,6 @@ import (
 	schedulingvalidation "k8s.io/kubernetes/pkg/apis/scheduling/validation"
 	"k8s.io/kubernetes/pkg/capabilities"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
@@ -162,8 +160,6 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 		return validateEndpointSlice(o)
 	case *kruise.SidecarSet:
 		return validateSidecarSet(o)
-	case *batchv1.CronJob:
-		_, _ = apps.ParseSchedule(o) // loads the time zone; validateWorkload reports errors
 	}
 	if TemplateOf(object) != nil {
 		return validateWorkload(object)

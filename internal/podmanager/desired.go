@@ -79,6 +79,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 		Node:               m.node.object(),
 		Now:                m.now,
 		ConfigHash:         m.node.ConfigHash,
+		LoadZone:           m.node.LoadZone,
 		CannotSurge:        m.queue.surgeCheck(m.now),
 		RestartsContainers: m.updatePlanner.disruptionCheck(m.now),
 	})...)

@@ -80,11 +80,20 @@ func jobOf(object *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.
 // dueTime returns the most recent scheduled time since the last run, or zero. It also sets c.next, and schedules a
 // reconcile for it.
 func (c *cronJob) dueTime() time.Time {
-	schedule, err := apps.ParseSchedule(c.object)
+	schedule, err := cron.ParseStandard(c.object.Spec.Schedule)
 	if err != nil {
 		return time.Time{} // rejected by validation
 	}
 	now := c.in.Now.Wall
+	if name := c.object.Spec.TimeZone; name != nil {
+		zone := c.in.LoadZone(*name)
+		if zone == nil {
+			c.warning = fmt.Sprintf("no Job starts until the time zone %s can be read", *name)
+			c.out.wakeAt(c.in.Now.Add(time.Second))
+			return time.Time{}
+		}
+		now = now.In(zone)
+	}
 	created := pod.Latest(c.out.State.FirstSeen, c.out.State.Created.Wall)
 	last := pod.Latest(created, c.out.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
 	if behind := last.Sub(now); behind > clockTolerance {

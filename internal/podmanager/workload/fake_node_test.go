@@ -123,6 +123,7 @@ func (n *fakeNode) step() {
 		Workload: n.workload, OwnedPods: n.ownedPods(), State: state, StatePersisted: true, Node: n.node, Now: n.at(n.now),
 		CannotSurge:  func(*corev1.Pod, int) string { return n.cannotSurge },
 		RunsAsOrphan: noOrphan,
+		LoadZone:     func(name string) *time.Location { zone, _ := time.LoadLocation(name); return zone },
 	})
 	n.state, n.status = d.State, d.Status
 	for _, e := range d.Events {

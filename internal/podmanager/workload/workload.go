@@ -86,6 +86,8 @@ type Input struct {
 	Neighbours revision.Neighbours
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
 	ConfigHash pod.ConfigHashFunc
+	// LoadZone returns a time zone, or nil if that is not available yet.
+	LoadZone func(name string) *time.Location
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// RestartsContainers reports whether updating the pod of this name to next would restart a container.

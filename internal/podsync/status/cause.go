@@ -22,7 +22,7 @@ var wrappers = regexp.MustCompile(`(^|: )(?:` + strings.Join([]string{
 }, "|") + `): `)
 
 // rewrites apply in order, after the wrappers are gone.
-var rewrites = []struct {
+var rewrites = []struct { //nolint:gochecknoglobals // compiled once, and never modified
 	pattern *regexp.Regexp
 	to      string
 }{
@@ -33,7 +33,7 @@ var rewrites = []struct {
 	{regexp.MustCompile(`(not found: check .* in \S+): .*not found$`), "$1"},
 	{regexp.MustCompile(`^(?s)cannot (?:pull|use|set up) ((?:image|volume) "[^"]*")(?: of container \S+)?: (?:it is )?(.*)`), "$2 ($1)"},
 	{regexp.MustCompile(`^(spec\.\S+) refers to (.*), which does not exist(.*)`), "$2 does not exist$3 ($1)"},
-	{regexp.MustCompile(`^spec\.(?:\w*[cC]ontainers\[\d+\]\.)?(\S+)`), "$1"},
+	{regexp.MustCompile(`^spec\.\w*[cC]ontainers\[\d+\]\.(\S+)`), "$1"},
 	{regexp.MustCompile(`exec: ("[^"]*"): (?:stat \S+: )?(.*)`), "command $1: $2"},
 	{regexp.MustCompile(`error mounting ("[^"]*") to rootfs at ("[^"]*"): .*: (.*)`), "$3 (mounting $1 at $2)"},
 }
@@ -52,5 +52,5 @@ func Cause(message string) string {
 		}
 		lines[i] = line
 	}
-	return strings.Join(lines, "; ") + retry
+	return strings.Join(lines, "\n") + retry
 }
