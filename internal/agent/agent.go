@@ -33,8 +33,8 @@ const SocketGroup = "nodelet"
 // stateFile is the name of the durable state in the root directory.
 const stateFile = "state.db"
 
-// stopTimeout limits the wait for in-flight actions when the agent stops.
-const stopTimeout = 10 * time.Second
+// stopTimeout limits the wait for in-flight actions when the agent stops, and cancelTimeout that for their cancellation.
+const stopTimeout, cancelTimeout = 10 * time.Second, 5 * time.Second
 
 // Agent is the node agent.
 type Agent struct {
@@ -176,7 +176,7 @@ func (a *Agent) start(loaded func()) {
 func (a *Agent) stop() error {
 	failure := a.controlLoops.stop()
 	stopCtx, cancel := context.WithTimeout(a.backends.ctx, stopTimeout)
-	a.loop.workers.Stop(stopCtx)
+	awaitStop("pod workers", stopTimeout+cancelTimeout, func() { a.loop.workers.Stop(stopCtx) })
 	cancel()
 	a.components.Close(a.backends.ctx)
 	return errors.Join(failure, a.backends.stop())

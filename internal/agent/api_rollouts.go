@@ -30,7 +30,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
 	return agentapi.RolloutList{
-		ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: a.RolloutsOf(snapshot),
+		ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: a.RolloutsOf(ctx, snapshot),
 	}, nil
 }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -142,7 +143,7 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	out := agentapi.ClaimList{Warning: a.stateLostWarning, Items: []agentapi.ClaimState{}}
 	references, err := a.loop.referencedObjects(ctx)
-	if err != nil {
+	if err = cmp.Or(err, a.loop.claims.AwaitAnswer(ctx)); err != nil {
 		return out, err
 	}
 	if why := unsyncedSourceReason(references); why != "" {
@@ -163,17 +164,17 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 			item.State = agentapi.ClaimReleased
 		}
 		if measure && c.Path != "" {
-			item.SizeBytes = sizeOf(ctx, c)
+			item.SizeBytes = sizeOf(ctx, a.loop.claims, c)
 		}
 		out.Items = append(out.Items, item)
 	}
 	return out, err
 }
 
-func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
+func sizeOf(ctx context.Context, store *volumes.ClaimStore, c volumes.Claim) *int64 {
 	ctx, cancel := context.WithTimeout(ctx, measureOneTimeout)
 	defer cancel()
-	size, err := c.Size(ctx)
+	size, err := store.Size(ctx, c)
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure a claim", "claim", c.Key, "err", err)
 		return nil
@@ -192,8 +193,11 @@ func unsyncedSourceReason(references objects.InUse) string {
 // DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
 func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
+	if err := store.AwaitAnswer(ctx); err != nil {
+		return agentapi.NewStatusError(http.StatusServiceUnavailable, "%v", err)
+	}
 	c, found := store.Get(key)
-	refusal := store.CheckDelete(c)
+	refusal := store.CheckDelete(ctx, c)
 	defer l.housekeeper.SweepClaims(ctx, laneWait) // on a full disk, the user waits for the space
 	return l.call(ctx, func() error {
 		references := l.manager.InUse()

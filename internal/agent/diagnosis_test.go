@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
@@ -37,6 +39,12 @@ func TestReasonNamesTheCause(t *testing.T) {
 		"^main exited with code 0; keep":         func(_ *corev1.PodSpec, c *corev1.Container) { c.Command = []string{"true"} },
 		"^init container wait has not finished: no database$": func(spec *corev1.PodSpec, _ *corev1.Container) {
 			spec.InitContainers = []corev1.Container{{Name: "wait", Image: "app:1", Command: []string{"sh", "-c", "echo no database; sleep 999"}}}
+		},
+		"^side exited with code 1: no database$": func(spec *corev1.PodSpec, _ *corev1.Container) {
+			spec.InitContainers = []corev1.Container{{
+				Name: "side", Image: "app:1", RestartPolicy: new(corev1.ContainerRestartPolicyAlways),
+				Command: []string{"sh", "-c", "sleep 1; echo no database; exit 1"},
+			}}
 		},
 		"^Secret shop/db does not exist": func(_ *corev1.PodSpec, c *corev1.Container) {
 			c.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "db"}}}}
@@ -77,5 +85,15 @@ func TestKillForMemoryLeavesATrace(t *testing.T) {
 		require.Empty(s, s.why())
 		s.send("file")
 		s.advance(time.Minute)
+	})
+}
+
+func TestReasonNamesAnUnreachableRuntime(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file")
+		s.cri.Inject(fakecri.Fault{Times: -1, Err: grpcstatus.Error(codes.Unavailable, "connection refused")})
+		s.send("file", newPod("web"))
+		s.advance(3 * time.Second)
+		require.Regexp(s, "runtime|connection refused", s.why())
 	})
 }

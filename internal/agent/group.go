@@ -5,6 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // group runs goroutines that share a context and stop together.
@@ -37,8 +42,16 @@ func (g *group) run(name string, task func(context.Context) error) {
 
 func (g *group) stop() error {
 	g.cancel()
-	g.wait.Wait()
+	awaitStop("background tasks", stopTimeout, g.wait.Wait)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.failure
+}
+
+// awaitStop waits for a part of the agent to stop, up to a limit. A goroutine that hangs on a file system cannot be interrupted,
+// and must not keep the next agent from starting.
+func awaitStop(what string, limit time.Duration, wait func()) {
+	if _, stopped := host.RunIn(&host.Lane{}, limit, func() bool { wait(); return true }); !stopped {
+		klog.InfoS("Stopping without waiting any longer; a file system may not be answering", "for", what, "waited", limit)
+	}
 }

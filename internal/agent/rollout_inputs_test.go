@@ -32,7 +32,7 @@ func TestEditedConfigMapIsInputOfRolloutsAtOnce(t *testing.T) {
 				var rollouts []agentapi.Rollout
 				require.NoError(r, r.a.loop.call(r.Context(), func() error {
 					r.a.loop.handleConfig(r.set)
-					rollouts = r.a.RolloutsOf(r.a.Snapshot())
+					rollouts = r.a.RolloutsOf(r.Context(), r.a.Snapshot())
 					return nil
 				}))
 				var got []string

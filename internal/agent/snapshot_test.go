@@ -73,12 +73,12 @@ containers: [{name: proxy, image: "`+image+`"}]`))
 		var after []agentapi.Rollout
 		require.NoError(s, s.a.loop.call(s.Context(), func() error {
 			s.a.loop.handleConfig(next)
-			after = s.a.RolloutsOf(s.a.Snapshot())
+			after = s.a.RolloutsOf(s.Context(), s.a.Snapshot())
 			return nil
 		}))
 		<-before.Outdated
 		require.Len(s, after, 3)
-		for i, old := range s.a.RolloutsOf(before) {
+		for i, old := range s.a.RolloutsOf(s.Context(), before) {
 			require.Equal(s, apps.RolloutComplete, old.Phase, old.Name)
 			require.Equal(s, apps.RolloutProgressing, after[i].Phase, old.Name)
 		}

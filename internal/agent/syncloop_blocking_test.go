@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	goruntime "runtime"
@@ -61,7 +62,7 @@ func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
 			r.applyImage("2")
 			require.Equal(r, "main=other:1", r.images("other"))
 			r.expect(apps.ReasonUpdating, "web-0=1")
-			require.Contains(r, status.RowOf(r.getPod("web-0")).Why, "host path "+share+` of volume "share" has not answered`)
+			require.Contains(r, status.RowOf(r.getPod("web-0")).Why, "host path "+share+" has not answered")
 
 			close(answer)
 			r.advance(30 * time.Second)
@@ -110,5 +111,15 @@ func TestStalledLoopShowsWithin15Seconds(t *testing.T) {
 		r.settle()
 		require.NoError(r, r.check("syncloop"))
 		require.Empty(r, r.a.Status(r.Context()).Problem)
+	})
+}
+
+func TestAgentStopsAlthoughATaskHangs(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		answer, began := make(chan struct{}), time.Now()
+		defer close(answer)
+		s.a.controlLoops.run("hung", func(context.Context) error { <-answer; return nil })
+		s.restart()
+		require.Less(s, time.Since(began), 2*stopTimeout)
 	})
 }

@@ -56,7 +56,7 @@ func (f *pathFacts) check(paths []pod.RequiredPath, now pod.Timestamp) (waiting 
 	for _, path := range paths {
 		answer, known := f.answers[path]
 		if !known || answer.at.Add(pathAnswerAge).Reached(now) {
-			waiting = fmt.Sprintf("host path %s of volume %q has not answered; check its disk or file server", path.Path, path.Volume)
+			waiting = fmt.Sprintf("host path %s has not answered; check its disk or file server (volume %q)", path.Path, path.Volume)
 			if !slices.Contains(f.questions, path) {
 				f.questions = append(f.questions, path)
 			}

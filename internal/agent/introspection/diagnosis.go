@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
@@ -21,18 +23,19 @@ const (
 	recentExitAge = time.Hour
 	// The last line of a log that is not empty is searched within these limits.
 	tailLines, tailBytes, maxLineRunes = 5, 4096, 200
-	// logWait is how long one request waits for all the logs that it quotes.
-	logWait = 2 * time.Second
+	// logWait is how long one request waits for all the logs that it quotes, and runtimeWait for the runtime.
+	logWait, runtimeWait = 2 * time.Second, 500 * time.Millisecond
 )
 
 // DiagnosedPods is Pods for clients that may also read logs.
 func (v *View) DiagnosedPods(ctx context.Context) *corev1.PodList {
-	return v.withDiagnoses(v.Pods(ctx))
+	return v.withDiagnoses(ctx, v.Pods(ctx))
 }
 
 // withDiagnoses adds what [status.RowOf] needs to name causes. It omits the logs if they do not answer.
-func (v *View) withDiagnoses(list *corev1.PodList) *corev1.PodList {
+func (v *View) withDiagnoses(ctx context.Context, list *corev1.PodList) *corev1.PodList {
 	deadline := time.Now().Add(logWait)
+	runtimeProblem := sync.OnceValue(func() string { return v.runtimeProblem(ctx) })
 	for i := range list.Items {
 		p, diagnoses := &list.Items[i], map[string]status.Diagnosis{}
 		if report, found := v.Cache.Get(p.UID); found {
@@ -47,8 +50,22 @@ func (v *View) withDiagnoses(list *corev1.PodList) *corev1.PodList {
 			}
 		}
 		status.SetDiagnoses(p, diagnoses)
+		if !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) && p.Status.Message == "" {
+			p.Status.Message = runtimeProblem()
+		}
 	}
 	return list
+}
+
+// runtimeProblem returns a message if the runtime refuses calls, which is then why no pod gets any further. Calls that hang are
+// reported for each pod.
+func (v *View) runtimeProblem(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, runtimeWait)
+	defer cancel()
+	if _, err := v.Runtime.Status(ctx); pod.ClassOf(err) != pod.ClassUnavailable || ctx.Err() != nil {
+		return ""
+	}
+	return "the container runtime is unreachable; run systemctl start containerd (" + v.Endpoint + ")"
 }
 
 // diagnose returns the diagnosis of a container without its LastLine, and the log to take that from, if any.

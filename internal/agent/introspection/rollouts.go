@@ -2,6 +2,7 @@ package introspection
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,8 +23,8 @@ import (
 )
 
 // RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
-func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
-	pods := v.withDiagnoses(v.PodList(snapshot)).Items
+func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
+	pods := v.withDiagnoses(ctx, v.PodList(snapshot)).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
 	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely

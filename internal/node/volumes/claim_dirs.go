@@ -84,6 +84,9 @@ func (s *ClaimStore) createDir(dir string) (created bool, err error) {
 	if err = unix.Chmod(tempDir, 0o777); err == nil {
 		err = unix.Renameat2(unix.AT_FDCWD, tempDir, unix.AT_FDCWD, dir, unix.RENAME_NOREPLACE)
 	}
+	if errors.Is(err, unix.EINVAL) { // NFS and FUSE lack the flag; os.Rename looks for an existing directory first
+		err = os.Rename(tempDir, dir)
+	}
 	switch {
 	case err == nil:
 		return true, nil
@@ -128,9 +131,12 @@ func (s *ClaimStore) Sweep(ctx context.Context) error {
 }
 
 // Size returns the disk space that the data of a claim takes.
-func (c Claim) Size(ctx context.Context) (int64, error) {
+func (s *ClaimStore) Size(ctx context.Context, c Claim) (int64, error) {
 	if c.Volume.Type == claims.TypeNFS {
 		return 0, errors.New("an NFS export is not measured")
+	}
+	if err := s.jobs.awaitAnswer(ctx, c.Path); err != nil {
+		return 0, err
 	}
 	if c.Volume.Path == "" && !exists(c.Path) { // the first pod creates the directory
 		return 0, nil

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,6 +38,7 @@ const (
 type ClaimStore struct {
 	root        string
 	state       atomic.Pointer[claimState]
+	jobs        backgroundJobs
 	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see RetainForOwners
 }
 
@@ -81,6 +83,9 @@ func (s *ClaimStore) lookUp(key types.NamespacedName) (c Claim, known bool) {
 	}
 	return c, c.Declared || known
 }
+
+// AwaitAnswer returns an error if the directory of the claims does not answer, so that the other methods would hang.
+func (s *ClaimStore) AwaitAnswer(ctx context.Context) error { return s.jobs.awaitAnswer(ctx, s.root) }
 
 // List returns all claims, ordered by namespace and name.
 func (s *ClaimStore) List() ([]Claim, error) {
@@ -204,8 +209,8 @@ func (s *ClaimStore) Delete(c Claim) error {
 	return s.discard(s.dir(c.Key))
 }
 
-// CheckDelete refuses a claim whose directory holds the data of another. It visits the paths of all claims, which may not answer.
-func (s *ClaimStore) CheckDelete(c Claim) error {
+// CheckDelete refuses a claim whose directory holds the data of another.
+func (s *ClaimStore) CheckDelete(ctx context.Context, c Claim) error {
 	if c.Volume.Path != "" || !s.hasDir(c.Key) {
 		return nil
 	}
@@ -215,6 +220,9 @@ func (s *ClaimStore) CheckDelete(c Claim) error {
 		return err
 	}
 	for _, other := range others { // a volume or a symbolic link may lead into it
+		if err := s.jobs.awaitAnswer(ctx, other.Path); err != nil {
+			return fmt.Errorf("cannot tell whether it holds the data of claim %s: %w", other.Key, err)
+		}
 		rel, err := filepath.Rel(resolveSymlinks(dir), resolveSymlinks(other.Path))
 		if other.Key != c.Key && err == nil && filepath.IsLocal(rel) {
 			return fmt.Errorf("%s holds the data of claim %s", dir, other.Key)

@@ -2,9 +2,12 @@ package volumes
 
 import (
 	"cmp"
+	"context"
 	"errors"
-	"os"
+	"fmt"
+	"time"
 
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -62,9 +65,39 @@ func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (claims.Volume, e
 
 // CheckPath returns why a pod could not use a path. It changes nothing, and blocks for as long as the file system does not answer.
 func CheckPath(p pod.RequiredPath) error {
-	if p.Type == "" {
-		_, _ = os.Stat(p.Path) // any answer will do
+	if touch(p.Path); p.Type == "" {
 		return nil
 	}
 	return checkVolume(p.Volume, claims.Volume{Path: p.Path, Type: p.Type})
+}
+
+// touch returns when the file system of a path has answered, in any way. Unlike stat, statfs is never answered from a cache.
+func touch(path string) { _ = unix.Statfs(path, &unix.Statfs_t{}) }
+
+// answerTimeout is how long a pod or a command waits for a path before it reports that.
+const answerTimeout = 5 * time.Second
+
+// awaitAnswer keeps its caller from a path whose file system hangs. Nothing could interrupt it there, nor the runtime.
+func (js *backgroundJobs) awaitAnswer(ctx context.Context, path string) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if js.run(ctx, "answer "+path, func() error { touch(path); return nil }) != nil {
+		return fmt.Errorf("host path %s has not answered; check its disk or file server", path)
+	}
+	return nil
+}
+
+// awaitPathOf applies awaitAnswer to a volume that is a path of the host.
+func (m *Manager) awaitPathOf(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	if _, _, isClaim := pod.ClaimOf(p, v); !isClaim && v.HostPath == nil {
+		return nil
+	}
+	volume, err := m.checkSource(p, v)
+	if err != nil || volume.Path == "" || volume.Type == claims.TypeCSI || volume.Type == claims.TypeNFS {
+		return nil //nolint:nilerr // the plug-in reports a missing claim, and mounts the others in the background
+	}
+	if err := m.jobs.awaitAnswer(ctx, volume.Path); err != nil {
+		return setUpError(v.Name, "%w", err)
+	}
+	return nil
 }

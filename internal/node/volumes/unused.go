@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -30,7 +31,7 @@ func (m *Manager) setUpVolume(ctx context.Context, p *corev1.Pod, v *corev1.Volu
 		}
 		return nil
 	}
-	if err != nil {
+	if err = cmp.Or(err, m.awaitPathOf(ctx, p, v)); err != nil {
 		return err
 	}
 	return plugin.setUp(ctx, p, v)
@@ -43,7 +44,7 @@ func (m *Manager) sourceFor(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 		v, needsSetUp = privateCopy(v, container), true
 	}
 	plugin, err := m.pluginFor(v)
-	if err == nil && needsSetUp {
+	if err = cmp.Or(err, m.awaitPathOf(ctx, p, v)); err == nil && needsSetUp {
 		err = plugin.setUp(ctx, p, v)
 	}
 	if err != nil {

@@ -183,7 +183,7 @@ func TestCronJobTimeZones(t *testing.T) {
 			o.Spec.TimeZone = &zone
 		}
 		now := time.Date(2026, 3, 28, 20, 0, 0, 0, berlin)
-		d := workload.Decide(workload.Input{Workload: o, Now: pod.Timestamp{Wall: now}})
+		d := workload.Decide(workload.Input{Workload: o, Now: pod.Timestamp{Wall: now}, LoadZone: func(string) *time.Location { return time.UTC }})
 		require.Equal(t, want, d.Status.NextScheduleTime.In(berlin).Format(time.RFC3339))
 	}
 }

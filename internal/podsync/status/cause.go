@@ -14,6 +14,8 @@ var wrappers = regexp.MustCompile(`(^|: )(?:` + strings.Join([]string{
 	`Failed to pull image "[^"]*"|Error`,
 	`cannot (?:start|run|update) [Pp]od \S+`,
 	`cannot (?:configure|create|start|exec in) container \S+(?: of pod \S+)?`,
+	`cannot create the sandbox of pod \S+|the network of the container runtime is not ready`,
+	`connection error: desc = "transport: Error while dialing`,
 	`cannot run (?:"[^"]*"|\[".*?"\])(?: in container \S+)?`,
 	`rpc error: code = \w+ desc = (?:failed to [^:/"]+)?`,
 	`failed to [^:/"]+(?:"[^"/][^"]*"[^:/"]*)?`,
@@ -34,8 +36,9 @@ var rewrites = []struct { //nolint:gochecknoglobals // compiled once, and never 
 	{regexp.MustCompile(`^(?s)cannot (?:pull|use|set up) ((?:image|volume) "[^"]*")(?: of container \S+)?: (?:it is )?(.*)`), "$2 ($1)"},
 	{regexp.MustCompile(`^(spec\.\S+) refers to (.*), which does not exist(.*)`), "$2 does not exist$3 ($1)"},
 	{regexp.MustCompile(`^spec\.\w*[cC]ontainers\[\d+\]\.(\S+)`), "$1"},
+	{regexp.MustCompile(`^plugin type=("[^"]*") failed \(add\): (.*)`), "$2 (CNI plug-in $1)"},
 	{regexp.MustCompile(`exec: ("[^"]*"): (?:stat \S+: )?(.*)`), "command $1: $2"},
-	{regexp.MustCompile(`error mounting ("[^"]*") to rootfs at ("[^"]*"): .*: (.*)`), "$3 (mounting $1 at $2)"},
+	{regexp.MustCompile(`error mounting ("[^"]*") to rootfs at ("[^"]*"): .*: (.*)`), "$3 (mounting at $2, from $1)"},
 }
 
 // Cause rewrites the message of a failure so that it begins with the cause and the remedy. The image, the volume or the field comes

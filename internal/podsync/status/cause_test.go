@@ -28,12 +28,11 @@ var causes = map[string]string{
 	`cannot run ["curl" "a: b"] in container 61a1: ` + startFailure + "it is paused": "it is paused",
 	"cannot configure container c of pod n/p: spec.containers[0].envFrom[0].secretRef refers to Secret n/db, which does not exist": "" +
 		"Secret n/db does not exist (spec.containers[0].envFrom[0].secretRef)",
-	"cannot set up volume \"a\": Secret n/a not found\ncannot set up volume \"b\": x": "Secret n/a not found (volume \"a\")\nx (volume \"b\")",
-	"cannot use host port 80/TCP for pod n/p: pod n/q holds it":                       "cannot use host port 80/TCP: pod n/q holds it",
-	`cannot create the sandbox of pod n/p: failed to setup network for sandbox "61a1": plugin type="bridge" failed (add): no IP`: "" +
-		`cannot create the sandbox: plugin type="bridge" failed (add): no IP`,
-	"failed to open /var/x: no space left on device": "failed to open /var/x: no space left on device",
-	"failed to find a reason":                        "failed to find a reason",
+	"cannot set up volume \"a\": Secret n/a not found\ncannot set up volume \"b\": x":                                            "Secret n/a not found (volume \"a\")\nx (volume \"b\")",
+	"cannot use host port 80/TCP for pod n/p: pod n/q holds it":                                                                  "cannot use host port 80/TCP: pod n/q holds it",
+	`cannot create the sandbox of pod n/p: failed to setup network for sandbox "61a1": plugin type="bridge" failed (add): no IP`: `no IP (CNI plug-in "bridge")`,
+	"failed to open /var/x: no space left on device":                                                                             "failed to open /var/x: no space left on device",
+	"failed to find a reason": "failed to find a reason",
 }
 
 func TestCauseComesFirst(t *testing.T) {

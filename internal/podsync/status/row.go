@@ -82,7 +82,13 @@ func (r *Row) addInitContainers(p *corev1.Pod) bool {
 				r.Ready++
 			}
 		}
-		if waiting || spec == nil || initDone(s, kind) || ignoreState(p, s) {
+		if waiting || spec == nil || ignoreState(p, s) {
+			continue
+		}
+		if initDone(s, kind) {
+			if kind == pod.KindSidecar && s.State.Waiting != nil { // a failure of the other containers takes precedence
+				r.Why = cmp.Or(r.Why, waitingMessage(p, s))
+			}
 			continue
 		}
 		waiting = true
@@ -127,7 +133,7 @@ func (r *Row) setContainerState(p *corev1.Pod, s *corev1.ContainerStatus) {
 	switch {
 	case s.State.Waiting != nil && s.State.Waiting.Reason != "":
 		r.Status = s.State.Waiting.Reason
-		r.Why = waitingMessage(p, s)
+		r.Why = cmp.Or(waitingMessage(p, s), r.Why)
 	case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
 		r.Status = terminationReason(s.State.Terminated)
 		r.Why = ExitMessage(p, s.Name, s.State.Terminated)

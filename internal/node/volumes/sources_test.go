@@ -1,0 +1,33 @@
+package volumes
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
+	root, share := t.TempDir(), t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		m, answer := New(Options{Root: root}), make(chan struct{})
+		for _, jobs := range []*backgroundJobs{&m.jobs, &m.Claims.jobs} {
+			jobs.start("answer "+share, func() error { <-answer; return nil })
+		}
+		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "a"}, Spec: corev1.PodSpec{
+			Containers: []corev1.Container{{Name: "main", VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}}},
+			Volumes:    []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: share}}}},
+		}}
+		want := "host path " + share + " has not answered"
+		require.ErrorContains(t, m.SetUp(t.Context(), p), want)
+		_, err := m.sourceFor(t.Context(), p, &p.Spec.Volumes[0], "main")
+		require.ErrorContains(t, err, want)
+		_, err = m.Claims.Size(t.Context(), Claim{Path: share})
+		require.ErrorContains(t, err, want)
+
+		close(answer)
+		require.NoError(t, m.SetUp(t.Context(), p))
+	})
+}
