@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -143,7 +142,7 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	out := agentapi.ClaimList{Warning: a.stateLostWarning, Items: []agentapi.ClaimState{}}
 	references, err := a.loop.referencedObjects(ctx)
-	if err = cmp.Or(err, a.loop.claims.AwaitAnswer(ctx)); err != nil {
+	if err != nil {
 		return out, err
 	}
 	if why := unsyncedSourceReason(references); why != "" {
@@ -193,11 +192,8 @@ func unsyncedSourceReason(references objects.InUse) string {
 // DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
 func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
-	if err := store.AwaitAnswer(ctx); err != nil {
-		return agentapi.NewStatusError(http.StatusServiceUnavailable, "%v", err)
-	}
 	c, found := store.Get(key)
-	refusal := store.CheckDelete(ctx, c)
+	refusal := store.CheckDelete(c)
 	defer l.housekeeper.SweepClaims(ctx, laneWait) // on a full disk, the user waits for the space
 	return l.call(ctx, func() error {
 		references := l.manager.InUse()

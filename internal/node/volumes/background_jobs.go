@@ -21,8 +21,9 @@ type backgroundJobs struct {
 }
 
 type job struct {
-	done chan struct{}
-	err  error
+	started time.Time
+	done    chan struct{}
+	err     error
 }
 
 // run starts fn and waits for the result. It reuses a job with the same key that is running or has an unreported
@@ -51,7 +52,7 @@ func (js *backgroundJobs) start(key string, fn func() error) *job {
 	if js.byKey == nil {
 		js.byKey = map[string]*job{}
 	}
-	j := &job{done: make(chan struct{})}
+	j := &job{started: time.Now(), done: make(chan struct{})}
 	js.byKey[key] = j
 	go func() {
 		if j.err = fn(); j.err == nil {

@@ -30,6 +30,9 @@ func (s *ClaimStore) hasDir(key types.NamespacedName) bool {
 	if len(validation.IsDNS1123Label(key.Namespace))+len(validation.IsDNS1123Subdomain(key.Name)) > 0 {
 		return false
 	}
+	if s.jobs.awaitAnswer(s.dir(key)) != nil {
+		return true
+	}
 	info, err := os.Lstat(s.dir(key))
 	return err == nil && info.Mode()&(fs.ModeDir|fs.ModeSymlink) != 0
 }
@@ -46,6 +49,9 @@ func mayHaveData(dir string) bool {
 
 // entries returns the names of everything in the directories of namespaces.
 func (s *ClaimStore) entries() ([]types.NamespacedName, error) {
+	if err := s.jobs.awaitAnswer(s.root); err != nil {
+		return nil, err
+	}
 	namespaces, err := os.ReadDir(s.root)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -135,7 +141,7 @@ func (s *ClaimStore) Size(ctx context.Context, c Claim) (int64, error) {
 	if c.Volume.Type == claims.TypeNFS {
 		return 0, errors.New("an NFS export is not measured")
 	}
-	if err := s.jobs.awaitAnswer(ctx, c.Path); err != nil {
+	if err := s.jobs.awaitAnswer(c.Path); err != nil {
 		return 0, err
 	}
 	if c.Volume.Path == "" && !exists(c.Path) { // the first pod creates the directory

@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -84,9 +83,6 @@ func (s *ClaimStore) lookUp(key types.NamespacedName) (c Claim, known bool) {
 	return c, c.Declared || known
 }
 
-// AwaitAnswer returns an error if the directory of the claims does not answer, so that the other methods would hang.
-func (s *ClaimStore) AwaitAnswer(ctx context.Context) error { return s.jobs.awaitAnswer(ctx, s.root) }
-
 // List returns all claims, ordered by namespace and name.
 func (s *ClaimStore) List() ([]Claim, error) {
 	keys, err := s.entries()
@@ -126,8 +122,14 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	maps.Copy(in.Bound, onDisk)
 	for _, c := range m.Claims {
 		key := pod.KeyOf(c)
+		if errors.Is(err, errNoAnswer) { // a claim must not get an empty directory in place of a volume that it is bound to
+			previous, known := s.lookUp(key)
+			in.DirectoryInUse[key] = known && previous.Path == s.dir(key)
+			continue
+		}
 		previous, found := s.Get(key)
-		in.DirectoryInUse[key] = found && previous.Path == s.dir(key) && inUse(key) || mayHaveData(s.dir(key))
+		isMounted := found && previous.Path == s.dir(key) && inUse(key)
+		in.DirectoryInUse[key] = isMounted || s.jobs.awaitAnswer(s.dir(key)) != nil || mayHaveData(s.dir(key))
 	}
 	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
 	for key, b := range next.declared {
@@ -210,7 +212,7 @@ func (s *ClaimStore) Delete(c Claim) error {
 }
 
 // CheckDelete refuses a claim whose directory holds the data of another.
-func (s *ClaimStore) CheckDelete(ctx context.Context, c Claim) error {
+func (s *ClaimStore) CheckDelete(c Claim) error {
 	if c.Volume.Path != "" || !s.hasDir(c.Key) {
 		return nil
 	}
@@ -220,7 +222,7 @@ func (s *ClaimStore) CheckDelete(ctx context.Context, c Claim) error {
 		return err
 	}
 	for _, other := range others { // a volume or a symbolic link may lead into it
-		if err := s.jobs.awaitAnswer(ctx, other.Path); err != nil {
+		if err := s.jobs.awaitAnswer(other.Path); err != nil {
 			return fmt.Errorf("cannot tell whether it holds the data of claim %s: %w", other.Key, err)
 		}
 		rel, err := filepath.Rel(resolveSymlinks(dir), resolveSymlinks(other.Path))
@@ -252,6 +254,9 @@ func (s *ClaimStore) unbind(key types.NamespacedName) error {
 // readBindings never returns a nil map.
 func (s *ClaimStore) readBindings() (map[types.NamespacedName]claims.Volume, error) {
 	path, bound := filepath.Join(s.root, bindingsFile), map[types.NamespacedName]claims.Volume{}
+	if err := s.jobs.awaitAnswer(s.root); err != nil {
+		return bound, err
+	}
 	var stored map[string]claims.Volume
 	raw, err := readlimit.File(path, bindingsBytesMax)
 	if err == nil {

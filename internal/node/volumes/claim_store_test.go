@@ -79,7 +79,7 @@ func TestDeleteKeepsOtherClaimsData(t *testing.T) {
 	require.NoError(t, os.Symlink(t.TempDir(), s.dir(link)))
 	onVolume := bindClaims(s, dataClaim(localAt(inside)))
 
-	require.ErrorContains(t, s.CheckDelete(t.Context(), Claim{Key: old}), "holds the data of claim n/data")
+	require.ErrorContains(t, s.CheckDelete(Claim{Key: old}), "holds the data of claim n/data")
 	require.ErrorContains(t, s.Delete(Claim{Key: link}), "is a symbolic link")
 	for _, key := range []types.NamespacedName{{Namespace: "n"}, {Namespace: "n", Name: "old/db"}, {Namespace: ".", Name: "n"}, {Namespace: "n", Name: ".."}} {
 		_, found := s.Get(key)

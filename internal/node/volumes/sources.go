@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -74,21 +73,27 @@ func CheckPath(p pod.RequiredPath) error {
 // touch returns when the file system of a path has answered, in any way. Unlike stat, statfs is never answered from a cache.
 func touch(path string) { _ = unix.Statfs(path, &unix.Statfs_t{}) }
 
-// answerTimeout is how long a pod or a command waits for a path before it reports that.
+// answerTimeout is how long a path may take to answer.
 const answerTimeout = 5 * time.Second
 
-// awaitAnswer keeps its caller from a path whose file system hangs. Nothing could interrupt it there, nor the runtime.
-func (js *backgroundJobs) awaitAnswer(ctx context.Context, path string) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	if js.run(ctx, "answer "+path, func() error { touch(path); return nil }) != nil {
-		return fmt.Errorf("host path %s has not answered; check its disk or file server", path)
+var errNoAnswer = errors.New("has not answered; check its disk or file server")
+
+// awaitAnswer keeps its caller from a path whose file system hangs. Nothing could interrupt it there, nor the runtime. Once a path is
+// overdue, it returns at once.
+func (js *backgroundJobs) awaitAnswer(path string) error {
+	j := js.start("answer "+path, func() error { touch(path); return nil })
+	timeout := time.NewTimer(time.Until(j.started.Add(answerTimeout)))
+	defer timeout.Stop()
+	select {
+	case <-j.done:
+		return nil
+	case <-timeout.C:
+		return fmt.Errorf("host path %s %w", path, errNoAnswer)
 	}
-	return nil
 }
 
 // awaitPathOf applies awaitAnswer to a volume that is a path of the host.
-func (m *Manager) awaitPathOf(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+func (m *Manager) awaitPathOf(p *corev1.Pod, v *corev1.Volume) error {
 	if _, _, isClaim := pod.ClaimOf(p, v); !isClaim && v.HostPath == nil {
 		return nil
 	}
@@ -96,7 +101,7 @@ func (m *Manager) awaitPathOf(ctx context.Context, p *corev1.Pod, v *corev1.Volu
 	if err != nil || volume.Path == "" || volume.Type == claims.TypeCSI || volume.Type == claims.TypeNFS {
 		return nil //nolint:nilerr // the plug-in reports a missing claim, and mounts the others in the background
 	}
-	if err := m.jobs.awaitAnswer(ctx, volume.Path); err != nil {
+	if err := m.jobs.awaitAnswer(volume.Path); err != nil {
 		return setUpError(v.Name, "%w", err)
 	}
 	return nil

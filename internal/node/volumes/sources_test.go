@@ -1,12 +1,16 @@
 package volumes
 
 import (
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
 func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
@@ -29,5 +33,28 @@ func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
 
 		close(answer)
 		require.NoError(t, m.SetUp(t.Context(), p))
+	})
+}
+
+func TestClaimsWaitOnlyForTheirOwnPath(t *testing.T) {
+	root := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		s, answer := newClaimStore(root), make(chan struct{})
+		defer close(answer)
+		hang := func(path string) { s.jobs.start("answer "+path, func() error { <-answer; return nil }) }
+		var declared claims.Manifests
+		bind := func(name string) Claim {
+			declared.Claims = append(declared.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}})
+			s.Bind(declared, &corev1.Node{}, func(types.NamespacedName) bool { return false })
+			c, _ := s.Get(types.NamespacedName{Namespace: "n", Name: name})
+			return c
+		}
+		hang(filepath.Join(root, "n", "hung"))
+		bind("hung")
+		require.Empty(t, bind("other").Pending)
+
+		hang(root)
+		require.Contains(t, bind("late").Pending, root+" has not answered")
+		require.Len(t, s.Unresolved(), 1)
 	})
 }

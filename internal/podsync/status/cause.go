@@ -20,6 +20,7 @@ var wrappers = regexp.MustCompile(`(^|: )(?:` + strings.Join([]string{
 	`rpc error: code = \w+ desc = (?:failed to [^:/"]+)?`,
 	`failed to [^:/"]+(?:"[^"/][^"]*"[^:/"]*)?`,
 	`OCI runtime \w+ failed|(?:\w+ )?(?:create|exec) failed|unable to start container process|error during container init`,
+	`unable to retrieve OCI runtime error \([^)]*\)`,
 	`(?:Get|Head|Post) "[^"]*"`,
 }, "|") + `): `)
 
