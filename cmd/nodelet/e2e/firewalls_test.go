@@ -49,6 +49,11 @@ func TestFirewalls(t *testing.T) {
 
 		runShell(t, "ufw --force enable")
 		requireSetupOpens(t, ociRuntimeNode{n, c}, "ufw", "ufw reload")
+
+		runShell(t, "ufw default deny outgoing")
+		require.Contains(t, n.runCheck(1)["firewall"].Message, "from the host to pods")
+		require.Contains(t, ociRuntimeNode{n, c}.setup(0), "ufw allow out on ")
+		require.Equal(t, preflight.OK, n.runCheck(0)["pod traffic"].Status)
 	})
 }
 

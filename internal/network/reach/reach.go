@@ -24,6 +24,8 @@ const (
 	DNS Path = iota
 	// ClusterIP leads from a pod through a Service address to another pod.
 	ClusterIP
+	// Probe leads from the host to a pod, as the probes and hooks of the agent do.
+	Probe
 	// Outbound leads from a pod to another interface of the host.
 	Outbound
 	// Host leads from a pod to a process of the host.
@@ -32,9 +34,14 @@ const (
 	Inbound
 )
 
-// String returns the path's destination, in a form that fits after "from pods to".
+// String returns the path's destination, in a form that fits after "to".
 func (p Path) String() string {
-	return [...]string{"the DNS server", "ClusterIPs", "other networks", "the host", "node ports and host ports"}[p]
+	return [...]string{"the DNS server", "ClusterIPs", "pods", "other networks", "the host", "node ports and host ports"}[p]
+}
+
+// Source returns where the path begins, in a form that fits after "from".
+func (p Path) Source() string {
+	return [...]string{"pods", "pods", "the host", "pods", "pods", "outside"}[p]
 }
 
 const (
@@ -78,6 +85,7 @@ func Test(ctx context.Context, o Options) (report Report, err error) {
 	probes := [...]func(context.Context) error{
 		DNS:       r.query,
 		ClusterIP: r.connectTo(netip.AddrPortFrom(r.clusterIP, servicePort).String()),
+		Probe:     r.probe,
 		Outbound:  r.connectTo(r.link.TCP.Addr().String()),
 		Host:      r.connectTo(r.host.Addr().String()),
 		Inbound:   r.receive,
@@ -133,6 +141,15 @@ func (r *rig) connectTo(address string) func(context.Context) error {
 		}
 		return conn.Close()
 	}
+}
+
+// probe connects from the host to the server.
+func (r *rig) probe(ctx context.Context) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp4", r.backend.Addr().String())
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // query asks the DNS server over both protocols. Any answer counts.

@@ -67,6 +67,9 @@ func (r *rig) open(ctx context.Context) (err error) {
 	if err := r.findGateway(); err != nil {
 		return err
 	}
+	if err := r.checkRouteToServer(); err != nil {
+		return err
+	}
 	if err := r.listen(ctx); err != nil {
 		return err
 	}
@@ -128,6 +131,15 @@ func (r *rig) findGateway() error {
 		if own, err := netlink.RouteGet(r.gateway.AsSlice()); err != nil || len(own) == 0 || own[0].Type != unix.RTN_LOCAL {
 			return errors.New("the gateway of the pods is not this machine, so the packets could leave it")
 		}
+	}
+	return nil
+}
+
+// checkRouteToServer ensures that the host reaches the server from its address on the pod network, and not through a router.
+func (r *rig) checkRouteToServer() error {
+	routes, err := netlink.RouteGet(r.options.Server.IP.AsSlice())
+	if err != nil || len(routes) == 0 || routes[0].Gw != nil || !routes[0].Src.Equal(r.gateway.AsSlice()) {
+		return fmt.Errorf("a route could send the packets for the pod %s off this machine; see ip route and ip rule", r.options.Server.IP)
 	}
 	return nil
 }

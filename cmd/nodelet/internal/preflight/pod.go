@@ -91,30 +91,38 @@ func (p podTrial) startPods(ctx context.Context, t *trial) []Result {
 		}
 		return []Result{ok(checkTrial, "a sandbox starts on the host network; the cluster's pod network is not tested")}
 	}
-	var ids [2]string
-	for i := range ids {
-		var err error
-		if ids[i], err = t.start(ctx, "", runtimeapi.NamespaceMode_POD); err != nil {
-			return []Result{startResult(err)}
-		}
+	client, err := t.start(ctx, "", runtimeapi.NamespaceMode_POD)
+	if err != nil {
+		return []Result{startResult(err)}
 	}
-	return append([]Result{ok(checkTrial, "a sandbox starts on the pod network")}, p.sendPackets(ctx, t, ids[0], ids[1])...)
+	started := ok(checkTrial, "a sandbox starts on the pod network")
+	server, err := t.start(ctx, "", runtimeapi.NamespaceMode_POD)
+	if err != nil {
+		return []Result{started, warn(checkTraffic, startFix(err), "not tested: a second sandbox does not start: %v", err)}
+	}
+	return append([]Result{started}, p.sendPackets(ctx, t, client, server)...)
 }
 
 // startResult reports a sandbox that did not start.
 func startResult(err error) Result {
+	return fail(checkTrial, startFix(err), "no pod can start: %v", err)
+}
+
+func startFix(err error) string {
 	fix := "see journalctl -u containerd"
 	switch reason := err.Error(); {
 	case errors.Is(err, errTrialTimeout):
 		fix = "run the check again when the machine is less busy; if it is idle, " + fix
 	case strings.Contains(reason, "no space left"):
 		fix = "free up disk space"
+	case strings.Contains(reason, "no IP addresses available"):
+		fix = "the pod subnet is full: delete pods, or enlarge the range of ipam in the CNI configuration"
 	case strings.Contains(reason, "plugin type="):
 		fix = "correct the CNI configuration, or reinstall that plugin; " + fix
 	case strings.Contains(reason, "executable file not found"), strings.Contains(reason, "binary not installed"):
 		fix = "install that program, such as with apt install runc containerd"
 	}
-	return fail(checkTrial, fix, "no pod can start: %v", err)
+	return fix
 }
 
 func (p podTrial) sendPackets(ctx context.Context, t *trial, client, server string) []Result {
@@ -169,19 +177,19 @@ func (p podTrial) explainNoDNS() []Result {
 	return []Result{ok(checkDNS, "not tested: the server starts with the first pod; queries take the path to other networks")}
 }
 
-// describePaths returns a phrase such as "from pods to the host, and to node ports and host ports".
+// describePaths returns a phrase such as "from pods to the host, and from the host to pods".
 func describePaths(paths []reach.Path) string {
-	var destinations, parts []string
-	for _, path := range paths {
-		if path != reach.Inbound {
-			destinations = append(destinations, path.String())
+	var parts []string
+	for _, first := range []reach.Path{reach.DNS, reach.Probe, reach.Inbound} { // one of each source
+		var destinations []string
+		for _, path := range paths {
+			if path.Source() == first.Source() {
+				destinations = append(destinations, path.String())
+			}
 		}
-	}
-	if len(destinations) > 0 {
-		parts = append(parts, "from pods to "+strings.Join(destinations, ", "))
-	}
-	if slices.Contains(paths, reach.Inbound) {
-		parts = append(parts, "from outside to "+reach.Inbound.String())
+		if len(destinations) > 0 {
+			parts = append(parts, "from "+first.Source()+" to "+strings.Join(destinations, ", "))
+		}
 	}
 	return strings.Join(parts, ", and ")
 }

@@ -40,8 +40,19 @@ type iptablesFilter struct {
 
 type nftChain struct {
 	family, table, name string
-	// input is set for the input hook, and unset for the forward hook.
-	input bool
+	hook                string
+}
+
+// The hooks of the packet filter, by the names of their iptables chains.
+const (
+	hookInput   = "INPUT"
+	hookForward = "FORWARD"
+	hookOutput  = "OUTPUT"
+)
+
+// hookOf returns the hook that the first packet of a path passes.
+func hookOf(path reach.Path) string {
+	return cmp.Or(map[reach.Path]string{reach.Host: hookInput, reach.Probe: hookOutput}[path], hookForward)
 }
 
 func readFirewalls(ctx context.Context, m Machine, bridge string) firewalls {
@@ -74,18 +85,21 @@ func output(ctx context.Context, program string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// droppingChains lists the input and forward chains that drop or jump, except those of nodelet, iptables and a running
+// droppingChains lists the filter chains that drop or jump, except those of nodelet, iptables and a running
 // firewalld, and those whose names are not safe in a command.
 func droppingChains(ctx context.Context, firewalld bool) []nftChain {
 	var list []nftChain
 	safe, drops := regexp.MustCompile(`^\w[\w.-]*$`), regexp.MustCompile(`\b(drop|reject|jump|goto)\b`)
 	families := map[nftables.TableFamily]string{nftables.TableFamilyINet: "inet", nftables.TableFamilyIPv4: "ip"}
+	hooks := map[nftables.ChainHook]string{
+		*nftables.ChainHookInput: hookInput, *nftables.ChainHookForward: hookForward, *nftables.ChainHookOutput: hookOutput,
+	}
 	all, _ := new(nftables.Conn).ListChains() // the kernel may lack nftables
 	for _, c := range all {
-		if c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookInput && *c.Hooknum != *nftables.ChainHookForward {
+		if c.Hooknum == nil || hooks[*c.Hooknum] == "" {
 			continue
 		}
-		chain := nftChain{families[c.Table.Family], c.Table.Name, c.Name, *c.Hooknum == *nftables.ChainHookInput}
+		chain := nftChain{families[c.Table.Family], c.Table.Name, c.Name, hooks[*c.Hooknum]}
 		if !chain.isNative(firewalld) || !safe.MatchString(chain.table) || !safe.MatchString(chain.name) {
 			continue
 		}
@@ -98,7 +112,7 @@ func droppingChains(ctx context.Context, firewalld bool) []nftChain {
 
 // isNative reports whether a chain filters IPv4 and belongs to no program that has its own remedy.
 func (c nftChain) isNative(firewalld bool) bool {
-	ofIPTables := c.family == "ip" && (c.name == "INPUT" || c.name == "FORWARD")
+	ofIPTables := c.family == "ip" && c.name == c.hook
 	return c.family != "" && !ofIPTables && !strings.HasPrefix(c.table, "nodelet") && (!firewalld || c.table != "firewalld")
 }
 
@@ -117,7 +131,7 @@ type remedy struct {
 // remedyFor returns the first firewall that can block a path and has no exception for the pods yet. If several block it,
 // the next check finds the next one.
 func (f *firewalls) remedyFor(path reach.Path) (remedy, bool) {
-	if f.firewalld && f.zone != "trusted" {
+	if f.firewalld && f.zone != "trusted" && path != reach.Probe { // zones do not filter what the host sends
 		return f.trustInFirewalld(), true
 	}
 	for _, find := range []func(reach.Path) (remedy, bool){f.policyRemedy, f.chainRemedy, f.ruleRemedy} {
@@ -144,16 +158,18 @@ func (f *firewalls) trustInFirewalld() remedy {
 
 // iptablesRules returns the built-in chain that a path passes, and the rules that accept it.
 func iptablesRules(path reach.Path, bridge string) (chain string, rules []string) {
-	if path == reach.Host {
-		return "INPUT", []string{"-i " + bridge + " -j ACCEPT"}
-	}
-	return "FORWARD", forwardRules(bridge)
+	chain = hookOf(path)
+	return chain, map[string][]string{
+		hookInput:   {"-i " + bridge + " -j ACCEPT"},
+		hookForward: forwardRules(bridge),
+		hookOutput:  {"-o " + bridge + " -j ACCEPT"},
+	}[chain]
 }
 
 // policyRemedy handles an iptables chain with the policy DROP, which ufw and Docker set.
 func (f *firewalls) policyRemedy(path reach.Path) (remedy, bool) {
 	chain, rules := iptablesRules(path, f.bridge)
-	r := remedy{firewall: "the iptables " + chain + " policy DROP", volatile: true, manual: path == reach.Host}
+	r := remedy{firewall: "the iptables " + chain + " policy DROP", volatile: true, manual: chain != hookForward}
 	var unit strings.Builder
 	for _, t := range f.iptables {
 		needed, isUFW := rules, len(t.rules["ufw-before-input"]) > 0
@@ -174,7 +190,7 @@ func (f *firewalls) policyRemedy(path reach.Path) (remedy, bool) {
 		}
 		unit.WriteString(forwardCommands(t.program, f.bridge))
 	}
-	if f.systemd && path != reach.Host {
+	if f.systemd && chain == hookForward {
 		r.unit = fmt.Sprintf(forwardUnitText, unit.String())
 	}
 	return r, len(r.commands) > 0
@@ -191,12 +207,16 @@ func (t iptablesFilter) accepts(chain string, rules []string) bool {
 
 // ufwRemedy has nothing for published ports: a ufw rule cannot tell them from direct connections to pods.
 func (t iptablesFilter) ufwRemedy(path reach.Path, bridge string) (remedy, bool) {
-	program, chain := "ufw route", "ufw-user-forward"
-	if path == reach.Host {
-		program, chain = "ufw", "ufw-user-input"
+	chain, rules := iptablesRules(path, bridge)
+	program, rule := "ufw", " allow in on "+bridge
+	switch chain {
+	case hookForward:
+		program = "ufw route"
+	case hookOutput:
+		rule = " allow out on " + bridge
 	}
-	allow := command(program+" allow in on "+bridge, program+" delete allow in on "+bridge)
-	found := path != reach.Inbound && !slices.Contains(t.rules[chain], "-i "+bridge+" -j ACCEPT")
+	allow := command(program+rule, program+" delete"+rule)
+	found := path != reach.Inbound && !slices.Contains(t.rules["ufw-user-"+strings.ToLower(chain)], rules[0])
 	return remedy{firewall: "ufw", commands: []Command{allow}}, found
 }
 
@@ -231,14 +251,16 @@ func (t iptablesFilter) drops(chain string) bool {
 
 // chainRemedy handles native nftables chains. An accept ends only its own chain, so each needs one.
 func (f *firewalls) chainRemedy(path reach.Path) (remedy, bool) {
-	rules := []string{"iifname " + f.bridge + " accept"}
-	if path != reach.Host {
-		rules = append(rules, "oifname "+f.bridge+" ct state established,related accept", "ct status dnat accept")
-	}
+	from, to := "iifname "+f.bridge, "oifname "+f.bridge
+	rules := map[string][]string{
+		hookInput:   {from + " accept"},
+		hookForward: {from + " accept", to + " ct state established,related accept", "ct status dnat accept"},
+		hookOutput:  {to + " accept"},
+	}[hookOf(path)]
 	r := remedy{manual: true, volatile: true}
 	var tables []string
 	for _, c := range f.chains {
-		if c.input != (path == reach.Host) {
+		if c.hook != hookOf(path) {
 			continue
 		}
 		tables = append(tables, c.family+" "+c.table)
@@ -258,6 +280,9 @@ func blockedResult(report reach.Report, f firewalls) Result {
 	volatile := false
 	for _, path := range report.Blocked {
 		r, found := f.remedyFor(path)
+		if !found && path == reach.Probe {
+			r, found = f.remedyFor(reach.Host) // the replies may be dropped
+		}
 		if found {
 			result.Name = "firewall"
 		}
@@ -283,11 +308,12 @@ func blockedResult(report reach.Report, f firewalls) Result {
 	return result
 }
 
-// blockedStatus is Fail if pods lack DNS or Services. Closing the other paths can be deliberate. Without a DNS server to
-// ask, the path to other networks stands for its queries.
+// blockedStatus is Fail if pods lack DNS, Services or probes. Closing the other paths can be deliberate. Without a DNS
+// server to ask, the path to other networks stands for its queries.
 func blockedStatus(report reach.Report) Status {
 	blocked := func(path reach.Path) bool { return slices.Contains(report.Blocked, path) }
-	if blocked(reach.DNS) || blocked(reach.ClusterIP) || blocked(reach.Outbound) && !slices.Contains(report.Open, reach.DNS) {
+	noDNS := blocked(reach.DNS) || blocked(reach.Outbound) && !slices.Contains(report.Open, reach.DNS)
+	if noDNS || blocked(reach.ClusterIP) || blocked(reach.Probe) {
 		return Fail
 	}
 	return Warn

@@ -40,8 +40,24 @@ func TestBlockedResult(t *testing.T) {
 			blocked(reach.ClusterIP), "fail firewall: a rule in the FORWARD chain of iptables blocks packets from pods to ClusterIPs | iptables -I", 0,
 		},
 		"nftables behind a firewalld that trusts pods": {
-			firewalls{firewalld: true, zone: "trusted", chains: []nftChain{{"inet", "filter", "in", true}, {"inet", "other", "fwd", false}}},
+			firewalls{firewalld: true, zone: "trusted", chains: []nftChain{{"inet", "filter", "in", hookInput}, {"inet", "other", "fwd", hookForward}}},
 			blocked(reach.Host), "warn firewall: the nftables table inet filter blocks packets from pods to the host | nft insert rule inet filter in iifname cni0 accept #", 0,
+		},
+		"ufw denies outgoing packets": {
+			firewalls{firewalld: true, iptables: filter(network.Rules{"OUTPUT": {"DROP"}, "ufw-before-input": {"-i lo -j ACCEPT"}})},
+			blocked(reach.Probe), "fail firewall: ufw blocks packets from the host to pods | ufw allow out on cni0", 1,
+		},
+		"the OUTPUT policy": {
+			firewalls{systemd: true, iptables: filter(network.Rules{"OUTPUT": {"DROP"}})},
+			blocked(reach.Probe), "policy DROP blocks packets from the host to pods | iptables -A OUTPUT -o cni0 -j ACCEPT #", 0,
+		},
+		"an output chain": {
+			firewalls{chains: []nftChain{{"inet", "own", "in", hookInput}, {"inet", "own", "out", hookOutput}}},
+			blocked(reach.Probe), "| nft insert rule inet own out oifname cni0 accept #", 0,
+		},
+		"replies to probes": {
+			firewalls{chains: []nftChain{{"inet", "own", "in", hookInput}}},
+			blocked(reach.Probe, reach.Host), "and from the host to pods | nft insert rule inet own in iifname cni0 accept #", 0,
 		},
 		"only DNS is allowed": {
 			firewalls{},

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +22,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network/reach"
+	podstatus "nodelet.dev/nodelet/internal/podsync/status"
 )
 
 const (
@@ -96,19 +96,12 @@ func (t *trial) start(ctx context.Context, handler string, network runtimeapi.Na
 	case ctx.Err() != nil, status.Code(err) == codes.DeadlineExceeded:
 		return "", errTrialTimeout
 	}
-	return "", errors.New(startFailure(status.Convert(err).Message()))
+	return "", errors.New(printable.Line(podstatus.Cause(status.Convert(err).Message())))
 }
 
 // uninterruptible returns the context of a step that would leave something behind if it were canceled.
 func uninterruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), trialTimeout) //nolint:forbidigo // see above
-}
-
-// startFailure removes the runtime's chain of "failed to" phrases and the sandbox's ID, so that the cause comes first.
-func startFailure(message string) string {
-	message = regexp.MustCompile(`"?[0-9a-f]{64}"?`).ReplaceAllString(strings.TrimSpace(message), "ID")
-	wrappers := regexp.MustCompile(`^(failed to (start|create|setup|run|get) [\w ]+: )+|unable to retrieve OCI runtime error \(.*?\): `)
-	return printable.Line(wrappers.ReplaceAllString(message, ""))
 }
 
 // locate returns the process and IPv4 address of a sandbox.
@@ -157,7 +150,7 @@ func (t *trial) removeSandboxes(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("cannot remove the sandbox %s: %s", trialName, startFailure(err.Error()))
+		return fmt.Errorf("cannot remove the sandbox %s: %s", trialName, printable.Line(podstatus.Cause(err.Error())))
 	}
 	return nil
 }

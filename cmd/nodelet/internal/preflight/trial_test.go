@@ -19,11 +19,16 @@ type trialRuntime struct {
 	*fakeRuntime
 
 	requests []*runtimeapi.RunPodSandboxRequest
+	// addresses, if set, is the size of the pod subnet.
+	addresses *int
 }
 
 func (f *trialRuntime) RunPodSandbox(ctx context.Context, r *runtimeapi.RunPodSandboxRequest, _ ...grpc.CallOption) (*runtimeapi.RunPodSandboxResponse, error) {
 	id := r.GetConfig().GetMetadata().GetUid()
 	f.requests, f.sandboxes = append(f.requests, r), append(f.sandboxes, &runtimeapi.PodSandbox{Id: id, Labels: r.GetConfig().GetLabels()})
+	if f.addresses != nil && len(f.sandboxes) > *f.addresses {
+		return nil, errors.New(`plugin type="bridge" failed (add): failed to allocate for range 0: no IP addresses available in range set`)
+	}
 	return &runtimeapi.RunPodSandboxResponse{PodSandboxId: id}, f.call(ctx, "Run"+r.GetRuntimeHandler())
 }
 
@@ -64,11 +69,17 @@ func TestTrialPod(t *testing.T) {
 		"forwarding": {func(*podTrial, *trialRuntime) {}, fail("forwarding", "", ""), "another check failed", 0},
 		"cluster":    {func(p *podTrial, _ *trialRuntime) { p.config.Kubeconfig = "/k" }, Result{}, "ok trial pod: a sandbox starts on the host network", 1},
 		"busy":       {func(_ *podTrial, f *trialRuntime) { f.hangs = map[string]bool{"Run": true} }, Result{}, "1m0s | run the check again when the machine is less busy", 1},
+		"no address": {func(_ *podTrial, f *trialRuntime) { f.addresses = new(0) }, Result{}, "in range set | the pod subnet is full", 1},
+		"one address": {
+			func(_ *podTrial, f *trialRuntime) { f.addresses = new(1) },
+			Result{},
+			"\nwarn pod traffic: not tested: a second sandbox does not start", 2,
+		},
 		"runc": {
 			fails("failed to start sandbox " + id + ": failed to create shim task: OCI runtime create failed: unable to retrieve OCI runtime error " +
 				`(open /run/log.json: no such file or directory): exec: "runc": executable file not found in $PATH`),
 			Result{},
-			`no pod can start: OCI runtime create failed: exec: "runc": executable file not found in $PATH | install that program`, 1,
+			`command "runc": executable file not found in $PATH | install that program`, 1,
 		},
 		"plugin": {
 			fails("failed to setup network for sandbox " + id + `: plugin type="bridge" failed (add): no IP ranges specified`),
