@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
@@ -22,7 +21,7 @@ func deleteCommand() *cobra.Command {
 		Short: "Remove objects from the manifest directory",
 		Long: `Remove objects from their files in the manifest directory. Their pods stop
 within their grace period. A pod of a workload is deleted and then recreated by the
-workload. If any object is not found, nothing changes.
+workload. A Job of a CronJob is ended. If any object is not found, nothing changes.
 --grace-period and --force also shorten a termination that has begun. See nodelet help applying.`,
 		Example: `  sudo nodelet delete -f shop.yaml
   sudo nodelet delete deployment web -n shop
@@ -88,16 +87,17 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 		return usageError(cmd, "nothing was deleted: %v", err)
 	}
 	selection.Terminating = s.terminating()
-	var pods []types.NamespacedName
+	var ownedObjects []apps.Key
 	for i, o := range objects {
 		ref := manifests.NewRef(o.Kind, o.Namespace, o.Name)
-		if o.IsPod() && !dir.Has(ref) {
+		if (o.IsPod() || o.Kind == "Job") && !dir.Has(ref) {
+			key := apps.Key{Kind: o.Kind, NamespacedName: o.Key()}
 			_, terminating := selection.Terminating[ref]
-			switch owned, err := isWorkloadPod(cmd, o.Key()); {
+			switch owned, err := isOwned(cmd, key); {
 			case err != nil:
 				return fmt.Errorf("nothing was deleted: %w", err)
 			case owned:
-				pods = append(pods, o.Key())
+				ownedObjects = append(ownedObjects, key)
 				continue
 			case o.KindOmitted && !terminating: // more likely a missing or misspelled kind
 				return usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i])
@@ -113,10 +113,10 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 	if err := f.commitDeletion(cmd, plan); err != nil {
 		return err
 	}
-	if err := deleteWorkloadPods(cmd, pods, f.dryRun); err != nil || f.dryRun {
+	if err := deleteOwned(cmd, ownedObjects, f.dryRun); err != nil || f.dryRun {
 		return err
 	}
-	return s.shorten(cmd, plan.Changes, pods)
+	return s.shorten(cmd, plan.Changes, ownedObjects)
 }
 
 // checkSelection requires exactly one way of selecting the objects to delete.

@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -76,14 +76,14 @@ func refsOfPod(p *corev1.Pod) []manifests.Ref {
 	return refs
 }
 
-// shorten applies the grace period to the pods of deleted objects, and to deleted pods of workloads.
-func (s *shortener) shorten(cmd *cobra.Command, changes []manifests.Change, workloadPods []types.NamespacedName) error {
+// shorten applies the grace period to the pods of deleted objects, whether they were in manifests or owned by workloads.
+func (s *shortener) shorten(cmd *cobra.Command, changes []manifests.Change, owned []apps.Key) error {
 	deleted := map[manifests.Ref]bool{}
 	for _, c := range changes {
 		deleted[c.Object] = true
 	}
-	for _, key := range workloadPods {
-		deleted[manifests.NewRef(apis.KindPod, key.Namespace, key.Name)] = true
+	for _, key := range owned {
+		deleted[manifests.NewRef(key.Kind, key.Namespace, key.Name)] = true
 	}
 	request := agentapi.ShortenGraceRequest{GraceSeconds: s.seconds}
 	for i := range s.pods {

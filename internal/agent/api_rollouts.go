@@ -90,6 +90,19 @@ func (a api) RunCronJob(ctx context.Context, cronJob types.NamespacedName, job s
 	return agentapi.CreatedJob{Name: e.Job}, nil
 }
 
+// DeleteJob implements server.Jobs.
+func (a api) DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error {
+	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		switch _, found := m.CronJobOf(job); {
+		case !found:
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "no CronJob has a Job %q in namespace %q", job.Name, job.Namespace)
+		case dryRun:
+			return nil, nil
+		}
+		return podmanager.DeleteJob{Job: job}, nil
+	})
+}
+
 // DeletePod implements server.Workloads.
 func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error {
 	if !a.syncSources(ctx) { // the replacement must get a template that was just applied

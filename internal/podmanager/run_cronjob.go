@@ -77,3 +77,29 @@ func (e RunCronJob) apply(m *Manager) {
 	})
 	m.syncDesiredPods()
 }
+
+// DeleteJob deletes a Job of a CronJob, and its pods.
+type DeleteJob struct{ Job types.NamespacedName }
+
+// CronJobOf returns the CronJob that has a Job, whether that is active or in its history.
+func (m *Manager) CronJobOf(job types.NamespacedName) (key apps.Key, found bool) {
+	for _, p := range m.workloads.order {
+		if _, isRun := m.workloads.states[p.key].Runs[job.Name]; isRun && p.key.Kind == "CronJob" && p.key.Namespace == job.Namespace {
+			return p.key, true
+		}
+	}
+	return apps.Key{}, false
+}
+
+func (e DeleteJob) apply(m *Manager) {
+	key, found := m.CronJobOf(e.Job)
+	if !found {
+		return
+	}
+	m.workloads.editState(key, func(state *workload.State) { state.DeleteRun(e.Job.Name) })
+	m.emit(RecordEvent{
+		Object: workloadReference(m.sources.workload(key)), Type: corev1.EventTypeNormal, Reason: "SuccessfulDelete",
+		Message: "Deleted job " + e.Job.Name + " on request",
+	})
+	m.syncDesiredPods()
+}

@@ -160,6 +160,12 @@ func (s *State) StartRun(object *batchv1.CronJob, name string, now pod.Timestamp
 	s.Runs = runs
 }
 
+// DeleteRun removes a run of a CronJob. Its scheduled time is not repeated.
+func (s *State) DeleteRun(name string) {
+	s.Runs = maps.Clone(s.Runs)
+	delete(s.Runs, name)
+}
+
 // activeRuns returns the sorted names of the runs without a result.
 func (s *State) activeRuns() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Runs)), func(name string) bool { return s.Runs[name].Result != nil })

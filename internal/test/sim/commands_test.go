@@ -207,7 +207,7 @@ func (c *commands) shortenGrace() {
 	w.converge(runs(false))
 }
 
-// runCronJob checks that a suspended CronJob runs exactly once on request.
+// runCronJob checks that a suspended CronJob runs exactly once on request, and then deletes that Job.
 func (c *commands) runCronJob() {
 	w, e := c.w, podmanager.RunCronJob{CronJob: defaultKey("cron"), Job: "manual"}
 	c.cronJobDeclared = true
@@ -225,6 +225,7 @@ func (c *commands) runCronJob() {
 		}
 		return ""
 	})
+	w.send(podmanager.DeleteJob{Job: defaultKey(e.Job)})
 }
 
 // completedRuns counts the containers of an image that have exited by themselves.

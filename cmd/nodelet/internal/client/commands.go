@@ -56,13 +56,14 @@ func (c *Client) Drain(ctx context.Context) error { return c.command(ctx, "drain
 // Undrain undoes Drain.
 func (c *Client) Undrain(ctx context.Context) error { return c.command(ctx, "undrain", "/undrain") }
 
-// DeletePod deletes a pod of a workload. Any other pod is not found.
-func (c *Client) DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error {
-	path := "/delete/pod/" + pathOf(key)
+// DeleteOwned deletes a pod of a workload, or a Job of a CronJob. Any other object is not found.
+func (c *Client) DeleteOwned(ctx context.Context, key apps.Key, dryRun bool) error {
+	kind := strings.ToLower(key.Kind)
+	path := "/delete/" + kind + "/" + pathOf(key.NamespacedName)
 	if dryRun {
 		path += "?dryRun=true"
 	}
-	return c.command(ctx, "delete pod "+key.String(), path)
+	return c.command(ctx, "delete "+kind+" "+key.NamespacedName.String(), path)
 }
 
 // ShortenGrace shortens the grace period of pods that are being deleted.
