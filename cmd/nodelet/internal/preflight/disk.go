@@ -16,6 +16,11 @@ const (
 	inodesMinPercent = 5
 )
 
+const freeDiskFix = "free up disk space"
+
+// isDiskFull recognizes ENOSPC in an error of the runtime, which carries only text.
+func isDiskFull(err error) bool { return strings.Contains(err.Error(), "no space left") }
+
 // checkDisk checks the free space on the file systems that hold the paths. It skips empty paths.
 func checkDisk(m Machine, paths []string) Result {
 	const name = "disk"

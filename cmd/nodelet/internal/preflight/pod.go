@@ -113,8 +113,8 @@ func startFix(err error) string {
 	switch reason := err.Error(); {
 	case errors.Is(err, errTrialTimeout):
 		fix = "run the check again when the machine is less busy; if it is idle, " + fix
-	case strings.Contains(reason, "no space left"):
-		fix = "free up disk space"
+	case isDiskFull(err):
+		fix = freeDiskFix
 	case strings.Contains(reason, "no IP addresses available"):
 		fix = "the pod subnet is full: delete pods, or enlarge the range of ipam in the CNI configuration"
 	case strings.Contains(reason, "plugin type="):

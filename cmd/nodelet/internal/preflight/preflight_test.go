@@ -334,6 +334,12 @@ func TestRuntimeProblems(t *testing.T) {
 			func(f *fakeRuntime) { f.fails = map[string]error{"Status": status.Error(codes.Internal, "no")} },
 			[]string{"fail runtime status: cannot get the status: no | " + log},
 		},
+		"Status fails on a full disk": {
+			func(f *fakeRuntime) {
+				f.fails = map[string]error{"Status": status.Error(codes.Unknown, "no space left on device")}
+			},
+			[]string{"fail runtime status: cannot get the status: no space left on device | free up disk space"},
+		},
 		"ListPodSandbox fails": {
 			func(f *fakeRuntime) { f.fails = map[string]error{"Sandboxes": status.Error(codes.Internal, "no")} },
 			[]string{"fail sandboxes: cannot list the sandboxes: no | " + log},

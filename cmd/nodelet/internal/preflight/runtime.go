@@ -148,7 +148,11 @@ func (r *runtimeInfo) loadStatus(ctx context.Context, cri Runtime) bool {
 	defer cancel()
 	st, err := cri.Status(statusCtx, &runtimeapi.StatusRequest{Verbose: true})
 	if err != nil {
-		return r.add(fail(name, "check the runtime's log: journalctl -u containerd", "cannot get the status: %s", errorMessage(err)))
+		fix := "check the runtime's log: journalctl -u containerd"
+		if isDiskFull(err) {
+			fix = freeDiskFix
+		}
+		return r.add(fail(name, fix, "cannot get the status: %s", errorMessage(err)))
 	}
 	r.status, r.config = st, criinfo.Parse(st.GetInfo())
 	if ready, message := condition(st, runtimeapi.RuntimeReady); !ready {
