@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -16,23 +17,57 @@ const (
 	inodesMinPercent = 5
 )
 
-const freeDiskFix = "free up disk space"
+const (
+	checkDiskName = "disk"
+	freeDiskFix   = "free up disk space"
+	mountFix      = "make sure that its file system is mounted and responding"
+)
+
+var errNoAnswer = fmt.Errorf("does not answer within %s", callTimeout)
 
 // isDiskFull recognizes ENOSPC in an error of the runtime, which carries only text.
 func isDiskFull(err error) bool { return strings.Contains(err.Error(), "no space left") }
 
+// fileSystemOf returns the file system that holds a path, or will hold it. A call that hangs on a share is abandoned.
+func fileSystemOf(m Machine, path string) (host.FileSystem, error) {
+	type answer struct {
+		fs  host.FileSystem
+		err error
+	}
+	a, answered := host.RunIn(new(host.Lane), callTimeout, func() (a answer) {
+		a.fs, a.err = m.FileSystem(existingAncestor(m, path))
+		return a
+	})
+	if !answered {
+		return host.FileSystem{}, fmt.Errorf("%s %w", path, errNoAnswer)
+	}
+	return a.fs, a.err
+}
+
+// findHungDirectories returns a failure for each directory that does not answer. It skips empty paths.
+func findHungDirectories(m Machine, paths ...string) (failures []Result) {
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		if _, err := fileSystemOf(m, path); errors.Is(err, errNoAnswer) {
+			failures = append(failures, fail(checkDiskName, mountFix, "%v, so the remaining checks were skipped", err))
+		}
+	}
+	return failures
+}
+
 // checkDisk checks the free space on the file systems that hold the paths. It skips empty paths.
 func checkDisk(m Machine, paths []string) Result {
-	const name = "disk"
 	var systems []host.FileSystem
 	pathsByMount := map[string][]string{} // by mount
 	for _, path := range paths {
 		if path == "" {
 			continue
 		}
-		fs, err := m.FileSystem(existingAncestor(m, path))
+		fs, err := fileSystemOf(m, path)
 		if err != nil {
-			return fail(name, "make sure that its file system is mounted and responding", "%v", err)
+			return fail(checkDiskName, mountFix, "%v", err)
 		}
 		if pathsByMount[fs.Mount] == nil {
 			systems = append(systems, fs)
@@ -51,7 +86,7 @@ func checkDisk(m Machine, paths []string) Result {
 		}
 		texts = append(texts, fmt.Sprintf("%s on %s for %s", text, fs.Mount, strings.Join(pathsByMount[fs.Mount], ", ")))
 	}
-	r := Result{Name: name, Status: worst, Message: strings.Join(texts, "; ")}
+	r := Result{Name: checkDiskName, Status: worst, Message: strings.Join(texts, "; ")}
 	if worst != OK {
 		r.Fix = "free up space on " + strings.Join(full, " and ") +
 			": remove unused images and logs (nodelet images ls, journalctl --vacuum-size=100M), or enlarge it"

@@ -71,6 +71,9 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	if c == nil {
 		return list
 	}
+	if hung := findHungDirectories(m, c.RootDirectory, c.PodLogsDir, c.ClaimsDirectory, c.StaticPodPath); len(hung) > 0 {
+		return append(list, hung...)
+	}
 	rootDirLock := checkRootDir(m, c.RootDirectory)
 	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
