@@ -90,7 +90,7 @@ func (a api) RunCronJob(ctx context.Context, cronJob types.NamespacedName, job s
 	return agentapi.CreatedJob{Name: e.Job}, nil
 }
 
-// DeleteJob implements server.Jobs.
+// DeleteJob implements server.Workloads.
 func (a api) DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch _, found := m.CronJobOf(job); {

@@ -29,21 +29,15 @@ type Workloads interface {
 	RunCronJob(ctx context.Context, cronJob types.NamespacedName, job string) (agentapi.CreatedJob, error)
 	// RestartSidecarSet starts a rollout that restarts the sidecars of a set.
 	RestartSidecarSet(ctx context.Context, name string) (token string, err error)
-}
-
-// Jobs is implemented by an agent that runs CronJobs. For any other, no Job is found.
-type Jobs interface {
 	// DeleteJob deletes a Job of a CronJob. It returns a not-found error for any other Job.
 	DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error
 }
 
 func workloadRoutes(mux *http.ServeMux, w Workloads) {
-	if jobs, ok := w.(Jobs); ok {
-		mux.HandleFunc("POST /delete/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
-			key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
-			return emptyResponse{}, jobs.DeleteJob(r.Context(), key, r.URL.Query().Has("dryRun"))
-		}))
-	}
+	mux.HandleFunc("POST /delete/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
+		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
+		return emptyResponse{}, w.DeleteJob(r.Context(), key, r.URL.Query().Has("dryRun"))
+	}))
 	mux.HandleFunc("GET /rollouts", jsonHandler(func(r *http.Request) (agentapi.RolloutList, error) {
 		return w.Rollouts(r.Context(), r.URL.Query().Get("sync") == "true")
 	}))

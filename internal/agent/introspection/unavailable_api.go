@@ -94,6 +94,11 @@ func (r unavailableAPI) ShortenGrace(context.Context, agentapi.ShortenGraceReque
 	return agentapi.ShortenedGrace{}, r.unavailable()
 }
 
+// DeleteJob implements server.Workloads.
+func (r unavailableAPI) DeleteJob(context.Context, types.NamespacedName, bool) error {
+	return r.unavailable()
+}
+
 // RunCronJob implements server.Workloads.
 func (r unavailableAPI) RunCronJob(context.Context, types.NamespacedName, string) (agentapi.CreatedJob, error) {
 	return agentapi.CreatedJob{}, r.unavailable()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -26,6 +27,8 @@ import (
 
 // maxPodConnections lets an HTTP/1 client make all the concurrent requests that the API allows a pod.
 const maxPodConnections = 96
+
+const deletionLeeway = time.Minute
 
 // PodServer issues ServiceAccount tokens to pods, and runs the listener that authenticates them.
 type PodServer struct {
@@ -95,11 +98,13 @@ func (srv *PodServer) Serve(ctx context.Context, address string, hosts func() []
 	}
 }
 
-// activePod returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
+// activePod returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period,
+// and as in a cluster for deletionLeeway after it, even if the runtime cannot stop it.
 func (srv *PodServer) activePod(uid types.UID) *corev1.Pod {
 	r, _ := srv.pods.Get(uid)
 	stopRequested, running := r.Record.Suspension != nil, r.Observed.Live()
-	if r.Status != nil && status.Terminal(r.Status.Phase) || stopRequested && !running {
+	overdue := r.Deletion != nil && time.Since(r.Deletion.Deadline.Wall) > deletionLeeway
+	if r.Status != nil && status.Terminal(r.Status.Phase) || stopRequested && !running || overdue {
 		return nil
 	}
 	return r.Pod
@@ -166,6 +171,7 @@ func (srv *PodServer) authenticate(next http.Handler) http.Handler {
 			select {
 			case <-podsChanged:
 			case <-accountsChanged:
+			case <-time.After(deletionLeeway):
 			case <-ctx.Done():
 			}
 			return true

@@ -50,6 +50,8 @@ func TestTokenIsRejectedAfterPodTerminates(t *testing.T) {
 	watch(token, http.StatusUnauthorized)
 	pods.Put(podsync.Report{Pod: p, Record: pod.Record{Suspension: &pod.Suspension{}}})
 	watch(token, http.StatusUnauthorized)
+	pods.Put(podsync.Report{Pod: p, Deletion: &pod.Stop{Deadline: pod.Timestamp{Wall: time.Now().Add(-2 * deletionLeeway)}}})
+	watch(token, http.StatusUnauthorized)
 	pods.Put(podsync.Report{Pod: p})
 	for _, bad := range []string{"", "..", token[:len(token)-1], tokenOf(newFixture(t))} {
 		watch(bad, http.StatusUnauthorized)
