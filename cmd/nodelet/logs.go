@@ -134,6 +134,27 @@ func (f *logFlags) request() (agentapi.LogRequest, error) {
 	return q, nil
 }
 
+// printWithCauses prints logs, and then why their pods are not ready. A script that gets a log gets nothing else.
+func printWithCauses(ctx context.Context, p *logs.Printer, pods []*corev1.Pod) error {
+	out := &watchedWriter{Writer: p.Stdout}
+	p.Stdout = out
+	err := p.Print(ctx, pods)
+	if !out.written || widthOf(p.Stderr) > 0 {
+		printCauses(p.Stderr, pods)
+	}
+	return err
+}
+
+type watchedWriter struct {
+	io.Writer
+	written bool
+}
+
+func (w *watchedWriter) Write(text []byte) (int, error) {
+	w.written = w.written || len(text) > 0
+	return w.Writer.Write(text)
+}
+
 // printCauses says why pods are not ready, because their logs may be empty or end without a word.
 func printCauses(w io.Writer, pods []*corev1.Pod) {
 	for _, p := range pods {
@@ -157,12 +178,14 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	if t.IsSidecarSet() {
 		p.Sidecars = t.Sidecars
 	}
-	printCauses(p.Stderr, pods)
+	if f.follow {
+		printCauses(p.Stderr, pods)
+	}
 	switch {
 	case noPods != nil && (!f.follow || t.Finished()):
 		return noPods
 	case !f.follow:
-		return p.Print(ctx, pods)
+		return printWithCauses(ctx, p, pods)
 	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // the serving hot-upgrade slot can change
 		return p.FollowPod(ctx, pods[0])
 	case noPods != nil:

@@ -102,7 +102,7 @@ func (m *Manager) awaitPathOf(p *corev1.Pod, v *corev1.Volume) error {
 		return nil //nolint:nilerr // the plug-in reports a missing claim, and mounts the others in the background
 	}
 	if err := m.jobs.awaitAnswer(volume.Path); err != nil {
-		return setUpError(v.Name, "%w", err)
+		return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %w", v.Name, err) // so no revision is blamed
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
@@ -28,10 +29,12 @@ func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
 		require.ErrorContains(t, m.SetUp(t.Context(), p), want)
 		_, err := m.sourceFor(t.Context(), p, &p.Spec.Volumes[0], "main")
 		require.ErrorContains(t, err, want)
+		require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
 		_, err = m.Claims.Size(t.Context(), Claim{Path: share})
 		require.ErrorContains(t, err, want)
 
 		close(answer)
+		synctest.Wait()
 		require.NoError(t, m.SetUp(t.Context(), p))
 	})
 }
