@@ -80,8 +80,10 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		for _, name := range slices.Concat(s.links, s.ignored) { // a link's target changes under another name
 			names[name] = true
 		}
+		own := maps.Clone(names) // the files of a previously configured directory are missing, although they exist
+		maps.DeleteFunc(own, func(name string, _ bool) bool { return name != s.path && filepath.Dir(name) != s.path })
 		// A removed object may have moved to a file whose event is still to come.
-		if l, err := listEntries(names); err == nil {
+		if l, err := listEntries(own); err == nil {
 			if settled := s.read(l, maps.Keys(names), now); !s.lastGood.anyRemoved && !s.relist {
 				return settled, nil
 			}

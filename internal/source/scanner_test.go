@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 func settle(t *testing.T, s *scanner) string {
@@ -67,4 +69,12 @@ func TestWatchSurvivesDirectoryRename(t *testing.T) {
 		require.NoError(t, errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)))
 		time.Sleep(4 * mtimeGranularity) // for the scans that the renames cause
 	}
+}
+
+func TestPreviouslyConfiguredDirectoryIsForgotten(t *testing.T) {
+	old, dir := filepath.Join(t.TempDir(), "a.yaml"), t.TempDir()
+	write(t, old, manifest("a", "app:1"))
+	write(t, filepath.Join(dir, "a.yaml"), manifest("a", "app:2"))
+	stored := waitForUpdate(t, start(t, &File{Path: filepath.Dir(old)}), "a=app:1").Pods[0]
+	waitForUpdate(t, start(t, &File{Path: dir, LastGood: map[string][]objects.Object{old: {stored}}}), "a=app:2")
 }
