@@ -7,3 +7,5 @@ const weekDays = 7
 
 // killEvery makes TestUpgradeKilledAtEveryStep crash the agent at every nth step.
 const killEvery = 1
+
+const filtersLoop = true

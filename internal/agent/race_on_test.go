@@ -7,3 +7,6 @@ const weekDays = 1
 
 // killEvery makes TestUpgradeKilledAtEveryStep crash the agent at every nth step.
 const killEvery = 5
+
+// filtersLoop is false, because the C library of the race detector may read files on any thread; see forbidIO.
+const filtersLoop = false

@@ -23,6 +23,9 @@ import (
 // forbidIO makes the calling goroutine crash the tests, with SIGSYS and its stack, if it uses a path, a socket or a child process.
 // Every test of this package runs the sync loop so, which checks INV-45 for all that they make it call.
 func forbidIO() {
+	if !filtersLoop {
+		return
+	}
 	_ = time.Now().String()                                                      // loads the local time zone
 	goruntime.LockOSThread()                                                     // the filter applies to the thread, which ends with the goroutine
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the system call
