@@ -117,7 +117,7 @@ func startFix(err error) string {
 		fix = freeDiskFix
 	case strings.Contains(reason, "no IP addresses available"):
 		fix = "the pod subnet is full: delete pods, or enlarge the range of ipam in the CNI configuration"
-	case strings.Contains(reason, "plugin type="):
+	case strings.Contains(reason, "CNI plug-in"):
 		fix = "correct the CNI configuration, or reinstall that plugin; " + fix
 	case strings.Contains(reason, "executable file not found"), strings.Contains(reason, "binary not installed"):
 		fix = "install that program, such as with apt install runc containerd"

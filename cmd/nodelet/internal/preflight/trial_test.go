@@ -69,7 +69,7 @@ func TestTrialPod(t *testing.T) {
 		"forwarding": {func(*podTrial, *trialRuntime) {}, fail("forwarding", "", ""), "another check failed", 0},
 		"cluster":    {func(p *podTrial, _ *trialRuntime) { p.config.Kubeconfig = "/k" }, Result{}, "ok trial pod: a sandbox starts on the host network", 1},
 		"busy":       {func(_ *podTrial, f *trialRuntime) { f.hangs = map[string]bool{"Run": true} }, Result{}, "1m0s | run the check again when the machine is less busy", 1},
-		"no address": {func(_ *podTrial, f *trialRuntime) { f.addresses = new(0) }, Result{}, "in range set | the pod subnet is full", 1},
+		"no address": {func(_ *podTrial, f *trialRuntime) { f.addresses = new(0) }, Result{}, `in range set (CNI plug-in "bridge") | the pod subnet is full`, 1},
 		"one address": {
 			func(_ *podTrial, f *trialRuntime) { f.addresses = new(1) },
 			Result{},
@@ -84,7 +84,7 @@ func TestTrialPod(t *testing.T) {
 		"plugin": {
 			fails("failed to setup network for sandbox " + id + `: plugin type="bridge" failed (add): no IP ranges specified`),
 			Result{},
-			`fail trial pod: no pod can start: plugin type="bridge" failed (add): no IP ranges specified | correct the CNI`, 1,
+			`fail trial pod: no pod can start: no IP ranges specified (CNI plug-in "bridge") | correct the CNI`, 1,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
