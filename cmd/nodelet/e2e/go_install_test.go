@@ -30,8 +30,12 @@ func TestModuleNeedsNoWorkspace(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(repoRoot, "go.mod"))
 	require.NoError(t, err)
 	require.NotRegexp(t, `(?m)^(replace|exclude)\b`, string(text), "go install PATH@VERSION rejects these directives")
-	const versions = `go list -deps -f '{{with .Module}}{{.Path}} {{(or .Replace .).Version}}{{end}}' ./...`
-	require.Equal(t, shellOutput(t, repoRoot, versions), shellOutput(t, repoRoot, versions, "GOWORK=off"), "go.work and go.mod disagree")
+	staging := shellOutput(t, repoRoot, `awk '$2 == "v0.0.0" { print $1 }' "$(go list -m -f '{{.GoMod}}' k8s.io/kubernetes)"`)
+	version := shellOutput(t, repoRoot, "go list -m -f '{{.Version}}' k8s.io/api")
+	require.NotEmpty(t, staging)
+	for module := range strings.FieldsSeq(staging) {
+		require.True(t, strings.Contains(string(text), "\t"+module+" "+version), "go list -m all needs %s %s in go.mod", module, version)
+	}
 }
 
 // TestGoInstall tags the working tree in a new git repository and installs that tag. No server resolves the module path,
@@ -42,7 +46,7 @@ func TestGoInstall(t *testing.T) {
 	}
 	source, err := filepath.Abs(repoRoot)
 	require.NoError(t, err)
-	dir, cache := t.TempDir(), shellOutput(t, repoRoot, "go mod download; go env GOMODCACHE", "GOWORK=off")
+	dir, cache := t.TempDir(), shellOutput(t, repoRoot, "go mod download; go list -m all > /dev/null; go env GOMODCACHE")
 	env := []string{
 		"SOURCE=" + source, "MODULE=nodelet.dev/nodelet", "TAG=v0.99.0", "GIT_CONFIG_GLOBAL=/dev/null",
 		"GOPROXY=file://" + dir + "/proxy,file://" + cache + "/cache/download", "GONOPROXY=none", "GOSUMDB=off",
@@ -71,6 +75,7 @@ func TestGoInstall(t *testing.T) {
 			cp "$SOURCE/runtime/fakecri/example_test.go" .
 			go mod init example.invalid/user
 			go get $MODULE/runtime/fakecri@$TAG
+			go list -m all > /dev/null
 			go test -v`, env...), "--- PASS: Example")
 	})
 }
