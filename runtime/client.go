@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -14,6 +16,7 @@ import (
 // Client is a client of one CRI runtime. Its methods work while Run runs, and are safe for concurrent use.
 type Client struct {
 	options   Options
+	owner     *ownerFilter
 	transport *transport
 	cri       services
 	cache     *statusCache
@@ -38,14 +41,16 @@ func New(o Options) *Client {
 	o.Node.SELinux = o.MachineSecurity().SELinux // changes only with a reboot
 	t := newTransport(o)
 	cri := services{runtimeapi.NewRuntimeServiceClient(t), runtimeapi.NewImageServiceClient(t)}
+	own := &ownerFilter{name: o.Owner, adopted: map[types.UID]string{}}
 	c := &Client{
 		options:           o,
+		owner:             own,
 		transport:         t,
 		cri:               cri,
 		cache:             newStatusCache(cri),
 		images:            newImageManager(cri, newPullScheduler(t.ready, o), o),
 		processes:         &processKiller{cri: cri},
-		leaked:            &leakedContainers{transport: t, cleanupSem: semaphore.NewWeighted(1)},
+		leaked:            &leakedContainers{transport: t, owner: own, cleanupSem: semaphore.NewWeighted(1)},
 		sandboxStarts:     semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 		hostNetworkStarts: semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 	}
@@ -59,6 +64,9 @@ func New(o Options) *Client {
 func (c *Client) Run(ctx context.Context) error {
 	if c.options.RuntimeEndpoint == "" && c.options.Dialer == nil {
 		return pod.Errorf(pod.ClassInvalid, "", "cannot connect to the container runtime: no endpoint is configured")
+	}
+	if problems := validation.IsValidLabelValue(c.options.Owner); len(problems) > 0 {
+		return pod.Errorf(pod.ClassInvalid, "", "cannot use %q as Options.Owner: %s", c.options.Owner, problems[0])
 	}
 	if !c.runCtx.CompareAndSwap(nil, &ctx) {
 		return pod.Errorf(pod.ClassInvalid, "", "cannot run the runtime client twice")

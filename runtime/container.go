@@ -59,6 +59,7 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	if err != nil {
 		return "", err
 	}
+	config.Labels[convert.LabelOwned] = c.owner.label()
 	if err := checkSeccompProfile(r, config.GetLinux().GetSecurityContext().GetSeccomp()); err != nil {
 		return "", err
 	}
@@ -106,7 +107,7 @@ func (c *Client) targetContainerID(ctx context.Context, r ContainerRequest) (str
 	if name == "" || r.TargetID != "" {
 		return r.TargetID, nil
 	}
-	selector := convert.PodSelector(string(r.Pod.UID))
+	selector := c.owner.selector(r.Pod.UID)
 	selector[convert.LabelContainerName] = name
 	list, err := c.cri.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		PodSandboxId: r.Sandbox.ID, LabelSelector: selector,

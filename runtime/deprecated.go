@@ -146,7 +146,7 @@ func (c *Client) pushWhenVisible(ctx context.Context, event Hint, queue *eventQu
 		view := c.fetchCRIState(ctx, event.ID)
 		if view.exists {
 			var owned bool
-			if event.UID, owned = convert.Owned(view.labels); !owned {
+			if event.UID, owned = c.owner.owns(view.item); !owned {
 				return
 			}
 			c.cache.setOwner(event.ID, event.UID)
@@ -168,7 +168,7 @@ type criState struct {
 	exists  bool
 	running bool
 	exited  bool
-	labels  map[string]string
+	item    labelled
 }
 
 // reflects reports whether the view reflects the event.
@@ -190,7 +190,7 @@ func (c *Client) fetchCRIState(ctx context.Context, id string) criState {
 		v := criState{known: true, exists: true}
 		v.running = container.GetState() == runtimeapi.ContainerState_CONTAINER_RUNNING
 		v.exited = container.GetState() == runtimeapi.ContainerState_CONTAINER_EXITED
-		v.labels = container.GetLabels()
+		v.item = container
 		return v
 	}
 	if !isNotFound(err) {
@@ -203,7 +203,7 @@ func (c *Client) fetchCRIState(ctx context.Context, id string) criState {
 	v := criState{known: true, exists: true}
 	v.running = sandbox.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
 	v.exited = !v.running
-	v.labels = sandbox.GetLabels()
+	v.item = sandbox
 	return v
 }
 

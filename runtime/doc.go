@@ -1,8 +1,8 @@
 // Package runtime is a CRI client that takes Kubernetes pods and returns their status.
 //
 // A [Client] works while [Client.Run] runs. While the runtime is unavailable, calls fail immediately, and the client
-// reconnects by itself. Every error is an [*Error] with a class, so callers never parse messages. Only sandboxes and
-// containers with nodelet's ownership label are reported as pods.
+// reconnects by itself. Every error has a class, which [ClassOf] returns, so callers never parse messages. A client
+// reports only the pods of its owner; see [Options].
 //
 // Client translates requests with package convert, and delegates the rest: transport owns the gRPC connections,
 // statusCache the statuses, imageManager pull policies and credentials, and pullScheduler the sharing and limiting of

@@ -27,6 +27,29 @@ const (
 	ReasonSignature       = "SignatureValidationFailed"
 )
 
+// ErrorClass says what kind of failure an [Error] is. Its String method returns one word, such as "notfound".
+type ErrorClass = pod.Class
+
+// The classes of errors.
+const (
+	ClassNone         ErrorClass = pod.ClassNone         // no error
+	ClassUnknown      ErrorClass = pod.ClassUnknown      // none of the others
+	ClassNotFound     ErrorClass = pod.ClassNotFound     // the sandbox, container or image does not exist
+	ClassExists       ErrorClass = pod.ClassExists       // the attempt number was used before
+	ClassUnavailable  ErrorClass = pod.ClassUnavailable  // the runtime or the registry cannot be reached
+	ClassDeadline     ErrorClass = pod.ClassDeadline     // the call timed out
+	ClassCancelled    ErrorClass = pod.ClassCancelled    // the caller cancelled the call
+	ClassInvalid      ErrorClass = pod.ClassInvalid      // repeating the request cannot succeed
+	ClassUnauthorized ErrorClass = pod.ClassUnauthorized // a registry refused the credentials
+	ClassNetwork      ErrorClass = pod.ClassNetwork      // the pod network is not ready
+	ClassConflict     ErrorClass = pod.ClassConflict     // something else holds a resource, such as a host port
+	ClassMissing      ErrorClass = pod.ClassMissing      // something that the pod refers to does not exist, such as a Secret
+)
+
+// ClassOf returns the class of the first [Error] that err is or wraps. It returns ClassNone for nil, and ClassUnknown
+// for other errors.
+func ClassOf(err error) ErrorClass { return pod.ClassOf(err) }
+
 // wrapError classifies err and prefixes it with "cannot " and the formatted operation. It returns nil for nil.
 func wrapError(err error, reason, format string, args ...any) error {
 	if err == nil {

@@ -11,7 +11,6 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // Event sources, as reported in [Status].
@@ -40,7 +39,7 @@ type streamEvent struct {
 // returns an error. handle must not block, because a slow subscriber stalls containerd's publishers.
 //
 // An event can arrive before Inspect shows its effect, and events can be lost, so the caller must poll and relist as
-// package pleg does. Events of other agents' pods are dropped if the runtime identifies the pod, and otherwise have no
+// package pleg does. Events of other owners' pods are dropped if the runtime identifies the pod, and otherwise have no
 // UID.
 func (c *Client) WatchEvents(ctx context.Context, handle func(ContainerEvent)) error {
 	return c.watch(ctx, func(e streamEvent) { handle(ContainerEvent{UID: e.uid, ID: e.id, Exited: e.kind == eventStopped}) })
@@ -94,7 +93,7 @@ func (c *Client) decodeCRIEvent(response *runtimeapi.ContainerEventResponse) (ev
 		event.kind = eventDeleted
 	}
 	if sandbox := response.GetPodSandboxStatus(); sandbox != nil {
-		event.uid, owned = convert.Owned(sandbox.GetLabels())
+		event.uid, owned = c.owner.owns(sandbox)
 		return event, owned
 	}
 	event.uid = c.cache.owner(event.id)

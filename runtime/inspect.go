@@ -24,11 +24,11 @@ const maxSequentialItems = 3
 // Inspect returns the full status of a pod.
 func (c *Client) Inspect(ctx context.Context, uid types.UID) (PodStatus, error) {
 	takenAt := time.Now()
-	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, convert.PodSelector(string(uid)), convert.PodSelector(string(uid)))
+	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, c.owner.selector(uid), c.owner.selector(uid))
 	if err != nil {
 		return PodStatus{}, wrapError(err, "", "inspect pod %s", uid)
 	}
-	return c.inspectItems(ctx, uid, takenAt, sandboxes, containers)
+	return c.inspectItems(ctx, uid, takenAt, itemsOf(c.owner, uid, sandboxes), itemsOf(c.owner, uid, containers))
 }
 
 // InspectListed is Inspect without its list calls. The status is as old as the listing, which must come from List.
@@ -131,7 +131,7 @@ func (c *Client) inspectSandbox(ctx context.Context, listed *runtimeapi.PodSandb
 // removed since.
 func (c *Client) inspectContainer(ctx context.Context, listed *runtimeapi.Container) (*pod.Container, error) {
 	out := convert.Container(listed)
-	if uid, ok := convert.Owned(listed.GetLabels()); ok {
+	if uid, ok := c.owner.owns(listed); ok {
 		c.cache.setOwner(out.ID, uid)
 	}
 	if out.State == pod.StateCreated {

@@ -32,11 +32,12 @@ const (
 	shimTimeout = 5 * time.Second
 )
 
-// leakedContainers cleans up nodelet's containers that exist in containerd but not in CRI. When containerd starts on
+// leakedContainers cleans up the owner's containers that exist in containerd but not in CRI. When containerd starts on
 // a full disk, its CRI plugin drops each container whose status file it cannot rewrite. The processes and the writable
 // layer remain, and no CRI call can remove them. A failed creation can leave a container too.
 type leakedContainers struct {
 	transport       *transport
+	owner           *ownerFilter
 	failedCreations atomic.Int64
 
 	// killedEpoch and removedEpoch are the last epochs in which all leaked containers were killed and removed.
@@ -63,7 +64,7 @@ func (d *leakedContainers) kill(ctx context.Context, uid types.UID) error {
 	return cmp.Or(err, cmp.Or(podErrs...))
 }
 
-// RemoveLeakedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, as after it
+// RemoveLeakedContainers kills and removes the owner's containers that exist in containerd but not in CRI, as after it
 // started on a full disk. It returns the IDs that it found, even with an error. After a success, it calls the runtime
 // again only if that has restarted or failed to create a container.
 func (c *Client) RemoveLeakedContainers(ctx context.Context) (found []string, err error) {
@@ -120,7 +121,7 @@ func (d *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*
 	all := map[string]*containersapi.Container{}
 	for err == nil {
 		var m *containersapi.ListContainerMessage
-		if m, err = stream.Recv(); err == nil {
+		if m, err = stream.Recv(); err == nil && d.owner.ownsLeaked(m.GetContainer().GetLabels()) {
 			c := m.GetContainer()
 			all[c.GetID()] = &containersapi.Container{ID: c.GetID(), Labels: c.GetLabels(), CreatedAt: c.GetCreatedAt()}
 		}

@@ -14,10 +14,10 @@ import (
 type Listing struct {
 	// TakenAt is when the listing started.
 	TakenAt time.Time
-	// Pods holds the identities and states of nodelet's pods. Exit codes, IPs and other details are set only if cached,
+	// Pods holds the identities and states of the owner's pods. Exit codes, IPs and other details are set only if cached,
 	// so use Inspect for those.
 	Pods map[types.UID]PodStatus
-	// Foreign holds the IDs of other agents' sandboxes.
+	// Foreign holds the IDs of all other sandboxes.
 	Foreign []string
 
 	// The list items by pod, for InspectListed.
@@ -31,13 +31,13 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 		TakenAt: time.Now(), Pods: map[types.UID]PodStatus{},
 		sandboxes: map[types.UID][]*runtimeapi.PodSandbox{}, containers: map[types.UID][]*runtimeapi.Container{},
 	}
-	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, nil, convert.OwnedSelector())
+	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, nil, c.owner.selector(""))
 	if err != nil {
 		return Listing{}, wrapError(err, "", "list pods")
 	}
 	listed := make(map[string]bool, len(sandboxes)+len(containers))
 	for _, s := range sandboxes {
-		uid, ok := convert.Owned(s.GetLabels())
+		uid, ok := c.owner.owns(s)
 		if !ok {
 			out.Foreign = append(out.Foreign, s.GetId())
 			continue
@@ -53,7 +53,7 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 		out.Pods[uid] = o
 	}
 	for _, l := range containers {
-		uid, ok := convert.Owned(l.GetLabels())
+		uid, ok := c.owner.owns(l)
 		if !ok {
 			continue
 		}

@@ -43,6 +43,9 @@ func (c *Client) Node() (convert.Node, error) {
 	return node, nil
 }
 
+// Objects returns the ConfigMaps and Secrets of Options.Objects. It is never nil.
+func (c *Client) Objects() convert.Objects { return c.options.Objects }
+
 // node returns the settings without resolv.conf, which only sandboxes need.
 func (c *Client) node() convert.Node {
 	node := c.options.Node

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -20,6 +21,12 @@ type Options struct {
 	RuntimeEndpoint string
 	// ImageEndpoint is the socket of the image service. It defaults to RuntimeEndpoint.
 	ImageEndpoint string
+	// Owner names the program whose pods the client creates and reports, so that several programs can share a runtime
+	// with each other and with the nodelet agent. It is the value of the label [convert.LabelOwned], and must not change
+	// while pods exist. If it is empty, podworkers.Open derives one from its RootDir.
+	//
+	// A client without any owner uses the agent's value, "true", and also reports the agent's pods.
+	Owner string
 	// Node holds the node's settings. PodLogsDir defaults to /var/log/pods. The client sets ResolvConf, SELinux and
 	// MaskedPaths itself.
 	Node convert.Node
@@ -48,7 +55,7 @@ type Options struct {
 	// Credentials, if set, returns the node's credentials for an image, in the order to try them. Partial results are
 	// used, and the lookup error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
-	// Objects, if set, provides the ConfigMaps and Secrets that containers refer to.
+	// Objects, if set, provides the ConfigMaps and Secrets for variables and for the default volumes of package podworkers.
 	Objects convert.Objects
 	// UsesKey is the node's HMAC key for hashing the ConfigMaps and Secrets that a container references.
 	UsesKey convert.UsesKey
@@ -116,6 +123,17 @@ func (noObjects) EnvValue(*corev1.Pod, *corev1.FileKeySelector) (string, bool, e
 	return "", false, nil
 }
 
+// withStringData merges the stringData of Secrets into their data, as an API server does.
+type withStringData struct{ convert.Objects }
+
+func (o withStringData) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+	secret, found := o.Objects.Secret(key)
+	if found && secret != nil && len(secret.StringData) > 0 {
+		secret = values.MergeStringData(secret)
+	}
+	return secret, found
+}
+
 // DefaultContainerLogLinksDir is where log collectors look for links.
 const DefaultContainerLogLinksDir = "/var/log/containers"
 
@@ -154,6 +172,7 @@ func (o Options) withDefaults() Options {
 	if o.Objects == nil {
 		o.Objects = noObjects{}
 	}
+	o.Objects = withStringData{o.Objects}
 	if o.Users == nil {
 		o.Users = noUserNamespaces{}
 	}

@@ -131,11 +131,15 @@ func (c *Client) sandboxConfig(r SandboxRequest, idRange IDRange) (*runtimeapi.P
 		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: idRange,
 		MirrorName: r.MirrorName,
 	})
-	if err == nil && convert.FormatResolvConf(config.GetDnsConfig()) == "" {
+	if err != nil {
+		return nil, err
+	}
+	config.Labels[convert.LabelOwned] = c.owner.label()
+	if convert.FormatResolvConf(config.GetDnsConfig()) == "" {
 		// Given an empty configuration, containerd copies the host's file, and fails if that is missing.
 		config.DnsConfig = &runtimeapi.DNSConfig{Options: []string{"ndots:1"}} // the default
 	}
-	return config, err
+	return config, nil
 }
 
 // sandboxFailure classifies an error of RunPodSandbox.

@@ -37,7 +37,7 @@ const statsTimeout = 5 * time.Second
 // pod is queried separately. The result is partial if there is an error.
 func (c *Client) Usage(ctx context.Context, uids []types.UID) (map[types.UID][]ContainerUsage, error) {
 	if len(uids) != 1 {
-		all, err := c.usage(ctx, convert.OwnedSelector())
+		all, err := c.usage(ctx, c.owner.selector(""))
 		if pod.ClassOf(err) != pod.ClassDeadline || ctx.Err() != nil {
 			return all, err
 		}
@@ -49,7 +49,7 @@ func (c *Client) Usage(ctx context.Context, uids []types.UID) (map[types.UID][]C
 	group.SetLimit(8)
 	for _, uid := range uids {
 		group.Go(func() error {
-			podUsage, err := c.usage(ctx, convert.PodSelector(string(uid)))
+			podUsage, err := c.usage(ctx, c.owner.selector(uid))
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(out, podUsage)
@@ -72,7 +72,10 @@ func (c *Client) usage(ctx context.Context, selector map[string]string) (map[typ
 	out := map[types.UID][]ContainerUsage{}
 	for _, s := range list.GetStats() {
 		labels := s.GetAttributes().GetLabels()
-		uid := types.UID(labels[convert.LabelPodUID])
+		uid, own := c.owner.owns(s.GetAttributes())
+		if !own {
+			continue
+		}
 		cpu, memory := s.GetCpu(), s.GetMemory()
 		used := ContainerUsage{
 			ID: s.GetAttributes().GetId(), Name: labels[convert.LabelContainerName], Attempt: s.GetAttributes().GetMetadata().GetAttempt(),

@@ -30,7 +30,7 @@ func logLinksDir(c config.Configuration) string {
 // runtimeOptions derives the runtime client's options from the configuration.
 func runtimeOptions(c config.Configuration, nodeInfo node.Info) runtime.Options {
 	o := runtime.Options{
-		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
+		Owner: pod.AgentOwner, RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
 		ContainerLogLinksDir: logLinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
 		Node: convert.Node{
 			Name: nodeInfo.Name, BootID: nodeInfo.BootID, PodLogsDir: c.PodLogsDir,

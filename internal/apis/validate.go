@@ -1,6 +1,7 @@
 package apis
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -20,6 +21,7 @@ import (
 	"k8s.io/kubernetes/pkg/capabilities"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // Default returns a copy of the pod with the defaults of the API server.
@@ -96,14 +98,8 @@ func DefaultObject(object runtime.Object) runtime.Object {
 		corev1api.SetObjectDefaults_ConfigMap(out)
 		return out
 	case *corev1.Secret:
-		out := copyWithNamespace(o)
-		for key, value := range out.StringData {
-			if out.Data == nil {
-				out.Data = map[string][]byte{}
-			}
-			out.Data[key] = []byte(value)
-		}
-		out.StringData = nil
+		out := values.MergeStringData(o)
+		out.Namespace = cmp.Or(out.Namespace, corev1.NamespaceDefault)
 		corev1api.SetObjectDefaults_Secret(out)
 		return out
 	case *corev1.PersistentVolumeClaim:

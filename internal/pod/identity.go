@@ -28,6 +28,9 @@ const (
 	VolumeTypeAnnotation = "nodelet.dev/volume-type"
 )
 
+// AgentOwner is the agent's value of the ownership label on sandboxes and containers.
+const AgentOwner = "true"
+
 // ClusterSource is the name of the API server source.
 const ClusterSource = "api"
 

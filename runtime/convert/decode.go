@@ -16,10 +16,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Owned returns the pod UID in labels, and whether nodelet owns the object. An object without a UID is never owned.
+// Owned returns the pod UID in labels, and whether they have the agent's value of [LabelOwned] and a UID.
 func Owned(labels map[string]string) (types.UID, bool) {
 	uid := labels[LabelPodUID]
-	return types.UID(uid), labels[LabelOwned] == ownedValue && uid != ""
+	return types.UID(uid), labels[LabelOwned] == pod.AgentOwner && uid != ""
 }
 
 // Identity decodes a pod's identity. An invalid grace period yields the default.

@@ -21,10 +21,9 @@ const (
 	LabelPodNamespace  = "io.kubernetes.pod.namespace"
 	LabelPodUID        = "io.kubernetes.pod.uid"
 	LabelContainerName = "io.kubernetes.container.name"
-	// LabelOwned marks the objects that nodelet created. It never modifies others.
+	// LabelOwned names the program that owns an object; see Owner in runtime.Options. This package gives it the
+	// agent's value, "true".
 	LabelOwned = "nodelet.dev/owned"
-
-	ownedValue = "true"
 )
 
 // Annotations that sandboxes and containers carry.
@@ -54,12 +53,12 @@ const (
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
 )
 
-// OwnedSelector selects all of nodelet's sandboxes and containers.
-func OwnedSelector() map[string]string { return map[string]string{LabelOwned: ownedValue} }
+// OwnedSelector selects the sandboxes and containers that have the agent's value of [LabelOwned].
+func OwnedSelector() map[string]string { return map[string]string{LabelOwned: pod.AgentOwner} }
 
-// PodSelector selects the sandboxes and containers of one of nodelet's pods.
+// PodSelector is [OwnedSelector] for one pod.
 func PodSelector(uid string) map[string]string {
-	return map[string]string{LabelOwned: ownedValue, LabelPodUID: uid}
+	return map[string]string{LabelOwned: pod.AgentOwner, LabelPodUID: uid}
 }
 
 func identityLabels(p *corev1.Pod) map[string]string {
@@ -67,7 +66,7 @@ func identityLabels(p *corev1.Pod) map[string]string {
 		LabelPodName:      p.Name,
 		LabelPodNamespace: p.Namespace,
 		LabelPodUID:       string(p.UID),
-		LabelOwned:        ownedValue,
+		LabelOwned:        pod.AgentOwner,
 	}
 }
 

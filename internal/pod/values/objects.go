@@ -99,3 +99,16 @@ func MayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool
 	_, redacted := objects.Secret(pod.UncachedSecretKey(key))
 	return !redacted || kind != KindSecret
 }
+
+// MergeStringData returns a copy of a Secret whose stringData has moved into its data.
+func MergeStringData(secret *corev1.Secret) *corev1.Secret {
+	out := secret.DeepCopy()
+	for key, value := range out.StringData {
+		if out.Data == nil {
+			out.Data = map[string][]byte{}
+		}
+		out.Data[key] = []byte(value)
+	}
+	out.StringData = nil
+	return out
+}

@@ -150,11 +150,12 @@ func RunningPods(ctx context.Context, m Machine, c *config.Configuration) []stri
 	return names
 }
 
-// foreignPods returns the pods that another agent, such as a kubelet, created.
+// foreignPods returns the pods that another agent, such as a kubelet, created. Programs built on nodelet's engine may
+// share the runtime.
 func foreignPods(sandboxes []*runtimeapi.PodSandbox) []string {
 	var list []string
 	for _, s := range sandboxes {
-		if _, ours := convert.Owned(s.GetLabels()); ours || s.GetLabels()[convert.LabelPodUID] == "" {
+		if s.GetLabels()[convert.LabelOwned] != "" || s.GetLabels()[convert.LabelPodUID] == "" {
 			continue
 		}
 		list = append(list, s.GetMetadata().GetNamespace()+"/"+s.GetMetadata().GetName())
