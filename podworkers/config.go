@@ -13,26 +13,43 @@ import (
 )
 
 // Config holds the dependencies of the workers. Runtime and RootDir are enough; every other field has a default.
-// The defaults have no pod cgroups, devices, pull secrets, log rotation or garbage collection.
+//
+// With the defaults, a field of a pod works as it does in the nodelet agent, unless it is listed here. [Workers.UpdatePod]
+// rejects extended resources, image volumes and fileKeyRef, or only warns if Runtime wraps the client. The others are ignored:
+// the pod runs, and Sink gets a Warning event with the reason IgnoredField, which names the field.
+//
+//	no admission       nodeSelector, required nodeAffinity, priority, priorityClassName, preemptionPolicy
+//	no pod cgroup      spec.resources, which only limits each container by itself
+//	no eviction        ephemeral-storage, and the sizeLimit of an emptyDir on disk
+//	no API, Services   serviceAccountName, automountServiceAccountToken, readinessGates, the DNS name of a subdomain
+//	no pull secrets    imagePullSecrets; see Credentials in [runtime.Options]
+//	annotations        nodelet.dev/stopped, pull-fallback and, without Settings.Uses, restart-on-change
+//
+// Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets that warning. A pod waits, and its
+// status says why, for runtimeClassName without RuntimeHandler, hostUsers without Users, and a missing seccomp profile
+// (Node.SeccompDir). Logs are not rotated, and images are never removed.
 type Config struct {
 	Settings
 	// Runtime must be a [runtime.Client], or embed one, unless Now, Prober, Hooks, Volumes and Messages are all set.
+	// Any other type must set Owner in [runtime.Options] itself.
 	Runtime ContainerRuntime
-	// RootDir holds the default state file and volumes. No other agent may use it.
+	// RootDir holds the default state file and volumes. No other program may use it. It is also the default identity of the
+	// program: one with another RootDir, or the agent, can share the runtime and sees none of these pods.
 	RootDir string
 
 	// Prober defaults to a [probes.Manager] on Runtime.
 	Prober ProbeManager
 	// Hooks defaults to a [HookRunner] on Runtime.
 	Hooks Hooks
-	// Volumes defaults to emptyDir, hostPath and downwardAPI volumes. A pod that needs a ConfigMap, Secret or claim waits.
+	// Volumes defaults to emptyDir, hostPath, nfs, downwardAPI, configMap, secret and projected volumes. Their data comes from
+	// Objects in [runtime.Options], and [Workers.Resync] updates it. A pod that mounts a claim gets a warning, and waits.
 	Volumes Volumes
 	// ResetEmptyDir empties an unused emptyDir volume. It belongs to Volumes, and is optional.
 	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
 	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their
 	// pod. A caller that replaces Volumes must also mount and read the termination message files.
 	Messages Messages
-	// Ports defaults to an in-memory table.
+	// Ports defaults to an in-memory table, which does not know the host ports of other programs' pods.
 	Ports HostPorts
 	// Store defaults to a state file, from which [Open] resumes the pods of the previous run. Another
 	// store works with [Workers.StartWorker], but not with [Workers.UpdatePod].

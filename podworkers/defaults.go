@@ -30,7 +30,10 @@ type defaults struct {
 	logs   *logs.Manager
 	prober *probes.Manager
 
+	volumes  bool // Config.Volumes is the default
 	nodeName string
+	// ignoredFields returns the warnings for a pod. It is nil if the caller provided all dependencies of the node.
+	ignoredFields func(p *corev1.Pod) []Event
 }
 
 // nodeRuntime is what the default dependencies need from [runtime.Client].
@@ -108,20 +111,48 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 		c.Hooks = &HookRunner{Execer: client, Event: c.Sink.Event}
 	}
 	manager := volumes.New(volumes.Options{
-		Root: c.RootDir, Objects: objects.NewCache(),
+		Root: c.RootDir, Objects: objectsOf(client), MemoryBytes: info.Allocatable.Memory().Value(),
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, info)
 		},
 	})
 	if c.Volumes == nil {
 		c.Volumes = volumes.Mounter{Manager: manager, SubPaths: client.SubPaths, ClusterDomain: info.ClusterDomain}
-		c.ResetEmptyDir = manager.ResetEmptyDir
+		c.ResetEmptyDir, d.volumes = manager.ResetEmptyDir, true
 	}
 	if c.Messages == nil {
 		d.logs = logs.New(info.PodLogsDir, cache.New(), manager, true)
 		c.Messages = d.logs
 	}
+	d.ignoredFields = limitations{client: client, defaultVolumes: d.volumes, hashesValues: c.Uses != nil}.warnings
 	return nil
+}
+
+// volumeObjects are the ConfigMaps and Secrets of the client. There are no claims.
+type volumeObjects struct{ convert.Objects }
+
+func (volumeObjects) Claim(pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) { return nil, false }
+
+// objectSource is an optional method of the runtime, which [runtime.Client] has.
+type objectSource interface{ Objects() convert.Objects }
+
+func objectsOf(client nodeRuntime) volumes.Objects {
+	if source, ok := client.(objectSource); ok {
+		return volumeObjects{source.Objects()}
+	}
+	return objects.NewCache()
+}
+
+// storedPods returns the pods of the default state file, if there is one.
+func (d *defaults) storedPods() []pod.Instance {
+	if d.store == nil {
+		return nil
+	}
+	stored, err := d.store.All()
+	if err != nil {
+		klog.ErrorS(err, "Cannot load the state of some pods; they are adopted when they are next updated")
+	}
+	return stored
 }
 
 // forget removes the logs and the stored state of a finished pod.

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/klog/v2"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/specdiff"
@@ -19,52 +16,100 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
+// Errors of [Workers.UpdatePod] and [Workers.ValidateUpdate], for use with [errors.Is].
+var (
+	// ErrNeedsNewPod means that a valid change cannot be applied in place. Delete the running pod, and submit the new one
+	// only after [Workers.TakeReports] lists the old one as finished. Otherwise both would use their host paths at once.
+	ErrNeedsNewPod = errors.New("spec: the change cannot be applied in place; delete the pod and create one with a new UID")
+	// ErrPodDeleting means that the pod with this UID is being deleted. Its containers may still run. Submit the pod again
+	// after [Workers.Forget].
+	ErrPodDeleting = errors.New("it is being deleted")
+)
+
 // UpdatePod runs a pod, which must have a UID. It defaults and validates a copy, writes it to the default state file,
 // and starts or updates its worker. A deletion timestamp deletes the pod. Metadata, CPU, memory, ephemeral containers
-// and the images of normal and sidecar containers change in place; any other change is an error and needs a new UID.
+// and the images of normal and sidecar containers change in place.
+//
+// After an error of [Workers.ValidateUpdate], nothing has changed. Any other error comes from the state file, and the
+// call can be repeated. Fields that the defaults ignore are no error; see [Config].
 //
 // It performs no admission: the caller decides whether the pod fits the node and whether its name is free.
 func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
+	in := w.newInstance(submitted)
+	err := w.validate(in)
+	if err == nil {
+		err = w.apply(in)
+	}
+	return updateError(in, err)
+}
+
+// ValidateUpdate returns the error with which [Workers.UpdatePod] would reject a pod, and changes nothing. For an invalid or
+// unsupported pod, its class is [runtime.ClassInvalid]. Otherwise it is nil, [ErrPodDeleting] or [ErrNeedsNewPod].
+func (w *Workers) ValidateUpdate(submitted *corev1.Pod) error {
+	in := w.newInstance(submitted)
+	return updateError(in, w.validate(in))
+}
+
+func (w *Workers) newInstance(submitted *corev1.Pod) pod.Instance {
 	in := pod.Instance{Submitted: submitted.DeepCopy(), Pod: apis.Default(submitted)}
-	if err := w.updatePod(in); err != nil {
-		return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
+	in.Pod.Spec.NodeName = cmp.Or(in.Pod.Spec.NodeName, w.defaults.nodeName)
+	return in
+}
+
+func updateError(in pod.Instance, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
+}
+
+func (w *Workers) validate(in pod.Instance) error {
+	if w.defaults.store == nil {
+		return pod.Errorf(pod.ClassInvalid, "", "Config.Store is set and cannot load pods; use StartWorker and Dispatch")
+	}
+	if uid := string(in.UID()); uid == "" || len(validation.IsValidLabelValue(uid)) > 0 { // it names labels and directories
+		return pod.Errorf(pod.ClassInvalid, "", "metadata.uid: %q must be a non-empty label value, such as a UUID", uid)
+	}
+	entry := w.pods[in.UID()]
+	if deletionOf(in.Submitted) != nil || entry.runs(in.Submitted) {
+		return nil
+	}
+	switch err := w.validatePod(in.Pod); {
+	case err != nil:
+		return &pod.Error{Class: pod.ClassInvalid, Err: err}
+	case entry == nil:
+	case entry.deleted:
+		return ErrPodDeleting
+	case specdiff.Classify(entry.submitted, in.Submitted) == specdiff.Replace:
+		return ErrNeedsNewPod
 	}
 	return nil
 }
 
-func (w *Workers) updatePod(in pod.Instance) error {
-	file, entry, deletion := w.defaults.store, w.pods[in.UID()], deletionOf(in.Submitted)
-	if file == nil {
-		return errors.New("Config.Store is set and cannot load pods; use StartWorker and Dispatch")
-	}
-	if uid := string(in.UID()); uid == "" || len(validation.IsValidLabelValue(uid)) > 0 { // it names labels and directories
-		return fmt.Errorf("metadata.uid: %q must be a non-empty label value, such as a UUID", uid)
-	}
-	in.Pod.Spec.NodeName = cmp.Or(in.Pod.Spec.NodeName, w.defaults.nodeName)
-	switch {
-	case deletion != nil && entry != nil: // it proceeds even if the disk is full
-		w.Dispatch(in.UID(), Update{Stop: deletion})
-		return file.PutSpecs(pod.Instance{Submitted: in.Submitted, Pod: entry.pod})
-	case deletion != nil: // it may still run after the state file was lost
-	case entry != nil && !entry.deleted && equality.Semantic.DeepEqual(entry.submitted, in.Submitted):
-		return nil // an update would end the pod's back-off
-	default:
-		if err := cmp.Or(w.validatePod(in.Pod), validateUpdate(entry, in.Submitted)); err != nil {
+// runs reports whether a worker exists and has exactly this pod.
+func (e *podEntry) runs(submitted *corev1.Pod) bool {
+	return e != nil && !e.deleted && equality.Semantic.DeepEqual(e.submitted, submitted)
+}
+
+// apply stores a valid pod, and passes it to its worker.
+func (w *Workers) apply(in pod.Instance) error {
+	file, entry := w.defaults.store, w.pods[in.UID()]
+	switch deletion := deletionOf(in.Submitted); {
+	case entry == nil: // even a deleted pod may still run, after the state file was lost
+		if err := file.Put(in); err != nil {
 			return err
 		}
-	}
-	if entry == nil {
-		err := file.Put(in)
-		if err == nil {
-			w.startInstance(in)
+		w.startInstance(in)
+	case deletion != nil: // it proceeds even if the disk is full
+		w.Dispatch(in.UID(), Update{Stop: deletion})
+		return file.PutSpecs(pod.Instance{Submitted: in.Submitted, Pod: entry.pod})
+	case !entry.runs(in.Submitted): // a needless update would end the pod's back-off
+		if err := file.PutSpecs(in); err != nil { // the worker owns the pod's state
+			return err
 		}
-		return err
+		entry.submitted = in.Submitted
+		w.Dispatch(in.UID(), Update{Pod: in.Pod})
 	}
-	if err := file.PutSpecs(in); err != nil { // the worker owns the pod's state
-		return err
-	}
-	entry.submitted = in.Submitted
-	w.Dispatch(in.UID(), Update{Pod: in.Pod})
 	return nil
 }
 
@@ -83,39 +128,13 @@ func (w *Workers) validatePod(p *corev1.Pod) error {
 	if _, unwrapped := w.config().Runtime.(*runtime.Client); !unwrapped {
 		return nil
 	}
-	const unsupported = "not supported by the default dependencies"
-	if i := slices.IndexFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Image != nil }); i >= 0 {
-		return fmt.Errorf("spec.volumes[%d].image: %s", i, unsupported)
-	}
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
-		for name := range c.Resources.Limits {
-			if pod.ExtendedResource(name) {
-				return fmt.Errorf("container %s: resources.limits[%s]: %s", c.Name, name, unsupported)
-			}
-		}
-		if i := slices.IndexFunc(c.Env, func(e corev1.EnvVar) bool { return e.ValueFrom != nil && e.ValueFrom.FileKeyRef != nil }); i >= 0 {
-			return fmt.Errorf("container %s: env[%d].valueFrom.fileKeyRef: %s", c.Name, i, unsupported)
-		}
+	if fields := needsWrapper(p); len(fields) > 0 {
+		return fmt.Errorf("%s: not supported by the default dependencies", fields[0])
 	}
 	return nil
 }
 
-func validateUpdate(current *podEntry, submitted *corev1.Pod) error {
-	switch {
-	case current == nil:
-	case current.deleted:
-		return errors.New("it is being deleted")
-	case specdiff.Classify(current.submitted, submitted) == specdiff.Replace:
-		return errors.New("spec: the change cannot be applied in place; delete the pod and create one with a new UID")
-	}
-	return nil
-}
-
-func (w *Workers) resumeStoredPods() {
-	stored, err := w.defaults.store.All()
-	if err != nil {
-		klog.ErrorS(err, "Cannot load the state of some pods; they are adopted when they are next updated")
-	}
+func (w *Workers) resume(stored []pod.Instance) {
 	if ports, ok := w.config().Ports.(portAdopter); ok { // first, so that no waiting pod takes the port of a running one
 		for _, in := range stored {
 			if in.Record.Sandbox.Attempts > 0 && in.Record.Phase < pod.PhaseTerminated {

@@ -61,7 +61,7 @@ func (s *podSync) newTask(a Action, f actionFunc) *task {
 			s.config.Sink.Event(s.pod, normalEvent(a.Container, "Killing", a.Message))
 		}
 		err := f(ctx, a)
-		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // other modules cannot classify errors
+		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // a dependency need not classify its errors
 			return pod.Errorf(pod.ClassCancelled, "", "%w", err)
 		}
 		return err

@@ -58,7 +58,8 @@ type pendingWork struct {
 	update       Update
 	probeResults map[string]pod.ProbeResults // by container ID
 	// completions apply the results of the worker's goroutines to its state.
-	completions []func()
+	completions    []func()
+	refreshVolumes bool
 	// needsSync is set by each of the above.
 	needsSync bool
 	// relisted has only container states. Nearly all relists show nothing new, and then trigger no sync.
@@ -78,6 +79,10 @@ type updateQueue struct {
 
 func (q *updateQueue) add(u Update) {
 	q.modify(true, func(p *pendingWork) { p.update.merge(u) })
+}
+
+func (q *updateQueue) addResync(refreshVolumes bool) {
+	q.modify(true, func(p *pendingWork) { p.refreshVolumes = p.refreshVolumes || refreshVolumes })
 }
 
 func (q *updateQueue) addRelisted(s PodStatus) {

@@ -35,6 +35,7 @@ type podWorker struct {
 	background backgroundState
 	checkpoint checkpointState
 	probes     probeState
+	ignored    ignoredState
 
 	now          Timestamp // of the current iteration
 	resyncAt     time.Time // zero if only an update can trigger a sync
@@ -93,6 +94,10 @@ func (w *podWorker) applyPendingWork() bool {
 		complete()
 	}
 	w.applyUpdate(work.update)
+	w.warnOfIgnoredFields()
+	if work.refreshVolumes {
+		w.podState = plan.RefreshVolumes(w.podState)
+	}
 	w.applyProbeResults(work.probeResults)
 	// A slow action must not hide the readiness of another container, or leave its probes at a lost address.
 	if w.batch.inFlight() && (len(work.probeResults) > 0 || w.hostIPsChanged()) {

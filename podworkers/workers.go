@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -16,11 +17,12 @@ import (
 
 // Workers manages one worker per pod UID. Its methods must be called from one goroutine, the sync loop.
 type Workers struct {
-	config   func() *Config // a function because the deprecated Deps can change after New
-	defaults defaults
-	pods     map[types.UID]*podEntry
-	reports  *reportQueue
-	group    *sched.Group
+	config    func() *Config // a function because the deprecated Deps can change after New
+	defaults  defaults
+	ownership ownership
+	pods      map[types.UID]*podEntry
+	reports   *reportQueue
+	group     *sched.Group
 
 	// Workers exit when workerCtx is done. Their actions in flight continue until actionCtx is done.
 	workerCtx, actionCtx       context.Context //nolint:containedctx // they outlive the calls that start workers
@@ -33,22 +35,34 @@ type podEntry struct {
 	pod       *corev1.Pod // the latest desired pod
 	submitted *corev1.Pod // pod before defaulting, if it came from UpdatePod
 	deleted   bool
+	// adoptedAt is when the client began to report all of the pod; see ownership.
+	adoptedAt time.Time
+	release   func()
 }
 
 // Open returns workers that run until [Workers.Stop] is called or ctx is done. It resumes the pods of the default
-// state file.
+// state file, and gives a [runtime.Client] an owner unless it has one. The PLEG must use the same client.
 func Open(ctx context.Context, c Config) (*Workers, error) {
 	c.setDefaults()
 	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
 	w := newWorkers(ctx, func() *Config { return &c })
-	if err := w.defaults.open(ctx, &c); err != nil {
+	if err := w.open(ctx, &c); err != nil {
 		w.Stop(ctx)
 		return nil, fmt.Errorf("cannot start the pod workers: %w", err)
 	}
-	if w.defaults.store != nil {
-		w.resumeStoredPods()
-	}
 	return w, nil
+}
+
+func (w *Workers) open(ctx context.Context, c *Config) error {
+	if err := w.defaults.open(ctx, c); err != nil {
+		return err
+	}
+	stored := w.defaults.storedPods()
+	if err := w.claimOwner(len(stored) > 0); err != nil {
+		return err
+	}
+	w.resume(stored)
+	return nil
 }
 
 func newWorkers(ctx context.Context, config func() *Config) *Workers {
@@ -66,7 +80,10 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 		panic("a second worker for one UID")
 	}
 	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
-	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, submitted: p, deleted: rec.Deletion() != nil}
+	worker.ignored.find = w.defaults.ignoredFields
+	entry := &podEntry{updates: worker.updates, pod: p, submitted: p, deleted: rec.Deletion() != nil}
+	entry.adoptedAt, entry.release = w.ownership.adopt(p)
+	w.pods[p.UID] = entry
 	worker.updates.start = func() { w.group.Go(func() { worker.run(w.workerCtx, w.actionCtx) }) }
 	worker.updates.parkedWorker = worker
 	worker.checkpoint.mayHaveStaleState = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
@@ -88,23 +105,26 @@ func (w *Workers) Dispatch(uid types.UID, u Update) bool {
 	return true
 }
 
-// HandlePLEG dispatches the PLEG's pending changes. It returns them, and the relisted pods that have no worker.
+// HandlePLEG dispatches the PLEG's pending changes, and returns them. It also returns the orphans: the owner's pods
+// that the runtime has and that have no worker, as after the loss of the state file. Each relist, at least once a minute,
+// reports them again. [Workers.UpdatePod] adopts an orphan or, given its UID and a deletion timestamp, removes it.
 func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change) {
-	changed = changes.Take()
+	changed = slices.DeleteFunc(changes.Take(), func(c pleg.Change) bool {
+		entry := w.pods[c.UID]
+		return c.Observed.TakenAt.Before(w.ownership.since) || entry != nil && c.Observed.TakenAt.Before(entry.adoptedAt)
+	})
 	for _, c := range changed {
 		w.Dispatch(c.UID, Update{Status: &c.Observed})
 	}
 	relist := changes.TakeListed()
-	if relist == nil {
+	if relist == nil || relist.TakenAt.Before(w.ownership.since) {
 		return changed, nil
 	}
 	// A worker may have seen a container that came and went between two relists, so each one checks the relist itself.
 	for _, uid := range w.UIDs() {
 		switch listed, exists := relist.Pods[uid]; {
-		case !exists && w.pods[uid].updates.isTerminated(): // garbage collected, which needs only one sync
-			w.pods[uid].updates.addRelisted(PodStatus{TakenAt: relist.TakenAt})
 		case !exists:
-			w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}})
+			w.pods[uid].updates.addRelisted(PodStatus{TakenAt: relist.TakenAt})
 		case !listed.TakenAt.IsZero():
 			w.pods[uid].updates.addRelisted(listed)
 		}
@@ -117,18 +137,18 @@ func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Cha
 	return changed, orphans
 }
 
-// Resync makes every worker sync its pod.
+// Resync makes every worker sync its pod, and updates the default volumes from their ConfigMaps and Secrets.
 func (w *Workers) Resync() {
 	for _, uid := range w.UIDs() {
-		w.Dispatch(uid, Update{})
+		w.pods[uid].updates.addResync(w.defaults.volumes)
 	}
 }
 
 // ResyncActive is the periodic form of [Workers.Resync]: it skips the pods that have terminated and been cleaned up.
 func (w *Workers) ResyncActive() {
 	for _, uid := range w.UIDs() {
-		if !w.pods[uid].updates.isTerminated() {
-			w.Dispatch(uid, Update{})
+		if updates := w.pods[uid].updates; !updates.isTerminated() {
+			updates.addResync(w.defaults.volumes)
 		}
 	}
 }
@@ -144,6 +164,7 @@ func (w *Workers) TakeReports() (reports []Report, finished []types.UID) { retur
 func (w *Workers) Forget(uid types.UID) {
 	if entry := w.pods[uid]; entry != nil {
 		w.defaults.forget(entry.pod)
+		entry.release()
 		delete(w.pods, uid)
 	}
 }
