@@ -129,6 +129,7 @@ linters:
             - "**/internal/podsync/*.go"
             - "**/internal/podsync/plan/*.go"
             - "**/internal/podsync/status/*.go"
+            - "**/podworkers/sidecars/*.go"
             - "**/runtime/convert/*.go"
             - "!**/*_test.go"
           deny:
@@ -192,7 +193,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

@@ -3,13 +3,11 @@ package podmanager
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
@@ -40,14 +38,9 @@ func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1
 // setsForNewPod returns the sorted names of the sets that a new pod would get. The result is never nil.
 func (s *sidecars) setsForNewPod(desired *corev1.Pod) []string {
 	pinned := s.pinnedSets(desired)
-	var matching []*kruise.SidecarSet
-	for _, set := range s.active {
-		if sidecarset.Matches(set, desired, s.node.namespaces) && !set.Spec.InjectionStrategy.Paused && !pinned.Excludes(set.Name) {
-			matching = append(matching, set)
-		}
-	}
+	allowed := slices.DeleteFunc(slices.Clone(s.active), func(set *kruise.SidecarSet) bool { return pinned.Excludes(set.Name) })
 	names := sets.New[string]()
-	for _, set := range sidecarset.PreferCanaries(matching) {
+	for _, set := range sidecarset.ForNewPod(allowed, desired, s.node.namespaces) {
 		names.Insert(set.Name)
 	}
 	for name := range s.histories {
@@ -96,17 +89,7 @@ func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sid
 
 // inject returns the pod with the given sidecars, and validates the result.
 func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
-	if len(injections) == 0 {
-		return desired, nil
-	}
-	out, err := sidecarset.Inject(desired, injections, s.revisions)
-	if err != nil {
-		return nil, err
-	}
-	if errs := apis.Validate(apis.Default(out)); len(errs) > 0 {
-		return nil, fmt.Errorf("cannot inject SidecarSets: the pod would not be valid: %w", errs.ToAggregate())
-	}
-	return out, nil
+	return sidecarset.InjectValid(desired, injections, s.revisions)
 }
 
 // renderUpdate returns the pod after an in-place update to the given spec and sidecars.

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -106,6 +107,18 @@ func Inject(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) (*corev1
 	in.annotateState()
 	in.annotateConfigHashes()
 	return in.out, nil
+}
+
+// InjectValid is [Inject] for a pod that is to run: it also validates the result.
+func InjectValid(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) (*corev1.Pod, error) {
+	out, err := Inject(p, state, revisions)
+	if err != nil || len(state) == 0 {
+		return out, err
+	}
+	if errs := apis.Validate(apis.Default(out)); len(errs) > 0 {
+		return nil, fmt.Errorf("cannot inject SidecarSets: the pod would not be valid: %w", errs.ToAggregate())
+	}
+	return out, nil
 }
 
 // injector holds the state of one call of Inject.

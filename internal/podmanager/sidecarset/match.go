@@ -34,6 +34,17 @@ func Matches(set *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool 
 	return SelectsNamespace(set, p.Namespace, namespaces) && selects(set.Spec.Selector, labels.Set(p.Labels))
 }
 
+// ForNewPod returns the sets that are injected into a new pod.
+func ForNewPod(active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) []*kruise.SidecarSet {
+	var matching []*kruise.SidecarSet
+	for _, set := range active {
+		if Matches(set, p, namespaces) && !set.Spec.InjectionStrategy.Paused {
+			matching = append(matching, set)
+		}
+	}
+	return PreferCanaries(matching)
+}
+
 func selects(selector *metav1.LabelSelector, actual labels.Set) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
 	return err == nil && !parsed.Empty() && parsed.Matches(actual)

@@ -24,9 +24,10 @@ const (
 
 // layers maps each top-level folder to its layer. A package imports only from its own folder and from lower layers.
 var layers = map[string]int{
-	"cmd": 6, "test": 6,
-	"agent":      5,
-	"podmanager": 4, "server": 4, "cluster": 4, "podworkers": 4,
+	"cmd": 7, "test": 7,
+	"agent":      6,
+	"podworkers": 5,
+	"podmanager": 4, "server": 4, "cluster": 4,
 	"source": 3, "node": 3, "images": 3, "network": 3,
 	"podsync": 2, "apis": 2, "store": 2, "runtime": 2, "pleg": 2, "probes": 2,
 	"pod": 1, "telemetry": 1,
@@ -59,7 +60,7 @@ func eachSourceFile(t *testing.T, visit func(pkg string, f *ast.File)) {
 	t.Helper()
 	eachGoFile(t, func(path, text string) {
 		if !strings.HasSuffix(path, "_test.go") {
-			f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
+			f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution|parser.ParseComments)
 			require.NoError(t, err)
 			visit(filepath.Dir(strings.TrimPrefix(path, root)), f)
 		}

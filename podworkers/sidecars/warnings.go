@@ -1,0 +1,56 @@
+package sidecars
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// warningsFor returns the warnings about the sets whose selectors match a pod.
+func warningsFor(p *corev1.Pod, active []*kruise.SidecarSet, in input) (out []string) {
+	for _, set := range active {
+		messages := ignoredFields(in.declared[set.Name])
+		if pod.FromCluster(p) {
+			messages = []string{"it is not injected, because the annotation " + pod.SourceAnnotation + " says that a cluster has injected the pod"}
+		} else if !sidecarset.Matches(set, p, in.namespaces) {
+			continue
+		}
+		for _, message := range messages {
+			out = append(out, "SidecarSet "+set.Name+": "+message)
+		}
+	}
+	return out
+}
+
+// ignoredFields describes the fields of a set, as it was written, that have no effect here.
+func ignoredFields(set *kruise.SidecarSet) (out []string) {
+	const noRollouts = " is ignored: only the nodelet agent has rollouts"
+	if !reflect.DeepEqual(set.Spec.UpdateStrategy, kruise.UpdateStrategy{}) {
+		out = append(out, "spec.updateStrategy"+noRollouts)
+	}
+	if set.Spec.RevisionHistoryLimit != nil {
+		out = append(out, "spec.revisionHistoryLimit"+noRollouts)
+	}
+	if set.Spec.InjectionStrategy.Paused {
+		out = append(out, "spec.injectionStrategy.paused also takes the sidecars from pods that run: only the nodelet agent tells them from new ones")
+	}
+	for _, key := range slices.Sorted(maps.Keys(set.Annotations)) {
+		if strings.HasPrefix(key, "nodelet.dev/") && key != kruise.AnnotationStandbyOverrides {
+			out = append(out, "metadata.annotations["+key+"]"+noRollouts)
+		}
+	}
+	for path, c := range kruise.ContainerPaths(set) {
+		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
+			out = append(out, path.Child("upgradeStrategy").String()+" does not avoid an outage: only the nodelet agent has hot upgrades")
+		}
+	}
+	return append(out, apis.NoEffectMessages(&kruise.SidecarSet{Spec: set.Spec})...)
+}
