@@ -96,7 +96,7 @@ type Runtime interface {
 	ResizeContainer(ctx context.Context, req ResizeRequest) error
 }
 
-// Image is the result of a pull.
+// Image is the result of a pull: Ref, SizeBytes, Present, Took, Waited (which includes Took) and Instead.
 //
 // Deprecated: Use [runtime.Image].
 type Image = podsync.Image

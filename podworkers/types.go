@@ -7,56 +7,133 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// The state of a pod.
-type (
-	// PodStatus is the status of a pod's sandboxes and containers, as the runtime reports it.
-	PodStatus = pod.Observation
-	// SandboxStatus is a sandbox in a [PodStatus].
-	SandboxStatus = pod.Sandbox
-	// ContainerStatus is a container in a [PodStatus].
-	ContainerStatus = pod.Container
-	// Record is the state that a worker stores. It can be encoded as JSON, and its zero value is that of a new pod.
-	Record = pod.Record
-	// Report is the state that a worker publishes. Its fields Pod and Status are the desired pod and its API status.
-	Report = podsync.Report
-	// Phase is the stage of a worker: syncing, terminating, terminated or finished.
-	Phase = pod.Phase
-	// Timestamp is a time that stays valid across restarts of the agent and steps of the wall clock.
-	Timestamp = pod.Timestamp
-)
+// PodStatus is the state of a pod in the runtime: TakenAt, DoneAt, Sandboxes and Containers. See [runtime.PodStatus].
+type PodStatus = pod.Observation
 
-// The parts of an [Update].
-type (
-	// StopRequest terminates a pod and, if Delete is set, removes it. GraceSeconds overrides the pod's grace period.
-	StopRequest = pod.StopRequest
-	// SuspendRequest stops a pod's containers until the pod is resumed.
-	SuspendRequest = pod.SuspendRequest
-	// RestartRequest restarts the named Containers in place, once per Token.
-	RestartRequest = pod.RestartRequest
-	// PendingResize is the reason why a resize is deferred or infeasible.
-	PendingResize = pod.PendingResize
-)
+// SandboxStatus is a sandbox in a [PodStatus], with its ID, Ready, IPs and the pod's UID and Key. See [runtime.Sandbox].
+type SandboxStatus = pod.Sandbox
 
-// The types that dependencies use.
-type (
-	// Settings apply to all pods of a node.
-	Settings = podsync.Settings
-	// Limits are the back-off periods of restarts and pulls.
-	Limits = plan.Limits
-	// Action is one operation of a sync, such as starting a container.
-	Action = plan.Action
-	// ActionResult is an [Action] with its error.
-	ActionResult = plan.Result
-	// Event is a Kubernetes event about a pod or one of its containers.
-	Event = plan.Event
-	// Mount is a host path that is mounted into a container.
-	Mount = pod.Mount
-	// Resources are CPU and memory requests and limits.
-	Resources = pod.Resources
-	// ProbeTarget is one probe of one container.
-	ProbeTarget = pod.ProbeTarget
-	// Scheduler runs goroutines and keeps time.
-	Scheduler = sched.Scheduler
-	// Signal wakes a goroutine of a [Scheduler].
-	Signal = sched.Signal
-)
+// ContainerStatus is a container in a [PodStatus], with its ID, Name, State and ExitCode. See [convert.ContainerStatus].
+type ContainerStatus = pod.Container
+
+// Record is the state that a worker stores. It is opaque: a [Store] encodes it as JSON, and passes it back to
+// [Workers.StartWorker]. Its zero value is that of a new pod.
+type Record = pod.Record
+
+// Report is the state that a worker publishes. It must not be modified.
+//
+//	Pod         *corev1.Pod        the desired pod, with defaults
+//	Status      *corev1.PodStatus  its status, as the kubelet would report it
+//	Phase       Phase              the stage of the worker, which is not Status.Phase
+//	Waits       []struct           why it is not running: Container (empty for the pod), Reason and Message, and Until, a Timestamp
+//	Deletion    *struct            nil unless it is being deleted: RequestedAt and Deadline, both Timestamps, and GraceSeconds
+//	Observed    PodStatus          the runtime's status, with container IDs and log paths
+//	InspectedAt Timestamp          when the inspection behind Status began, or zero
+//	Record      Record             the stored state
+//	Plan        struct             the planner's last result, for debugging
+type Report = podsync.Report
+
+// Phase is the stage of a worker. Its String method returns "syncing", "terminating", "terminated" or "finished", and a worker
+// passes through them in this order. A pod that completes stays terminated until it is deleted.
+type Phase = pod.Phase
+
+// Timestamp is a time that stays valid across restarts of the agent and steps of the wall clock.
+//
+//	Wall   time.Time      the wall clock
+//	Boot   time.Duration  the time since the host booted
+//	BootID string         that boot
+//
+// Its methods include IsZero, Add, Before, and Since and Until, which take the current Timestamp.
+type Timestamp = pod.Timestamp
+
+// StopRequest terminates a pod for good.
+//
+//	Delete          bool    also removes its sandbox, volumes and logs; TakeReports then lists it as finished
+//	GraceSeconds    *int64  overrides the pod's grace period
+//	Disrupts        bool    the pod fails whatever its exit codes, as in an eviction
+//	Reason, Message string  for the pod's status
+type StopRequest = pod.StopRequest
+
+// SuspendRequest stops a pod's containers until the pod is resumed. Its volumes stay.
+//
+//	GraceSeconds    *int64             overrides the pod's grace period
+//	Disrupts        bool               the node is the cause, as in an eviction
+//	Reason, Message string             for the pod's status
+//	Annotations     map[string]string  stored with the request
+type SuspendRequest = pod.SuspendRequest
+
+// RestartRequest restarts containers in place, one after another.
+//
+//	Token      string    identifies the request; a repeated one has no effect
+//	Containers []string  in order; empty means all long-running containers
+type RestartRequest = pod.RestartRequest
+
+// PendingResize is why a resize has not been admitted. It becomes the pod's condition PodResizePending.
+//
+//	Reason     string     "Deferred" or "Infeasible"
+//	Message    string
+//	Since      Timestamp  when the resize was requested
+//	Generation int64      of the pod
+type PendingResize = pod.PendingResize
+
+// Settings apply to all pods of a node, and are optional. The functions must be safe for concurrent use, and must not block.
+//
+//	HostIPs        []string         the node's addresses, primary first; detected by default
+//	CurrentHostIPs func() []string  replaces HostIPs on a node whose addresses change
+//	RuntimeName    string           the scheme of container IDs in a status; "containerd" by default
+//	Limits         func() Limits    the back-off periods; the kubelet's by default
+//	Plan           func             replaces the planner; for nodelet's own tests
+//	Uses           func(p *corev1.Pod, container, runningHash string) string
+//
+// Uses enables the annotation nodelet.dev/restart-on-change. It returns [convert.UsesKey.Hash] of the container, with the
+// UsesKey and the Objects of [runtime.Options].
+type Settings = podsync.Settings
+
+// Limits are the back-off periods, each a [time.Duration]. A delay doubles after each failure.
+//
+//	BackoffInitial, BackoffMax  the first and the longest delay of a restart
+//	BackoffReset                how long a container must run to begin with the first delay again
+//	PullInitial, PullMax        the first and the longest delay after a failed pull
+type Limits = plan.Limits
+
+// Action is one operation of a sync, such as starting a container. Its String method describes it.
+//
+//	Op           the operation, with a String method
+//	Container    string  the container's name; empty for sandboxes and volumes
+//	ID           string  the container or sandbox in the runtime
+//	Attempt      uint32  of the container or sandbox to create
+//	Image        string  to pull, or to create a container from
+//	GraceSeconds int64   of a stop
+//
+// The other fields are for the worker.
+type Action = plan.Action
+
+// ActionResult is the outcome of an action.
+//
+//	Action Action
+//	Err    error   nil after a success; see [runtime.ClassOf]
+//	Image  string  the resolved image of a pull
+type ActionResult = plan.Result
+
+// Event is a Kubernetes event about a pod or one of its containers. Its fields are strings.
+//
+//	Container  empty for the pod as a whole
+//	Type       "Normal" or "Warning"
+//	Reason     one word, such as "BackOff"
+//	Message
+type Event = plan.Event
+
+// Mount is a HostPath that is mounted at a ContainerPath, and may be ReadOnly. See [runtime.Mount].
+type Mount = pod.Mount
+
+// Resources are CPURequest, CPULimit, MemoryRequest and MemoryLimit. See [runtime.Resources].
+type Resources = pod.Resources
+
+// ProbeTarget is one Kind of probe of one Container. See [probes.ProbeTarget].
+type ProbeTarget = pod.ProbeTarget
+
+// Scheduler runs goroutines and keeps time, with the methods Now, Go, WithTimeout and NewSignal. See [pleg.Scheduler].
+type Scheduler = sched.Scheduler
+
+// Signal wakes a goroutine of a [Scheduler], with the methods Notify and Wait. See [pleg.Signal].
+type Signal = sched.Signal

@@ -2,11 +2,19 @@ package probes
 
 import "nodelet.dev/nodelet/internal/pod"
 
-// ProbeTarget describes one probe to run: the Kind of probe, the Container spec that defines it, the ContainerID of the
-// running instance and the pod's IP.
+// ProbeTarget describes one probe to run.
+//
+//	Kind        ProbeKind
+//	Container   *corev1.Container  defines the probe and its named ports
+//	ContainerID string             of the running instance
+//	IP          string             of the pod; empty if it has none
+//	Age         time.Duration      of the instance, which shortens the initial delay
+//	Known       ProbeResult        the last stored result
+//	Inherited   bool               the instance ran before the agent started
+//	Round       int32              numbers the Handover probes
 type ProbeTarget = pod.ProbeTarget
 
-// ProbeKind is the type of a probe.
+// ProbeKind is the type of a probe: [Startup], [Liveness], [Readiness] or [Handover].
 type ProbeKind = pod.ProbeKind
 
 // The kinds of probes. Handover checks that the new container of a SidecarSet hot upgrade serves without the old one.
@@ -17,7 +25,8 @@ const (
 	Handover  ProbeKind = pod.Handover
 )
 
-// ProbeResult is the result of a probe after its thresholds are applied. [Result] is that of a single run.
+// ProbeResult is the result of a probe after its thresholds are applied: [NoResult], [Passed] or [Failed]. [Result] is that of
+// a single run.
 type ProbeResult = pod.ProbeResult
 
 // The values of a ProbeResult. NoResult means that no threshold has been reached yet.
@@ -27,6 +36,6 @@ const (
 	Failed   ProbeResult = pod.Failed
 )
 
-// ProbeResults holds a ContainerID and one [ProbeResult] per kind of probe. In an update to an [Inbox], only the result
-// that changed is set; Merge combines updates.
+// ProbeResults holds a ContainerID, the [ProbeResult] fields Startup, Liveness, Readiness and Handover, and the Round of the
+// last. In an update to an [Inbox], only the result that changed is set; the method Merge combines updates.
 type ProbeResults = pod.ProbeResults
