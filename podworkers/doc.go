@@ -1,5 +1,6 @@
 // Package podworkers runs one worker per pod, which syncs the pod's containers with its spec. With packages runtime,
-// pleg and probes it forms a complete pod engine: the example is a miniature node agent.
+// pleg and probes it forms a complete pod engine, and package sidecars injects SidecarSets. The first example follows one
+// pod through its life, and the second is a whole miniature agent. [Config] says what works without the nodelet agent.
 //
 // A sync loop passes desired pods and PLEG events to [Workers], and takes the resulting statuses. Each worker
 // coalesces its updates and calls SyncPod (syncpod.go), which differs from the kubelet's in three ways:

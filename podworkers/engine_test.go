@@ -18,27 +18,6 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// buildExample builds the example as a program in another module, which cannot import internal packages.
-func buildExample(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	root, err := filepath.Abs("..")
-	require.NoError(t, err)
-	copyFile := func(from, to string, replacements ...string) {
-		text, err := os.ReadFile(from)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, to), []byte(strings.NewReplacer(replacements...).Replace(string(text))), 0o600))
-	}
-	copyFile("example_test.go", "main.go", "package podworkers_test", "package main", "func Example()", "func main()")
-	copyFile("../go.sum", "go.sum")
-	copyFile("../go.mod", "go.mod", "module nodelet.dev/nodelet\n",
-		fmt.Sprintf("module example.com/agent\nrequire nodelet.dev/nodelet v0.0.0\nreplace nodelet.dev/nodelet => %q\n", root))
-	build := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-ldflags=-s -w", "-o", "agent")
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return filepath.Join(dir, "agent")
-}
-
 func runExample(t *testing.T, program, endpoint string) {
 	t.Helper()
 	var log strings.Builder
@@ -78,7 +57,7 @@ func countCalls(fake *fakecri.Server, method string) int {
 }
 
 func TestRealEngineExample(t *testing.T) {
-	program := buildExample(t)
+	program := testenv.BuildExample(t, "..", "example_test.go", "Example")
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			containerd := testenv.ForTest(t, flavor)
