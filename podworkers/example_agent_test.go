@@ -32,10 +32,11 @@ import (
 // It swaps images in place, replaces a pod for any other change, and removes its orphans. Pods outlive the agent. Run it as
 // root; it can share containerd with nodelet.
 func Example_agent() {
-	endpoint := flag.String("endpoint", "/run/containerd/containerd.sock", "the container runtime's socket")
-	manifests := flag.String("manifests", "/etc/mini", "the directory of *.yaml files")
-	root := flag.String("root", "/var/lib/mini", "the directory for state, volumes and logs")
-	flag.Parse()
+	flags := flag.NewFlagSet("mini", flag.ExitOnError)
+	endpoint := flags.String("endpoint", "/run/containerd/containerd.sock", "the container runtime's socket")
+	manifests := flags.String("manifests", "/etc/mini", "the directory of *.yaml files")
+	root := flags.String("root", "/var/lib/mini", "the directory for state, volumes and logs")
+	_ = flags.Parse(os.Args[1:]) // it exits on an error
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := runAgent(ctx, *endpoint, *manifests, *root); err != nil {

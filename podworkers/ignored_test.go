@@ -165,11 +165,11 @@ func TestFieldsOfTheAgentAreNamed(t *testing.T) {
 			err := p.UpdatePod(web)
 			p.run(2 * time.Second)
 			reports, _ := p.TakeReports()
-			told := fmt.Sprintln(err, sink.take())
+			told := []string{fmt.Sprint(err), sink.take()}
 			for _, r := range reports {
-				told += fmt.Sprintln(r.Waits)
+				told = append(told, fmt.Sprint(r.Waits))
 			}
-			require.Contains(t, told, f.want)
+			require.Contains(t, strings.Join(told, "\n"), f.want)
 			if strings.HasPrefix(f.want, "Warning") && f.field != "Volume.persistentVolumeClaim" {
 				require.Len(t, runningContainers(fake, web.UID), 1, "%s is no reason to refuse a pod", f.field)
 			}

@@ -24,12 +24,12 @@ type Record = pod.Record
 //
 //	Pod         *corev1.Pod        the desired pod, with defaults
 //	Status      *corev1.PodStatus  its status, as the kubelet would report it
-//	Phase       Phase              the stage of the worker, which is not Status.Phase
+//	Phase                          the worker's Phase, which is not Status.Phase
 //	Waits       []struct           why it is not running: Container (empty for the pod), Reason and Message, and Until, a Timestamp
 //	Deletion    *struct            nil unless it is being deleted: RequestedAt and Deadline, both Timestamps, and GraceSeconds
 //	Observed    PodStatus          the runtime's status, with container IDs and log paths
 //	InspectedAt Timestamp          when the inspection behind Status began, or zero
-//	Record      Record             the stored state
+//	Record                         the stored Record
 //	Plan        struct             the planner's last result, for debugging
 type Report = podsync.Report
 
@@ -108,11 +108,10 @@ type Limits = plan.Limits
 // The other fields are for the worker.
 type Action = plan.Action
 
-// ActionResult is the outcome of an action.
+// ActionResult has an [Action] in the field of that name, and its outcome.
 //
-//	Action Action
-//	Err    error   nil after a success; see [runtime.ClassOf]
-//	Image  string  the resolved image of a pull
+//	Err   error   nil after a success; see [runtime.ClassOf]
+//	Image string  the resolved image of a pull
 type ActionResult = plan.Result
 
 // Event is a Kubernetes event about a pod or one of its containers. Its fields are strings.

@@ -1,4 +1,4 @@
-package apis
+package apis_test
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/randfill"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
@@ -30,30 +31,40 @@ func seeds(f *testing.F) []string {
 	return out
 }
 
+// documentsOf returns the objects that can be decoded.
+func documentsOf(text []byte) (out []apis.Document) {
+	for d, err := range apis.Decode(text) {
+		if err == nil {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
 // No manifest causes a panic. Defaulting is idempotent, and the revision hash survives a round trip through storage.
 func FuzzSidecarSet(f *testing.F) {
 	for _, text := range seeds(f) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		documents, _ := decodeAll(text)
+		documents := documentsOf(text)
 		for _, d := range documents {
 			set, ok := d.Object.(*kruise.SidecarSet)
 			if !ok {
 				continue
 			}
-			defaulted := as[*kruise.SidecarSet](t, DefaultObject(set))
-			if len(ValidateObject(defaulted)) > 0 {
+			defaulted := apis.DefaultObject(set).(*kruise.SidecarSet)
+			if len(apis.ValidateObject(defaulted)) > 0 {
 				continue
 			}
-			require.Equal(t, defaulted, DefaultObject(defaulted))
+			require.Equal(t, defaulted, apis.DefaultObject(defaulted))
 			raw, err := json.Marshal(defaulted)
 			require.NoError(t, err)
 			again := &kruise.SidecarSet{}
 			require.NoError(t, json.Unmarshal(raw, again))
 			require.Equal(t, sidecarset.Hash(defaulted), sidecarset.Hash(again))
 			require.Equal(t, sidecarset.HashWithoutImage(defaulted), sidecarset.HashWithoutImage(again))
-			require.Empty(t, ValidateObject(as[*kruise.SidecarSet](t, DefaultObject(again))))
+			require.Empty(t, apis.ValidateObject(apis.DefaultObject(again).(*kruise.SidecarSet)))
 		}
 	})
 }
@@ -69,8 +80,8 @@ func FuzzSidecarSetShapes(f *testing.F) {
 		fill.Fill(&set.Annotations)
 		fill.Fill(&p.Spec)
 		set.Name = "s"
-		defaulted := as[*kruise.SidecarSet](t, DefaultObject(set.DeepCopy()))
-		ValidateObject(defaulted)
+		defaulted := apis.DefaultObject(set.DeepCopy()).(*kruise.SidecarSet)
+		apis.ValidateObject(defaulted)
 		sidecarset.Hash(defaulted)
 		sidecarset.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{defaulted}, &corev1.ConfigMap{})
 		for _, s := range []*kruise.SidecarSet{set, defaulted} {
@@ -105,14 +116,14 @@ func FuzzInject(f *testing.F) {
 		f.Add([]byte(text), []byte(fuzzedPod))
 	}
 	f.Fuzz(func(t *testing.T, setText, podText []byte) {
-		sets, _ := decodeAll(setText)
-		pods, _ := decodeAll(podText)
+		sets := documentsOf(setText)
+		pods := documentsOf(podText)
 		if len(sets) != 1 || len(pods) != 1 {
 			return
 		}
-		set, isSet := DefaultObject(sets[0].Object).(*kruise.SidecarSet)
+		set, isSet := apis.DefaultObject(sets[0].Object).(*kruise.SidecarSet)
 		p, isPod := pods[0].Object.(*corev1.Pod)
-		if !isSet || !isPod || len(ValidateObject(set)) > 0 || len(Validate(Default(p))) > 0 {
+		if !isSet || !isPod || len(apis.ValidateObject(set)) > 0 || len(apis.Validate(apis.Default(p))) > 0 {
 			return
 		}
 		before := p.DeepCopy()
@@ -133,7 +144,7 @@ func FuzzInject(f *testing.F) {
 			hot := c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade
 			require.True(t, names[c.Name] || hot && names[c.Name+"-1"] && names[c.Name+"-2"], c.Name)
 		}
-		for _, e := range Validate(Default(out)) {
+		for _, e := range apis.Validate(apis.Default(out)) {
 			require.NotEmpty(t, e.Field)
 			require.NotEmpty(t, e.ErrorBody())
 		}

@@ -12,7 +12,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 func loadSidecarSet(t *testing.T, file string) (written, defaulted *kruise.SidecarSet) {
@@ -71,7 +70,7 @@ func TestExplicitDefaultsDoNotChangeHash(t *testing.T) {
 	documents, errs := decodeAll([]byte(strings.Replace(string(text), "name: shipper\n", "name: shipper\n    imagePullPolicy: IfNotPresent\n    terminationMessagePolicy: File\n", 1)))
 	require.Empty(t, errs)
 	b := as[*kruise.SidecarSet](t, DefaultObject(documents[0].Object))
-	require.Equal(t, sidecarset.Hash(a), sidecarset.Hash(b))
+	require.Equal(t, a.Spec, b.Spec, "the hash covers the defaulted spec")
 }
 
 // Unknown fields are reported in both API versions.

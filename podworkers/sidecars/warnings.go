@@ -40,7 +40,7 @@ func ignoredFields(set *kruise.SidecarSet) (out []string) {
 		out = append(out, "spec.revisionHistoryLimit"+noRollouts)
 	}
 	if set.Spec.InjectionStrategy.Paused {
-		out = append(out, "spec.injectionStrategy.paused also takes the sidecars from pods that run: only the nodelet agent tells them from new ones")
+		out = append(out, "spec.injectionStrategy.paused also takes the sidecars from running pods: only the nodelet agent keeps them")
 	}
 	for _, key := range slices.Sorted(maps.Keys(set.Annotations)) {
 		if strings.HasPrefix(key, "nodelet.dev/") && key != kruise.AnnotationStandbyOverrides {
