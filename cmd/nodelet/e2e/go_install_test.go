@@ -46,7 +46,7 @@ func TestGoInstall(t *testing.T) {
 	}
 	source, err := filepath.Abs(repoRoot)
 	require.NoError(t, err)
-	dir, cache := t.TempDir(), shellOutput(t, repoRoot, "go mod download; go list -m all > /dev/null; go env GOMODCACHE")
+	dir, cache := t.TempDir(), shellOutput(t, repoRoot, "go mod download; go env GOMODCACHE")
 	env := []string{
 		"SOURCE=" + source, "MODULE=nodelet.dev/nodelet", "TAG=v0.99.0", "GIT_CONFIG_GLOBAL=/dev/null",
 		"GOPROXY=file://" + dir + "/proxy,file://" + cache + "/cache/download", "GONOPROXY=none", "GOSUMDB=off",
@@ -75,7 +75,12 @@ func TestGoInstall(t *testing.T) {
 			cp "$SOURCE/runtime/fakecri/example_test.go" .
 			go mod init example.invalid/user
 			go get $MODULE/runtime/fakecri@$TAG
-			go list -m all > /dev/null
 			go test -v`, env...), "--- PASS: Example")
+	})
+	t.Run("another module requires no version that does not exist", func(t *testing.T) {
+		// -e, because this proxy has no metadata of the modules that no build needs.
+		modules := shellOutput(t, t.TempDir(), "go mod init example.invalid/user; go get $MODULE/podworkers@$TAG; go list -m -e all", env...)
+		require.Contains(t, modules, "k8s.io/kubernetes v1.")
+		require.NotContains(t, modules+"\n", " v0.0.0\n")
 	})
 }
