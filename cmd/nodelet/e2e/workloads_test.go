@@ -70,6 +70,7 @@ func TestRealDeployment(t *testing.T) {
 		for _, name := range []string{"front-0", "front-1", "front-2"} {
 			before[name] = n.awaitReady(name)
 		}
+		n.output("rollout", "status", "deployment/front") // the budget protects only pods of a revision that has been available
 		ctx, cancel := context.WithCancel(t.Context())
 		var watch sync.WaitGroup
 		fewest := 0
