@@ -27,11 +27,15 @@ import (
 //
 // Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets that warning. A pod waits, and its
 // status says why, for runtimeClassName without RuntimeHandler, hostUsers without Users, and a missing seccomp profile
-// (Node.SeccompDir). Logs are not rotated, and images are never removed.
+// (Node.SeccompDir). Every sysctl and privilege is allowed.
+//
+// There is no garbage collection: dead containers and sandboxes stay until their pod is deleted, logs are not rotated, and images
+// are never removed. [runtime.Client.RemoveContainer] removes an older instance of a container in [Report].Observed.
 type Config struct {
 	Settings
 	// Runtime must be a [runtime.Client], or embed one, unless Now, Prober, Hooks, Volumes and Messages are all set.
-	// Any other type must set Owner in [runtime.Options] itself.
+	// Another wrapper of a client should pass on SetDefaultOwner and Adopt. Without them, its client gets no default owner and
+	// adopts no pod from before it had one.
 	Runtime ContainerRuntime
 	// RootDir holds the default state file and volumes. No other program may use it. It is also the default identity of the
 	// program: one with another RootDir, or the agent, can share the runtime and sees none of these pods.
@@ -49,7 +53,8 @@ type Config struct {
 	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their
 	// pod. A caller that replaces Volumes must also mount and read the termination message files.
 	Messages Messages
-	// Ports defaults to an in-memory table, which does not know the host ports of other programs' pods.
+	// Ports defaults to an in-memory table, which does not know the host ports of other programs' pods. If two
+	// programs map one port, only one of their pods gets its traffic.
 	Ports HostPorts
 	// Store defaults to a state file, from which [Open] resumes the pods of the previous run. Another
 	// store works with [Workers.StartWorker], but not with [Workers.UpdatePod].

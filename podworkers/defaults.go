@@ -83,6 +83,11 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	if err != nil {
 		return err
 	}
+	if filepath.IsAbs(c.RootDir) {
+		if machine, err = machine.WithStorage(c.RootDir); err != nil {
+			return err
+		}
+	}
 	if c.HostIPs == nil {
 		c.HostIPs = hostnet.ReadAddresses().NodeIPs
 	}

@@ -108,10 +108,10 @@ func (a *miniAgent) reconcile() error {
 		}
 	}
 	for _, orphan := range a.orphans { // the desired ones were adopted above
-		if sandbox, exists := orphan.Observed.Newest(); exists && pods[orphan.UID] == nil {
+		if sandbox, _ := orphan.Observed.Newest(); pods[orphan.UID] == nil {
 			problems = append(problems, a.workers.UpdatePod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 				Namespace: sandbox.Key.Namespace, Name: sandbox.Key.Name, UID: orphan.UID,
-				DeletionTimestamp: new(metav1.Now()), DeletionGracePeriodSeconds: &sandbox.GraceSeconds,
+				DeletionTimestamp: new(metav1.Now()), DeletionGracePeriodSeconds: new(cmp.Or(sandbox.GraceSeconds, 30)),
 			}}))
 		}
 	}

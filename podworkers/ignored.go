@@ -43,6 +43,9 @@ func (l limitations) warnings(p *corev1.Pod) (out []Event) {
 	for _, message := range apis.NoEffectMessages(spec) {
 		out = append(out, normalEvent("", apis.ReasonWithoutEffect, message))
 	}
+	for _, f := range apis.IgnoredFields(p) {
+		out = append(out, warningEvent("", f.Reason, f.Message))
+	}
 	if checker, ok := l.client.(sandboxChecker); ok {
 		for _, w := range checker.CheckSandbox(runtime.SandboxRequest{Pod: p}) {
 			if w.Reason != convert.ReasonMissingClusterDNS { // the default policy asks for it

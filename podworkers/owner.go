@@ -17,7 +17,7 @@ const ownerKey = "owner"
 
 // ownedRuntime is the part of [runtime.Client] that separates the pods of different programs.
 type ownedRuntime interface {
-	SetDefaultOwner(name string) string
+	SetDefaultOwner(name string) (string, error)
 	Adopt(p *corev1.Pod) (release func())
 }
 
@@ -48,8 +48,10 @@ func (w *Workers) claimOwner(hasStoredPods bool) error {
 		sum := sha256.Sum256([]byte(filepath.Clean(c.RootDir)))
 		name = fmt.Sprintf("dir-%x", sum[:8])
 	}
-	owner := client.SetDefaultOwner(name)
+	owner, err := client.SetDefaultOwner(name)
 	switch {
+	case err != nil:
+		return err
 	case len(stored) > 0 && owner != name: // they would be invisible, and start a second time
 		return fmt.Errorf("the pods in %s have the owner %q, and the client has %q; set Options.Owner to the first until they are deleted",
 			c.RootDir, name, owner)

@@ -108,6 +108,11 @@ func (p *program) start(edits ...func(*corev1.Pod)) *corev1.Pod {
 
 func fromFile(p *corev1.Pod) { p.Annotations = map[string]string{pod.SourceAnnotation: "file"} }
 
+// ofAgent marks a pod as the agent's sources do.
+func ofAgent(p *corev1.Pod) {
+	p.Annotations = map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/web.yaml"}
+}
+
 func runningContainers(fake *fakecri.Server, uid types.UID) (out []fakecri.ContainerState) {
 	for _, c := range fake.Snapshot().Containers {
 		if c.UID == string(uid) && c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
@@ -124,7 +129,7 @@ func TestProgramsSeeOnlyTheirOwnPods(t *testing.T) {
 		var pods []*corev1.Pod
 		for _, owner := range []string{pod.AgentOwner, "", "", "named"} {
 			p := startProgram(t, fake, t.TempDir(), owner)
-			programs, pods = append(programs, p), append(pods, p.start(fromFile))
+			programs, pods = append(programs, p), append(pods, p.start(ofAgent))
 		}
 		labels := map[string]bool{}
 		for i, p := range programs {
@@ -151,7 +156,7 @@ func TestProgramsSeeOnlyTheirOwnPods(t *testing.T) {
 }
 
 func TestPodsFromBeforeOwnersAreAdopted(t *testing.T) {
-	for name, edit := range map[string]func(*corev1.Pod){"plain": func(*corev1.Pod) {}, "with a source": fromFile} {
+	for name, edit := range map[string]func(*corev1.Pod){"plain": func(*corev1.Pod) {}, "exported from the agent": ofAgent} {
 		t.Run(name, func(t *testing.T) {
 			withRuntime(t, func(t *testing.T, fake *fakecri.Server) {
 				t.Helper()
@@ -188,7 +193,7 @@ func TestOthersLeavePodsFromBeforeOwnersAlone(t *testing.T) {
 	withRuntime(t, func(t *testing.T, fake *fakecri.Server) {
 		t.Helper()
 		old := newProgram(t, fake, runtime.Options{})
-		old.open(podworkers.Config{RootDir: t.TempDir(), Runtime: beforeOwners{old.client}}).start()
+		old.open(podworkers.Config{RootDir: t.TempDir(), Runtime: beforeOwners{old.client}}).start(fromFile)
 		for _, owner := range []string{pod.AgentOwner, ""} {
 			p := startProgram(t, fake, t.TempDir(), owner)
 			p.run(2 * time.Minute)
@@ -235,5 +240,28 @@ func TestPLEGOnAnotherClientRestartsNothing(t *testing.T) {
 		require.NoError(t, fake.Exit(runningContainers(fake, web.UID)[0].ID, 1, "Error"))
 		p.run(2 * time.Minute)
 		require.Len(t, runningContainers(fake, web.UID), 1)
+	})
+}
+
+func TestInvalidOwnersAreRefused(t *testing.T) {
+	for _, owner := range []string{"true", "example.com/agent"} {
+		client := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Owner: owner})
+		_, err := podworkers.Open(t.Context(), podworkers.Config{Runtime: client, RootDir: t.TempDir()})
+		require.ErrorContains(t, err, "as Options.Owner")
+		require.ErrorContains(t, client.Run(t.Context()), "as Options.Owner")
+	}
+}
+
+// The wrapper of the second build hides Adopt, so its client cannot see the first build's pod.
+func TestInvisiblePodIsNotStartedTwice(t *testing.T) {
+	withRuntime(t, func(t *testing.T, fake *fakecri.Server) {
+		t.Helper()
+		dir, old, sink := t.TempDir(), newProgram(t, fake, runtime.Options{}), &eventSink{}
+		web := old.open(podworkers.Config{RootDir: dir, Runtime: beforeOwners{old.client}}).start()
+		old.stop()
+		p := newProgram(t, fake, runtime.Options{Owner: "mine"})
+		p.open(podworkers.Config{RootDir: dir, Runtime: beforeOwners{p.client}, Sink: sink}).run(time.Minute)
+		require.Len(t, runningContainers(fake, web.UID), 1)
+		require.Contains(t, sink.take(), "call Client.Adopt")
 	})
 }

@@ -20,6 +20,7 @@ import (
 var (
 	// ErrNeedsNewPod means that a valid change cannot be applied in place. Delete the running pod, and submit the new one
 	// only after [Workers.TakeReports] lists the old one as finished. Otherwise both would use their host paths at once.
+	// After [Workers.Forget], the new pod may have the same UID.
 	ErrNeedsNewPod = errors.New("spec: the change cannot be applied in place; delete the pod and create one with a new UID")
 	// ErrPodDeleting means that the pod with this UID is being deleted. Its containers may still run. Submit the pod again
 	// after [Workers.Forget].
@@ -33,7 +34,11 @@ var (
 // After an error of [Workers.ValidateUpdate], nothing has changed. Any other error comes from the state file, and the
 // call can be repeated. Fields that the defaults ignore are no error; see [Config].
 //
-// It performs no admission: the caller decides whether the pod fits the node and whether its name is free.
+// A pod that already runs with this UID, as after the loss of the state file, is adopted. If its spec has changed meanwhile, it
+// starts again in a new sandbox.
+//
+// It performs no admission: the caller decides whether the pod fits the node and whether its name is free. The UID must be
+// unique on the machine, also among programs, because it names the pod's logs.
 func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
 	in := w.newInstance(submitted)
 	err := w.validate(in)
@@ -151,6 +156,10 @@ func (w *Workers) startInstance(in pod.Instance) {
 	if deletion := deletionOf(in.Submitted); deletion != nil {
 		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config().Now())
 	}
-	w.StartWorker(in.Pod, pod.SpecHash(in.Submitted), in.Record, PodStatus{})
+	worker := newPodWorker(w.config(), w.reports, in.Pod, pod.SpecHash(in.Submitted), in.Record)
+	if in.Record.Sandbox.Attempts == 0 { // nothing is known about a sandbox that has its UID
+		worker.requiredSpec = worker.specHash
+	}
+	w.start(worker, PodStatus{})
 	w.pods[in.UID()].submitted = in.Submitted
 }

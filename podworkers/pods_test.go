@@ -180,6 +180,42 @@ func TestPodsAreAdoptedAfterTheStateFileIsDamaged(t *testing.T) {
 	})
 }
 
+func TestPodThatChangedWhileItsStateWasLostStartsAgain(t *testing.T) {
+	withDefaults(t, func(t *testing.T, fake *fakecri.Server, open func(string) *podworkers.Workers) {
+		t.Helper()
+		dir, p := t.TempDir(), sleeper(func(*corev1.PodSpec) {})
+		workers := open(dir)
+		update(t, workers, p)
+		workers.Stop(t.Context())
+		require.NoError(t, os.Remove(filepath.Join(dir, "state.db")))
+
+		p.Spec.Hostname = "renamed"
+		for range 2 { // and only once
+			workers = open(dir)
+			require.NoError(t, workers.UpdatePod(p))
+			time.Sleep(time.Minute)
+			require.Equal(t, 2, countCalls(fake, "RunPodSandbox"))
+			require.Equal(t, 2, countCalls(fake, "StartContainer"))
+			p.Spec.RestartPolicy = corev1.RestartPolicyAlways // an explicit default changes the hash, but not the pod
+			require.NoError(t, workers.UpdatePod(p))
+			workers.Stop(t.Context())
+		}
+		require.Equal(t, 1, fake.MaxRunning(fakecri.ContainerKey{UID: string(p.UID), Name: "main"}))
+	})
+}
+
+func TestDefaultsReportAnAbsentRuntime(t *testing.T) {
+	withRuntime(t, func(t *testing.T, fake *fakecri.Server) {
+		t.Helper()
+		sink := &eventSink{}
+		p := newProgram(t, fake, runtime.Options{}).open(podworkers.Config{RootDir: t.TempDir(), Sink: sink})
+		fake.Crash()
+		p.start()
+		p.run(time.Minute)
+		require.Contains(t, sink.take(), "the pod is not synced until a retry succeeds")
+	})
+}
+
 func TestDefaultsDescribeTheNode(t *testing.T) {
 	withDefaults(t, func(t *testing.T, fake *fakecri.Server, open func(string) *podworkers.Workers) {
 		t.Helper()
@@ -189,12 +225,14 @@ func TestDefaultsDescribeTheNode(t *testing.T) {
 			s.Containers[0].Env = []corev1.EnvVar{
 				{Name: "NODE", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "spec.nodeName"}}},
 				{Name: "MEMORY", ValueFrom: &corev1.EnvVarSource{ResourceFieldRef: &corev1.ResourceFieldSelector{Resource: "limits.memory"}}},
+				{Name: "DISK", ValueFrom: &corev1.EnvVarSource{ResourceFieldRef: &corev1.ResourceFieldSelector{Resource: "limits.ephemeral-storage"}}},
 			}
 		})
 		env, err := fake.ExecSync(t.Context(), &runtimeapi.ExecSyncRequest{ContainerId: update(t, workers, p).Observed.Containers[0].ID, Cmd: []string{"env"}})
 		require.NoError(t, err)
 		require.Regexp(t, `NODE=\w`, string(env.GetStdout()))
 		require.Regexp(t, `MEMORY=[1-9]`, string(env.GetStdout()))
+		require.Regexp(t, `DISK=[1-9]`, string(env.GetStdout()))
 
 		require.NoError(t, workers.UpdatePod(p)) // an unchanged pod causes no sync, so the next report is the only one
 		isolated := sleeper(func(s *corev1.PodSpec) { s.RuntimeClassName = new("gvisor") })

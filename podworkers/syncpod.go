@@ -68,7 +68,7 @@ func (w *podWorker) computePodActions() podActions {
 	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
 		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.podState,
-		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(),
+		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(), RequiredSpec: w.requiredSpec,
 	})}
 	w.podState = actions.Record
 	batch := actions.Wave // the short actions that run together now

@@ -86,7 +86,7 @@ type PendingResize = pod.PendingResize
 //	Uses           func(p *corev1.Pod, container, runningHash string) string
 //
 // Uses enables the annotation nodelet.dev/restart-on-change. It returns [convert.UsesKey.Hash] of the container, with the
-// UsesKey and the Objects of [runtime.Options].
+// UsesKey of [runtime.Options] and the result of [runtime.Client.Objects].
 type Settings = podsync.Settings
 
 // Limits are the back-off periods, each a [time.Duration]. A delay doubles after each failure.

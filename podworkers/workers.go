@@ -76,11 +76,16 @@ func newWorkers(ctx context.Context, config func() *Config) *Workers {
 // all four. specHash, which may be empty, labels the pod's sandboxes. A non-zero status saves the first inspection. It panics if the pod
 // has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
+	w.start(newPodWorker(w.config(), w.reports, p, specHash, rec), observed)
+}
+
+func (w *Workers) start(worker *podWorker, observed PodStatus) {
+	p, rec := worker.pod, worker.podState
 	if w.pods[p.UID] != nil {
 		panic("a second worker for one UID")
 	}
-	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
 	worker.ignored.find = w.defaults.ignoredFields
+	worker.reportsOutages = w.defaults.ignoredFields != nil
 	entry := &podEntry{updates: worker.updates, pod: p, submitted: p, deleted: rec.Deletion() != nil}
 	entry.adoptedAt, entry.release = w.ownership.adopt(p)
 	w.pods[p.UID] = entry

@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -65,8 +64,8 @@ func (c *Client) Run(ctx context.Context) error {
 	if c.options.RuntimeEndpoint == "" && c.options.Dialer == nil {
 		return pod.Errorf(pod.ClassInvalid, "", "cannot connect to the container runtime: no endpoint is configured")
 	}
-	if problems := validation.IsValidLabelValue(c.options.Owner); len(problems) > 0 {
-		return pod.Errorf(pod.ClassInvalid, "", "cannot use %q as Options.Owner: %s", c.options.Owner, problems[0])
+	if err := validateOwner(c.options.Owner); err != nil {
+		return err
 	}
 	if !c.runCtx.CompareAndSwap(nil, &ctx) {
 		return pod.Errorf(pod.ClassInvalid, "", "cannot run the runtime client twice")

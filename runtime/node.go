@@ -43,7 +43,8 @@ func (c *Client) Node() (convert.Node, error) {
 	return node, nil
 }
 
-// Objects returns the ConfigMaps and Secrets of Options.Objects. It is never nil.
+// Objects returns the ConfigMaps and Secrets of Options.Objects as containers get them, with stringData merged into data.
+// It is never nil.
 func (c *Client) Objects() convert.Objects { return c.options.Objects }
 
 // node returns the settings without resolv.conf, which only sandboxes need.

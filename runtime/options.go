@@ -22,10 +22,11 @@ type Options struct {
 	// ImageEndpoint is the socket of the image service. It defaults to RuntimeEndpoint.
 	ImageEndpoint string
 	// Owner names the program whose pods the client creates and reports, so that several programs can share a runtime
-	// with each other and with the nodelet agent. It is the value of the label [convert.LabelOwned], and must not change
-	// while pods exist. If it is empty, podworkers.Open derives one from its RootDir.
+	// with each other and with the nodelet agent. It becomes the label [convert.LabelOwned], so it must be a label value, such
+	// as "my-agent", and not the agent's "true". It must not change while pods exist. If it is empty, podworkers.Open derives
+	// one from its RootDir. A client without any owner uses the agent's value, and also reports the agent's pods.
 	//
-	// A client without any owner uses the agent's value, "true", and also reports the agent's pods.
+	// A build with a release that lacks this field cannot see the pods of an owner: delete them before you go back to one.
 	Owner string
 	// Node holds the node's settings. PodLogsDir defaults to /var/log/pods. The client sets ResolvConf, SELinux and
 	// MaskedPaths itself.
@@ -56,6 +57,8 @@ type Options struct {
 	// used, and the lookup error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
 	// Objects, if set, provides the ConfigMaps and Secrets for variables and for the default volumes of package podworkers.
+	// It must be safe for concurrent use, and complete before podworkers.Open: an object that it lacks counts as deleted, and
+	// empties an optional volume.
 	Objects convert.Objects
 	// UsesKey is the node's HMAC key for hashing the ConfigMaps and Secrets that a container references.
 	UsesKey convert.UsesKey

@@ -2,28 +2,45 @@ package runtime
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// SetDefaultOwner supplies the owner, unless Options.Owner or an earlier call has. It returns the owner in effect.
-// podworkers.Open calls it.
-func (c *Client) SetDefaultOwner(name string) string {
+// sharedLabel is the value of convert.LabelOwned that the agent shares with the clients that have no owner.
+const sharedLabel = "true"
+
+// SetDefaultOwner supplies the owner, unless Options.Owner or an earlier call has. It returns the owner in effect, and an error
+// if that is invalid. podworkers.Open calls it.
+func (c *Client) SetDefaultOwner(name string) (string, error) {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
 	c.owner.name = cmp.Or(c.owner.name, name)
-	return c.owner.name
+	return c.owner.name, validateOwner(c.owner.name)
+}
+
+func validateOwner(name string) error {
+	problems := validation.IsValidLabelValue(name)
+	if name == sharedLabel {
+		problems = []string{"it is reserved for the nodelet agent"}
+	}
+	if len(problems) == 0 || name == pod.AgentOwner {
+		return nil
+	}
+	return pod.Errorf(pod.ClassInvalid, "", "cannot use %q as Options.Owner: %s", name, problems[0])
 }
 
 // Adopt makes the client report a pod that its program created without an owner, until release is called. It never
-// takes a pod from another owner. Package podworkers calls it for each pod that has a worker.
+// takes a pod from another owner. Package podworkers calls it for each pod that has a worker, if its Runtime has this method.
 func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
@@ -36,10 +53,30 @@ func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 	}
 }
 
+// checkUIDIsFree keeps a program from starting a second copy of a pod that it cannot see. The agent's UIDs are never reused.
+func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
+	if c.owner.label() == sharedLabel {
+		return nil
+	}
+	filter := &runtimeapi.PodSandboxFilter{LabelSelector: c.owner.selector(p.UID)}
+	list, err := c.cri.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{Filter: filter})
+	if err != nil {
+		return wrapError(err, ReasonCreateSandbox, "create the sandbox of pod %s", pod.KeyOf(p))
+	}
+	for _, s := range list.GetItems() {
+		if _, own := c.owner.owns(s); !own {
+			return pod.Errorf(pod.ClassConflict, ReasonCreateSandbox, "cannot create the sandbox of pod %s: sandbox %s has its UID and the label "+
+				"%s=%s; use another UID or, if this program created it without an owner, call Client.Adopt",
+				pod.KeyOf(p), s.GetId(), convert.LabelOwned, s.GetLabels()[convert.LabelOwned])
+		}
+	}
+	return nil
+}
+
 // ownerFilter decides which sandboxes and containers are the client's.
 //
-// The agent shares its label value with the clients that have no owner, and a label cannot be changed. Only the agent
-// records a source on every pod, which tells the two apart.
+// A label cannot be changed, so pods from before a program had an owner keep sharedLabel. The annotations tell them from the
+// agent's: each of those has an origin, which is the path or URL of its manifest.
 type ownerFilter struct {
 	mu      sync.RWMutex // guards the fields below
 	name    string
@@ -56,7 +93,10 @@ type labelled interface {
 func (o *ownerFilter) label() string {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return cmp.Or(o.name, pod.AgentOwner)
+	if o.name == "" || o.name == pod.AgentOwner {
+		return sharedLabel
+	}
+	return o.name
 }
 
 // owns returns the pod of an item, and whether the item is the client's.
@@ -64,17 +104,16 @@ func (o *ownerFilter) owns(item labelled) (types.UID, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	uid, shared := convert.Owned(item.GetLabels())
-	source := item.GetAnnotations()[convert.AnnotationSource]
 	switch {
 	case !shared:
 		return uid, uid != "" && o.name != "" && item.GetLabels()[convert.LabelOwned] == o.name
 	case o.name == "":
 		return uid, true
 	case o.name == pod.AgentOwner:
-		return uid, source != ""
+		return uid, item.GetAnnotations()[convert.AnnotationOrigin] != ""
 	}
-	adoptedSource, adopted := o.adopted[uid]
-	return uid, adopted && source == adoptedSource
+	source, adopted := o.adopted[uid]
+	return uid, adopted && source == item.GetAnnotations()[convert.AnnotationSource]
 }
 
 // ownsLeaked is owns for containerd's own record of a container, which has no annotations.
@@ -94,7 +133,7 @@ func (o *ownerFilter) selector(uid types.UID) map[string]string {
 	if uid != "" {
 		selector[convert.LabelPodUID] = string(uid)
 	}
-	if o.label() == pod.AgentOwner {
+	if o.label() == sharedLabel {
 		maps.Copy(selector, convert.OwnedSelector())
 	}
 	return selector

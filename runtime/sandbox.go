@@ -39,6 +39,9 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 	if err := c.checkFeatures(ctx, r.Pod); err != nil {
 		return "", err
 	}
+	if err := c.checkUIDIsFree(ctx, r.Pod); err != nil {
+		return "", err
+	}
 	idRange, err := c.userNamespaceRange(r.Pod)
 	if err != nil {
 		return "", err

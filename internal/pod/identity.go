@@ -28,8 +28,8 @@ const (
 	VolumeTypeAnnotation = "nodelet.dev/volume-type"
 )
 
-// AgentOwner is the agent's value of the ownership label on sandboxes and containers.
-const AgentOwner = "true"
+// AgentOwner is the agent's Owner in runtime.Options. It is no label value, so no other program chooses it by accident.
+const AgentOwner = "nodelet.dev/agent"
 
 // ClusterSource is the name of the API server source.
 const ClusterSource = "api"

@@ -1,8 +1,9 @@
 // Package sidecars injects the containers of OpenKruise's SidecarSets into pods, with the code of the nodelet agent.
 //
 // Pass the result of [Inject] to UpdatePod of package podworkers, and do so again whenever the pod or a SidecarSet changes.
-// A changed sidecar image is then an ordinary in-place update: only that container restarts. A sidecar that is added,
-// removed or changed in another way needs a new pod, and UpdatePod says so with ErrNeedsNewPod.
+// A changed sidecar image is then an ordinary in-place update: only that container restarts. CPU and memory change in place too.
+// Any other change needs a new pod, whatever the annotation nodelet.dev/update-scope says, and UpdatePod returns ErrNeedsNewPod.
+// That includes a new image for an init container that is no native sidecar, which the agent gives only to new pods.
 //
 // Rollouts and hot upgrades belong to the agent. Inject knows no other pod and no earlier revision, so nothing paces an
 // update, pauses it or rolls it back. A HotUpgrade sidecar gets its two containers, but a new image replaces the serving

@@ -142,6 +142,6 @@ func TestWarningsNameWhatOnlyTheAgentDoes(t *testing.T) {
 		_, warnings, _ = sidecars.Inject(web(), edited(append(edit, "app: web", "app: db")...))
 		require.Empty(t, warnings)
 	}
-	_, warnings, _ := sidecars.Inject(web(), edited())
+	_, warnings, _ := sidecars.Inject(web(), edited("{name: logs}", "{name: logs, annotations: {nodelet.dev/update-scope: Container}}"))
 	require.Empty(t, warnings)
 }

@@ -43,7 +43,7 @@ func ignoredFields(set *kruise.SidecarSet) (out []string) {
 		out = append(out, "spec.injectionStrategy.paused also takes the sidecars from running pods: only the nodelet agent keeps them")
 	}
 	for _, key := range slices.Sorted(maps.Keys(set.Annotations)) {
-		if strings.HasPrefix(key, "nodelet.dev/") && key != kruise.AnnotationStandbyOverrides {
+		if strings.HasPrefix(key, "nodelet.dev/") && key != kruise.AnnotationStandbyOverrides && key != kruise.AnnotationUpdateScope {
 			out = append(out, "metadata.annotations["+key+"]"+noRollouts)
 		}
 	}

@@ -24,6 +24,8 @@ const (
 	// LabelOwned names the program that owns an object; see Owner in runtime.Options. This package gives it the
 	// agent's value, "true".
 	LabelOwned = "nodelet.dev/owned"
+
+	ownedValue = "true"
 )
 
 // Annotations that sandboxes and containers carry.
@@ -54,11 +56,11 @@ const (
 )
 
 // OwnedSelector selects the sandboxes and containers that have the agent's value of [LabelOwned].
-func OwnedSelector() map[string]string { return map[string]string{LabelOwned: pod.AgentOwner} }
+func OwnedSelector() map[string]string { return map[string]string{LabelOwned: ownedValue} }
 
 // PodSelector is [OwnedSelector] for one pod.
 func PodSelector(uid string) map[string]string {
-	return map[string]string{LabelOwned: pod.AgentOwner, LabelPodUID: uid}
+	return map[string]string{LabelOwned: ownedValue, LabelPodUID: uid}
 }
 
 func identityLabels(p *corev1.Pod) map[string]string {
@@ -66,7 +68,7 @@ func identityLabels(p *corev1.Pod) map[string]string {
 		LabelPodName:      p.Name,
 		LabelPodNamespace: p.Namespace,
 		LabelPodUID:       string(p.UID),
-		LabelOwned:        pod.AgentOwner,
+		LabelOwned:        ownedValue,
 	}
 }
 

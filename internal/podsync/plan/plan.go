@@ -23,6 +23,9 @@ type Input struct {
 	// Uses maps each container that restarts on configuration changes to the hash of its current ConfigMap and Secret
 	// values.
 	Uses map[string]string
+	// RequiredSpec, if set, is the pod.SpecHash that a usable sandbox has. The pod manager compares it before it adopts a pod, but a
+	// program without one leaves that to the worker.
+	RequiredSpec string
 }
 
 // Limits are the configurable back-off parameters.

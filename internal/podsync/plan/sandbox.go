@@ -25,6 +25,8 @@ func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 		return "it is no longer ready"
 	case ready > 1:
 		return fmt.Sprintf("the pod has %d ready sandboxes", ready)
+	case !pod.SameHash(newest.Spec, b.RequiredSpec):
+		return "it was created from another spec"
 	case newest.HostNetwork != b.Pod.Spec.HostNetwork:
 		return "its network namespace does not match spec.hostNetwork"
 	case !newest.HostNetwork && len(newest.IPs) == 0:
