@@ -181,7 +181,15 @@ func TestPodsFromBeforeOwnersAreAdopted(t *testing.T) {
 				p.run(2 * time.Minute)
 				require.Equal(t, second, runningContainers(fake, web.UID))
 				require.Equal(t, 1, countCalls(fake, "RunPodSandbox"))
-				p.Dispatch(web.UID, podworkers.Update{Stop: &podworkers.StopRequest{Delete: true}})
+				p.stop()
+
+				require.NoError(t, os.Remove(filepath.Join(dir, "state.db")))
+				p = startProgram(t, fake, dir, "") // only its container shows whose it is
+				time.Sleep(time.Minute)
+				_, orphans := p.HandlePLEG(p.pleg.Changes())
+				require.Len(t, orphans, 1)
+				meta := metav1.ObjectMeta{UID: orphans[0].UID, Annotations: web.Annotations, DeletionTimestamp: new(metav1.Now())}
+				require.NoError(t, p.UpdatePod(&corev1.Pod{ObjectMeta: meta}))
 				p.run(time.Minute)
 				require.Empty(t, fake.Snapshot().Sandboxes)
 			})

@@ -113,6 +113,7 @@ func (w *Workers) Dispatch(uid types.UID, u Update) bool {
 // HandlePLEG dispatches the PLEG's pending changes, and returns them. It also returns the orphans: the owner's pods
 // that the runtime has and that have no worker, as after the loss of the state file. Each relist, at least once a minute,
 // reports them again. [Workers.UpdatePod] adopts an orphan or, given its UID and a deletion timestamp, removes it.
+// An orphan may lack its sandbox, if that is older than the owner.
 func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change) {
 	changed = slices.DeleteFunc(changes.Take(), func(c pleg.Change) bool {
 		entry := w.pods[c.UID]
