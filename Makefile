@@ -21,10 +21,10 @@ BIN        := $(CURDIR)/bin
 TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
 DEMO_DIR   ?= /var/tmp/nodelet-demo
-VERSION    ?= $(shell git -c safe.directory=$(CURDIR) describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION    ?= $(shell cmd/nodelet/packaging/version.sh)
 GO_LDFLAGS := -s -w
 
-# Pinned tools. They are built from modules and never enter go.mod.
+# Pinned tools. They are built from their own modules, or installed from conda-forge.
 GOLANGCI_VERSION   := v2.15.0
 APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
 DEADCODE_VERSION   := v0.52.0
@@ -51,7 +51,7 @@ KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
 DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
-# Debian packages. The tests also build images from PostgreSQL, Redis, nginx and HAProxy, which needs the two libraries.
+# Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
 PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu
@@ -107,7 +107,7 @@ endif
 ## First steps
 
 demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
-demo demo-hot: PROXIES :=
+demo demo-hot: SERVERS :=
 
 demo: deps build ## start a private containerd and nodelet with example pods
 	go run ./internal/test/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples

@@ -14,6 +14,9 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
+// release is nodelet's version. packaging/version.sh reads it here, and adds the commit.
+const release = "0.1.0"
+
 // version is set by the build.
 var version = ""
 
@@ -90,5 +93,5 @@ func shortVersion() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" { // built by go install PATH@VERSION
 		return cmp.Or(version, info.Main.Version)
 	}
-	return cmp.Or(version, "v0.0.0-dev")
+	return cmp.Or(version, "v"+release+"+dev")
 }

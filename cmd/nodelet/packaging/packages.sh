@@ -10,11 +10,12 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
-# v1.2.0 is 1.2.0; v1.2.0-rc.1 is older than that, and v1.2.0-5-gabcdef, five commits later, newer.
-case $version in
-v[0-9]*.*) PACKAGE_VERSION=$(sed -E 's/^v//; s/-(alpha|beta|rc)/~\1/; s/-/+/; s/-/./g' <<<"$version") ;;
-*) PACKAGE_VERSION=0.0.0+${version//-/.} ;; # no tag yet
-esac
+if [ "$(git rev-parse --is-shallow-repository)" = true ]; then
+	echo "The version of a package counts the commits, and this clone lacks some: run git fetch --unshallow" >&2
+	exit 1
+fi
+# A hyphen would begin the package's revision. With a tilde, VERSION=v1.2.0-rc.1 is older than 1.2.0.
+PACKAGE_VERSION=$(sed -E 's/^v//; s/-(alpha|beta|rc)/~\1/; s/-/+/; s/-/./g' <<<"$version")
 export SOURCE_DATE_EPOCH PACKAGE_VERSION
 
 run_make() { make --no-print-directory VERSION="$version" "$@" >"$work/log" || { cat "$work/log" >&2; return 1; }; }

@@ -22,6 +22,7 @@ func TestPackages(t *testing.T) {
 		t.Skip("run it with make test-packages")
 	}
 	t.Run("kubelet", checkKubeletPackages)
+	t.Run("order", checkOrderForRPM)
 	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
 		t.Run(arch, func(t *testing.T) {
 			one := func(pattern string) string {
