@@ -1,5 +1,4 @@
-# Lint rules of nodelet. Every linter is named with what it is for; nothing is
-# on by default. `make lint` runs it; CI runs the same.
+# Lint rules of nodelet. Only the listed linters are on. `make lint` runs them, as a part of `make check` and of CI.
 version: "2"
 
 run:
@@ -15,14 +14,14 @@ linters:
     - containedctx # contexts in structs
     - copyloopvar
     - cyclop # branches per function
-    - depguard # the pure core imports no I/O
+    - depguard # the pure core imports no I/O, and the product no test code
     - dupword
     - durationcheck
     - errcheck
     - errorlint # wrapped errors are compared with errors.Is
     - exhaustive # a switch over an enum names every value
     - fatcontext
-    - forbidigo # clocks and timers that rules forbid
+    - forbidigo # clocks in pure code, timers in simulated code, and reads without a limit
     - funlen # functions of at most 70 lines
     - gochecknoglobals
     - gochecknoinits
@@ -197,6 +196,7 @@ linters:
         linters: [forbidigo]
         text: the decision core takes now
 
+      # Only the packages that the simulator runs must use its Scheduler.
       - path-except: ^(podworkers|pleg|internal/agent/executor)/
         linters: [forbidigo]
         text: simulated code
