@@ -70,7 +70,7 @@ var adviceTable = []advice{
 	{"create job", "--image", "write a Job manifest and use " + adviceApply},
 	{
 		"run", "* --image --name --rm --d --detach --i --interactive --t --tty --p --publish --port --e --env --volume --restart",
-		"nodelet run starts the agent; to run a container, write a Pod manifest and use " + adviceApply + "; see nodelet help tutorial",
+		"nodelet run starts the agent; to run a container, write a Pod manifest and use " + adviceApply + "; see nodelet help application",
 	},
 	{"stop", adviceAll, "to stop all pods, run nodelet drain"},
 	{"start", adviceAll, "to start all pods after a drain, run nodelet undrain"},

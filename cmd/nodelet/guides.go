@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"embed"
 	"fmt"
 	"strings"
@@ -15,24 +16,52 @@ const guideWidth = 112
 //go:embed help/*.md
 var guideFiles embed.FS
 
-// guides returns all guides by topic.
-func guides() []manual.Guide {
-	files, _ := guideFiles.ReadDir("help") // embedded, so it cannot fail
-	all := make([]manual.Guide, 0, len(files))
-	for _, f := range files {
-		text, _ := guideFiles.ReadFile("help/" + f.Name())
-		title, body, _ := strings.Cut(string(text), "\n")
-		all = append(all, manual.Guide{
-			Topic: strings.TrimSuffix(f.Name(), ".md"), Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body),
-		})
+// guideGroup lists the topics of one task, in reading order.
+type guideGroup struct {
+	task   string
+	topics []string
+}
+
+func guideGroups() []guideGroup {
+	return []guideGroup{
+		{"Get started", []string{"installation", "application", "tutorial"}},
+		{"Run applications", []string{"pods", "workloads", "services", "storage", "container-images", "sidecars", "ingress", "devices"}},
+		{"Release new versions", []string{"applying", "updates", "rollbacks", "delivery"}},
+		{"Operate a machine", []string{
+			"troubleshooting", "monitoring", "kubectl", "maintenance", "resources", "security", "configuration", "performance",
+		}},
+		{"Join a cluster", []string{"clusters", "csi"}},
+	}
+}
+
+// guides returns all guides, by task.
+func guides() (all []manual.Guide) {
+	for _, group := range guideGroups() {
+		for _, topic := range group.topics {
+			g, _ := findGuide(topic)
+			all = append(all, g)
+		}
 	}
 	return all
 }
 
+// findGuide returns the guide on a topic, or the one that the topic was merged into.
+func findGuide(topic string) (manual.Guide, bool) {
+	merged := map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks"}
+	topic = cmp.Or(merged[topic], topic)
+	text, err := guideFiles.ReadFile("help/" + topic + ".md")
+	title, body, _ := strings.Cut(string(text), "\n")
+	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, err == nil
+}
+
 func guideList() string {
 	var b strings.Builder
-	for _, g := range guides() {
-		fmt.Fprintf(&b, "\n  %-16s  %s", g.Topic, g.Title)
+	for _, group := range guideGroups() {
+		b.WriteString("\n  " + group.task)
+		for _, topic := range group.topics {
+			g, _ := findGuide(topic)
+			fmt.Fprintf(&b, "\n    %-16s  %s", topic, g.Title)
+		}
 	}
 	return b.String()
 }

@@ -103,15 +103,13 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND|TOPIC]",
 		Short:   "Show help for a command, or a guide",
-		Long:    "Show help for a command, or one of these guides:\n" + guideList(),
+		Long:    "Show help for a command, or a guide. Without an argument, list them all.",
 		Example: "  nodelet help run\n  nodelet help updates | less",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				for _, g := range guides() {
-					if g.Topic == args[0] {
-						_, err := fmt.Fprint(cmd.OutOrStdout(), guideText(g))
-						return err
-					}
+				if g, ok := findGuide(args[0]); ok {
+					_, err := fmt.Fprint(cmd.OutOrStdout(), guideText(g))
+					return err
 				}
 			}
 			found, rest, err := root.Find(args)

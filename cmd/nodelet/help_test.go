@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -114,8 +115,61 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 		}
 	}
 	for _, g := range guides() {
-		require.Regexp(t, `\nGuides.*:(\n  .*)*\n  `+g.Topic+` +`+regexp.QuoteMeta(g.Title), out.String())
+		require.Regexp(t, `\nGuides.*:(\n  .*)*\n    `+g.Topic+` +`+regexp.QuoteMeta(g.Title), out.String())
 		require.Contains(t, readme(t), "(cmd/nodelet/help/"+g.Topic+".md)")
+		require.Contains(t, string(readMarkdown(t, "../../docs/README.md")), "/"+g.Topic+".md): "+g.Title+"\n")
+	}
+	files, err := guideFiles.ReadDir("help")
+	require.NoError(t, err)
+	require.Len(t, guides(), len(files), "add the guide to guideGroups")
+}
+
+func TestReleasedTopicsKeepWorking(t *testing.T) {
+	for topic, want := range map[string]string{
+		"annotations": "nodelet.dev/swap-order", "network": "NodeAddressChanged", "rollouts": "nodelet.dev/on-failure",
+	} {
+		top := root()
+		var out bytes.Buffer
+		top.SetOut(&out)
+		top.SetArgs([]string{"help", topic})
+		require.NoError(t, top.Execute())
+		require.Contains(t, out.String(), want)
+	}
+}
+
+// statusWords finds the reasons that the code gives a waiting container or pod, a workload, or a pod of a SidecarSet.
+func statusWords(t *testing.T) (words []string) {
+	t.Helper()
+	for pattern, files := range map[string][]string{
+		`(?:setWaiting(?:Until)?|nextFailure)\([^"\n]*(?:"", )?"([A-Z]\w+)"`: {"internal/podsync/plan/*.go"},
+		`pod\.Wait\{\s*Reason: +"(\w+)",`:                                    {"internal/podmanager/*.go"},
+		`\b(?:Reason|State)\w+ += "([A-Z]\w+)"`: {
+			"runtime/errors.go", "runtime/convert/features.go", "runtime/convert/node.go", "internal/apis/apps/status.go",
+			"internal/apis/agentapi/status.go", "internal/podmanager/suspensions.go", "internal/podmanager/admission/*.go",
+		},
+	} {
+		for _, glob := range files {
+			paths, err := filepath.Glob("../../" + glob)
+			require.NoError(t, err)
+			require.NotEmpty(t, paths, glob)
+			for _, path := range slices.DeleteFunc(paths, func(p string) bool { return strings.HasSuffix(p, "_test.go") }) {
+				for _, m := range regexp.MustCompile(pattern).FindAllSubmatch(readMarkdown(t, path), -1) {
+					words = append(words, string(m[1]))
+				}
+			}
+		}
+	}
+	return words
+}
+
+func TestTroubleshootingHasARowForEachStatus(t *testing.T) {
+	guide, _ := findGuide("troubleshooting")
+	words := statusWords(t)
+	require.Subset(t, words, []string{"ImagePullBackOff", "ErrImagePull", "CrashLoopBackOff", "RolledBack", "Drained"})
+	for _, word := range append(words, "OOMKilled") {
+		if !regexp.MustCompile("(?m)^\\| [^|]*`" + word + "`").MatchString(guide.Text) {
+			t.Errorf("no row for %s", word)
+		}
 	}
 }
 
@@ -154,10 +208,15 @@ func loadSnippet(t *testing.T, snippet string) error {
 		return err
 	}
 	m, err := manifests.Load("snippet.yaml", []byte(snippet), "")
-	if err == nil && len(m.Problems) > 0 {
-		return errors.New(m.Problems[0].Message)
+	if err != nil {
+		return err
 	}
-	return err
+	for _, p := range m.Problems {
+		if !p.IsInformational() {
+			return errors.New(p.Message)
+		}
+	}
+	return nil
 }
 
 func TestDocumentedYAMLLoads(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 // What to do with the files of other container tools.
 const (
 	composeAdvice = "it is a Compose file, but nodelet runs Kubernetes manifests; convert it with kompose convert, " +
-		"or run it with podman and use podman kube generate"
+		"or see nodelet help application"
 	quadletAdvice = "it is a Quadlet file, but nodelet runs Kubernetes manifests; start it with podman and use podman kube generate, " +
-		"or write a manifest as in nodelet help tutorial"
+		"or write a manifest as in nodelet help application"
 	kubeQuadletAdvice = "it is a Quadlet file; use the Kubernetes manifest that its Yaml= line names instead"
 )
 

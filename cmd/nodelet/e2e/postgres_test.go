@@ -234,6 +234,9 @@ func (d *database) backUpAndRestore() {
 	saved := d.rows
 	d.runGuideSnippet("Back up")
 	d.requireAllRows("a backup")
+	info, err := os.Stat(filepath.Join(d.dir, "db.tgz"))
+	require.NoError(d.t, err)
+	require.Equal(d.t, os.FileMode(0o600), info.Mode())
 	d.runGuideSnippet("Restore")
 	d.rows = saved
 	d.requireAllRows("a restore")

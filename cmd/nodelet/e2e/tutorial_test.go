@@ -45,14 +45,13 @@ func TestRealTutorial(t *testing.T) {
 	})
 }
 
-// The README's first screen quotes the tutorial, so its output is tested too.
+// The README quotes the tutorial, so its output is tested too.
 func TestReadmeQuotesTutorial(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(repoRoot, "README.md"))
 	require.NoError(t, err)
 	page, err := os.ReadFile(filepath.Join(repoRoot, "cmd", "nodelet", "help", "tutorial.md"))
 	require.NoError(t, err)
-	introduction, _, _ := strings.Cut(string(readme), "\n## ")
-	quoted := fencedBlocks(introduction, "console")
+	quoted := fencedBlocks(string(readme), "console")
 	require.NotEmpty(t, quoted)
 	require.Subset(t, fencedBlocks(string(page), "console"), quoted)
 }
@@ -119,7 +118,7 @@ func (n *tutorialNode) follow(step tutorialStep) {
 	if strings.Contains("\n"+step.output, "\nnodelet: ") {
 		wantCode = exitFailure
 	}
-	query := regexp.MustCompile(`^sudo nodelet (status|sidecarsets|exec)\b`).MatchString(step.command)
+	query := regexp.MustCompile(`^(sudo nodelet (status|sidecarsets|exec|claims)|curl)\b`).MatchString(step.command)
 	var (
 		out     string
 		code    int
@@ -137,13 +136,18 @@ func (n *tutorialNode) follow(step tutorialStep) {
 // runLine runs a command line in a shell, with the node's directories in place of the installed ones.
 func (n *tutorialNode) runLine(line string) (string, int) {
 	n.t.Helper()
-	const prelude = `set -o pipefail; sudo() { "$@"; }; nodelet() { "$BIN" "$1" --run-dir "$RUN_DIR" "${@:2}"; }; `
+	const prelude = `set -o pipefail; sudo() { "$@"; }; curl() { busybox wget -qO- "$@"; }
+		nodelet() { NODELET_RUN_DIR=$RUN_DIR "$BIN" "$@"; }; `
+	line = strings.NewReplacer(
+		"/usr/share/doc/nodelet/examples", `"$EXAMPLES"`, "/etc/nodelet/manifests", n.manifests, "192.0.2.7", "192.0.2.1",
+	).Replace(line)
 	ctx, cancel := context.WithTimeout(n.t.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+strings.ReplaceAll(line, "/usr/share/doc/nodelet/examples", `"$EXAMPLES"`))
+	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+line)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = n.workDir, n.command().Env, time.Minute
 	cmd.Env = append(cmd.Env, "BIN="+n.bin, "RUN_DIR="+filepath.Join(n.dir, "run"), "EXAMPLES="+n.examples,
-		"NODELET_CONFIG="+n.config(), "NODELET_STATIC_POD_PATH="+n.manifests)
+		"NODELET_CONFIG="+n.config(), "NODELET_STATIC_POD_PATH="+n.manifests, "NODELET_ROOT_DIR="+filepath.Join(n.dir, "root"),
+		"NODELET_RUNTIME_ENDPOINT="+n.endpoint)
 	out, err := cmd.CombinedOutput()
 	require.NotNil(n.t, cmd.ProcessState, "%s: %v", line, err)
 	return string(out), cmd.ProcessState.ExitCode()

@@ -69,7 +69,7 @@ ANY web@
 SOA cluster.local. web@
 NS cluster.local.`
 
-// knownDifferences are listed in cmd/nodelet/help/services.md.
+// knownDifferences are listed in doc.go.
 var knownDifferences = []string{
 	"A in@", "AAAA in@", "A dangling@", "A loop@", "SRV out@", "A _sql._tcp.web@", "A 10-1-0-9.other.pod.cluster.local.",
 	"A other.example.test.", "PTR 2.0.1.10.in-addr.arpa.", "ANY web@", "NS cluster.local.", "udp A web.svc.cluster.local.",

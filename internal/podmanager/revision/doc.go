@@ -17,4 +17,40 @@
 //
 // A rollback is no mechanism of its own. The choice changes, the workload or SidecarSet gives the pod the good template
 // by an ordinary update, and [History.Pins] gives it that revision's images and values (INV-44).
+//
+// # Rules beyond the guide
+//
+// The guide on rollbacks has the ordinary rules. These are the rest.
+//
+// Time:
+//
+//   - The deadline starts again after a pause, a stop or a reboot. If the revision is the only new one in a pod, the whole pod must
+//     be ready by then.
+//   - A good revision can fail until 10 minutes after the last pod got it, and then until a pod is ready with it. A reboot starts
+//     that time again.
+//   - If all pods stop being ready within 10 minutes of an edit of their mounted files, and stay unready until the deadline, the
+//     files go back without a restart.
+//   - A StatefulSet that is scaled down past a pod that has been unready with a new revision for 10 seconds fails that revision,
+//     instead of moving on to the next pod.
+//
+// Exits and waits that do not count:
+//
+//   - Exits while another workload of the same release or boot is starting, for at most 10 minutes. Changes within 30 seconds belong
+//     to one release, except those of two files that both follow tags.
+//   - Exits while another container of the pod is starting, for at most 2 minutes, if the container has recovered from an exit
+//     before or another revision in the pod is new too. An unchanged sidecar has until the deadline.
+//   - Waiting for a removed tag is a reason to run the good revision meanwhile, unless the pull policy is Always.
+//
+// After a failure:
+//
+//   - Workloads of one file that failed in one release may depend on each other and on their SidecarSets, so an edit of one retries
+//     the others.
+//   - If the good revision fails too, it is first tried with the ConfigMap values from just before the release, if they are newer
+//     than those it had started from.
+//   - A rollback in place keeps the pod's emptyDirs. If the failed revision could write to one, and a container with an emptyDir keeps
+//     crashing at its next start, the pod is replaced. A bare Pod that declares an emptyDir is not.
+//   - A held revision is good as soon as a pod is available with it or, if it had been available before it failed, has stayed ready
+//     for 10 minutes. Other workloads on the same volume are judged by their own runs.
+//   - A removed key of a Secret stays available through secretKeyRef, items or subPath, but not through envFrom or a mount of the
+//     whole Secret. A ConfigMap or Secret leaves the state file when nothing refers to it.
 package revision

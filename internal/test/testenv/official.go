@@ -18,21 +18,55 @@ func OfficialHAProxy(ctx context.Context) (v1.Image, error) {
 	})
 }
 
-// OfficialNginx builds an image of Debian's nginx with the command line, user and stop signal of docker.io/library/nginx.
+// OfficialNginx builds an image of Debian's nginx with the command line, user, stop signal, port and document root of
+// docker.io/library/nginx.
 func OfficialNginx(ctx context.Context) (v1.Image, error) {
-	return officialProxy(ctx, "nginx", 101, v1.Config{Cmd: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT"})
+	const conf = "user nginx; error_log stderr; events {} http { access_log off; server { listen 80; root /usr/share/nginx/html; } }\n"
+	return officialProxy(ctx, "nginx", 101, v1.Config{Cmd: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT"},
+		file("etc/nginx/nginx.conf", 0o644, conf), file("usr/share/nginx/html/index.html", 0o644, "<title>Welcome to nginx!</title>\n"))
+}
+
+// postgresEntrypoint does what the guides need of the official one: it creates the database as root, and serves it as postgres.
+const postgresEntrypoint = `#!/bin/sh -e
+: "${POSTGRES_PASSWORD:?}"
+mkdir -p /var/run/postgresql; chown postgres /var/run/postgresql "$PGDATA"; chmod 700 "$PGDATA"
+[ -f "$PGDATA/PG_VERSION" ] || su postgres -c 'initdb -N && echo "create database $POSTGRES_DB" | postgres --single postgres'
+exec su postgres -c 'exec postgres -h "*"'
+`
+
+// OfficialPostgres builds an image of Debian's PostgreSQL with the variables, data directory and stop signal of docker.io/library/postgres.
+func OfficialPostgres(ctx context.Context) (v1.Image, error) {
+	image, _, err := Postgres(ctx)
+	if err != nil {
+		return nil, err
+	}
+	layer, err := buildLayer([]entry{
+		file("entrypoint", 0o755, postgresEntrypoint),
+		file("etc/passwd", 0o644, "root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/:/bin/sh\n"),
+		file("etc/group", 0o644, "root:x:0:\npostgres:x:999:\n"),
+	})
+	if err == nil {
+		image, err = mutate.AppendLayers(image, layer)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return mutate.Config(image, v1.Config{
+		Entrypoint: []string{"/entrypoint"}, Env: []string{"PATH=/bin", "PGDATA=/var/lib/postgresql/data"}, StopSignal: "SIGINT",
+	})
 }
 
 // officialProxy builds an image with a binary that `make deps` has unpacked, and a user of the same name.
-func officialProxy(ctx context.Context, name string, uid int, config v1.Config) (v1.Image, error) {
+func officialProxy(ctx context.Context, name string, uid int, config v1.Config, more ...entry) (v1.Image, error) {
 	root, err := repoRoot()
 	if err != nil {
 		return nil, err
 	}
 	program := filepath.Join(root, "bin", name, "usr/sbin", name)
-	image, err := withPrograms(ctx, name, []string{program}, link("bin/"+name, program), dir("var/lib/"+name, 0o755), dir("run", 0o755),
+	more = append(more, link("bin/"+name, program), dir("var/lib/"+name, 0o755), dir("run", 0o755),
 		file("etc/passwd", 0o644, fmt.Sprintf("root:x:0:0::/root:/bin/sh\n%s:x:%d:%[2]d::/:/bin/false\n", name, uid)),
 		file("etc/group", 0o644, fmt.Sprintf("root:x:0:\n%s:x:%d:\n", name, uid)))
+	image, err := withPrograms(ctx, name, []string{program}, more...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,104 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+// guidesTestedElsewhere open with an example that needs more than a standalone node.
+var guidesTestedElsewhere = map[string]string{
+	"application":   "TestRealOwnApplication",
+	"tutorial":      "TestRealTutorial",
+	"installation":  "make test-vm",
+	"configuration": "TestDocumentedYAMLLoads",
+	"devices":       "TestDocumentedYAMLLoads, and the sample plug-in in devices_test.go",
+	"ingress":       "make test-applications",
+	"kubectl":       "TestRealKubectl",
+	"clusters":      "make test-kubeadm",
+	"csi":           "make test-storage",
+	"performance":   "make bench",
+}
+
+// readerNode returns a started node on one containerd version, with Debian's programs under the names of the official images.
+func readerNode(t *testing.T) *tutorialNode {
+	t.Helper()
+	c := testenv.ForTest(t, testenv.Flavors(t)[0]) // two nodes would compete for the ports of the examples
+	nginx, err := testenv.OfficialNginx(t.Context())
+	require.NoError(t, err)
+	postgres, err := testenv.OfficialPostgres(t.Context())
+	require.NoError(t, err)
+	newer, err := mutate.CreatedAt(nginx, v1.Time{Time: time.Now()}) // another image ID
+	require.NoError(t, err)
+	images := map[string]v1.Image{}
+	for name, image := range map[string]v1.Image{
+		"nginx:1.27": nginx, "nginx:1.28": newer, "postgres:17": postgres, "busybox:1.36": busybox(t, "1.36"), "busybox:1.37": busybox(t, "1.37"),
+	} {
+		images["docker.io/library/"+name] = image
+	}
+	require.NoError(t, c.Import(t.Context(), images))
+	examples, err := filepath.Abs(filepath.Join(repoRoot, "testdata", "examples"))
+	require.NoError(t, err)
+	n := &tutorialNode{node: newNode(t, binary(t), c.Endpoint()), examples: examples, workDir: t.TempDir(), ids: transcriptIDs{}}
+	n.start()
+	n.eventually("the agent responds", func() bool { return n.pods() != nil })
+	return n
+}
+
+func TestRealOwnApplication(t *testing.T) {
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	n, page := readerNode(t), editedFile(t, "../help/application.md")
+	requireManifestsShown(t, page, filepath.Join(n.examples, "application"))
+	for _, step := range tutorialSteps(t, page) {
+		n.follow(step)
+	}
+}
+
+// TestRealGuideExamples runs what each guide shows before its first heading. A manifest's first line names its file.
+func TestRealGuideExamples(t *testing.T) {
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	files, err := filepath.Glob("../help/*.md")
+	require.NoError(t, err)
+	n := readerNode(t)
+	for _, file := range files {
+		if guidesTestedElsewhere[strings.TrimSuffix(filepath.Base(file), ".md")] != "" {
+			continue
+		}
+		t.Log(file)
+		opening, _, _ := strings.Cut(editedFile(t, file), "\n## ")
+		n.workDir = t.TempDir()
+		for _, manifest := range fencedBlocks(opening, "yaml") {
+			name := regexp.MustCompile(`^# (\w+\.yaml)\n`).FindStringSubmatch(manifest)
+			require.NotNil(t, name, "%s: a manifest has no name", file)
+			require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name[1]), []byte(manifest), 0o600))
+		}
+		for _, step := range tutorialSteps(t, opening) {
+			n.follow(step)
+		}
+		n.reset()
+	}
+}
+
+// reset deletes what an example has installed.
+func (n *tutorialNode) reset() {
+	n.t.Helper()
+	out, code := n.runLine(fmt.Sprintf(`for f in %q/*.yaml; do [ ! -e "$f" ] || nodelet delete --force -f "$f" || exit; done`, n.manifests))
+	require.Zero(n.t, code, out)
+	n.eventually("no pod is left", func() bool { pods := n.pods(); return pods != nil && len(pods) == 0 })
+}
