@@ -18,12 +18,12 @@ func docsCommand() *cobra.Command {
 		Args:    maxArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				program := manual.Program{Root: cmd.Root(), Guides: guides(), Exits: exitDocs()}
+				program := manual.Program{Root: cmd.Root(), Guides: guides(), Aliases: guideAliases(), Exits: exitDocs()}
 				return manual.WriteFiles(args[0], program.Files())
 			}
 			doc := describeCommand(cmd.Root())
 			doc.Exits = exitDocs()
-			doc.Guides = guides()
+			doc.Guides = append(guides(), guideAliases()...)
 			out := json.NewEncoder(cmd.OutOrStdout())
 			out.SetIndent("", "  ")
 			return out.Encode(doc)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"embed"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
@@ -45,11 +47,23 @@ func guides() (all []manual.Guide) {
 	return all
 }
 
-// findGuide returns the guide on a topic, or the one that the topic was merged into.
+// mergedTopics maps each released topic that has no guide of its own to the guide that covers it.
+func mergedTopics() map[string]string {
+	return map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks"}
+}
+
+// guideAliases returns a guide under the name of each merged topic.
+func guideAliases() (all []manual.Guide) {
+	for _, topic := range slices.Sorted(maps.Keys(mergedTopics())) {
+		g, _ := findGuide(topic)
+		all = append(all, g)
+	}
+	return all
+}
+
+// findGuide returns the guide that covers a topic.
 func findGuide(topic string) (manual.Guide, bool) {
-	merged := map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks"}
-	topic = cmp.Or(merged[topic], topic)
-	text, err := guideFiles.ReadFile("help/" + topic + ".md")
+	text, err := guideFiles.ReadFile("help/" + cmp.Or(mergedTopics()[topic], topic) + ".md")
 	title, body, _ := strings.Cut(string(text), "\n")
 	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, err == nil
 }

@@ -15,6 +15,8 @@ import (
 type Program struct {
 	Root   *cobra.Command
 	Guides []Guide
+	// Aliases are guides under other names. Each gets a page, but no other page refers to it.
+	Aliases []Guide
 	// Exits lists the exit codes and their meanings.
 	Exits [][2]string
 }
@@ -25,7 +27,7 @@ func (p Program) Files() map[string]string {
 	for _, cmd := range withDescendants(p.Root) {
 		files["man/man8/"+pageName(cmd)+".8"] = p.commandPage(cmd)
 	}
-	for _, g := range p.Guides {
+	for _, g := range slices.Concat(p.Guides, p.Aliases) {
 		files["man/man7/nodelet-"+g.Topic+".7"] = guidePage(g)
 	}
 	return files
