@@ -16,6 +16,8 @@ if [ "$(git rev-parse --is-shallow-repository)" = true ]; then
 fi
 # A hyphen would begin the package's revision. With a tilde, VERSION=v1.2.0-rc.1 is older than 1.2.0.
 PACKAGE_VERSION=$(sed -E 's/^v//; s/-(alpha|beta|rc)/~\1/; s/-/+/; s/-/./g' <<<"$version")
+# dpkg requires a digit first, which VERSION=test lacks.
+[[ $PACKAGE_VERSION == [0-9]* ]] || PACKAGE_VERSION=0.0.0+$PACKAGE_VERSION
 export SOURCE_DATE_EPOCH PACKAGE_VERSION
 
 run_make() { make --no-print-directory VERSION="$version" "$@" >"$work/log" || { cat "$work/log" >&2; return 1; }; }
