@@ -76,12 +76,8 @@ func inject(p *corev1.Pod, manifests [][]byte) (*corev1.Pod, []string, error) {
 // :latest would otherwise change a second field, and need a new pod.
 func restorePullPolicies(p *corev1.Pod, declared *kruise.SidecarSet) {
 	for _, sidecar := range kruise.ContainerPaths(declared) {
-		names := []string{sidecar.Name}
-		if slots := kruise.SlotNames(sidecar.Name); sidecar.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
-			names = slots[:]
-		}
 		for c := range pod.Containers(&p.Spec) {
-			if slices.Contains(names, c.Name) {
+			if slices.Contains(kruise.NamesInPod(sidecar), c.Name) {
 				c.ImagePullPolicy = sidecar.ImagePullPolicy
 			}
 		}

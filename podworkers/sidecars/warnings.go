@@ -17,11 +17,12 @@ import (
 // warningsFor returns the warnings about the sets whose selectors match a pod.
 func warningsFor(p *corev1.Pod, active []*kruise.SidecarSet, in input) (out []string) {
 	for _, set := range active {
-		messages := ignoredFields(in.declared[set.Name])
-		if pod.FromCluster(p) {
+		var messages []string
+		switch {
+		case pod.FromCluster(p):
 			messages = []string{"it is not injected, because the annotation " + pod.SourceAnnotation + " says that a cluster has injected the pod"}
-		} else if !sidecarset.Matches(set, p, in.namespaces) {
-			continue
+		case sidecarset.Matches(set, p, in.namespaces):
+			messages = ignoredFields(in.declared[set.Name])
 		}
 		for _, message := range messages {
 			out = append(out, "SidecarSet "+set.Name+": "+message)

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// guidesTestedElsewhere open with an example that needs more than a standalone node.
+// guidesTestedElsewhere names what tests the subject of each guide whose opening TestRealGuideExamples cannot run.
 var guidesTestedElsewhere = map[string]string{
 	"application":   "TestRealOwnApplication",
 	"tutorial":      "TestRealTutorial",

@@ -242,6 +242,15 @@ type Status struct {
 // SlotNames returns the names of the two containers of a hot upgrade.
 func SlotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
 
+// NamesInPod returns the names of the containers that a sidecar becomes: its own, or two for a hot upgrade.
+func NamesInPod(c *Container) []string {
+	if c.UpgradeStrategy.UpgradeType != HotUpgrade {
+		return []string{c.Name}
+	}
+	slots := SlotNames(c.Name)
+	return slots[:]
+}
+
 // FindContainer returns the named container or init container of a set, or nil.
 func FindContainer(s *SidecarSet, name string) *Container {
 	for _, list := range [][]Container{s.Spec.Containers, s.Spec.InitContainers} {

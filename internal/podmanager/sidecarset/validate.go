@@ -95,11 +95,7 @@ func collisions(set, other *kruise.SidecarSet) (all field.ErrorList) {
 
 // namesAndHostPorts lists the names and host ports of a sidecar, which must be unique in its pod.
 func namesAndHostPorts(set *kruise.SidecarSet, c *kruise.Container) (out []string) {
-	names := []string{c.Name}
-	if slots := kruise.SlotNames(c.Name); c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
-		names = slots[:]
-	}
-	for _, name := range names {
+	for _, name := range kruise.NamesInPod(c) {
 		out = append(out, "the container name "+name)
 	}
 	for _, port := range c.Ports {
