@@ -136,8 +136,8 @@
 
 - name: relist/missing-pod-ignored
   file: podworkers/workers.go
-  old: 'w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}})'
-  new: 'if false { w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}}) }'
+  old: 'w.pods[uid].updates.addRelisted(PodStatus{TakenAt: relist.TakenAt})'
+  new: ''
   test: TestDirected
 
 - name: relist/worker-ignores-it
