@@ -21,7 +21,7 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 			installed = append(slices.Clip(installed), previous)
 		}
 	}
-	advice := "to keep or restore a value that a chart generated, see nodelet help applying"
+	advice := "a rollback does not restore it; if a chart generated it, see nodelet help applying"
 	if a.Undo {
 		advice = "running containers keep the value in their environment until nodelet restart"
 	}
@@ -31,11 +31,28 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 		if i < 0 {
 			continue
 		}
-		changed, next := installed[i].byRef[ref].SecretValues(), in.byRef[ref].SecretValues()
-		maps.DeleteFunc(changed, func(key, old string) bool { return next[key] == old })
-		if len(changed) > 0 {
-			plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s: %s gets a different value for %.1000s; %s",
-				a.App, ref, strings.Join(slices.Sorted(maps.Keys(changed)), ", "), advice))
+		changed, dropped := compareKeys(installed[i].byRef[ref].SecretValues(), in.byRef[ref].SecretValues())
+		if changed != "" {
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s: %s gets a different value for %.1000s; %s", a.App, ref, changed, advice))
+		}
+		if dropped != "" {
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s: %s loses %.1000s; %s", a.App, ref, dropped, droppedKeyAdvice))
 		}
 	}
+}
+
+const droppedKeyAdvice = "a rollback does not restore a key for envFrom or a mount of the whole Secret, " +
+	"so remove it in a later release if the running version reads it that way"
+
+// compareKeys lists the keys of before that after gives another value, and those that it lacks.
+func compareKeys(before, after map[string]string) (changed, dropped string) {
+	var changedKeys, droppedKeys []string
+	for _, key := range slices.Sorted(maps.Keys(before)) {
+		if value, kept := after[key]; !kept {
+			droppedKeys = append(droppedKeys, key)
+		} else if value != before[key] {
+			changedKeys = append(changedKeys, key)
+		}
+	}
+	return strings.Join(changedKeys, ", "), strings.Join(droppedKeys, ", ")
 }
