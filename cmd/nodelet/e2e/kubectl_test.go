@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -130,6 +131,7 @@ func TestRealKubectl(t *testing.T) {
 		admin.requireOutput("kubectl wait --timeout=5m --for=condition=Available deploy/site")
 		admin.requireOutput("kubectl wait --timeout=5m --for=condition=Complete job/fill")
 		admin.requireOutput("kubectl rollout status sts/db; kubectl -n ops rollout status ds/agent")
+		kubectlFollowsGuide(admin)
 		kubectlReads(admin)
 		kubectlStreams(admin)
 		kubectlIsRefused(admin, newKubeShell(t, n, tools, "--view"))
@@ -141,6 +143,14 @@ func TestRealKubectl(t *testing.T) {
 		<-shell
 		admin.requireFailure("kubectl get pods", "refused")
 	})
+}
+
+// kubectlFollowsGuide runs the example that opens the guide.
+func kubectlFollowsGuide(v kubeShell) {
+	v.t.Helper()
+	command := fmt.Sprintf("%q kubeconfig --run-dir %q", v.node.bin, filepath.Join(v.node.dir, "run"))
+	guide := editedFile(v.t, "../help/kubectl.md", "sudo nodelet kubeconfig", command)
+	v.requireOutput("unset KUBECONFIG\n"+fencedBlocks(guide, "sh")[0], `^deployment.apps/site `)
 }
 
 func kubectlReads(v kubeShell) {

@@ -1,5 +1,14 @@
 // Package devices serves the kubelet's device plug-in and pod-resources APIs, and gives containers their devices.
 // Package ledger holds the allocation state and selects the devices.
+//
+// The pod-resources API shows a pod's devices from CNI ADD to CNI DEL. Besides the limits in the guide on devices, there are these:
+//
+//   - allocatedResourcesStatus lists 1,024 devices per container and resource; healthy ones are omitted first.
+//   - Recovery without a state file covers 16 MiB of device IDs per container, and 512 KiB when compressed.
+//   - Connecting to a plug-in may take 10 seconds. A call for a container may take 30, after 30 of waiting for the allocations
+//     of other containers.
+//   - Each kubelet.sock accepts 256 connections, 16 KiB per request and 100 requests per second, in bursts of 10 for pod
+//     resources and 256 for registration.
 package devices
 
 import (

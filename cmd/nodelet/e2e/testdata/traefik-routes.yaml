@@ -1,13 +1,4 @@
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: web}
-spec:
-  ingressClassName: traefik
-  tls: [{hosts: [ingress.test], secretName: web-tls}]
-  rules:
-  - host: ingress.test
-    http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}
----
+# The test adds the Ingress of the guide on ingress.
 apiVersion: traefik.io/v1alpha1
 kind: IngressRoute
 metadata: {name: web}
