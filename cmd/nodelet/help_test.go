@@ -147,6 +147,10 @@ func statusWords(t *testing.T) (words []string) {
 			"runtime/errors.go", "runtime/convert/features.go", "runtime/convert/node.go", "internal/apis/apps/status.go",
 			"internal/apis/agentapi/status.go", "internal/podmanager/suspensions.go", "internal/podmanager/admission/*.go",
 		},
+		`\bState\w+ += "(\w+)"`:             {"internal/podmanager/sidecarset/pod_state.go"},
+		`batchv1\.JobReason(\w+)`:           {"internal/podmanager/workload/job.go"},
+		`const Reason = "(\w+)"`:            {"internal/node/cgroups/*.go"},
+		`(?:Reason:|Status =) "([A-Z]\w+)"`: {"internal/agent/introspection/rollouts.go"},
 	} {
 		for _, glob := range files {
 			paths, err := filepath.Glob("../../" + glob)
@@ -165,7 +169,7 @@ func statusWords(t *testing.T) (words []string) {
 func TestTroubleshootingHasARowForEachStatus(t *testing.T) {
 	guide, _ := findGuide("troubleshooting")
 	words := statusWords(t)
-	require.Subset(t, words, []string{"ImagePullBackOff", "ErrImagePull", "CrashLoopBackOff", "RolledBack", "Drained"})
+	require.Subset(t, words, []string{"ImagePullBackOff", "ErrImagePull", "CrashLoopBackOff", "RolledBack", "Drained", "BackoffLimitExceeded"})
 	for _, word := range append(words, "OOMKilled") {
 		if !regexp.MustCompile("(?m)^\\| [^|]*`" + word + "`").MatchString(guide.Text) {
 			t.Errorf("no row for %s", word)

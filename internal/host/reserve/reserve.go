@@ -3,6 +3,9 @@
 //
 // The reserve is released in portions, because a process that still writes takes any free space at once. Its only state
 // is its files, so the agent and commands can share it.
+//
+// A reserve has 16 MiB, and at most 1/32 of its file system. 512 KiB are released whenever the runtime cannot start, record an
+// exit or remove something, and are reserved again when there is room. The state file has 2 MiB of its own, preallocated.
 package reserve
 
 import (

@@ -1,4 +1,13 @@
 // Package plugins registers the plug-ins that announce themselves with a socket in the kubelet's plugins_registry directory.
+//
+// A socket may be in a subdirectory. With nodelet run --kubeconfig, plugins_registry in the root directory works too. Plug-ins
+// other than CSI drivers and device plug-ins are refused. The limits are:
+//
+//   - 128 sockets, and 1024 entries in the directory;
+//   - 10 seconds for a call, and 16 KiB for its reply;
+//   - 64 topology keys for a driver.
+//
+// A failed registration is retried after 0.1 seconds, doubling up to 2 minutes.
 package plugins
 
 import (

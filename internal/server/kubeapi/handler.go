@@ -2,6 +2,17 @@
 //
 // It has no goroutine of its own: a request takes a new snapshot if the state has changed, and the differences between
 // snapshots are the events of watches.
+//
+// # Limits
+//
+// The guide on kubectl has the limits on requests. The others are:
+//
+//   - Administrators and view credentials each get 128 connections, and one pod 96.
+//   - An address gets 128 unauthenticated connections, or 96 on the port for pods. At 512 in all, the busiest address loses its
+//     oldest one.
+//   - Request headers may have 1 MiB, and bodies 16 KiB. A client that accepts no data for 10 seconds is dropped.
+//   - A watch can resume within the last 1 MiB of changes. From an older version, or after an agent restart, it gets status 410
+//     and the client lists again. Changes within 100 ms may arrive as one event.
 package kubeapi
 
 import (

@@ -1,4 +1,27 @@
 // Package csi is the node side of the Container Storage Interface: it stages and publishes the volumes of a cluster's pods.
+//
+// # Directories
+//
+// Volumes have the kubelet's paths below the root directory, and its vol_data.json files:
+//
+//	plugins/kubernetes.io/csi/DRIVER/HASH/globalmount   a staged volume
+//	pods/UID/volumes/kubernetes.io~csi/NAME/mount       a published volume
+//	plugins/kubernetes.io/csi/volumeDevices             staged and published block volumes
+//	pods/UID/volumeDevices/kubernetes.io~csi/NAME       a link to a published block volume
+//	csi-volumes                                         one record per volume, readable only by root
+//
+// A volume is recorded before each call that changes its mount, so that a call that failed can be repeated or undone. A first
+// NodeStageVolume or NodePublishVolume needs no undoing if it ends with a final error and leaves nothing at its path. A record
+// holds the volume's attributes and mount options, but no Secret data or token, and has at most 16 MiB.
+//
+// # Timing
+//
+//   - A call for statistics may take 30 seconds, and a request to the API server 10.
+//   - An event reports a wait for a driver or an attachment after 15 seconds; the call continues.
+//   - Statistics, republishing and the check for an expansion happen once a minute.
+//   - A failed unstage is retried after 1 second, doubling up to 1 minute.
+//   - A token is reused for four fifths of its lifetime, at most 24 hours, and until it expires if the API server cannot
+//     replace it.
 package csi
 
 import (
