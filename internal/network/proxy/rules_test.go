@@ -19,13 +19,13 @@ import (
 func TestRules(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rules", func(t *testing.T, d *datadriven.TestData) string {
 		t.Helper()
-		var list []services.Service
+		var list []*corev1.Service
 		var pods []services.Pod
 		for document := range strings.SplitSeq(d.Input, "---\n") {
 			if strings.Contains(document, "kind: Service") {
 				s := &corev1.Service{}
 				require.NoError(t, yaml.UnmarshalStrict([]byte(document), s))
-				list = append(list, services.Service{Service: s})
+				list = append(list, s)
 				continue
 			}
 			p := &corev1.Pod{}
@@ -37,7 +37,8 @@ func TestRules(t *testing.T) {
 			n.bridges = append(n.bridges, netip.MustParsePrefix(arg.Vals[0]))
 		}
 		tx := knftables.NewFake(knftables.IPv4Family, "nodelet").NewTransaction()
-		write(tx, services.Resolve(list, pods, nil), n)
+		allocated := services.Allocate(list, nil, services.Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/12")})
+		write(tx, services.Resolve(allocated, pods, nil), n)
 		return tx.String()
 	})
 }

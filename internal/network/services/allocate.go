@@ -31,11 +31,13 @@ func CheckNodePort(port int32) error {
 // staticAddresses is the size of the band at the start of the range that is reserved for explicit clusterIPs.
 const staticAddresses = 256
 
-// Allocation is a Service's ClusterIP and node ports. They are stable while the Service exists.
+// Allocation is a Service's ClusterIP and its ports on the host. They are stable while the Service exists.
 type Allocation struct {
 	ClusterIP string `json:"clusterIP,omitempty"`
 	// NodePorts are keyed by Service port, such as TCP/80.
 	NodePorts map[string]int32 `json:"nodePorts,omitempty"`
+	// BalancerPorts are the ports of a LoadBalancer that it also has on the host, such as TCP/80.
+	BalancerPorts []string `json:"balancerPorts,omitempty"`
 }
 
 // Service is a Service with the address and the node ports that it has on this node.
@@ -43,6 +45,8 @@ type Service struct {
 	*corev1.Service
 	// ManualEndpoints get the traffic of a Service without a selector.
 	ManualEndpoints []Endpoint
+	// balancerPorts is [Allocation.BalancerPorts].
+	balancerPorts []string
 	// Problems are messages for the user.
 	Problems []string
 	// IsAPIServer marks the Service for the agent's built-in Kubernetes API. It has no manifest.
@@ -61,15 +65,15 @@ func (r Ranges) inNetwork(ip netip.Addr) bool {
 	return slices.ContainsFunc(r.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// Allocate assigns ClusterIPs and node ports to defaulted Services, and returns them in order. Stored allocations take
-// precedence over requests.
+// Allocate assigns ClusterIPs and the host's ports to defaulted Services, and returns them in order. Stored allocations take
+// precedence over requests, so a new Service takes nothing from one that is serving.
 func Allocate(list []*corev1.Service, stored map[types.NamespacedName]Allocation, r Ranges) []Service {
 	a := allocator{Ranges: r, ips: map[netip.Addr]types.NamespacedName{}, ports: map[LocalPort]types.NamespacedName{}}
 	out := make([]Service, 0, len(list))
 	for _, s := range list {
 		out = append(out, Service{Service: unallocated(s)})
 	}
-	for _, pass := range []func(s *Service, desired *corev1.Service, stored Allocation){a.restore, a.request, a.keep, a.choose} {
+	for _, pass := range []func(s *Service, desired *corev1.Service, stored Allocation){a.restore, a.request, a.keep, a.balance, a.choose} {
 		for i, desired := range list {
 			pass(&out[i], desired, stored[pod.KeyOf(desired)])
 		}
@@ -79,7 +83,7 @@ func Allocate(list []*corev1.Service, stored map[types.NamespacedName]Allocation
 
 // Allocation returns the allocation to store.
 func (s *Service) Allocation() Allocation {
-	out := Allocation{}
+	out := Allocation{BalancerPorts: slices.Sorted(slices.Values(s.balancerPorts))}
 	if s.hasIP() {
 		out.ClusterIP = s.Spec.ClusterIP
 	}
@@ -96,6 +100,10 @@ func (s *Service) Allocation() Allocation {
 
 func (s *Service) hasIP() bool {
 	return s.Spec.ClusterIP != "" && s.Spec.ClusterIP != corev1.ClusterIPNone
+}
+
+func (s *Service) hasBalancerPort(p *corev1.ServicePort) bool {
+	return slices.Contains(s.balancerPorts, portKey(p))
 }
 
 func (s *Service) addProblem(format string, args ...any) {
@@ -160,6 +168,20 @@ func (a *allocator) takePort(s *Service, i int, port int32) bool {
 	return true
 }
 
+// takeBalancerPort gives a LoadBalancer one of its ports on the host, unless another Service has that.
+func (a *allocator) takeBalancerPort(s *Service, p *corev1.ServicePort) {
+	if s.Spec.Type != corev1.ServiceTypeLoadBalancer || s.hasBalancerPort(p) || p.NodePort == p.Port {
+		return
+	}
+	local := LocalPort{p.Protocol, p.Port}
+	if holder, taken := a.ports[local]; taken {
+		s.addProblem("host port %d is used by Service %s; use another port", p.Port, holder)
+		return
+	}
+	a.ports[local] = pod.KeyOf(s.Service)
+	s.balancerPorts = append(s.balancerPorts, portKey(p))
+}
+
 // requestsIP reports whether a Service specifies a ClusterIP in this node's range. Any other address is assumed to come
 // from a manifest exported from a cluster, and is reallocated.
 func (a *allocator) requestsIP(s *corev1.Service) bool {
@@ -177,6 +199,9 @@ func (a *allocator) restore(s *Service, desired *corev1.Service, stored Allocati
 		p := &desired.Spec.Ports[i]
 		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(desired, p) && (p.NodePort == 0 || p.NodePort == had) {
 			a.takePort(s, i, had)
+		}
+		if slices.Contains(stored.BalancerPorts, portKey(p)) {
+			a.takeBalancerPort(s, &s.Spec.Ports[i])
 		}
 	}
 }
@@ -213,6 +238,13 @@ func (a *allocator) keep(s *Service, desired *corev1.Service, stored Allocation)
 		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(desired, p) && s.Spec.Ports[i].NodePort == 0 {
 			a.takePort(s, i, had)
 		}
+	}
+}
+
+// balance gives a LoadBalancer the ports that it does not have yet, or records a problem.
+func (a *allocator) balance(s *Service, _ *corev1.Service, _ Allocation) {
+	for i := range s.Spec.Ports {
+		a.takeBalancerPort(s, &s.Spec.Ports[i])
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -56,7 +55,7 @@ type Port struct {
 // and no Service gets it.
 func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	out := make([]State, 0, len(list))
-	local := localPorts{listening: listening, pods: pods, taken: map[LocalPort]types.NamespacedName{}}
+	local := localPorts{listening: listening, pods: pods}
 	for _, s := range list {
 		st := State{Service: s}
 		st.Problems = slices.Clone(s.Problems)
@@ -154,31 +153,26 @@ func protocolOf(p corev1.Protocol) corev1.Protocol {
 	return p
 }
 
-// localPorts assigns the host's ports to Services.
+// localPorts knows which of the host's ports belong to pods and processes.
 type localPorts struct {
 	listening map[LocalPort]bool
 	pods      []Pod
-	taken     map[LocalPort]types.NamespacedName
 }
 
 // assign returns the host's ports for a Service port: its node port and, for a LoadBalancer, the port itself.
 func (l *localPorts) assign(s *State, p *Port) []int32 {
 	var out []int32
-	if p.NodePort != 0 && l.take(s, p, p.NodePort) {
+	if p.NodePort != 0 && l.isFree(s, p, p.NodePort) {
 		out = append(out, p.NodePort)
 	}
-	if s.Spec.Type == corev1.ServiceTypeLoadBalancer && l.take(s, p, p.Port) {
+	if s.hasBalancerPort(&p.ServicePort) && l.isFree(s, p, p.Port) {
 		out = append(out, p.Port)
 	}
 	return out
 }
 
-func (l *localPorts) take(s *State, p *Port, number int32) bool {
-	port := LocalPort{p.Protocol, number}
-	if other, taken := l.taken[port]; taken {
-		s.addProblem("host port %d is used by Service %s; use another port", number, other)
-		return false
-	}
+// isFree reports whether no pod or process has a port. If one that the Service does not select has it, that is a problem.
+func (l *localPorts) isFree(s *State, p *Port, number int32) bool {
 	for _, e := range s.SelectedPods {
 		if e.Spec.HostNetwork && int32(TargetPort(e.Pod, &p.ServicePort)) == number {
 			return false // the pod itself listens there
@@ -193,11 +187,10 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 		}
 		return false // the host port mapping takes the traffic
 	}
-	if l.listening[port] {
+	if l.listening[LocalPort{p.Protocol, number}] {
 		s.addProblem("a host process listens on port %d; use another port", number)
 		return false
 	}
-	l.taken[port] = pod.KeyOf(s.Service.Service)
 	return true
 }
 

@@ -183,6 +183,40 @@ func TestHostPortsInUse(t *testing.T) {
 	require.Equal(t, []string{"host port 22 is used by Service shop/a; use another port"}, states[1].Problems)
 }
 
+func TestServiceKeepsItsHostPort(t *testing.T) {
+	const (
+		balancer = `{type: LoadBalancer, ports: [{port: 30080, nodePort: 30001}]}`
+		sameKind = `{type: LoadBalancer, allocateLoadBalancerNodePorts: false, ports: [{port: 30080}]}`
+		nodePort = `{type: NodePort, ports: [{port: 80, nodePort: 30080}]}`
+	)
+	for _, c := range []struct{ serving, added string }{
+		{balancer, sameKind},
+		{balancer, nodePort},
+		{nodePort, sameKind},
+		{`{type: LoadBalancer, ports: [{port: 30080, nodePort: 30080}]}`, sameKind},
+	} {
+		serving, added := newService(t, "web", c.serving), newService(t, "admin", c.added)
+		stored := map[types.NamespacedName]Allocation{}
+		allocate := func(list ...*corev1.Service) []State {
+			all := Allocate(list, stored, ranges)
+			clear(stored)
+			for _, s := range all {
+				stored[pod.KeyOf(s.Service)] = s.Allocation()
+			}
+			return Resolve(all, nil, nil)
+		}
+		allocate(serving)
+		for range 2 {
+			states := allocate(added, serving)
+			require.Empty(t, states[0].Ports[0].NodePorts, c)
+			require.Contains(t, states[0].Problems[0], "Service shop/web", c)
+			require.Contains(t, states[1].Ports[0].NodePorts, int32(30080), c)
+			require.Empty(t, states[1].Problems, c)
+		}
+		require.Equal(t, []int32{30080}, allocate(added)[0].Ports[0].NodePorts, "the port is free again")
+	}
+}
+
 func TestNames(t *testing.T) {
 	member := newPod(t, "db-0", "10.1.0.1", `{hostname: db-0, subdomain: db}`)
 	unready := newPod(t, "db-1", "10.1.0.2", `{hostname: db-1, subdomain: db}`)
