@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -92,7 +93,7 @@ func TestUndoSkipsFailedReleases(t *testing.T) {
 	require.Equal(t, "good", previous(), "although the undo was still rolling out")
 }
 
-func TestTargetPortThatCutsOffOldPodsGetsNote(t *testing.T) {
+func TestServiceThatCutsOffOldPodsGetsNote(t *testing.T) {
 	release := func(target, ports string) string {
 		return "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {a: b}, ports: [{port: 80" + target + "}]}}\n---\n" +
 			"{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {a: b}}, template: " +
@@ -108,6 +109,8 @@ func TestTargetPortThatCutsOffOldPodsGetsNote(t *testing.T) {
 		"name that is new":    {release("", at80), release(", targetPort: h", named80), 1},
 		"name that pods have": {release("", named80), release(", targetPort: h", named81), 0},
 		"named port moves":    {release(", targetPort: h", named80), release(", targetPort: h", named81), 0},
+		"renamed label":       {release("", at80), strings.ReplaceAll(release("", at80), "a: b", "a: c"), 1},
+		"added label":         {release("", at80), strings.Replace(release("", at80), "labels: {a: b}", "labels: {a: b, c: d}", 1), 0},
 		"only the Service":    {release("", at81), release(", targetPort: 81", at81), 0},
 	} {
 		dir := t.TempDir()

@@ -82,7 +82,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	a.warnChangedSecrets(plan)
 	a.assignFiles(plan)
-	plan.noteTargetPorts()
+	plan.noteServiceChanges()
 	d.addBackupEdits(plan, func(e edit) []byte { return a.backup(plan, e) })
 	if o.Undo {
 		plan.moveBackupLast()

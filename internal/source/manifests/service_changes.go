@@ -14,31 +14,44 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// noteTargetPorts adds a note for each Service that moves to the port of a new template. The old pods lose their traffic at
-// once, and do not get it back by a rollback.
-func (p *Plan) noteTargetPorts() {
+// noteServiceChanges adds a note for each Service that changes together with a template, and leaves the old pods behind. They
+// lose their traffic at once, and do not get it back by a rollback.
+func (p *Plan) noteServiceChanges() {
 	installed := map[Ref]objects.Object{}
 	for _, o := range p.Installed {
 		installed[refOf(o)] = o
 	}
 	for _, service := range objects.OfType[*corev1.Service](p.Inputs) {
 		before, exists := installed[refOf(service)].(*corev1.Service)
-		if !exists || len(service.Spec.Selector) == 0 {
+		if !exists {
 			continue
 		}
 		for _, o := range filter(p.Inputs, isWorkload) {
 			old := apis.TemplateOf(installed[refOf(o)])
-			if old == nil || o.GetNamespace() != service.Namespace || apiequality.Semantic.DeepEqual(old, apis.TemplateOf(o)) ||
-				!labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(old.Labels)) {
+			if old == nil || o.GetNamespace() != service.Namespace || apiequality.Semantic.DeepEqual(old, apis.TemplateOf(o)) {
 				continue
 			}
-			if port := movedPort(before, service, &old.Spec); port != nil {
-				p.Notes = append(p.Notes, fmt.Sprintf("%s: targetPort changes to %s together with the template of %s, so the old pods "+
-					"stop serving at once, also after a rollback; to avoid that, first release a named port, and make that the targetPort",
-					refOf(service), port.TargetPort.String(), refOf(o)))
+			if change, remedy := cutsOff(before, service, old, apis.TemplateOf(o)); change != "" {
+				p.Notes = append(p.Notes, fmt.Sprintf("%s: %s together with the template of %s, so the old pods "+
+					"stop serving at once, also after a rollback; to avoid that, %s", refOf(service), change, refOf(o), remedy))
 			}
 		}
 	}
+}
+
+// cutsOff describes the change with which a Service leads to the next template and no longer to the old one. It may be "".
+func cutsOff(before, after *corev1.Service, old, next *corev1.PodTemplateSpec) (change, remedy string) {
+	switch port := movedPort(before, after, &old.Spec); {
+	case selects(after, old) && port != nil:
+		return "targetPort changes to " + port.TargetPort.String(), "first release a named port, and make that the targetPort"
+	case selects(before, old) && !selects(after, old) && selects(after, next):
+		return "the selector changes", "first release a label that both versions have, and select that"
+	}
+	return "", ""
+}
+
+func selects(s *corev1.Service, template *corev1.PodTemplateSpec) bool {
+	return len(s.Spec.Selector) > 0 && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(template.Labels))
 }
 
 // movedPort returns a port of the new Service that no longer reaches the same port of an old pod, or nil.
