@@ -128,8 +128,8 @@ func (a *applier) backup(plan *Plan, e edit) []byte {
 	case previous.hasFailed:
 		return e.before
 	default:
-		plan.Notes = append(plan.Notes, fmt.Sprintf(
-			"%s: rollout undo will skip the release that this one replaces, which has not rolled out: %s", app, formatRefs(failing)))
+		plan.Notes = append(plan.Notes, fmt.Sprintf("%s: rollout undo will skip the release that this one replaces, "+
+			"which has not rolled out or has crashed since: %s", app, formatRefs(failing)))
 		return nil
 	}
 }

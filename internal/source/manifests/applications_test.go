@@ -84,8 +84,8 @@ func TestUndoSkipsFailedReleases(t *testing.T) {
 	apply("good", false, true)
 	require.Equal(t, "first", previous(), "a failed release is better than none, because it may have a generated password")
 	require.Empty(t, apply("bad", false, false).Notes)
-	require.Equal(t, []string{"shop: rollout undo will skip the release that this one replaces, which has not rolled out: configmap/bad"},
-		apply("bad-fix", false, true).Notes)
+	require.Equal(t, []string{"shop: rollout undo will skip the release that this one replaces, " +
+		"which has not rolled out or has crashed since: configmap/bad"}, apply("bad-fix", false, true).Notes)
 	require.Equal(t, "good", previous())
 	apply("good", true, true)
 	require.Equal(t, "bad-fix", previous(), "a second undo reverts the first")
