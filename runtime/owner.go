@@ -16,9 +16,6 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// sharedLabel is the value of convert.LabelOwned that the agent shares with the clients that have no owner.
-const sharedLabel = "true"
-
 // SetDefaultOwner supplies the owner, unless Options.Owner or an earlier call has. It returns the owner in effect, and an error
 // if that is invalid. podworkers.Open calls it.
 func (c *Client) SetDefaultOwner(name string) (string, error) {
@@ -30,7 +27,7 @@ func (c *Client) SetDefaultOwner(name string) (string, error) {
 
 func validateOwner(name string) error {
 	problems := validation.IsValidLabelValue(name)
-	if name == sharedLabel {
+	if name == pod.SharedOwnerLabel {
 		problems = []string{"it is reserved for the nodelet agent"}
 	}
 	if len(problems) == 0 || name == pod.AgentOwner {
@@ -55,7 +52,7 @@ func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 
 // checkUIDIsFree keeps a program from starting a second copy of a pod that it cannot see. The agent's UIDs are never reused.
 func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
-	if c.owner.label() == sharedLabel {
+	if c.owner.label() == pod.SharedOwnerLabel {
 		return nil
 	}
 	filter := &runtimeapi.PodSandboxFilter{LabelSelector: c.owner.selector(p.UID)}
@@ -75,7 +72,7 @@ func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
 
 // ownerFilter decides which sandboxes and containers are the client's.
 //
-// A label cannot be changed, so pods from before a program had an owner keep sharedLabel. The annotations tell them from the
+// A label cannot be changed, so pods from before a program had an owner keep the shared one. The annotations tell them from the
 // agent's: each of those has an origin, which is the path or URL of its manifest.
 type ownerFilter struct {
 	mu      sync.RWMutex // guards the fields below
@@ -94,7 +91,7 @@ func (o *ownerFilter) label() string {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	if o.name == "" || o.name == pod.AgentOwner {
-		return sharedLabel
+		return pod.SharedOwnerLabel
 	}
 	return o.name
 }
@@ -133,7 +130,7 @@ func (o *ownerFilter) selector(uid types.UID) map[string]string {
 	if uid != "" {
 		selector[convert.LabelPodUID] = string(uid)
 	}
-	if o.label() == sharedLabel {
+	if o.label() == pod.SharedOwnerLabel {
 		maps.Copy(selector, convert.OwnedSelector())
 	}
 	return selector

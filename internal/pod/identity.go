@@ -31,6 +31,9 @@ const (
 // AgentOwner is the agent's Owner in runtime.Options. It is no label value, so no other program chooses it by accident.
 const AgentOwner = "nodelet.dev/agent"
 
+// SharedOwnerLabel is the value of the ownership label that the agent shares with the clients that have no owner.
+const SharedOwnerLabel = "true"
+
 // ClusterSource is the name of the API server source.
 const ClusterSource = "api"
 

@@ -19,7 +19,7 @@ import (
 // Owned returns the pod UID in labels, and whether they have the agent's value of [LabelOwned] and a UID.
 func Owned(labels map[string]string) (types.UID, bool) {
 	uid := labels[LabelPodUID]
-	return types.UID(uid), labels[LabelOwned] == ownedValue && uid != ""
+	return types.UID(uid), labels[LabelOwned] == pod.SharedOwnerLabel && uid != ""
 }
 
 // Identity decodes a pod's identity. An invalid grace period yields the default.

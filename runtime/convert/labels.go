@@ -24,8 +24,6 @@ const (
 	// LabelOwned names the program that owns an object; see Owner in runtime.Options. This package gives it the
 	// agent's value, "true".
 	LabelOwned = "nodelet.dev/owned"
-
-	ownedValue = "true"
 )
 
 // Annotations that sandboxes and containers carry.
@@ -56,11 +54,11 @@ const (
 )
 
 // OwnedSelector selects the sandboxes and containers that have the agent's value of [LabelOwned].
-func OwnedSelector() map[string]string { return map[string]string{LabelOwned: ownedValue} }
+func OwnedSelector() map[string]string { return map[string]string{LabelOwned: pod.SharedOwnerLabel} }
 
 // PodSelector is [OwnedSelector] for one pod.
 func PodSelector(uid string) map[string]string {
-	return map[string]string{LabelOwned: ownedValue, LabelPodUID: uid}
+	return map[string]string{LabelOwned: pod.SharedOwnerLabel, LabelPodUID: uid}
 }
 
 func identityLabels(p *corev1.Pod) map[string]string {
@@ -68,7 +66,7 @@ func identityLabels(p *corev1.Pod) map[string]string {
 		LabelPodName:      p.Name,
 		LabelPodNamespace: p.Namespace,
 		LabelPodUID:       string(p.UID),
-		LabelOwned:        ownedValue,
+		LabelOwned:        pod.SharedOwnerLabel,
 	}
 }
 
