@@ -76,8 +76,9 @@ func inject(p *corev1.Pod, manifests [][]byte) (*corev1.Pod, []string, error) {
 // :latest would otherwise change a second field, and need a new pod.
 func restorePullPolicies(p *corev1.Pod, declared *kruise.SidecarSet) {
 	for _, sidecar := range kruise.ContainerPaths(declared) {
+		names := kruise.NamesInPod(sidecar)
 		for c := range pod.Containers(&p.Spec) {
-			if slices.Contains(kruise.NamesInPod(sidecar), c.Name) {
+			if slices.Contains(names, c.Name) {
 				c.ImagePullPolicy = sidecar.ImagePullPolicy
 			}
 		}
