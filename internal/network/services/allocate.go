@@ -168,7 +168,8 @@ func (a *allocator) takePort(s *Service, i int, port int32) bool {
 	return true
 }
 
-// takeBalancerPort gives a LoadBalancer one of its ports on the host, unless another Service has that.
+// takeBalancerPort gives a LoadBalancer one of its ports on the host, unless another Service has that. A port that
+// equals its own node port is on the host already.
 func (a *allocator) takeBalancerPort(s *Service, p *corev1.ServicePort) {
 	if s.Spec.Type != corev1.ServiceTypeLoadBalancer || s.hasBalancerPort(p) || p.NodePort == p.Port {
 		return

@@ -24,12 +24,9 @@
 //
 // Time:
 //
-//   - The deadline starts again after a pause, a stop or a reboot. If the revision is the only new one in a pod, the whole pod must
-//     be ready by then.
+//   - If the revision is the only new one in a pod, the whole pod must be ready by the deadline.
 //   - A good revision can fail until 10 minutes after the last pod got it, and then until a pod is ready with it. A reboot starts
 //     that time again.
-//   - If all pods stop being ready within 10 minutes of an edit of their mounted files, and stay unready until the deadline, the
-//     files go back without a restart.
 //   - A StatefulSet that is scaled down past a pod that has been unready with a new revision for 10 seconds fails that revision,
 //     instead of moving on to the next pod.
 //
@@ -49,8 +46,5 @@
 //     than those it had started from.
 //   - A rollback in place keeps the pod's emptyDirs. If the failed revision could write to one, and a container with an emptyDir keeps
 //     crashing at its next start, the pod is replaced. A bare Pod that declares an emptyDir is not.
-//   - A held revision is good as soon as a pod is available with it or, if it had been available before it failed, has stayed ready
-//     for 10 minutes. Other workloads on the same volume are judged by their own runs.
-//   - A removed key of a Secret stays available through secretKeyRef, items or subPath, but not through envFrom or a mount of the
-//     whole Secret. A ConfigMap or Secret leaves the state file when nothing refers to it.
+//   - A ConfigMap or Secret leaves the state file when nothing refers to it.
 package revision

@@ -102,7 +102,6 @@
 //
 //   - The pods of each workload are judged separately, as are the bare Pods of each namespace. Pods that an earlier version broke
 //     count toward maxUnavailable. A pod that was created with a failed version is replaced if it cannot return in place.
-//   - A pod that keeps an earlier revision of its workload, as after a rollback or below a partition, neither gains nor loses a set.
 //   - A rollback restores the ConfigMap values of the last good version. A pod with an older version keeps its values, and so does a
 //     workload's pod whose set was deleted. Secrets are always the current ones.
 //   - From the handover on, one probe repeats every second: the readiness, liveness or startup probe, preferring a network probe. It
@@ -110,6 +109,5 @@
 //   - Sets with on-delete Remove leave a pod in the step in which another arrives, so a renamed set is exchanged pod by pod. If only new
 //     pods can get the renamed set, running pods keep the old one.
 //   - Even without on-delete, an unproven version that keeps a pod down is removed with its set, because no fix could reach it.
-//   - A patch with Retain keeps a pod's first value, except for restart-on-change.
 //   - The scope Container can add a container to running pods, which OpenKruise refuses.
 package sidecarset
