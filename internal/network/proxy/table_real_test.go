@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/netip"
 	"os"
 	"os/exec"
 	goruntime "runtime"
@@ -24,13 +25,15 @@ func podAt(name, ip string) services.Pod {
 	}
 }
 
+// service returns a LoadBalancer with its address and its ports on the host.
 func service(ports ...corev1.ServicePort) services.Service {
-	return services.Service{Service: &corev1.Service{
+	s := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 		Spec: corev1.ServiceSpec{
 			Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.96.0.10", Selector: map[string]string{"app": "web"}, Ports: ports,
 		},
-	}}
+	}
+	return services.Allocate([]*corev1.Service{s}, nil, services.Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/12")})[0]
 }
 
 // TestRealTable routes traffic between network namespaces, with and without br_netfilter.
