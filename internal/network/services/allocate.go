@@ -198,10 +198,14 @@ func (a *allocator) restore(s *Service, desired *corev1.Service, stored Allocati
 	}
 	for i := range desired.Spec.Ports {
 		p := &desired.Spec.Ports[i]
-		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(desired, p) && (p.NodePort == 0 || p.NodePort == had) {
+		had, hadBalancerPort := stored.NodePorts[portKey(p)], slices.Contains(stored.BalancerPorts, portKey(p))
+		if hadBalancerPort && p.NodePort == p.Port { // it now requests as its node port what it already has
+			had = p.Port
+		}
+		if had != 0 && wantsNodePort(desired, p) && (p.NodePort == 0 || p.NodePort == had) {
 			a.takePort(s, i, had)
 		}
-		if slices.Contains(stored.BalancerPorts, portKey(p)) {
+		if hadBalancerPort {
 			a.takeBalancerPort(s, &s.Spec.Ports[i])
 		}
 	}

@@ -217,6 +217,18 @@ func TestServiceKeepsItsHostPort(t *testing.T) {
 	}
 }
 
+func TestLoadBalancerPortBecomesNodePort(t *testing.T) {
+	before := Allocate([]*corev1.Service{newService(t, "web", `{type: LoadBalancer, ports: [{port: 30080}]}`)}, nil, ranges)[0]
+	stored := map[types.NamespacedName]Allocation{pod.KeyOf(before.Service): before.Allocation()}
+	states := Resolve(Allocate([]*corev1.Service{
+		newService(t, "admin", `{type: NodePort, ports: [{port: 80, nodePort: 30080}]}`),
+		newService(t, "web", `{type: LoadBalancer, ports: [{port: 30080, nodePort: 30080}]}`),
+	}, stored, ranges), nil, nil)
+	require.Empty(t, states[0].Ports[0].NodePorts)
+	require.Equal(t, []int32{30080}, states[1].Ports[0].NodePorts)
+	require.Empty(t, states[1].Problems)
+}
+
 func TestNames(t *testing.T) {
 	member := newPod(t, "db-0", "10.1.0.1", `{hostname: db-0, subdomain: db}`)
 	unready := newPod(t, "db-1", "10.1.0.2", `{hostname: db-1, subdomain: db}`)
