@@ -132,6 +132,19 @@ func TestStatefulSet(t *testing.T) {
 	require.Equal(t, lines("  20  db-2 ends", "  21  db-2 is gone", "  21  db-1 ends", "  22  db-1 is gone"), w.run(10), "highest ordinal first")
 }
 
+func TestStatefulSetHasDeadlineOnlyWithRollback(t *testing.T) {
+	for onFailure, want := range map[string]string{"": "a:2", apps.OnFailureHold: "a:2", apps.OnFailureRollback: "a:1"} {
+		w := newFakeNode(t, statefulSet(1, "a:1"))
+		w.run(20)
+		w.workload, w.broken = statefulSet(1, "a:2"), "a:2"
+		w.workload.SetAnnotations(map[string]string{apps.OnFailureAnnotation: onFailure})
+		w.run(590)
+		require.Equal(t, "a:2", w.pods["db-0"].pod.Spec.Containers[0].Image, onFailure)
+		w.run(30)
+		require.Equal(t, want, w.pods["db-0"].pod.Spec.Containers[0].Image, onFailure)
+	}
+}
+
 func TestScaleDownDoesNotPassHangingRevisionOn(t *testing.T) {
 	for trial, want := range map[int]string{1: "a:2", 60: "a:1"} {
 		w := newFakeNode(t, statefulSet(2, "a:1"))

@@ -57,10 +57,10 @@ func (r *reconciler) judgeInput() revision.Input {
 		Neighbours: r.in.Neighbours,
 		Now:        r.in.Now,
 	}
-	switch apps.KindOf(r.in.Workload) {
-	case "Deployment":
+	switch kind := apps.KindOf(r.in.Workload); {
+	case kind == "Deployment":
 		in.Deadline, in.DeadlineRestores = r.deadline, true
-	case "StatefulSet": // a database may take any time to recover
+	case kind == "StatefulSet" && in.OnFailure != apps.OnFailureRollback: // a database may take any time to migrate its data
 	default:
 		in.Deadline = revision.DefaultDeadline
 	}

@@ -82,7 +82,7 @@ func (a application) recoverableFailures() []string {
 	if !a.protectsData() { // otherwise a long run may have migrated the data
 		list = append(list, qualityLate)
 	}
-	if a.kind != statefulSet { // it has no deadline
+	if a.kind != statefulSet || a.forcesRollback { // otherwise it has no deadline
 		list = append(list, qualityUnready)
 	}
 	return list
