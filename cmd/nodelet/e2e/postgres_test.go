@@ -113,15 +113,16 @@ func (d *database) guideSnippet(section string) string {
 	block := regexp.MustCompile("(?s)```\\w+(\n.*?)\n```").FindStringSubmatch(rest)
 	require.NotEmpty(d.t, block, section)
 	return strings.NewReplacer(
-		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir,
+		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir, "-U postgres", "-h /out -U app",
 		`"/default/`, `"/`+filepath.Base(d.dir)+"/root/claims/default/", // a parallel test has a claim of the same name
 	).Replace(block[1])
 }
 
 func (d *database) runGuideSnippet(section string) {
 	d.t.Helper()
-	script := fmt.Sprintf(`nodelet() { %q "$@" --run-dir %s/run; }`, d.bin, d.dir) + d.guideSnippet(section)
-	out, err := exec.Command("sh", "-exc", script).CombinedOutput()
+	cmd := exec.Command("sh", "-exc", d.guideSnippet(section))
+	cmd.Env = append(os.Environ(), "PATH="+pathWithBinary(d.t), "NODELET_RUN_DIR="+filepath.Join(d.dir, "run"))
+	out, err := cmd.CombinedOutput()
 	require.NoError(d.t, err, string(out))
 }
 
@@ -142,6 +143,7 @@ func TestRealPostgresKeepsEveryRow(t *testing.T) {
 		d.loseManifests()
 		d.breakURLSource()
 		d.loseState()
+		d.dump()
 		d.backUpAndRestore()
 		d.moveToVolume()
 	})
@@ -228,6 +230,17 @@ func (d *database) loseState() {
 		d.apply("db", postgresSet)
 		d.requireAllRows("the state was lost")
 	}
+}
+
+func (d *database) dump() {
+	d.runGuideSnippet("Scheduled backups")
+	file := filepath.Join(d.dir, "db.sql")
+	text, err := os.ReadFile(file)
+	require.NoError(d.t, err)
+	require.Contains(d.t, string(text), fmt.Sprintf("\n%d\n\\.\n", d.rows), "the last row")
+	info, err := os.Stat(file)
+	require.NoError(d.t, err)
+	require.Equal(d.t, os.FileMode(0o600), info.Mode())
 }
 
 func (d *database) backUpAndRestore() {
