@@ -30,7 +30,7 @@ func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 		case "pause":
 			everywhere[ref], err = testenv.Pause(ctx)
 		case "kube-proxy":
-			everywhere[ref], err = testenv.ImageWithPrograms(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program), "/usr/sbin/nft")
+			everywhere[ref], err = testenv.KubeProxy(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		case "coredns":
 			everywhere[ref], err = coreDNS(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		default:

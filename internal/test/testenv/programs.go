@@ -39,6 +39,20 @@ func ImageWithPrograms(ctx context.Context, version string, paths ...string) (v1
 	return mutate.Config(image, v1.Config{Env: []string{"PATH=/usr/local/bin:/bin"}})
 }
 
+// KubeProxy builds an image of a kube-proxy binary for the nftables mode. Without /etc/protocols, nft lists protocols by
+// number. A restarted kube-proxy then takes its own map elements for stale ones, and deletes them.
+func KubeProxy(ctx context.Context, version, program string) (v1.Image, error) {
+	image, err := ImageWithPrograms(ctx, version, program, "/usr/sbin/nft")
+	if err != nil {
+		return nil, err
+	}
+	layer, err := buildLayer([]entry{file("etc/protocols", 0o644, "tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n")})
+	if err != nil {
+		return nil, err
+	}
+	return mutate.AppendLayers(image, layer)
+}
+
 func programFiles(ctx context.Context, path string) ([]entry, error) {
 	program, err := elf.Open(path)
 	if err != nil {
