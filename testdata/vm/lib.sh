@@ -33,6 +33,11 @@ reboot_machine() {
 	boot
 	until_shows "^[0-9a-f-]{36}$" "grep -v $id /proc/sys/kernel/random/boot_id"
 }
+# example GUIDE LANGUAGE prints the first code block of a guide in that language, for root.
+example() {
+	awk -v fence='```'"$2" 'inside && $0 == "```" { exit } inside; $0 == fence { inside = 1 }' \
+		"$(dirname "$0")/../../cmd/nodelet/help/$1.md" | sed 's/^sudo //'
+}
 # image NAME [PROGRAM...] prints the archive of an image with busybox, the programs and their libraries.
 # Its default command sleeps, so it can also be a sandbox image.
 image() (
@@ -42,6 +47,7 @@ image() (
 	mkdir -p "$dir"/root/{bin,etc,tmp,usr/local}
 	ln -s ../../bin "$dir/root/usr/local/bin" # kubeadm starts kube-proxy by this path
 	cp "$(command -v busybox)" "$@" "$dir/root/bin/"
+	printf 'tcp 6\nudp 17\n' >"$dir/root/etc/protocols" # without it, a restarted kube-proxy deletes its own nftables elements
 	cd "$dir"
 	for applet in $(busybox --list); do [ -e "root/bin/$applet" ] || ln -s busybox "root/bin/$applet"; done
 	# A position-independent program needs the loader even if it has no libraries.

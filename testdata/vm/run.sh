@@ -20,7 +20,7 @@ result=$(dirname "$0")/result.txt
 get_stock='curl -s --max-time 10 "http://$(hostname -I | cut -d" " -f1):30080/cgi-bin/stock"'
 
 step copy the package and an image of busybox
-cat "$packages"/nodelet_*_"$(on dpkg --print-architecture)".deb | on 'cat > /tmp/nodelet.deb'
+cat "$packages"/nodelet_*_"$(on dpkg --print-architecture)".deb | on 'cat > /tmp/nodelet_test.deb'
 # Build the image on the VM, which may have no registry. nodelet imports the archives in this directory.
 on 'bash -eu -s' <<END
 $(declare -f image)
@@ -29,9 +29,20 @@ image docker.io/library/busybox:1.37 >/var/lib/nodelet/images/busybox.tar
 find /etc -type f | sort | xargs md5sum > /var/tmp/before
 END
 
-step install the package and serve a multi-tier application
-on 'DEBIAN_FRONTEND=noninteractive apt-get install -y /tmp/nodelet.deb'
-on 'nodelet setup --yes && nodelet apply -f /usr/share/doc/nodelet/examples/services.yaml'
+step install the package as its guide shows
+example installation sh | sed 's/^apt install/& -y/; s/^nodelet setup/& --yes/' |
+	on 'cd /tmp && DEBIAN_FRONTEND=noninteractive bash -exc "$(cat)"'
+until_shows 'web +1/1 +Running' 'nodelet status'
+on 'nodelet delete pod/web'
+
+step reload the configuration as its guide shows
+example configuration yaml | on 'cat > /etc/nodelet/config.d/site.yaml'
+example configuration sh | on 'bash -exc "$(cat)"' | grep 'maxPods.*50.*site.yaml'
+until_shows 'configuration changed.*maxPods' 'journalctl -u nodelet'
+on 'rm /etc/nodelet/config.d/site.yaml && systemctl reload nodelet'
+
+step serve a multi-tier application
+on 'nodelet apply -f /usr/share/doc/nodelet/examples/services.yaml'
 until_shows 'In stock: 42 apples' "$get_stock"
 
 step check, and set up once more
@@ -47,7 +58,7 @@ on 'cp /usr/share/doc/nodelet/examples/services.yaml /root/ && sed -i "s/42 appl
 until_shows 'In stock: 0 apples' "$get_stock"
 
 step upgrade nodelet
-on 'DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall /tmp/nodelet.deb'
+on 'DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall /tmp/nodelet_test.deb'
 until_shows 'stock-0 +1/1 +Running +0' 'nodelet status'
 
 step reboot, with DNS and the Kubernetes API

@@ -21,7 +21,7 @@ var guidesTestedElsewhere = map[string]string{
 	"application":   "TestRealOwnApplication",
 	"tutorial":      "TestRealTutorial",
 	"installation":  "make test-vm",
-	"configuration": "TestDocumentedYAMLLoads",
+	"configuration": "make test-vm",
 	"ingress":       "TestApplicationTraefik",
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,6 +48,7 @@ func TestPlugins(t *testing.T) {
 		{"hung driver", s.hangDriver},
 		{"reboot without the API server", s.rebootOffline},
 		{"deletion while the agent is down", s.deleteWhileDown},
+		{"example of the guide", s.guideExample},
 		{"devices", s.devices},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
@@ -202,6 +204,17 @@ func (s *csiFixture) deleteWhileDown() {
 	s.awaitRelease()
 	s.scale(1)
 	s.awaitStart()
+}
+
+func (s *csiFixture) guideExample() {
+	guide, err := os.ReadFile("../../../cmd/nodelet/help/csi.md")
+	require.NoError(s, err)
+	_, rest, _ := strings.Cut(string(guide), "```yaml\n")
+	manifest, _, _ := strings.Cut(rest, "```")
+	require.NoError(s, s.ControlPlane.WriteFile(s.ctx, "/tmp/notes.yaml", strings.ReplaceAll(manifest, "busybox:1.37", testenv.BusyboxImage)))
+	s.runAsAdmin("kubectl apply -f /tmp/notes.yaml")
+	s.await("Succeeded", "kubectl get pod notes -o jsonpath={.status.phase}")
+	s.runOn(s.Worker, "ls /var/lib/csi/volumes/*/note")
 }
 
 // devices installs Kubernetes' sample device plug-in, which has two devices, with its own manifest.
