@@ -199,7 +199,13 @@ func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {
 
 // RemoveContainer removes a container and its log symlink, but not its log. A missing container is not an error.
 func (c *Client) RemoveContainer(ctx context.Context, id string) error {
-	_, err := c.cri.RemoveContainer(ctx, &runtimeapi.RemoveContainerRequest{ContainerId: id})
+	request := &runtimeapi.RemoveContainerRequest{ContainerId: id}
+	_, err := c.cri.RemoveContainer(ctx, request)
+	if hasLeakedTask(err) {
+		if err = c.leaked.removeTask(ctx, id); err == nil {
+			_, err = c.cri.RemoveContainer(ctx, request)
+		}
+	}
 	if err != nil && !isNotFound(err) {
 		return wrapError(err, "", "remove container %s", id)
 	}

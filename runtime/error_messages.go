@@ -54,6 +54,11 @@ func nameReserved(err error) bool {
 	return messageContains(err, "is reserved for")
 }
 
+// hasLeakedTask reports whether RemoveContainer failed because a container that CRI takes for stopped still has a task.
+func hasLeakedTask(err error) bool {
+	return messageContains(err, "cannot delete running task")
+}
+
 // classifyCreateError is the class of a failure to create a sandbox or container.
 func classifyCreateError(err error) pod.Class {
 	if nameReserved(err) {

@@ -74,9 +74,8 @@ func (c *Client) RemoveLeakedContainers(ctx context.Context) (found []string, er
 		if time.Since(ctr.GetCreatedAt().AsTime()).Abs() < maxCRIListDelay {
 			return false
 		}
-		_ = killTask(ctx, conn, id) // Delete fails if it still runs
-		_, err := tasksapi.NewTasksClient(conn).Delete(ctx, &tasksapi.DeleteTaskRequest{ContainerID: id})
-		if err == nil || isNotFound(err) { // containerd then collects the snapshot
+		err := deleteTask(ctx, conn, id)
+		if err == nil { // containerd then collects the snapshot
 			_, err = containersapi.NewContainersClient(conn).Delete(ctx, &containersapi.DeleteContainerRequest{ID: id})
 		}
 		found, errs = append(found, id), append(errs, wrapError(err, "", "remove container %s", id))
@@ -101,7 +100,7 @@ func (d *leakedContainers) each(
 	if doneEpoch.Load() == epoch {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace), d.transport.timeout)
+	ctx, cancel := d.containerdContext(ctx)
 	defer cancel()
 	leaked, err := d.list(ctx, conn.runtime)
 	complete := err == nil
@@ -112,6 +111,23 @@ func (d *leakedContainers) each(
 		doneEpoch.Store(epoch)
 	}
 	return err
+}
+
+// removeTask removes a task that CRI has lost track of, and that prevents the removal of its container. containerd leaves
+// one if the agent dies during StartContainer (containerd/containerd#11037).
+func (d *leakedContainers) removeTask(ctx context.Context, id string) error {
+	conn, err := d.transport.connection(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := d.containerdContext(ctx)
+	defer cancel()
+	return deleteTask(ctx, conn.runtime, id)
+}
+
+// containerdContext returns a context for calls to containerd's own API.
+func (d *leakedContainers) containerdContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace), d.transport.timeout)
 }
 
 func (d *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*containersapi.Container, error) {
@@ -140,6 +156,16 @@ func (d *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*
 		delete(all, c.GetId())
 	}
 	return slices.Collect(maps.Values(all)), nil
+}
+
+// deleteTask kills and deletes the task of a container. A missing task is not an error.
+func deleteTask(ctx context.Context, conn *grpc.ClientConn, id string) error {
+	_ = killTask(ctx, conn, id) // Delete fails if it still runs
+	_, err := tasksapi.NewTasksClient(conn).Delete(ctx, &tasksapi.DeleteTaskRequest{ContainerID: id})
+	if isNotFound(err) {
+		return nil
+	}
+	return err
 }
 
 // killTask kills the processes of a container and waits for their exit. A missing task is not an error.
