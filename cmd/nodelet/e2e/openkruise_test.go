@@ -65,11 +65,15 @@ func TestRealOpenKruise(t *testing.T) {
 }
 
 func testOpenKruise(u *clusterClient) {
+	set, workload, _ := strings.Cut(cloneSet, "---")
 	u.eventually("the webhooks are ready", func() bool {
 		cmd := u.command("apply", "-f", "-")
-		cmd.Stdin = strings.NewReader(cloneSet)
+		cmd.Stdin = strings.NewReader(set)
 		return cmd.Run() == nil
 	})
+	// The webhook injects only the sets that are in its cache.
+	u.kubectl("wait", "--for=jsonpath={.status.observedGeneration}=1", "sidecarset/mesh")
+	u.apply(workload)
 	u.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=2", "cloneset/web")
 	u.kubectl("wait", "--for=jsonpath={.status.readyPods}=2", "sidecarset/mesh")
 	pods := u.kubectl("get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
