@@ -30,7 +30,7 @@ spec:
   - {name: absent, image: "nodelet.local/busybox:1", command: [/no/such/file], terminationMessagePolicy: FallbackToLogsOnError}
   - name: verbose
     image: nodelet.local/busybox:1
-    command: [sh, -c, "seq 100000; touch /out/written; until [ -e /out/go ]; do sleep 0.1; done; echo last; exit 4"]
+    command: [sh, -c, "seq 100000; until [ -e /out/go ]; do sleep 0.1; done; echo last; exit 4"]
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts: [{name: out, mountPath: /out}]
 `
@@ -71,7 +71,10 @@ func TestRealTerminationMessages(t *testing.T) {
 			return ended == 5
 		})
 		check(&p)
-		n.eventually("the large log is written", func() bool { return n.outputFileExists("written") })
+		// containerd 1.6 may drop what it has not yet read when a container exits.
+		n.eventually("the large log is written", func() bool {
+			return strings.TrimSpace(n.output("logs", "messages", "-c", "verbose", "--tail", "1")) == "100000"
+		})
 		n.eventually("the log is rotated", func() bool { return len(n.logSegments("messages", "verbose")) > 1 })
 		n.kill()
 		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
@@ -126,9 +129,4 @@ spec:
 		n.await("crash", "shows the second message", func(p *corev1.Pod) bool { return last(p) == "end 2\n" })
 		n.await("crash", "shows the third message", func(p *corev1.Pod) bool { return last(p) == "end 3\n" })
 	})
-}
-
-func (n *node) outputFileExists(file string) bool {
-	_, err := os.Stat(filepath.Join(n.outDir, file))
-	return err == nil
 }
