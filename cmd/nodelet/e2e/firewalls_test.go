@@ -41,6 +41,8 @@ func TestFirewalls(t *testing.T) {
 		require.NoError(t, os.Setenv("DBUS_SYSTEM_BUS_ADDRESS", bus)) //nolint:usetesting // the parallel test has its own process
 		runShell(t, fmt.Sprintf("PACKAGES=%q SCRATCH=%q", *firewallsDir, t.TempDir())+installFirewalls)
 		t.Cleanup(func() { runShell(t, "umount -l /etc") })
+		// A new network namespace inherits this setting from the host, and without it the check starts no trial pod.
+		runShell(t, "echo 1 > /proc/sys/net/ipv4/ip_forward")
 		n.start()
 
 		stop := startFirewalld(t, n)
@@ -80,9 +82,8 @@ func startFirewalld(t *testing.T, n *node) (stop func()) {
 func requireSetupOpens(t *testing.T, n ociRuntimeNode, firewall, reload string) {
 	t.Helper()
 	requireBlocked := func() {
-		result := n.runCheck(1)["firewall"]
-		require.Equal(t, preflight.Fail, result.Status)
-		require.Regexp(t, "^"+firewall+" blocks packets from pods to .*other networks, the host", result.Message)
+		failed := failedChecks(n.runCheck(1))
+		require.Regexp(t, "^"+firewall+" blocks packets from pods to .*other networks, the host", failed["firewall"], "failed: %v", failed)
 	}
 	requireBlocked() // before the first pod, there is no DNS server to ask
 	n.apply("web", httpPod("web", 8080))
