@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-const cloneSet = `
+const meshSidecarSet = `
 apiVersion: apps.kruise.io/v1alpha1
 kind: SidecarSet
 metadata: {name: mesh}
@@ -26,7 +26,9 @@ spec:
   selector: {matchLabels: {app: web}}
   containers:
   - {name: mesh, image: "nodelet.local/busybox:1", imagePullPolicy: IfNotPresent, command: [sleep, infinity]}
----
+`
+
+const cloneSet = `
 apiVersion: apps.kruise.io/v1alpha1
 kind: CloneSet
 metadata: {name: web}
@@ -65,15 +67,14 @@ func TestRealOpenKruise(t *testing.T) {
 }
 
 func testOpenKruise(u *clusterClient) {
-	set, workload, _ := strings.Cut(cloneSet, "---")
 	u.eventually("the webhooks are ready", func() bool {
 		cmd := u.command("apply", "-f", "-")
-		cmd.Stdin = strings.NewReader(set)
+		cmd.Stdin = strings.NewReader(meshSidecarSet)
 		return cmd.Run() == nil
 	})
 	// The webhook injects only the sets that are in its cache.
 	u.kubectl("wait", "--for=jsonpath={.status.observedGeneration}=1", "sidecarset/mesh")
-	u.apply(workload)
+	u.apply(cloneSet)
 	u.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=2", "cloneset/web")
 	u.kubectl("wait", "--for=jsonpath={.status.readyPods}=2", "sidecarset/mesh")
 	pods := u.kubectl("get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
@@ -120,12 +121,11 @@ func (u *clusterClient) awaitFailedPull() {
 // withSidecars starts two pods under a SidecarSet that is named after the namespace, and returns that set.
 func (u *clusterClient) withSidecars(upgradeStrategy string) string {
 	u.t.Helper()
-	set, workload, _ := strings.Cut(strings.ReplaceAll(cloneSet, "app: web", "app: "+u.namespace), "---")
-	name := "sidecarset/" + u.namespace
-	u.apply(strings.NewReplacer("{name: mesh}", "{name: "+u.namespace+"}",
-		"infinity]", "infinity], upgradeStrategy: "+upgradeStrategy).Replace(set))
+	name, label := "sidecarset/"+u.namespace, "app: "+u.namespace
+	u.apply(strings.NewReplacer("{name: mesh}", "{name: "+u.namespace+"}", "app: web", label,
+		"infinity]", "infinity], upgradeStrategy: "+upgradeStrategy).Replace(meshSidecarSet))
 	u.kubectl("wait", "--for=jsonpath={.status.observedGeneration}=1", name)
-	u.apply(workload)
+	u.apply(strings.ReplaceAll(cloneSet, "app: web", label))
 	u.kubectl("wait", "--for=jsonpath={.status.readyPods}=2", name)
 	return name
 }
@@ -175,9 +175,8 @@ func testContainerHash(u *clusterClient) {
 	image, err := testenv.Busybox(u.t.Context(), "alias")
 	require.NoError(u.t, err)
 	require.NoError(u.t, u.containerd.Import(u.t.Context(), map[string]v1.Image{alias + ":1": image, alias + ":latest": image}))
-	_, workload, _ := strings.Cut(cloneSet, "---")
 	u.apply(strings.NewReplacer("app: web", "app: hash", "replicas: 2", "replicas: 1", imageOne, alias+":1",
-		"infinity]", `infinity], resources: {limits: {cpu: "0.5"}}, readinessProbe: {exec: {command: ["true"]}}`).Replace(workload))
+		"infinity]", `infinity], resources: {limits: {cpu: "0.5"}}, readinessProbe: {exec: {command: ["true"]}}`).Replace(cloneSet))
 	u.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=1", "cloneset/web")
 	name := u.podFields(".metadata.name")[0]
 	u.setImage("cloneset/web", alias)
