@@ -29,7 +29,8 @@ func TestRealRemoveContainerWithLeakedTask(t *testing.T) {
 			ctx := metadata.AppendToOutgoingContext(t.Context(), "containerd-namespace", "k8s.io")
 			c, err := containersapi.NewContainersClient(conn).Get(ctx, &containersapi.GetContainerRequest{ID: id})
 			require.NoError(t, err)
-			rootfs, err := snapshotsapi.NewSnapshotsClient(conn).Mounts(ctx, &snapshotsapi.MountsRequest{Snapshotter: c.GetContainer().GetSnapshotter(), Key: id})
+			rootfs, err := snapshotsapi.NewSnapshotsClient(conn).Mounts(ctx,
+				&snapshotsapi.MountsRequest{Snapshotter: c.GetContainer().GetSnapshotter(), Key: id})
 			require.NoError(t, err)
 			task, err := tasksapi.NewTasksClient(conn).Create(ctx, &tasksapi.CreateTaskRequest{ContainerID: id, Rootfs: rootfs.GetMounts()})
 			require.NoError(t, err)
