@@ -123,15 +123,10 @@ test: ## run test-unit, and one test on real containerd for each feature, as roo
 	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' || status=$$?; \
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
-# The real tests mostly wait, so race-simulated uses their idle time. The pipe carries nothing: it runs both in
-# the foreground, where an interrupt reaches them, and fails if either does.
-test-all: ## run test, the other real tests and test-race, as root; HALF=1 or 2 shortens them
-	$(MAKE) --no-print-directory test
-	nice $(MAKE) --no-print-directory race-simulated >&2 | \
-		$(MAKE) -j1 --no-print-directory test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
-	$(MAKE) --no-print-directory race-others
+test-all: ## run test-unit, test-real and test-race, as root
+	$(MAKE) -j1 --no-print-directory test-unit test-real test-race
 
-RELEASE_TESTS ?= test-real test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
+RELEASE_TESTS ?= test-real test-race test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
 test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
@@ -286,13 +281,14 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 race-cache:
 	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
 
-test-race: race-simulated race-others ## run the unit tests and scripts with the race detector
+test-race: race-agent race-others race-sim ## run the unit tests and scripts with the race detector
 
-# Nearly all of these tests run in simulated time, so they tolerate a low priority.
-# A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
-race-simulated: $(TOOLS)/gotestsum
+race-agent: $(TOOLS)/gotestsum
 	$(call gotest-race,./internal/agent,$(UNIT) -timeout 30m)
-	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4,-sim)
+
+# A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
+race-sim: $(TOOLS)/gotestsum
+	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4)
 
 # The end-to-end tests start a release build, which has no race detector. Pure packages start no goroutine.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
@@ -472,4 +468,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-agent race-sim race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
