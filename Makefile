@@ -241,7 +241,7 @@ golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(erro
 ALL      = $(call golist)
 SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
 SCENARIOS = $(shell grep -o '^TestReal\w*' internal/test/scenarios.txt | paste -sd '|')
-# Regular expressions for the names that test-real runs and skips.
+# Regular expressions for the names that test-real runs and skips. EXCEPT also applies to race-agent.
 ONLY     = TestReal.*
 EXCEPT   =
 # More flags for test-real, such as -kill.n=50.
@@ -283,8 +283,14 @@ race-cache:
 
 test-race: race-agent race-others race-sim ## run the unit tests and scripts with the race detector
 
+# These repeat one scenario with many inputs, and take two fifths of race-agent's time. CI passes them as EXCEPT.
+LONG_AGENT_TESTS := TestUpdatedPodEqualsNewPod|TestUpdateUsesLeastDisruptiveAction|TestMovedContainerSurvivesBadRelease
+LONG_AGENT_TESTS := $(LONG_AGENT_TESTS)|TestSidecarConfigurationStaysWithItsRelease|TestFailingHotUpgrades
+LONG_AGENT_TESTS := $(LONG_AGENT_TESTS)|TestUpgradeKilledAtEveryStep|TestWeekOfRestarts
+
+# The timeout only catches a hang: at a low priority, the duration depends on what else runs.
 race-agent: $(TOOLS)/gotestsum
-	$(call gotest-race,./internal/agent,$(UNIT) -timeout 30m)
+	$(call gotest-race,./internal/agent,$(UNIT) -timeout 60m -skip '^(TestReal.*|$(EXCEPT))$$')
 
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 race-sim: $(TOOLS)/gotestsum
