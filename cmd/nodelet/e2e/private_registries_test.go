@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -18,13 +17,9 @@ import (
 )
 
 // guideExamples returns the code blocks of one language in the guide on images.
-func guideExamples(t *testing.T, language string) (blocks []string) {
+func guideExamples(t *testing.T, language string) []string {
 	t.Helper()
-	text := editedFile(t, "../help/container-images.md")
-	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		blocks = append(blocks, match[1])
-	}
-	return blocks
+	return fencedBlocks(editedFile(t, "../help/container-images.md"), language)
 }
 
 // tunnelTo is an HTTP proxy that connects every tunnel to one address.
