@@ -241,7 +241,7 @@ golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(erro
 ALL      = $(call golist)
 SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
 SCENARIOS = $(shell grep -o '^TestReal\w*' internal/test/scenarios.txt | paste -sd '|')
-# Regular expressions for the names that test-real runs and skips. EXCEPT also applies to race-agent.
+# Regular expressions for the names that test-real runs, and that it and the unit tests skip.
 ONLY     = TestReal.*
 EXCEPT   =
 # More flags for test-real, such as -kill.n=50.
@@ -261,7 +261,7 @@ RUNNER ?=
 # RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
 RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname-and-test-fails --hide-summary=skipped $(RUNNER)
-UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
+UNIT  = -shuffle=on -timeout 15m -skip '^(TestReal.*|$(EXCEPT))$$'
 ISOLATED = -exec $(CURDIR)/internal/test/testenv/isolate.sh
 
 # $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any. Vetting is left to make check.
@@ -290,7 +290,7 @@ LONG_AGENT_TESTS := $(LONG_AGENT_TESTS)|TestUpgradeKilledAtEveryStep|TestWeekOfR
 
 # The timeout only catches a hang: at a low priority, the duration depends on what else runs.
 race-agent: $(TOOLS)/gotestsum
-	$(call gotest-race,./internal/agent,$(UNIT) -timeout 60m -skip '^(TestReal.*|$(EXCEPT))$$')
+	$(call gotest-race,./internal/agent,$(UNIT) -timeout 60m)
 
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 race-sim: $(TOOLS)/gotestsum
