@@ -104,23 +104,23 @@ func (d *database) awaitReleased() {
 	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(marker); return os.IsNotExist(err) })
 }
 
-// guideSnippet returns the first code block of a section of the storage guide, with the paths of this node.
-func (d *database) guideSnippet(section string) string {
+// guideSnippet returns the first code block of one language in a section of the storage guide, with the paths of this node.
+func (d *database) guideSnippet(section, language string) string {
 	d.t.Helper()
 	text, err := os.ReadFile("../help/storage.md")
 	require.NoError(d.t, err)
 	_, rest, _ := strings.Cut(string(text), "\n## "+section+"\n")
-	block := regexp.MustCompile("(?s)```\\w+(\n.*?)\n```").FindStringSubmatch(rest)
-	require.NotEmpty(d.t, block, section)
+	blocks := fencedBlocks(rest, language)
+	require.NotEmpty(d.t, blocks, section)
 	return strings.NewReplacer(
 		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir, "-U postgres", "-h /out -U app",
 		`"/default/`, `"/`+filepath.Base(d.dir)+"/root/claims/default/", // a parallel test has a claim of the same name
-	).Replace(block[1])
+	).Replace(blocks[0])
 }
 
 func (d *database) runGuideSnippet(section string) {
 	d.t.Helper()
-	cmd := exec.Command("sh", "-exc", d.guideSnippet(section))
+	cmd := exec.Command("sh", "-exc", d.guideSnippet(section, "sh"))
 	cmd.Env = append(os.Environ(), "PATH="+pathWithBinary(d.t), "NODELET_RUN_DIR="+filepath.Join(d.dir, "run"))
 	out, err := cmd.CombinedOutput()
 	require.NoError(d.t, err, string(out))
@@ -270,7 +270,7 @@ func (d *database) backUpAndRestore() {
 }
 
 func (d *database) moveToVolume() {
-	onVolume := d.guideSnippet("Use another disk") + "\n---\n" + strings.Replace(postgresSet, "{accessModes", "{storageClassName: ssd, accessModes", 1)
+	onVolume := d.guideSnippet("Use another disk", "yaml") + "---\n" + strings.Replace(postgresSet, "{accessModes", "{storageClassName: ssd, accessModes", 1)
 	d.apply("db", onVolume)
 	d.awaitOutput("claims", "keeps its own directory.* PersistentVolume ssd")
 	d.requireAllRows("a matching volume appeared")
