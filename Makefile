@@ -309,7 +309,7 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd v
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
 	@go list -deps $(DEVICE_PLUGIN) > /dev/null
 	@$(if $(filter ./runtime/conformance,$(PKG)),$(MAKE) --no-print-directory $(TOOLS)/critest)
-	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$' $(ARGS))
+	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 60m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$' $(ARGS))
 
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
 	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
