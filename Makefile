@@ -281,7 +281,7 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 race-cache:
 	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
 
-test-race: race-agent race-others race-sim ## run the unit tests and scripts with the race detector
+test-race: race-agent race-others race-scripts race-sim ## run the unit tests and scripts with the race detector
 
 # These repeat one scenario with many inputs, and take two fifths of race-agent's time. CI passes them as EXCEPT.
 LONG_AGENT_TESTS := TestUpdatedPodEqualsNewPod|TestUpdateUsesLeastDisruptiveAction|TestMovedContainerSurvivesBadRelease
@@ -297,11 +297,14 @@ race-sim: $(TOOLS)/gotestsum
 	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4)
 
 # The end-to-end tests start a release build, which has no race detector. Pure packages start no goroutine.
-# The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
-race-others: export GORACE = atexit_sleep_ms=50
 race-others: $(TOOLS)/gotestsum
 	$(call gotest-race,$(filter-out $(addprefix ./,cmd/nodelet cmd/nodelet/e2e internal/agent $(DETERMINISTIC)),$(ALL)),$(UNIT))
+
+race-scripts: $(TOOLS)/gotestsum
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
+
+# By default the detector sleeps for a second at each exit, and these tests run hundreds of programs.
+race-others race-scripts: export GORACE = atexit_sleep_ms=50
 
 # Isolated tests have no network, so what they build is downloaded first.
 test-real: export TEST_HALF = $(HALF)
@@ -474,4 +477,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-agent race-sim race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-agent race-sim race-others race-scripts test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
