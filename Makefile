@@ -118,15 +118,15 @@ demo-down: build ## stop the demo and delete its files
 demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
 	go run ./internal/test/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
 
-test: ## run test-unit, and one test on real containerd for each feature, as root
+test: ## run all but the long unit tests, and one test on real containerd for each feature, as root
 	@rm -rf $(LOGS); mkdir -p $(LOGS); status=0; \
-	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' || status=$$?; \
+	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' EXCEPT='$(LONG_TESTS)' || status=$$?; \
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
 test-all: ## run test-unit, test-real and test-race, as root
 	$(MAKE) -j1 --no-print-directory test-unit test-real test-race
 
-RELEASE_TESTS ?= test-real test-race test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
+RELEASE_TESTS ?= test-unit test-real test-race test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
 test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
@@ -240,7 +240,10 @@ MODULE = $(shell go list -m)
 golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
 ALL      = $(call golist)
 SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
-SCENARIOS = $(shell grep -o '^TestReal\w*' internal/test/scenarios.txt | paste -sd '|')
+# Regular expressions for the tests that two files list.
+test-names = $(shell grep -o '^Test\w*' $(1) | paste -sd '|')
+SCENARIOS  = $(call test-names,internal/test/scenarios.txt)
+LONG_TESTS = $(call test-names,internal/test/long.txt)
 # Regular expressions for the names that test-real runs, and that it and the unit tests skip.
 ONLY     = TestReal.*
 EXCEPT   =
@@ -282,11 +285,6 @@ race-cache:
 	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
 
 test-race: race-agent race-others race-scripts race-sim ## run the unit tests and scripts with the race detector
-
-# These repeat one scenario with many inputs, and take two fifths of race-agent's time. CI passes them as EXCEPT.
-LONG_AGENT_TESTS := TestUpdatedPodEqualsNewPod|TestUpdateUsesLeastDisruptiveAction|TestMovedContainerSurvivesBadRelease
-LONG_AGENT_TESTS := $(LONG_AGENT_TESTS)|TestSidecarConfigurationStaysWithItsRelease|TestFailingHotUpgrades
-LONG_AGENT_TESTS := $(LONG_AGENT_TESTS)|TestUpgradeKilledAtEveryStep|TestWeekOfRestarts
 
 # The timeout only catches a hang: at a low priority, the duration depends on what else runs.
 race-agent: $(TOOLS)/gotestsum

@@ -39,16 +39,19 @@ func TestDocumentedPathsExist(t *testing.T) {
 	}
 }
 
-// After a rename, make test would silently run no test for a feature.
-func TestScenariosExist(t *testing.T) {
-	list, err := os.ReadFile("../scenarios.txt")
-	require.NoError(t, err)
-	grep := exec.CommandContext(t.Context(), "grep", "-rh", "--include=*_test.go", "--exclude-dir=bin", "^func TestReal", "../../..")
+// After a rename, make test would silently run no test for a feature, or CI would run a long test again.
+func TestListedTestsExist(t *testing.T) {
+	grep := exec.CommandContext(t.Context(), "grep", "-rh", "--include=*_test.go", "--exclude-dir=bin", "^func Test", "../../..")
 	tests, err := grep.Output()
 	require.NoError(t, err)
-	names := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(list), -1)
-	require.NotEmpty(t, names)
-	for _, name := range names {
-		require.True(t, strings.Contains(string(tests), "func "+name+"("), "scenarios.txt lists %s, which is not a real test", name)
+	for file, prefix := range map[string]string{"scenarios.txt": "TestReal", "long.txt": "Test"} {
+		list, err := os.ReadFile("../" + file)
+		require.NoError(t, err)
+		names := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(list), -1)
+		require.NotEmpty(t, names, file)
+		for _, name := range names {
+			require.True(t, strings.HasPrefix(name, prefix), "%s lists %s, which does not begin with %s", file, name, prefix)
+			require.True(t, strings.Contains(string(tests), "func "+name+"("), "%s lists %s, which does not exist", file, name)
+		}
 	}
 }
