@@ -60,6 +60,11 @@ func releases() []release {
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`},
+		{"60de628e", "2", slices.Collect(maps.Keys(releasedSituations())), `instances records
+			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Passive Deployment StatefulSet DaemonSet Job CronJob
+			Event Stopped RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
+			ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts`},
 	}
 }
 
@@ -101,6 +106,8 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 		}
 		rewritten := dumpState(t, path)
 		for bucket, values := range released {
+			entries, err := db.LoadEntries(bucket)
+			require.NoError(t, err)
 			for key, value := range values {
 				kind, raw := bucket, []byte(value)
 				switch bucket {
@@ -109,8 +116,6 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 				case "meta":
 					kind = key
 				default:
-					entries, err := db.LoadEntries(kind)
-					require.NoError(t, err)
 					raw = entries[key]
 				}
 				kinds.Insert(kind)
@@ -144,7 +149,7 @@ func storedType(kind string) any {
 		"Event": new(corev1.Event), "Stopped": new(podmanager.Stopped), "Evicted": new(podmanager.Eviction),
 		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
 		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
-		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange),
+		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange), "ConfigMapVersion": new(corev1.ConfigMap),
 	}[kind]
 }
 
