@@ -37,6 +37,7 @@ type fakeNode struct {
 	neverReady          map[string]bool // images that never become ready
 	unpullable          map[string]bool // images that cannot be pulled
 	notListening        map[string]bool // images that pass a probe only while the other hot-upgrade container (slot) answers it
+	probesPending       bool            // no round of the handover probe returns a result
 	updateBlocked       string          // a container that waits for the in-place update of others
 	stabilizationPeriod time.Duration
 	lastDecision        sidecarset.Decision
@@ -274,6 +275,9 @@ func (w *fakeNode) describe(p *fakePod, container string) revision.Container {
 
 // probe returns the result of the probe that completes a hot upgrade. Either container can answer it.
 func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
+	if w.probesPending {
+		return pod.ProbeResults{}
+	}
 	out := pod.ProbeResults{Round: pod.HotUpgradeOverride(p.effective, c).ProbeRound, Handover: pod.Failed}
 	sidecarName, _, _ := strings.Cut(c.Name, "-")
 	for _, slot := range kruise.SlotNames(sidecarName) {

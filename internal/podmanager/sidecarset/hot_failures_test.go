@@ -196,6 +196,44 @@ func TestTwoHotRollbackFails(t *testing.T) {
 	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
+// After the handover, a new slot that neither crashes nor fails its probe has one progress deadline to prove itself.
+func TestUnprovenSlotIsRestoredAtDeadlineAfterHandover(t *testing.T) {
+	for name, c := range map[string]struct {
+		probe string
+		stall func(w *fakeNode)
+	}{
+		"unready":              {"", func(w *fakeNode) { w.neverReady["v2"] = true }},
+		"without probe result": {"\n  readinessProbe: {tcpSocket: {port: 80}}", func(w *fakeNode) { w.probesPending = true }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// With the policy Hold, only the hot upgrade itself restores the previous revision.
+			w := rolledOutNode(t, hotSpec("v1")+c.probe, kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailHold)
+			state := func() pod.HotState { return w.pods["p0"].sidecars[setName].HotUpgrades["mesh"].State }
+			w.edit(hotSpec("v2") + c.probe)
+			w.decide()
+			w.run("p0", "mesh-2")
+			w.decide()
+			require.Equal(t, pod.HotDraining, state())
+
+			w.wait(time.Minute) // the time for draining does not count
+			c.stall(w)
+			w.runUntilStable()
+			deadline := w.now.Add(120 * time.Second)
+			w.wait(119 * time.Second)
+			w.runUntilStable()
+			require.Equal(t, pod.HotVerifying, state())
+			require.Equal(t, deadline, w.lastDecision.WakeAt)
+
+			w.wait(time.Second)
+			w.decide()
+			require.Equal(t, pod.HotRestoring, state())
+			require.Equal(t, "missed the progress deadline after it took over", w.pods["p0"].sidecars[setName].Cause)
+			w.runUntilStable()
+			require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v1", w.images("p0"))
+		})
+	}
+}
+
 // The progress deadline does not run while the pod is stopped.
 func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	w := newFakeNode(t, 1, hotSpec("v1"))
