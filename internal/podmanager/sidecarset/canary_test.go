@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
@@ -22,6 +24,33 @@ func TestCanary(t *testing.T) {
 	canary.Annotations[kruise.CanaryAnnotation] = "false"
 	require.Equal(t, sets{base, canary}, sidecarset.PreferCanaries(sets{base, canary}))
 	require.NotEmpty(t, sidecarset.Conflicts(base, canary))
+}
+
+// New pods and running pods get the base, unless its canary is injected instead.
+func TestCanaryDisplacesBaseOnlyWhereItIsInjected(t *testing.T) {
+	web := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "web"}}}
+	for name, c := range map[string]struct {
+		edit      func(canary *kruise.SidecarSet)
+		displaces bool
+	}{
+		"active":           {func(*kruise.SidecarSet) {}, true},
+		"injection paused": {func(s *kruise.SidecarSet) { s.Spec.InjectionStrategy.Paused = true }, false},
+		"updates paused":   {func(s *kruise.SidecarSet) { s.Spec.UpdateStrategy.Paused = true }, true},
+		"for other pods":   {func(s *kruise.SidecarSet) { s.Spec.Selector.MatchLabels["app"] = "db" }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			base, canary := sourceSet(t, "f", "base", "web", "x", "1"), sourceSet(t, "f", "canary", "web", "x", "2", "base")
+			c.edit(canary)
+			active := []*kruise.SidecarSet{base, canary}
+			want := "base=1"
+			if c.displaces {
+				want = "canary=2"
+			}
+			require.Equal(t, want, versions(sidecarset.ForNewPod(active, web, nil)))
+			require.Equal(t, c.displaces, sidecarset.ReplacedByCanary(base, active, web, nil))
+			require.False(t, sidecarset.ReplacedByCanary(canary, active, web, nil))
+		})
+	}
 }
 
 func TestValidateCanary(t *testing.T) {
