@@ -390,3 +390,23 @@ func TestHostPorts(t *testing.T) {
 		require.Equal(b, map[string]string{"main": "running"}, b.states(second.UID))
 	})
 }
+
+func TestTerminatingPodKeepsItsHostPort(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
+		b.exitDelay["main"] = 20 * time.Second
+		c := container("main")
+		c.Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 8080, Protocol: corev1.ProtocolTCP}}
+		first, second := newPod("first", c), newPod("second", c)
+		queue := b.start(first)
+		b.settle()
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		b.settle()
+		b.start(second)
+		time.Sleep(19 * time.Second)
+		require.Equal(b, map[string]string{"main": "running"}, b.states(first.UID))
+		require.Zero(b, b.callCount("create-sandbox", "second"))
+
+		time.Sleep(2 * time.Minute)
+		require.Equal(b, map[string]string{"main": "running"}, b.states(second.UID))
+	})
+}

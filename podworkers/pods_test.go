@@ -2,6 +2,7 @@ package podworkers_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -177,6 +178,37 @@ func TestPodsAreAdoptedAfterTheStateFileIsDamaged(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Len(t, fake.Snapshot().Sandboxes, 1)
 		require.Equal(t, 2, countCalls(fake, "StartContainer"))
+	})
+}
+
+// A dead sandbox keeps its port mappings until it is stopped. Only the stored state reserves its ports.
+func TestResumedTerminatingPodKeepsItsHostPort(t *testing.T) {
+	withDefaults(t, func(t *testing.T, fake *fakecri.Server, open func(string) *podworkers.Workers) {
+		t.Helper()
+		listen := func(s *corev1.PodSpec) {
+			s.HostNetwork, s.Containers[0].Ports = true, []corev1.ContainerPort{{ContainerPort: 8080, HostPort: 8080}}
+		}
+		dir, first := t.TempDir(), sleeper(listen)
+		workers := open(dir)
+		update(t, workers, first)
+		fake.Inject(fakecri.Fault{UID: string(first.UID), Mode: fakecri.HangBefore, Times: -1})
+		first.DeletionTimestamp = new(metav1.Now())
+		require.NoError(t, workers.UpdatePod(first))
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		workers.Stop(ctx)
+		require.NoError(t, fake.KillSandbox(fake.Snapshot().Sandboxes[0].ID))
+
+		workers = open(dir)
+		defer workers.Stop(ctx)
+		require.NoError(t, workers.UpdatePod(sleeper(listen)))
+		time.Sleep(5 * time.Second)
+		require.Equal(t, 1, countCalls(fake, "RunPodSandbox"))
+
+		fake.ClearFaults()
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, 2, countCalls(fake, "RunPodSandbox"))
 	})
 }
 
