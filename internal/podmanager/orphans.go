@@ -21,8 +21,8 @@ func (t *podTable) trackOrphan(e RuntimeStatusChanged) {
 		// Its worker gets the change from the PLEG.
 	case isAbsent(e.Observed):
 		delete(t.orphans, e.UID)
-	case mayBeRemoved && e.Observed.TakenAt.Before(t.lastRemoval):
-		// The observation may show a pod that was removed since. The next relist decides.
+	case mayBeRemoved && !e.Observed.TakenAt.After(t.lastRemoval):
+		// The observation may show a pod that was removed since, even at the same clock reading. The next relist decides.
 	default:
 		t.orphans[e.UID] = e.Observed
 	}

@@ -21,7 +21,7 @@ type podTable struct {
 	instances      map[types.UID]*podInstance    // pods with a worker
 	orphans        map[types.UID]pod.Observation // pods in the runtime without a worker
 	sandboxBlocked map[types.UID]pod.Instance    // pods restored from the state file that may not create a sandbox yet
-	// lastRemoval is the time of the latest observation that found a pod removed. Older ones may still show that pod.
+	// lastRemoval is the time of the latest observation that found a pod removed. Only a later one is certain not to show that pod.
 	lastRemoval time.Time
 	// removedBeforeListing has the pods that were removed before the initial relist. Only they may be ignored as stale
 	// in its result.

@@ -53,14 +53,16 @@ func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
 }
 
 func TestTableTracksOrphans(t *testing.T) {
+	later := t0.Wall.Add(time.Nanosecond) // than the removal
 	for name, tt := range map[string]struct {
 		event  RuntimeStatusChanged
 		orphan bool
 	}{
-		"a known pod is not an orphan":     {RuntimeStatusChanged{"web", sandboxAt(t0.Wall)}, false},
-		"an unknown pod becomes an orphan": {RuntimeStatusChanged{"other", sandboxAt(t0.Wall)}, true},
-		"a vanished orphan is dropped":     {RuntimeStatusChanged{UID: "orphan"}, false},
-		"a stale observation is ignored":   {RuntimeStatusChanged{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
+		"a known pod is not an orphan":          {RuntimeStatusChanged{"web", sandboxAt(later)}, false},
+		"an unknown pod becomes an orphan":      {RuntimeStatusChanged{"other", sandboxAt(later)}, true},
+		"a vanished orphan is dropped":          {RuntimeStatusChanged{UID: "orphan"}, false},
+		"a stale observation is ignored":        {RuntimeStatusChanged{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
+		"a simultaneous observation is ignored": {RuntimeStatusChanged{"removed", sandboxAt(t0.Wall)}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"), testPod("removed"))
