@@ -44,7 +44,13 @@ func OpenLink(name string, address netip.Addr) (*Link, error) {
 		l.Index, err = connect(name, HostAddress(), address)
 	}
 	if err != nil {
-		_, _ = l.UDP.Close(), l.TCP.Close() // releases the namespace and its link
+		// Closing the sockets releases the namespace and its link.
+		if l.UDP != nil {
+			_ = l.UDP.Close()
+		}
+		if l.TCP != nil {
+			_ = l.TCP.Close()
+		}
 		return nil, fmt.Errorf("cannot serve DNS on %s: %w", address, err)
 	}
 	return l, nil
