@@ -139,5 +139,8 @@ func list(dir string) ([]string, error) {
 		return nil, err
 	}
 	names, err := d.Readdirnames(-1)
+	if errors.Is(err, fs.ErrNotExist) { // it was removed after the open
+		return nil, d.Close()
+	}
 	return names, errors.Join(err, d.Close())
 }
