@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -86,6 +87,7 @@ func countCalls(fake *fakecri.Server, method string) int {
 }
 
 func TestRealEngineExample(t *testing.T) {
+	needs.Isolation(t)
 	program := testenv.BuildExample(t, "..", "example_test.go", "Example")
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {

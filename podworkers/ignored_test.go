@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -217,6 +218,7 @@ func (o oneValue) Secret(convert.ObjectKey) (*corev1.Secret, bool) {
 
 // It needs no containerd, but the mount namespace of the real tests.
 func TestRealVolumesUseTheObjectsOfTheClient(t *testing.T) {
+	needs.Isolation(t)
 	withRuntime(t, func(t *testing.T, fake *fakecri.Server) {
 		t.Helper()
 		dir, objects := t.TempDir(), oneValue{&atomic.Value{}}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -73,6 +74,7 @@ func containerdPID(t *testing.T, dir string) int {
 
 // TestRealExec checks output and exit codes, and that a timed-out command leaks no processes or descriptors (INV-26).
 func TestRealExec(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)

@@ -10,11 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // If a client dies during StartContainer, containerd may report the container as exited and keep a task that never started.
 func TestRealRemoveContainerWithLeakedTask(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)

@@ -9,12 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/pleg"
 )
 
 // Periodic relists are disabled, so only the event can reveal the exit.
 func TestRealPLEGReportsExit(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)

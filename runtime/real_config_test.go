@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -37,6 +38,7 @@ func (r realClient) logLines(t *testing.T, p *corev1.Pod, name string) []string 
 
 // TestRealConfig checks from inside containers that the pod spec takes effect.
 func TestRealConfig(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -35,6 +36,7 @@ func (r realClient) pull(ctx context.Context, image string, policy corev1.PullPo
 }
 
 func TestRealPullPolicies(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -76,6 +78,7 @@ func TestRealPullPolicies(t *testing.T) {
 
 // Failures that need different fixes have different error classes.
 func TestRealPullErrors(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -114,6 +117,7 @@ func TestRealPullErrors(t *testing.T) {
 
 // Concurrent callers share one pull, which survives the cancellation of one of them.
 func TestRealPullShared(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -153,6 +157,7 @@ func TestRealPullShared(t *testing.T) {
 
 // A pull is canceled with its last caller, and the next caller starts a new one.
 func TestRealPullAbandoned(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)

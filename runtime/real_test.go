@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -143,6 +144,7 @@ func exited(name string) func(runtime.PodStatus) bool {
 }
 
 func TestRealPodLifecycle(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -218,6 +220,7 @@ func TestRealPodLifecycle(t *testing.T) {
 }
 
 func TestRealListing(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -294,6 +297,7 @@ func watchEvents(t *testing.T, c *runtime.Client) (*eventRecorder, <-chan error)
 }
 
 func TestRealEvents(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -335,6 +339,7 @@ func TestRealEvents(t *testing.T) {
 }
 
 func TestRealReconnect(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -365,6 +370,7 @@ func TestRealReconnect(t *testing.T) {
 
 // TestRealLateRuntime checks that the client may start before the runtime.
 func TestRealLateRuntime(t *testing.T) {
+	needs.Isolation(t)
 	containerd := testenv.ForTest(t, testenv.V2)
 	require.NoError(t, containerd.Kill9(t.Context()))
 	c := runtime.New(runtime.Options{RuntimeEndpoint: containerd.Endpoint()})

@@ -26,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -33,7 +34,7 @@ import (
 const scriptTimeout = 5 * time.Minute
 
 func TestMain(m *testing.M) {
-	testenv.EnterOwnNetwork()
+	unshare.Enter()
 	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "httpget": httpGetMain})
 }
 
@@ -51,12 +52,13 @@ func TestMain(m *testing.M) {
 //	spans REGEXP                  wait for a matching span
 //
 // and $SHORT, a directory whose path is short enough for sockets.
-func TestScripts(t *testing.T) { runScripts(t, filepath.Join("testdata", "script")) }
-
-func runScripts(t *testing.T, dir string) {
-	t.Helper()
+func TestScripts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short omits the integration tests")
+	}
+	unshare.Require(t)
 	testscript.Run(t, testscript.Params{
-		Dir:           dir,
+		Dir:           filepath.Join("testdata", "script"),
 		UpdateScripts: *rewrite,
 		Setup: func(e *testscript.Env) error {
 			e.Values[fakeCRIKey{}] = new(atomic.Pointer[fakecri.Server])

@@ -19,6 +19,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 const surfaceFile = "testdata/surface.txt"
@@ -61,7 +62,8 @@ func entriesInGitHistory(t *testing.T) sets.Set[string] {
 	if _, err := os.Stat("../../.git"); err != nil {
 		return all // a source archive has no history
 	}
-	log, err := exec.Command("git", "log", "--patch", "--format=", "--no-color", "--", surfaceFile).CombinedOutput()
+	needs.Program(t, "git", "git")
+	log, err := exec.Command("git", "-c", "safe.directory=*", "log", "--patch", "--format=", "--no-color", "--", surfaceFile).CombinedOutput()
 	require.NoError(t, err, "%s", log)
 	for _, m := range regexp.MustCompile(`(?m)^\+(\w.*)`).FindAllSubmatch(log, -1) {
 		all.Insert(string(m[1]))

@@ -13,10 +13,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // A memory-backed volume is limited to the node's allocatable memory.
 func TestMemoryVolumes(t *testing.T) {
+	unshare.Require(t)
 	nodeInfo := node.Info{MemoryBytes: 1 << 30, Allocatable: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}}
 	v := newVolumes(commonDeps{StartupConfig: config.Configuration{RootDirectory: t.TempDir()}, NodeInfo: nodeInfo, Objects: objects.NewCache()})
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "a"}}

@@ -26,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // stepTimeout bounds the wait for the controllers on a busy machine.
@@ -35,6 +36,7 @@ const stepTimeout = 3 * time.Minute
 // stops pods only while the controllers are idle. They therefore use their whole rollout budget, however slow the host
 // is.
 func TestRealWorkloadControllers(t *testing.T) {
+	needs.Isolation(t)
 	plane := controlplane.ForTest(t, controlplane.Options{
 		Tools: controlplane.FindForTest(t, "../.."), Dir: t.TempDir(), Address: "127.0.0.1", FeatureGates: "MaxUnavailableStatefulSet=true",
 		Controllers: strings.ToLower(strings.Join(apps.Kinds(), ",")) + ",garbagecollector,ttl-after-finished",

@@ -86,7 +86,11 @@ func TestNodeReadiness(t *testing.T) {
 // A week of container crashes and agent restarts, after an initial pull failure, does not grow the event log, state
 // file, goroutine count or memory.
 func TestWeekOfRestarts(t *testing.T) {
-	t.Setenv("TMPDIR", "/dev/shm") // avoids thousands of disk fsyncs
+	t.Setenv("TMPDIR", "/dev/shm") // avoids thousands of disk fsyncs, also without a mount namespace
+	days := 7
+	if testing.Short() {
+		days = 1
+	}
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"crash": crash}, JournalSize: 1000}, []string{"file"}, func(s *testAgent) {
 		loop, missingImage := newPod("loop"), newPod("missing-image")
@@ -108,7 +112,7 @@ func TestWeekOfRestarts(t *testing.T) {
 		s.advance(12 * time.Hour)
 		require.Greater(t, s.eventCounts("missing-image")["Failed"], 5)
 		sizeBefore, heapBefore, routines := size(), heap(), goruntime.NumGoroutine()
-		for range 2*weekDays - 1 {
+		for range 2*days - 1 {
 			s.restart()
 			s.send("file", loop)
 			s.advance(12 * time.Hour)
@@ -118,6 +122,6 @@ func TestWeekOfRestarts(t *testing.T) {
 		require.LessOrEqual(t, size(), 2*sizeBefore)
 		require.LessOrEqual(t, heap(), heapBefore+(8<<20))
 		require.LessOrEqual(t, goruntime.NumGoroutine(), routines+5)
-		require.GreaterOrEqual(t, s.getPod("loop").Status.ContainerStatuses[0].RestartCount, int32(weekDays*(24*12-15)))
+		require.GreaterOrEqual(t, s.getPod("loop").Status.ContainerStatuses[0].RestartCount, int32(days*(24*12-15)))
 	})
 }

@@ -26,22 +26,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// inMountNamespace runs a top-level test again in a private mount namespace, and returns true there.
-func inMountNamespace(t *testing.T) bool {
-	t.Helper()
-	const inside = "NODELET_TEST_MOUNTS"
-	if dir := os.Getenv(inside); dir != "" {
-		require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1g")) // makes fsync of the state file fast
-		t.Setenv("TMPDIR", dir)
-		return true
-	}
-	return unshare.Test(t, unshare.Mounts, inside+"="+t.TempDir())
-}
 
 // webApp holds the manifests of the workload "web" and the objects that it references.
 type webApp struct {
@@ -208,7 +195,7 @@ type webFixture struct {
 	app *webApp
 }
 
-// withWebApp starts the app on a new agent. Memory emptyDirs and subPaths need inMountNamespace.
+// withWebApp starts the app on a new agent. Memory emptyDirs and subPaths need unshare.Require.
 func withWebApp(t *testing.T, app *webApp, test func(r *webFixture)) {
 	t.Helper()
 	r := &webFixture{app: app}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 var (
@@ -94,11 +96,13 @@ func (g *editGenerator) change(app *webApp) string {
 
 // TestUpdatedPodEqualsNewPod applies random edits, and compares the pods after each rollout with those of a new agent (INV-37).
 func TestUpdatedPodEqualsNewPod(t *testing.T) {
-	if !inMountNamespace(t) {
-		return
-	}
+	unshare.Require(t)
 	var rollouts, inPlace int
-	for seed := *equalSeed; seed < *equalSeed+*equalN; seed++ {
+	seeds := *equalN
+	if testing.Short() {
+		seeds = max(1, seeds/10)
+	}
+	for seed := *equalSeed; seed < *equalSeed+seeds; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			for _, result := range randomRollouts(t, seed) {
 				requireEqualToNew(t, result.app, result.state, result.editLog)

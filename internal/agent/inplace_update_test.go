@@ -13,15 +13,14 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // TestUpdateUsesLeastDisruptiveAction covers the table in `nodelet help updates`. Each updated pod must also equal a newly created one.
 func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
-	if !inMountNamespace(t) {
-		return
-	}
+	unshare.Require(t)
 	const image, label, raiseLimit, lowerLimit = "image main 2", "label tier v2", "limit main memory 256Mi", "limit main memory 64Mi"
 	for _, c := range []struct{ name, setup, edit, action, reason string }{
 		{"image", "env main tier, env helper config, mount main config, mount helper disk, label logs v2", image, "start main", ""},

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -72,7 +73,8 @@ func (r *kubectlFixture) run(t *testing.T, args string) (string, error) {
 	return string(out), err
 }
 
-func TestKubectlReadsTheAgent(t *testing.T) {
+func TestRealKubectlReadsTheAgent(t *testing.T) {
+	needs.Isolation(t)
 	r := newKubectlFixture(t)
 	check := func(args string, fails bool, patterns ...string) {
 		t.Helper()

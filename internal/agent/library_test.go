@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/podworkers/sidecars"
 	"nodelet.dev/nodelet/runtime"
@@ -78,6 +79,7 @@ containers:
 
 // A program on the engine's defaults runs beside the agent, on the same runtime, and both get the same manifests.
 func TestLibraryConfiguresContainersAsTheAgentDoes(t *testing.T) {
+	needs.Root(t)
 	dir := t.TempDir()
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		web := &corev1.Pod{}

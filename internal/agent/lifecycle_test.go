@@ -2,7 +2,9 @@ package agent
 
 import (
 	"io"
+	"log/slog"
 	"os"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -13,17 +15,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestMain(m *testing.M) {
-	testenv.EnterOwnNetwork() // agents from New write nftables rules
+	unshare.Enter() // agents mount volumes, and those from New write nftables rules
 	if !slices.ContainsFunc(os.Args, func(a string) bool { return a == "-test.v=true" }) {
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
+		slog.SetDefault(slog.New(slog.DiscardHandler))
 	}
-	os.Exit(m.Run())
+	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	defer unshare.TempDirInMemory()()
+	m.Run()
 }
 
 func containerKey(s *testAgent, name, container string) fakecri.ContainerKey {

@@ -23,6 +23,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -40,6 +41,7 @@ type liveAgent struct {
 
 func newLiveAgent(t *testing.T) *liveAgent {
 	t.Helper()
+	unshare.Require(t) // this agent creates interfaces and nftables rules
 	// Sockets live in it, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)

@@ -10,11 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // A busy orphaned pod directory is reported once, left intact, and removed when it is free (INV-15).
 func TestStuckDirectory(t *testing.T) {
+	unshare.Require(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
 		dir := filepath.Join(s.cfg.RootDirectory, "pods", "gone", "volumes", "somebody~else", "v")

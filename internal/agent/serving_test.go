@@ -14,10 +14,12 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestSurgePodKeepsFSGroupOfSharedClaim(t *testing.T) {
+	needs.Root(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		page := writeClaimFile(r.testAgent, "data/index.html")
 		requireGroup := func(want uint32) {

@@ -174,8 +174,8 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	require.Contains(t, want, "main: started 1 times")
 	kinds := map[string]int{}
 	for i, crashStep := range undisturbed.steps {
-		if i%killEvery != 0 {
-			continue // covered by the run without the race detector
+		if testing.Short() && i%5 != 0 {
+			continue
 		}
 		finalState, r := upgradeWithCrash(t, crashStep)
 		require.Equal(t, want, finalState, "killed at: %s", crashStep)
@@ -185,6 +185,6 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	}
 	t.Logf("killed at %d steps: %v", len(undisturbed.steps), kinds)
 	for _, rpc := range []string{"StopContainer", "CreateContainer", "StartContainer"} {
-		require.True(t, killEvery > 1 || kinds["before "+rpc] >= 6 && kinds["after "+rpc] >= 6, "expected three calls per pod: %v", kinds)
+		require.True(t, testing.Short() || kinds["before "+rpc] >= 6 && kinds["after "+rpc] >= 6, "expected three calls per pod: %v", kinds)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -66,6 +67,7 @@ func (r *accessFixture) pull(ctx context.Context, image string, policy corev1.Pu
 // TestRealImageAccess checks INV-18: an image pulled with a secret is denied to pods without it, even after a restart
 // or a crash.
 func TestRealImageAccess(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			c := testenv.ForTest(t, flavor)

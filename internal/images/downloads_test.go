@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -23,6 +24,7 @@ func TestOnlyOldAndUnneededDownloadsExpire(t *testing.T) {
 }
 
 func TestRealDiskPressureDropsPartialDownloads(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			c := testenv.ForTest(t, flavor)

@@ -12,12 +12,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealRepull checks that an image's pin, import label and archive label survive a pull, even with a crash. Without
 // the last, the archive would be imported over the pulled image.
 func TestRealRepull(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			c := testenv.ForTest(t, flavor)

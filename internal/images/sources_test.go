@@ -43,6 +43,7 @@ func TestImageSources(t *testing.T) {
 	file := filepath.Join(c.RootDirectory, "config.json")
 	require.NoError(t, os.WriteFile(file, []byte(`{"auths": {
 		"a.example.com": {"username": "u", "password": "p"}, "b.example.com": {"identitytoken": "i"}, "c.example.com": {"registrytoken": "r"}}}`), 0o600))
+	c.RegistryConfigFiles = []string{file} // by default, root's own credentials are read too
 	c.ImageCredentialProviderConfigFile, c.ImageCredentialProviderBinDir = filepath.Join(c.RootDirectory, "none.yaml"), "/bin"
 	o := newOptions(t, c)
 	s := NewPullHooks(o)

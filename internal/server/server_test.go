@@ -28,6 +28,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // fakeAgent is a fake server.Agent that records its requests.
@@ -241,7 +242,7 @@ func TestListen(t *testing.T) {
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	require.Equal(t, fs.FileMode(0o660), info.Mode().Perm())
-	require.Zero(t, info.Sys().(*syscall.Stat_t).Gid, "there is no such group")
+	require.EqualValues(t, os.Getegid(), info.Sys().(*syscall.Stat_t).Gid, "there is no such group")
 	first.(*net.UnixListener).SetUnlinkOnClose(false)
 	require.NoError(t, first.Close())
 	second, err := server.Listen(path, "nobody-has-this")
@@ -259,6 +260,7 @@ func TestListen(t *testing.T) {
 
 // Members of the group may use the socket.
 func TestSocketGroup(t *testing.T) {
+	needs.Root(t)
 	path := filepath.Join(shortTempDir(t), "a.sock")
 	l, err := server.Listen(path, "daemon")
 	require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestControlledObjects(t *testing.T) {
@@ -32,6 +33,7 @@ func TestControlledObjects(t *testing.T) {
 
 // TestRealExport reads what kubectl exports after the real controllers have created their objects.
 func TestRealExport(t *testing.T) {
+	needs.Isolation(t)
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: controlplane.FindForTest(t, "../.."), Dir: t.TempDir(), Address: "127.0.0.1"})
 	kubectl := func(stdin, args string) string {
 		var stderr strings.Builder

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // Any damage is detected when the file is opened, and the file is moved aside.
@@ -63,6 +65,9 @@ func TestDamaged(t *testing.T) {
 
 // A full disk yields a FullError and loses no stored data.
 func TestFullDisk(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })
@@ -106,6 +111,9 @@ func TestFullDisk(t *testing.T) {
 
 // Asynchronous writes are retried on a full disk, and Check reports the failure.
 func TestAsyncOnFullDisk(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })
@@ -134,6 +142,9 @@ func TestAsyncOnFullDisk(t *testing.T) {
 }
 
 func TestFullDiskAtOpen(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16k"))
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })

@@ -8,9 +8,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestRealCommitsOnFullDisk(t *testing.T) {
+	needs.Isolation(t)
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"))
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })

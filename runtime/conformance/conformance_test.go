@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/conformance"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -24,7 +25,8 @@ func TestFake16(t *testing.T) {
 	conformance.Run(t, openFake(fakecri.Containerd16, conformance.Containerd16))
 }
 
-func TestReal(t *testing.T) {
+func TestRealContainerd(t *testing.T) {
+	needs.Isolation(t)
 	expectedFlavor := map[testenv.Flavor]conformance.Flavor{testenv.Debian: conformance.Containerd16, testenv.V2: conformance.Containerd24}
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) { conformance.Run(t, openReal(flavor, expectedFlavor[flavor])) })

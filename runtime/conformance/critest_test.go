@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -33,6 +34,7 @@ func (s spec) name() string {
 // TestRealCritestOnFake runs the upstream CRI validation suite against the fake. Every spec must pass, except those
 // listed in testdata/critest.txt. It is not a unit test, because critest takes minutes to build.
 func TestRealCritestOnFake(t *testing.T) {
+	needs.Isolation(t)
 	const program = "../../bin/tools/critest"
 	require.FileExists(t, program, "make test-real builds it")
 	needProcess := readCritestList(t)

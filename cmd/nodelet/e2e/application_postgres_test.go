@@ -11,15 +11,17 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestApplicationPostgreSQL follows the Helm pipeline of the guide. The generated password must work after an upgrade, an
 // undo and a boot without a network.
 func TestApplicationPostgreSQL(t *testing.T) {
+	needs.Isolation(t)
 	helm := os.Getenv("E2E_HELM")
 	if helm == "" {
-		t.Skip("run it with make test-applications")
+		t.Skip("run it with make test-interop")
 	}
 	if !inPrivateNetns(t) {
 		return

@@ -24,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -121,6 +122,7 @@ func TestApplyFromURL(t *testing.T) {
 // TestRealApplyMatchesKubectl gives kubectl and nodelet the same command lines, and compares exit codes, output and the
 // resulting ConfigMaps.
 func TestRealApplyMatchesKubectl(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, repoRoot)
 	if !inPrivateNetns(t) {
 		return
@@ -218,6 +220,7 @@ kubectl kustomize k | CMD delete -f -`) {
 
 // TestRealApplyOnFullDisk: the first of two files fits and the second does not. Deleting a file needs no space.
 func TestRealApplyOnFullDisk(t *testing.T) {
+	needs.Isolation(t)
 	dir := dirWithFiles(t, map[string]string{
 		"a.yaml": configMapText("a", "1"), "new/a.yaml": configMapText("a", "2"), "new/b.yaml": configMapText("b", strings.Repeat("x", 1<<19)),
 	})

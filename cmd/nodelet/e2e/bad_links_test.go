@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/images/pullprogress"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -39,6 +40,7 @@ func largeImage(t *testing.T, version string, size int) v1.Image {
 
 // TestRealOutagesUseLocalImage: whatever is not a refusal leaves the local image usable, even for a restarted containerd.
 func TestRealOutagesUseLocalImage(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, c *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		image := r.Push("app404:1", busybox(t, "1"))
@@ -62,6 +64,7 @@ func TestRealOutagesUseLocalImage(t *testing.T) {
 
 // TestRealCutDownloadResumes: a layer of 50 MB arrives over a link that breaks every 10 MB, with a restart of the agent.
 func TestRealStalledDownloadUsesLocalImage(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, _ *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		image := r.Push("app:1", busybox(t, "1"))
@@ -74,6 +77,7 @@ func TestRealStalledDownloadUsesLocalImage(t *testing.T) {
 }
 
 func TestRealCutDownloadResumes(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, c *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		const size, cut = 50e6, 10e6
@@ -99,6 +103,7 @@ func TestRealCutDownloadResumes(t *testing.T) {
 
 // TestRealRestartDoesNotWaitForDownloads: more slow downloads than nodelet and containerd run at once.
 func TestRealRestartDoesNotWaitForDownloads(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, c *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		image := r.Push("app:latest", busybox(t, "1"))
@@ -117,6 +122,7 @@ func TestRealRestartDoesNotWaitForDownloads(t *testing.T) {
 
 // TestRealWrongArchitecture: neither a new tag nor a moved one replaces a working container.
 func TestRealWrongArchitecture(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, _ *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		config, err := busybox(t, "2").ConfigFile()
@@ -145,6 +151,7 @@ func TestRealWrongArchitecture(t *testing.T) {
 
 // TestRealDamagedImageIsPulledAgain: the pod keeps its UID.
 func TestRealDamagedImageIsPulledAgain(t *testing.T) {
+	needs.Isolation(t)
 	forEachRegistryNode(t, func(t *testing.T, n *node, c *testenv.Containerd, r *testenv.DebianRegistry) {
 		t.Helper()
 		image := r.Push("app:1", largeImage(t, "1", 100))

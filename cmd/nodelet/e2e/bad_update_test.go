@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -27,6 +28,7 @@ import (
 // revert. The Deployments are rolled back, while Redis holds its failed pod. No web request may fail except during the
 // reboot, and no acknowledged write may be lost.
 func TestRealBadUpdate(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	if !inPrivateNetns(t) {
 		return

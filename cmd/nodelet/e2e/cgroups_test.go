@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -80,6 +81,7 @@ func cgroupOf(t *testing.T, c *testenv.Containerd, id, controller string) string
 
 // TestRealCgroups checks the QoS and pod cgroups in the host's cgroup file system.
 func TestRealCgroups(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

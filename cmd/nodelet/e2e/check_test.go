@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -50,6 +51,7 @@ func failedChecks(results map[string]preflight.Result) map[string]string {
 // TestRealCheck runs nodelet check against a healthy containerd, and then against common misconfigurations. Which
 // cgroup driver passes depends on whether the test host runs systemd.
 func TestRealCheck(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

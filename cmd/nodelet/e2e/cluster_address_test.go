@@ -9,10 +9,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestRealNodeFollowsAddress: after the machine's address has changed, the Node and new pods have the new one.
 func TestRealNodeFollowsAddress(t *testing.T) {
+	needs.Isolation(t)
 	if !inPrivateNetns(t) {
 		return
 	}

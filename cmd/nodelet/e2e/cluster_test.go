@@ -21,12 +21,14 @@ import (
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // TestRealCluster joins nodelet to a real control plane as its only node, and drives it with kubectl.
 func TestRealCluster(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, repoRoot)
 	if !inPrivateNetns(t) {
 		return

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/client-go/util/cert"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -22,7 +23,7 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 	t.Helper()
 	dir := os.Getenv("E2E_APPLICATIONS")
 	if dir == "" {
-		t.Skip("run make test-applications")
+		t.Skip("run it with make test-interop")
 	}
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
@@ -46,6 +47,7 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 // TestApplicationTraefik: another machine reaches an Ingress and an IngressRoute over HTTP and HTTPS, and no request
 // fails while the backend is updated in place or replaced.
 func TestApplicationTraefik(t *testing.T) {
+	needs.Isolation(t)
 	withController(t, "traefik", func(t *testing.T, n *node) {
 		t.Helper()
 		certificate, key, err := cert.GenerateSelfSignedCertKey("ingress.test", nil, []string{"route.test"})
@@ -97,6 +99,7 @@ func TestApplicationTraefik(t *testing.T) {
 
 // TestApplicationPrometheus: in-cluster discovery finds each role's targets, and they are up with verified certificates.
 func TestApplicationPrometheus(t *testing.T) {
+	needs.Isolation(t)
 	withController(t, "prometheus", func(t *testing.T, n *node) {
 		t.Helper()
 		client := remoteClient{t: t, namespace: lanNamespace, address: "192.0.2.1:9090"}

@@ -15,6 +15,7 @@ import (
 	podresources "k8s.io/kubelet/pkg/apis/podresources/v1"
 
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -71,7 +72,7 @@ func withPrivateDirectories(t *testing.T) bool {
 	if dir := os.Getenv(variable); dir != "" {
 		testenv.MountOver(t, filepath.Join(dir, "lib"), "/var/lib")
 		testenv.MountOver(t, dir, "/tmp")
-		require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
+		require.NoError(t, unshare.SetUpNetwork())
 		return true
 	}
 	dir := t.TempDir()
@@ -83,6 +84,7 @@ func withPrivateDirectories(t *testing.T) bool {
 
 // TestRealDevicePlugin runs Kubernetes' sample device plug-in as a pod of a standalone agent with the default root directory.
 func TestRealDevicePlugin(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	if !withPrivateDirectories(t) {
 		return

@@ -17,6 +17,7 @@ import (
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -155,6 +156,7 @@ func (h podShell) resolves(name, address string) {
 
 // TestRealDNS queries the DNS server with the common resolvers, while the agent runs and after it was killed.
 func TestRealDNS(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		// A local resolver holds port 53 and stands in for systemd-resolved. The firewall blocks pod-to-host
@@ -321,6 +323,7 @@ func testSecondAgentDNS(t *testing.T, bin, first string) {
 
 // TestRealDNSWithoutGateway: a pod whose traffic bypasses the node keeps the machine's resolvers.
 func TestRealDNSWithoutGateway(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, `echo nameserver 192.0.2.2 > /run/resolv.conf; sed -i -E 's/("isGateway": *)true/\1false/' `+c.CNIConfig())

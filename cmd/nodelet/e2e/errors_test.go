@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -23,6 +24,7 @@ import (
 
 // TestRealRuntimeErrors covers a runtime that is down, has CRI disabled, or has no CNI configuration.
 func TestRealRuntimeErrors(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -102,6 +104,7 @@ spec:
 
 // TestRealPodErrors covers errors that the pod's author can fix.
 func TestRealPodErrors(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -159,6 +162,7 @@ func TestRealPodErrors(t *testing.T) {
 
 // TestRealAgentErrors covers a stopped agent, missing permissions, a second agent and a full disk.
 func TestRealAgentErrors(t *testing.T) {
+	needs.Isolation(t)
 	bin := binary(t)
 	c := testenv.ForTest(t, testenv.V2)
 	n := newNode(t, bin, c.Endpoint())

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -114,6 +115,7 @@ func evictedFor(reason string) func(p *corev1.Pod) bool {
 // TestRealEviction causes real memory and disk pressure, with a limit on the pods' parent cgroup and the root directory
 // on a small file system.
 func TestRealEviction(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -170,6 +172,7 @@ evictionPressureTransitionPeriod: 2s
 // TestRealStorageLimits: only pods that exceed their ephemeral storage limits are evicted, and the eviction survives an
 // agent restart.
 func TestRealStorageLimits(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

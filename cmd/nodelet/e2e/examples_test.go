@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -38,6 +39,7 @@ func podsIn(t *testing.T, path string) []string {
 // TestRealExamples runs all of testdata/examples together and unmodified, because users copy them. No manifest is
 // rejected, servers become ready, and jobs succeed.
 func TestRealExamples(t *testing.T) {
+	needs.Isolation(t)
 	if !inPrivateNetns(t) {
 		return
 	}

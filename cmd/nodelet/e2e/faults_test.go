@@ -14,11 +14,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealRuntimeFaults kills the runtime, its containers and its sandboxes, and deletes its records.
 func TestRealRuntimeFaults(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -130,6 +132,7 @@ func (n *node) events() string {
 
 // TestRealHostPort covers host port conflicts with a host process and between two pods.
 func TestRealHostPort(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -172,6 +175,7 @@ spec:
 
 // TestRealRestartAll checks that a RestartAllContainers rule reuses the sandbox.
 func TestRealRestartAll(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -215,6 +219,7 @@ spec:
 
 // TestRealBadInput covers operator mistakes, a corrupt state file and a hanging runtime.
 func TestRealBadInput(t *testing.T) {
+	needs.Isolation(t)
 	bin := binary(t)
 	c := testenv.ForTest(t, testenv.Debian)
 	n := newNode(t, bin, c.Endpoint())
@@ -297,6 +302,7 @@ func TestRealBadInput(t *testing.T) {
 // TestRealSandboxStopped stops a sandbox through CRI. That does not count as a container crash, so there is no backoff
 // in the new sandbox.
 func TestRealSandboxStopped(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

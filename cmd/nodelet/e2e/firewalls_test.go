@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -32,8 +33,9 @@ const openBus = `<busconfig><auth>EXTERNAL</auth><listen>unix:tmpdir=/run</liste
 
 // TestFirewalls checks that the default configuration of each firewall is reported, and that setup opens it for pods.
 func TestFirewalls(t *testing.T) {
+	needs.Isolation(t)
 	if *firewallsDir == "" {
-		t.Skip("run make test-firewalls")
+		t.Skip("run it with make test-interop")
 	}
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()

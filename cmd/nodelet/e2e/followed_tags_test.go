@@ -14,12 +14,14 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealFollowedTag pushes a good build, a broken one and a good one to the tags of a Deployment and of a hot sidecar, with a
 // power cut after the broken one. A third workload follows a tag that archives move. Each step waits for the next minute.
 func TestRealFollowedTag(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		const follows = `annotations: {nodelet.dev/follow-tags: "* * * * *"}}`

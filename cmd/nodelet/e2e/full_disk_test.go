@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/reserve"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -69,6 +70,7 @@ func newNodeOnSmallDisk(t *testing.T, flavor testenv.Flavor, mount, write string
 
 // TestRealFullDisk checks that a pod which takes every freed byte or inode can be evicted and deleted.
 func TestRealFullDisk(t *testing.T) {
+	needs.Isolation(t)
 	cases := []struct {
 		name, mount, write    string
 		evict, restartRuntime bool
@@ -123,6 +125,7 @@ func TestRealFullDisk(t *testing.T) {
 
 // TestRealDroppedContainer restarts containerd on a full disk while no agent runs. CRI then omits the running container.
 func TestRealDroppedContainer(t *testing.T) {
+	needs.Isolation(t)
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			t.Parallel()

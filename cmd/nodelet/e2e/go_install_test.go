@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -41,8 +42,9 @@ func TestModuleNeedsNoWorkspace(t *testing.T) {
 // TestGoInstall tags the working tree in a new git repository and installs that tag. No server resolves the module path,
 // so the tag is exported to a module proxy in a directory. Dependencies come from the local module cache.
 func TestGoInstall(t *testing.T) {
+	needs.Isolation(t)
 	if !*goInstall {
-		t.Skip("run it with make test-go-install")
+		t.Skip("run it with make test-packages")
 	}
 	source, err := filepath.Abs(repoRoot)
 	require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -25,7 +26,7 @@ var guidesTestedElsewhere = map[string]string{
 	"ingress":       "TestApplicationTraefik",
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",
-	"csi":           "make test-storage",
+	"csi":           "make test-conformance SPECS=storage",
 	"performance":   "make bench",
 }
 
@@ -55,6 +56,7 @@ func readerNode(t *testing.T) *tutorialNode {
 }
 
 func TestRealOwnApplication(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	if !inPrivateNetns(t) {
 		return
@@ -68,6 +70,7 @@ func TestRealOwnApplication(t *testing.T) {
 
 // TestRealGuideExamples runs what each guide shows before its first heading. A manifest's first line names its file.
 func TestRealGuideExamples(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	if !inPrivateNetns(t) {
 		return

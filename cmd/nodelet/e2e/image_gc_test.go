@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -19,6 +20,7 @@ const mebibyte = 1 << 20
 
 // TestRealImageCollection fills a small image store and checks which images survive garbage collection.
 func TestRealImageCollection(t *testing.T) {
+	needs.Isolation(t)
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
 		t.Run(string(f), func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -21,6 +22,7 @@ func annotated(pod, annotation string) string {
 // TestRealPullFallback: a pod that opts in uses the local image if the registry is unreachable, but not if the registry
 // rejects the pull.
 func TestRealPullFallback(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -74,6 +76,7 @@ func TestRealPullFallback(t *testing.T) {
 // TestRealPrepull: failed prepulls are retried, the list is reloaded with the configuration, and only listed images are
 // protected from garbage collection.
 func TestRealPrepull(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -137,6 +140,7 @@ func TestRealPrepull(t *testing.T) {
 // TestRealPullProgress: a slow pull reports its progress in the container status, events and metrics. A stalled pull is
 // reported and does not block other pulls. The metrics are removed afterwards.
 func TestRealPullProgress(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

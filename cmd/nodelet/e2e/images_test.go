@@ -21,6 +21,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -73,6 +74,7 @@ func (n *node) waiting(pod, reason string) func() bool {
 
 // TestRealOfflineImages: pods start from archives in the images directory, without a registry.
 func TestRealOfflineImages(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -141,6 +143,7 @@ func (n *node) images(args ...string) string {
 
 // TestRealOfflineWithoutContainerd: an agent that starts before containerd imports the archives once containerd is up.
 func TestRealOfflineWithoutContainerd(t *testing.T) {
+	needs.Isolation(t)
 	c := testenv.ForTest(t, testenv.V2)
 	n := newNode(t, binary(t), c.Endpoint())
 	require.NoError(t, c.Kill9(t.Context()))
@@ -166,6 +169,7 @@ func dockerConfig(entries map[string]string) string {
 // TestRealRegistryCredentials: two registries, each with its own user, through
 // a docker config file that is corrected while the agent runs.
 func TestRealRegistryCredentials(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -209,6 +213,7 @@ func TestRealRegistryCredentials(t *testing.T) {
 // TestRealPullSecrets: a pod pulls with its imagePullSecret, which may be created later. A pod without the credentials
 // cannot use the pulled image (INV-18).
 func TestRealPullSecrets(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -250,6 +255,7 @@ func privateRegistry(t *testing.T, user string) string {
 
 // TestRealCredentialProvider pulls with a kubelet credential provider plugin.
 func TestRealCredentialProvider(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -334,6 +340,7 @@ func busybox(t *testing.T, version string) v1.Image {
 // TestRealImagesScripts runs the commands against containerd: see
 // testdata/images.
 func TestRealImagesScripts(t *testing.T) {
+	needs.Isolation(t)
 	path := pathWithBinary(t)
 	for _, f := range testenv.Flavors(t) {
 		t.Run(string(f), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -63,6 +64,7 @@ func (k *killer) killPoint() string {
 // the runtime receives the call and once before the response arrives. The result must equal that of an uninterrupted
 // run.
 func TestRealKillAtEveryStep(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		for _, stage := range []testenv.Stage{testenv.Before, testenv.After} {
@@ -145,11 +147,12 @@ func mayLoseSignal(log, id string) bool {
 		regexp.MustCompile(`Skipping the sending of signal \S+ to container \\"`+id).MatchString(log)
 }
 
-// killRuns is the number of random runs; raise it with `make test-real ONLY=TestRealKillAtAnyTime ARGS=-kill.n=50`.
+// killRuns is the number of random runs; raise it with `make test-real RUN=KillAtAnyTime ARGS=-kill.n=50`.
 var killRuns = flag.Int("kill.n", 3, "runs of the test that kills the agent at any time")
 
 // TestRealKillAtAnyTime kills the agent repeatedly at random times, while two pods have calls in flight.
 func TestRealKillAtAnyTime(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		for run := range *killRuns {
@@ -180,6 +183,7 @@ func TestRealKillAtAnyTime(t *testing.T) {
 // TestRealHotUpgradeKilled sends SIGKILL to the agent before and after each mutating call of a hot upgrade. No client
 // request fails, and each of the two hot-upgrade slots (sidecar containers) starts exactly once per upgrade.
 func TestRealHotUpgradeKilled(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importHotUpgradeImages(t, c, "empty", "a", "b")

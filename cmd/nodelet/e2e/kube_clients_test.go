@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -26,9 +27,10 @@ scrape_configs:
 
 // TestKubernetesClients: stern, Prometheus and k9s work against the agent alone, at its default address.
 func TestKubernetesClients(t *testing.T) {
+	needs.Isolation(t)
 	clients := os.Getenv(clientsVariable)
 	if clients == "" {
-		t.Skip("run it with make test-clients")
+		t.Skip("run it with make test-interop")
 	}
 	tools, err := controlplane.Find(repoRoot)
 	require.NoError(t, err)

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -118,6 +119,7 @@ func (v kubeShell) background(file, command string) <-chan struct{} {
 
 // TestRealKubectl: the real kubectl and a client-go informer work against the agent alone.
 func TestRealKubectl(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, repoRoot)
 	t.Parallel()
 	if !inPrivateNetns(t) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -40,6 +41,7 @@ func connects(t *testing.T, namespace, address string) (ok bool) {
 
 // TestRealLateNetwork starts without an address or a resolv.conf. Both then appear and change, and no container restarts.
 func TestRealLateNetwork(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, "ip address flush dev lan; ln -s manager/resolv.conf /run/resolv.conf")
@@ -96,6 +98,7 @@ func TestRealLateNetwork(t *testing.T) {
 
 // TestRealRoutedAccess connects from another LAN host that uses the node as its default gateway.
 func TestRealRoutedAccess(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		const lan, withoutDNS = "/run/netns/lan", "clusterDNS: [192.0.2.2]\n"
@@ -132,6 +135,7 @@ func TestRealRoutedAccess(t *testing.T) {
 
 // TestRealIPv6OnlyDNS: the node's DNS server is IPv4, so the pod gets the machine's IPv6 resolvers.
 func TestRealIPv6OnlyDNS(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, `printf 'nameserver 192.0.2.2\nnameserver 2001:db8::2\n' > /run/resolv.conf; sysctl -w net.ipv6.conf.default.accept_dad=0

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -81,6 +82,7 @@ func forEachRuntimeExclusive(t *testing.T, test func(t *testing.T, c *testenv.Co
 
 // TestRealLifecycle creates, edits and deletes pods, with container and agent restarts in between.
 func TestRealLifecycle(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -166,6 +168,7 @@ func TestRealLifecycle(t *testing.T) {
 
 // TestRealImageSwap checks that an in-place image update (swap) pulls first and restarts only the changed container.
 func TestRealImageSwap(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
@@ -225,6 +228,7 @@ spec:
 
 // The runtime cannot create a container whose user is not in the image. The old container must keep running.
 func TestRealImageUpdateCreateFailure(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)

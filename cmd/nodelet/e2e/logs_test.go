@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -106,6 +107,7 @@ func (n *node) follow(pod string) (*sequenceChecker, func()) {
 // TestRealLogs: a log of a million numbered lines is followed across rotations
 // and compressions: each number exactly once (INV-27).
 func TestRealLogs(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		const lines = 1_000_000
@@ -152,6 +154,7 @@ func TestRealLogs(t *testing.T) {
 // TestRealLogsKill kills the agent repeatedly during log rotation. No line is lost or duplicated, and no temporary file
 // remains.
 func TestRealLogsKill(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -186,6 +189,7 @@ func TestRealLogsKill(t *testing.T) {
 // TestRealLogsAcrossContainerRestarts follows a log across container restarts, reads it with --previous, and checks that it is
 // deleted with the pod.
 func TestRealLogsAcrossContainerRestarts(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

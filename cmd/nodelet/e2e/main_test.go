@@ -1,4 +1,5 @@
-// Package e2e tests the built nodelet binary. Tests named TestReal* need root and a real containerd; the others use fakecri.
+// Package e2e tests the built nodelet binary. Tests named TestReal* use a real containerd, and those named Test* also
+// other projects' programs. The others are integration tests on fakecri.
 package e2e
 
 import (
@@ -12,6 +13,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // repoRoot is the root of the repository.
@@ -34,11 +38,16 @@ const binaryVariable = "E2E_BINARY"
 var buildDir string
 
 func TestMain(m *testing.M) {
+	if !unshare.Entered() {
+		// The namespaces have no route to a module proxy. The build reports a module that is still missing.
+		_ = exec.Command("go", "list", "-deps", "..").Run()
+	}
+	unshare.Enter()
 	m.Run()
 	_ = os.RemoveAll(buildDir)
 }
 
-// build uses the compiler flags of `make build`, so that only the link step is repeated.
+// build inherits GOFLAGS and CGO_ENABLED, so that it reuses the packages that go test has compiled.
 var build = sync.OnceValues(func() (path string, err error) {
 	if path := os.Getenv(binaryVariable); path != "" {
 		return path, nil
@@ -47,8 +56,7 @@ var build = sync.OnceValues(func() (path string, err error) {
 		return "", err
 	}
 	path = filepath.Join(buildDir, "nodelet")
-	cmd := exec.Command("go", "build", "-tags", "grpcnotrace", "-trimpath", "-ldflags", "-s -w", "-o", path, "..")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags", "-s -w", "-o", path, "..")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}
@@ -64,6 +72,8 @@ var build = sync.OnceValues(func() (path string, err error) {
 // binary returns the path of nodelet, which is built once per test run.
 func binary(t *testing.T) string {
 	t.Helper()
+	needs.Build(t)
+	unshare.Require(t)
 	path, err := build()
 	require.NoError(t, err)
 	return path

@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -73,6 +74,7 @@ func (n *node) awaitLAN(ports ...string) {
 }
 
 func TestRealRebootReleasesAddresses(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		names := []string{"a", "b", "c"}
@@ -163,6 +165,7 @@ func runUnit(t *testing.T, unit, key string) {
 }
 
 func TestRealFirewall(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		ports := []string{"8080", "30080", "30081", "30082"}

@@ -12,11 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealOCIRuntime switches from runc to another binary and back while pods run. With CRUN=1, that binary is crun.
 func TestRealOCIRuntime(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	bin := binary(t)
 	for _, flavor := range testenv.Flavors(t) {

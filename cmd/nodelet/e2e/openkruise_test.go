@@ -15,6 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -47,12 +48,13 @@ spec:
 // TestRealOpenKruise: the real OpenKruise controllers update images in place, and detect from the pod status that the
 // update is complete.
 func TestRealOpenKruise(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, repoRoot)
 	kruise, err := filepath.Abs(repoRoot + "/bin/tools/openkruise")
 	require.NoError(t, err)
 	manager := filepath.Join(kruise, "manager")
 	if _, err := os.Stat(manager); err != nil {
-		t.Skip("the controllers of OpenKruise are missing: run it with `make test-openkruise`")
+		t.Skip("run it with make test-interop")
 	}
 	if !inPrivateNetns(t) {
 		return

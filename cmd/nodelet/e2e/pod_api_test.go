@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -78,6 +79,7 @@ func (c remoteClient) get(url string) string {
 // TestRealPodAPI checks pods' access to the API with service account tokens: without a network, after an agent restart,
 // and after the pod is deleted.
 func TestRealPodAPI(t *testing.T) {
+	needs.Isolation(t)
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		const api, viewer = "https://kubernetes.default.svc/api/v1/namespaces/default/", "serviceAccountName: viewer"

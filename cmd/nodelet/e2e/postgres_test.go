@@ -17,6 +17,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -128,6 +129,7 @@ func (d *database) runGuideSnippet(section string) {
 
 // TestRealPostgresKeepsEveryRow takes one database through common operator mistakes (INV-31).
 func TestRealPostgresKeepsEveryRow(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		image, psql, err := testenv.Postgres(t.Context())

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -57,6 +58,7 @@ func simulatePowerLoss(t *testing.T, n *node, c *testenv.Containerd) {
 // TestRealPowerFailure kills all processes and truncates the CNI result cache, as a power failure does. The runtime
 // then cannot tear down the pod networks, but every pod must restart.
 func TestRealPowerFailure(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

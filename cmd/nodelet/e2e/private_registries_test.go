@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -43,6 +44,7 @@ func tunnelTo(address string) http.HandlerFunc {
 
 // TestRealPrivateRegistryExamples follows the guide. All HTTPS goes through its proxy example, to a registry with a login.
 func TestRealPrivateRegistryExamples(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		const host, image = "registry.example.com", "registry.example.com/app:1"

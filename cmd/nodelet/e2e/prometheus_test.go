@@ -19,6 +19,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -86,15 +87,16 @@ spec:
 // TestPrometheus: a real Prometheus scrapes the node as kube-prometheus does, and finds the series that its kubelet
 // dashboards, recording rules and alerts read.
 func TestPrometheus(t *testing.T) {
+	needs.Isolation(t)
 	if !*withPrometheus {
-		t.Skip("run it with make test-prometheus")
+		t.Skip("run it with make test-interop")
 	}
 	tools, err := controlplane.Find(repoRoot)
 	require.NoError(t, err)
 	if !unshare.Test(t, unshare.Mounts|unshare.Network, binaryVariable+"="+binary(t)) {
 		return
 	}
-	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
+	require.NoError(t, unshare.SetUpNetwork())
 	disk, device := mountDisk(t)
 	admin := startCluster(t, tools)
 	admin.node.stop()

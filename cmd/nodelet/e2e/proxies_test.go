@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -28,6 +29,7 @@ type proxyExample struct {
 // TestRealProxyExamples takes the HAProxy and nginx examples through a good image, a changed configuration, a crashing
 // image and a hanging one, while clients use new, keep-alive and streaming connections to every pod.
 func TestRealProxyExamples(t *testing.T) {
+	needs.Isolation(t)
 	t.Parallel()
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -58,6 +59,7 @@ spec:
 // TestRealReleaseRestartsProxyWithNewConfig: a correct release changes the image of one container, and the file that
 // another container reads only at its start.
 func TestRealReleaseRestartsProxyWithNewConfig(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		importImageTwo(t, n.runtime)
@@ -79,6 +81,7 @@ func TestRealReleaseRestartsProxyWithNewConfig(t *testing.T) {
 // TestRealReleaseRestoresConfigMapValues: after a release of only a bad ConfigMap, pods start with the last good values.
 // One Deployment tries the values in a rollout. The other has no rollout, and first tries them after the power cut.
 func TestRealReleaseRestoresConfigMapValues(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		importShopImages(t, n.runtime, "nginx:1")
@@ -104,6 +107,7 @@ func TestRealReleaseRestoresConfigMapValues(t *testing.T) {
 
 // TestRealReleaseRestoresSidecarConfig: after a typo in the HAProxy example, the sidecars start with the last good file.
 func TestRealReleaseRestoresSidecarConfig(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		const path = repoRoot + "/testdata/examples/proxies/haproxy.yaml"
@@ -125,6 +129,7 @@ func TestRealReleaseRestoresSidecarConfig(t *testing.T) {
 // TestRealReleaseKeepsSidecarConfigWithApplication: a release moves the application of the HAProxy example to another port, and
 // the application crashes. HAProxy's probe would pass with either port.
 func TestRealReleaseKeepsSidecarConfigWithApplication(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		const path = repoRoot + "/testdata/examples/proxies/haproxy.yaml"
@@ -144,6 +149,7 @@ func TestRealReleaseKeepsSidecarConfigWithApplication(t *testing.T) {
 // TestRealReleaseRestoresImageOfMovedTag: a broken build takes over the only tag of the good image. One Deployment has a
 // surge pod, and the other has to restore its only pod.
 func TestRealReleaseRestoresImageOfMovedTag(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		manifest := func(annotations string) string {
@@ -170,6 +176,7 @@ func TestRealReleaseRestoresImageOfMovedTag(t *testing.T) {
 // TestRealReleaseRestoresOnlyPod: a StatefulSet, a DaemonSet and a Recreate Deployment, each with one pod, get a
 // crashing image in one release. All serve again, and Redis loses no acknowledged write.
 func TestRealReleaseRestoresOnlyPod(t *testing.T) {
+	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()
 		manifest := func(tag string) string {

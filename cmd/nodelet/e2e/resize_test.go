@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -76,6 +77,7 @@ func hasResources(p *corev1.Pod, want string) bool {
 
 // TestRealResize resizes containers in place, and checks their cgroup files.
 func TestRealResize(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -144,6 +146,7 @@ func TestRealResize(t *testing.T) {
 // TestRealResizeKilled kills the agent before and after each call of a resize. The restarted agent completes the
 // resize, and restarts only what the resize policy requires (INV-19).
 func TestRealResizeKilled(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n, proxy := newProxiedNode(t, bin, c)

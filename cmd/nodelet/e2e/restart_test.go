@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -39,6 +40,7 @@ spec:
 
 // TestRealRestart covers requested restarts and in-place image updates of one container at a time.
 func TestRealRestart(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)

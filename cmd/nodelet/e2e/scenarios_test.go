@@ -26,6 +26,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -363,6 +364,7 @@ func slowSandboxRemoval() map[string]time.Duration {
 // TestRealScenarios runs the scenarios on both containerd versions. To save time, the restart policies are split between
 // them: their semantics do not depend on the runtime.
 func TestRealScenarios(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntimeExclusive(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)

@@ -19,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -128,6 +129,7 @@ const (
 // TestRealSecurity checks security contexts from inside the containers. A setting that cannot be enforced must keep the
 // container from starting.
 func TestRealSecurity(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/busybox:groups": withGroups(t)}))

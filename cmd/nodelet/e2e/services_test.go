@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -23,7 +24,7 @@ func inPrivateNetns(t *testing.T) bool {
 	if !unshare.Test(t, unshare.Network, binaryVariable+"="+binary(t)) {
 		return false
 	}
-	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
+	require.NoError(t, unshare.SetUpNetwork())
 	return true
 }
 
@@ -82,6 +83,7 @@ spec:
 
 // TestRealServices: no request to a Service fails while the agent is killed or the Deployment is updated.
 func TestRealServices(t *testing.T) {
+	needs.Isolation(t)
 	if !inPrivateNetns(t) {
 		return
 	}

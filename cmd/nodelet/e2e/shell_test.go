@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -41,6 +42,7 @@ spec:
 // TestRealShellCommands runs exec, top, debug and port-forward on a Deployment's pod, also while the agent is killed or
 // the pod is replaced.
 func TestRealShellCommands(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

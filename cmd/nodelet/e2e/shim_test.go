@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -39,6 +40,7 @@ func shims(t *testing.T, address string) map[string]int {
 // TestRealStuckShim: a pod with a frozen shim can be deleted, with or without running containers, and does not block
 // other pods.
 func TestRealStuckShim(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -68,6 +70,7 @@ func TestRealStuckShim(t *testing.T) {
 // TestRealRuntimeKilledDuringStartAndStop kills the runtime during pod startup and termination, a little later in each round. All
 // pods still start and terminate, and no shim leaks.
 func TestRealRuntimeKilledDuringStartAndStop(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -102,6 +105,7 @@ func TestRealRuntimeKilledDuringStartAndStop(t *testing.T) {
 
 // TestRealKilledShim: a container that dies with its shim restarts, and its last state and an event report the cause.
 func TestRealKilledShim(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

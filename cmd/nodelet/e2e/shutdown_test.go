@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -31,6 +32,7 @@ spec:
 // TestRealShutdown: a node shutdown stops pods in priority order and then releases the inhibitor lock. If the shutdown
 // is canceled, the pods resume.
 func TestRealShutdown(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

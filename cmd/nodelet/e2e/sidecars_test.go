@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -110,6 +111,7 @@ func startClient(t *testing.T, ip string) (client *testenv.Client, stop func()) 
 // TestRealHotUpgrade: no request fails and the pod stays ready during repeated hot upgrades, even if the agent or the
 // runtime is killed during one.
 func TestRealHotUpgrade(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importHotUpgradeImages(t, c, "empty", "a", "b")
@@ -185,6 +187,7 @@ func loggingSet(image string) string { return strings.ReplaceAll(loggingSetTempl
 // TestRealColdUpgrade: only the sidecar is updated, in place and one pod at a time. A missing image stalls the rollout
 // without stopping any container, and a valid image resumes it.
 func TestRealColdUpgrade(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)
@@ -253,6 +256,7 @@ spec:
 
 // TestRealSidecarExtensions injects, updates and removes sidecars in a running pod.
 func TestRealSidecarExtensions(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

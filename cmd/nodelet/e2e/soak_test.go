@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -51,9 +52,10 @@ const warmUpCycles = 120
 // TestSoak compares the idle agent's resource usage before and after a long workload. A warm-up precedes the first
 // measurement: it fills the event log and the caches, which are bounded but never emptied.
 func TestSoak(t *testing.T) {
+	needs.Isolation(t)
 	duration, err := time.ParseDuration(os.Getenv("E2E_SOAK"))
 	if err != nil {
-		t.Skip("run it with make soak")
+		t.Skip("run it with make test-real RUN=Soak SOAK=30m")
 	}
 	if !inPrivateNetns(t) {
 		return

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -37,6 +38,7 @@ spec:
 
 // TestRealStopAndDrain: pods stop in order, stay stopped when the agent is killed, and resume with their volumes.
 func TestRealStopAndDrain(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -38,6 +39,7 @@ spec:
 // TestRealTerminationMessages reads messages from files, from logs, and from the rotated log of a container that exited
 // while the agent was down.
 func TestRealTerminationMessages(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -94,6 +96,7 @@ func TestRealTerminationMessages(t *testing.T) {
 // TestRealCrashLoopTerminationMessage: a crash-looping container shows its latest termination message, also after an agent
 // restart.
 func TestRealCrashLoopTerminationMessage(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())

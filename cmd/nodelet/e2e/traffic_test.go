@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -102,6 +103,7 @@ func pause(ctx context.Context) {
 // TestRealTrafficDuringSwaps: traffic to one container is not interrupted by 50 in-place image updates (swaps) of
 // another.
 func TestRealTrafficDuringSwaps(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		const updates = 50

@@ -16,11 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealTutorial runs the commands of the tutorial in order, and compares their output with the page.
 func TestRealTutorial(t *testing.T) {
+	needs.Isolation(t)
 	if !inPrivateNetns(t) {
 		return
 	}

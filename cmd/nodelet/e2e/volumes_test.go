@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -53,6 +54,7 @@ func settingsConfigMap(value, more string) string {
 // TestRealVolumes: ConfigMap, Secret, downward API and projected volumes wait for missing objects, are updated within
 // two seconds, and leak no mounts.
 func TestRealVolumes(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -203,6 +205,7 @@ spec:
 // TestRealMounts covers subPathExpr, fileKeyRef, fsGroup and recursiveReadOnly, which is rejected if the runtime lacks
 // support.
 func TestRealMounts(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -345,6 +348,7 @@ func testClaimRetention(n *node) {
 // TestRealBusyVolume: a host process has a file open in a pod's volume. The replacement pod starts anyway, and the old
 // pod's status names the process.
 func TestRealBusyVolume(t *testing.T) {
+	needs.Isolation(t)
 	const manifest = `
 apiVersion: v1
 kind: Pod

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -60,6 +61,7 @@ func (n *node) fewestReady(ctx context.Context, prefix string) int {
 // TestRealDeployment: a Deployment's pods have stable names, and are updated or restarted one at a time, even if the
 // agent is killed meanwhile.
 func TestRealDeployment(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)
@@ -133,6 +135,7 @@ spec:
 
 // TestRealStatefulSet: each pod has a claim of its own, which outlives the StatefulSet.
 func TestRealStatefulSet(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -190,6 +193,7 @@ spec:
 
 // TestRealJobs: a Job runs exactly its completions, also across an agent restart, and a CronJob runs once a minute.
 func TestRealJobs(t *testing.T) {
+	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -217,6 +221,7 @@ func TestRealJobs(t *testing.T) {
 }
 
 func TestRealFailedJobKeepsItsLogs(t *testing.T) {
+	needs.Isolation(t)
 	const job = `
 apiVersion: batch/v1
 kind: Job

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // command runs a program that must succeed and returns its output.
@@ -25,10 +26,11 @@ func command(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// install runs make install into dest.
-func install(t *testing.T, bin, dest string) string {
+// runMake runs make install or uninstall on dest. It keeps the flags of this run, with which go test has compiled the packages.
+func runMake(t *testing.T, target, bin, dest string) string {
 	t.Helper()
-	return command(t, "make", "--no-print-directory", "install", "DESTDIR="+dest, "BIN="+bin)
+	goEnv := func(name string) string { return name + "=" + strings.TrimSpace(command(t, "go", "env", name)) }
+	return command(t, "make", target, "DESTDIR="+dest, "BIN="+bin, goEnv("GOFLAGS"), goEnv("CGO_ENABLED"))
 }
 
 // listing returns all files and nodelet's own directories, with their modes.
@@ -63,8 +65,11 @@ var keptAfterUninstall = []string{
 // TestInstall checks the installed files, that reinstalling preserves user edits, and that uninstalling leaves only
 // configuration and state.
 func TestInstall(t *testing.T) {
+	needs.Build(t)
+	needs.Program(t, "make", "make")
+	needs.Program(t, "groff", "groff-base")
 	bin, dest := t.TempDir(), t.TempDir()
-	out := install(t, bin, dest)
+	out := runMake(t, "install", bin, dest)
 	require.Contains(t, out, "Next: nodelet setup, and systemctl enable --now nodelet")
 	list := listing(t, dest)
 	var generated []string
@@ -104,7 +109,7 @@ func TestInstall(t *testing.T) {
 	edited := filepath.Join(dest, "etc/nodelet/config.yaml")
 	require.NoError(t, os.WriteFile(edited, []byte("mine"), 0o600))
 	require.NoError(t, os.Chmod(edited, 0o640))
-	install(t, bin, dest)
+	runMake(t, "install", bin, dest)
 	text, err := os.ReadFile(edited)
 	require.NoError(t, err)
 	require.Equal(t, "mine", string(text), "user edits are preserved")
@@ -112,7 +117,7 @@ func TestInstall(t *testing.T) {
 
 	claims := filepath.Join(dest, "var/lib/nodelet/claims")
 	require.NoError(t, os.Mkdir(claims, 0o700))
-	out = command(t, "make", "--no-print-directory", "uninstall", "DESTDIR="+dest, "BIN="+bin)
+	out = runMake(t, "uninstall", bin, dest)
 	require.Contains(t, out, "is kept in "+claims)
 	require.Contains(t, out, "Left in place: "+dest+"/etc/nodelet and "+dest+"/var/lib/nodelet")
 	require.Equal(t, keptAfterUninstall, listing(t, dest))
@@ -239,6 +244,7 @@ func TestKubeletUnitMatchesNodeletUnit(t *testing.T) {
 // TestUnitVerifies runs systemd-analyze verify. The binary and manual pages are not installed, so it substitutes
 // another program.
 func TestUnitVerifies(t *testing.T) {
+	needs.Program(t, "systemd-analyze", "systemd")
 	_, text := parseUnit(t, "systemd/nodelet.service")
 	require.Contains(t, text, "ExecStart=/usr/local/bin/nodelet run\n")
 	path := filepath.Join(t.TempDir(), "nodelet.service")

@@ -6,11 +6,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestRealPurgeKeepsClaims has dpkg purge a package with our removal scripts, in private namespaces.
 func TestRealPurgeKeepsClaims(t *testing.T) {
+	needs.Isolation(t)
 	for _, scenario := range []string{"plain", "mountpoint", "symlink", "busy", "disks", "unused"} {
 		t.Run(scenario, func(t *testing.T) { runIsolated(t, "testdata/purge.sh", scenario, t.TempDir()) })
 	}
@@ -18,6 +20,7 @@ func TestRealPurgeKeepsClaims(t *testing.T) {
 
 // TestRealKubeletPackageTakesOverTheUnit has dpkg replace and then purge an existing kubelet package.
 func TestRealKubeletPackageTakesOverTheUnit(t *testing.T) {
+	needs.Isolation(t)
 	runIsolated(t, "testdata/replace.sh", t.TempDir())
 }
 

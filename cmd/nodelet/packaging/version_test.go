@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // laterBuilds returns the package versions of a history with tags, uncommitted edits and a new release, in order. The first is
@@ -37,6 +39,8 @@ func laterBuilds(t *testing.T) []string {
 }
 
 func TestLaterBuildsAreNewerForDpkg(t *testing.T) {
+	needs.Program(t, "git", "git")
+	needs.Program(t, "dpkg", "dpkg")
 	versions := laterBuilds(t)
 	for i, later := range versions[1:] {
 		command(t, "dpkg", "--compare-versions", versions[i], "lt", later)

@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // randomStorage returns claims with three volumes each. Classes keep the groups apart and capacities differ, so the result
@@ -41,6 +42,7 @@ func randomStorage(t *testing.T, groups int) (m Manifests) {
 
 // TestRealControllerBindsAlike compares Bind with the PersistentVolume controller of kube-controller-manager.
 func TestRealControllerBindsAlike(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, "../../..")
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: t.TempDir(), Address: "127.0.0.1"})
 	config, err := kubeclient.Load(plane.Admin())

@@ -11,10 +11,12 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestRealCertificates bootstraps and rotates a certificate against a real control plane.
 func TestRealCertificates(t *testing.T) {
+	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, "../../..")
 	dir := t.TempDir()
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: filepath.Join(dir, "controlplane"), Address: "127.0.0.1"})

@@ -8,10 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestRealPortions checks that each portion makes room again after a writer has taken the previous one.
 func TestRealPortions(t *testing.T) {
+	needs.Isolation(t)
 	for name, size := range map[string]int{"bytes": 1 << 20, "inodes": 0} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

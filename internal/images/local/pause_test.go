@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestPause checks that the pause program reaps children, keeps running, and exits on SIGTERM.
@@ -53,6 +55,7 @@ func TestPauseArchive(t *testing.T) {
 }
 
 func TestRealPauseSource(t *testing.T) {
+	needs.Isolation(t)
 	for arch, assembler := range map[string]string{"amd64": "x86_64-linux-gnu-as", "arm64": "aarch64-linux-gnu-as"} {
 		path := filepath.Join(t.TempDir(), "pause.o")
 		out, err := exec.CommandContext(t.Context(), assembler, "-o", path, "pause/"+arch+".s").CombinedOutput()

@@ -11,6 +11,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -42,6 +43,7 @@ const pollInterval = 1e7 // 10 ms
 
 // TestRealPins checks that pins belong to names, appear in CRI where supported, and do not block pulls.
 func TestRealPins(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		same := build(t, "one")
@@ -73,6 +75,7 @@ func TestRealPins(t *testing.T) {
 
 // TestRealRemove checks that an image is removed with its last name, and that a pinned or used one requires force.
 func TestRealRemove(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		ctx := t.Context()
@@ -117,6 +120,7 @@ func TestRealRemove(t *testing.T) {
 
 // TestRealRemovePulled checks that the tag, digest and ID records of a pull are all removed.
 func TestRealRemovePulled(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())

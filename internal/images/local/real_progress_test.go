@@ -10,12 +10,14 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/images/pullprogress"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealPullProgress checks that progress never decreases, stops while the registry stalls, and reaches the image
 // size.
 func TestRealPullProgress(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())

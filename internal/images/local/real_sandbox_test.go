@@ -6,11 +6,13 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestRealSandboxImage runs a pod on the built-in pause image.
 func TestRealSandboxImage(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		originalID := r.image(testenv.PauseImage).ID

@@ -29,6 +29,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -196,6 +197,7 @@ const refName = "org.opencontainers.image.ref.name"
 
 // TestRealImport covers all archive formats and the resulting names.
 func TestRealImport(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		for _, test := range []struct {
@@ -241,6 +243,7 @@ func TestRealImport(t *testing.T) {
 
 // TestRealImportKeepsPin checks that a second import replaces the content and keeps the pin.
 func TestRealImportKeepsPin(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		first := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
@@ -261,6 +264,7 @@ func TestRealImportKeepsPin(t *testing.T) {
 
 // TestRealImportFaults checks that each invalid archive gets a specific error and changes nothing.
 func TestRealImportFaults(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		good := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
@@ -341,6 +345,7 @@ func TestRealImportFaults(t *testing.T) {
 
 // TestRealImportWithoutContainerd checks that losing containerd during an import is not an ArchiveError.
 func TestRealImportWithoutContainerd(t *testing.T) {
+	needs.Isolation(t)
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		validArchive := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "interrupted")})

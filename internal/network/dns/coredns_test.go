@@ -23,6 +23,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 var coreDNS = flag.String("coredns", "", "the CoreDNS binary for TestCoreDNS")
@@ -156,8 +157,9 @@ func normalize(reply *dns.Msg) string {
 }
 
 func TestCoreDNS(t *testing.T) {
+	needs.Isolation(t)
 	if *coreDNS == "" {
-		t.Skip("run make test-dns")
+		t.Skip("run it with make test-interop")
 	}
 	for _, mode := range []string{"udp", "udp-edns", "tcp"} {
 		t.Run(mode, func(t *testing.T) {

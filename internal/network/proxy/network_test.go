@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -35,9 +36,7 @@ type testNetwork struct {
 // newTestNetwork moves the test's goroutine into the node's namespace.
 func newTestNetwork(t *testing.T) *testNetwork {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Fatal("this test creates network namespaces: run it as root")
-	}
+	needs.Root(t)
 	goruntime.LockOSThread() // never unlocked, so the thread exits with the test
 	l := &testNetwork{t: t}
 	l.node = l.namespace()

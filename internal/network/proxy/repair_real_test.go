@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // enter moves a goroutine into the node's namespace permanently.
@@ -79,6 +80,7 @@ func (l *testNetwork) awaitServer(name, what string) {
 }
 
 func TestRealEndpointsOutsidePodNetwork(t *testing.T) {
+	needs.Isolation(t)
 	l := newTestNetwork(t)
 	set := l.proxy(corev1.ServiceAffinityNone)
 	for name, server := range map[string]peer{"nas": l.client, "host": {ns: l.node, ip: "192.0.2.1"}} {
@@ -91,6 +93,7 @@ func TestRealEndpointsOutsidePodNetwork(t *testing.T) {
 }
 
 func TestRealRepair(t *testing.T) {
+	needs.Isolation(t)
 	for _, affinity := range []corev1.ServiceAffinity{corev1.ServiceAffinityNone, corev1.ServiceAffinityClientIP} {
 		t.Run(string(affinity), func(t *testing.T) {
 			l := newTestNetwork(t)

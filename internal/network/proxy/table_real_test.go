@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func podAt(name, ip string) services.Pod {
@@ -38,6 +39,7 @@ func service(ports ...corev1.ServicePort) services.Service {
 
 // TestRealTable routes traffic between network namespaces, with and without br_netfilter.
 func TestRealTable(t *testing.T) {
+	needs.Isolation(t)
 	const sysctl = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	for _, filter := range []string{"1", "0"} {
 		t.Run("bridge-nf-call-iptables="+filter, func(t *testing.T) {
@@ -45,7 +47,7 @@ func TestRealTable(t *testing.T) {
 			if _, err := os.Stat(sysctl); err == nil {
 				require.NoError(t, os.WriteFile(sysctl, []byte(filter), 0o600))
 			} else if filter == "1" {
-				t.Skip("the kernel has no module br_netfilter")
+				needs.Missing(t, "the kernel has no module br_netfilter")
 			}
 			web := corev1.ServicePort{Protocol: corev1.ProtocolTCP, Port: 80, NodePort: 30080, TargetPort: intstr.FromInt32(8080)}
 			ssh := corev1.ServicePort{Protocol: corev1.ProtocolTCP, Port: 22, TargetPort: intstr.FromInt32(8080)}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -43,6 +44,7 @@ func nodePort(protocol corev1.Protocol) services.Service {
 const otherNAT = "table ip other { chain c { type nat hook postrouting priority 100; ip saddr 10.8.0.1 masquerade; }; }"
 
 func TestRealStaleUDPFlows(t *testing.T) {
+	needs.Isolation(t)
 	l := newTestNetwork(t)
 	l.nft(otherNAT)
 	l.serve(l.a.ns, "a", "udp", 8080)
@@ -97,6 +99,7 @@ func newAffinityNetwork(t *testing.T) (l *testNetwork, pods []services.Pod, back
 }
 
 func TestRealAffinity(t *testing.T) {
+	needs.Isolation(t)
 	l, pods, backendsFor := newAffinityNetwork(t)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
 	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
@@ -127,6 +130,7 @@ func TestRealAffinity(t *testing.T) {
 }
 
 func TestRealUpgradeKeepsClients(t *testing.T) {
+	needs.Isolation(t)
 	l, pods, backendsFor := newAffinityNetwork(t)
 	l.nft(`include "./testdata/81484f7.nft"`)
 	before := backendsFor(10)
@@ -141,6 +145,7 @@ func TestRealUpgradeKeepsClients(t *testing.T) {
 // A recreated chain or map refuses a connection only once in hundreds of updates, so this compares
 // the kernel's handles instead of sending traffic.
 func TestRealUpdateIsInPlace(t *testing.T) {
+	needs.Isolation(t)
 	l := newTestNetwork(t)
 	handles := func() []string {
 		out, err := exec.Command("nft", "--handle", "list", "ruleset").Output()

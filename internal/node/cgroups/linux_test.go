@@ -15,6 +15,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // testRoot returns a private root cgroup for a test.
@@ -42,6 +44,7 @@ func read(t *testing.T, l *linux, group, v1, v2 string) string {
 
 // TestKernel creates, updates and removes real pod cgroups.
 func TestKernel(t *testing.T) {
+	needs.Root(t)
 	l := newLinux()
 	root := testRoot(t, l)
 	o := Options{Root: root, PodPidsLimit: 50, Driver: func(context.Context) (Driver, error) { return Cgroupfs, nil }, OnUnavailable: func(err error) { require.NoError(t, err) }}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -43,6 +44,7 @@ func startFakeBus(t *testing.T) *testenv.Logind {
 // systemdKernel returns a kernel that uses the systemd driver without checking that systemd is running.
 func systemdKernel(t *testing.T) *linux {
 	t.Helper()
+	needs.Root(t) // the library creates the cgroups of the controllers that systemd does not manage
 	l := newLinux()
 	l.newManager = func(c *cgroups.Cgroup) (cgroups.Manager, error) {
 		if l.machineInfo.V2 {

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -72,6 +73,9 @@ func TestTerminationMessages(t *testing.T) {
 
 // TestFailedRemovalIsRetried checks that a failed removal is retried.
 func TestFailedRemovalIsRetried(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
 	m := New(t.TempDir(), cache.New(), nil, true)
 	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")
 	require.NoError(t, os.MkdirAll(filepath.Dir(log), 0o750))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestPayloadPathValidation covers the kubelet's path validation cases.
@@ -48,6 +50,7 @@ func TestPayloadPathValidation(t *testing.T) {
 
 // TestWriterUpdates covers the kubelet's update cases, checking visible names and modes (INV-16).
 func TestWriterUpdates(t *testing.T) {
+	unshare.Require(t)
 	f := func(data string) file { return file{data: []byte(data), mode: 0o644} }
 	mode := func(data string, m os.FileMode) file { return file{data: []byte(data), mode: m} }
 	pair := payload{"foo/bar.txt": f("foo"), "bar/zab.txt": f("bar")}
@@ -112,6 +115,7 @@ func TestWriterUpdates(t *testing.T) {
 
 // Symlinks missing after a crash are created even if the content is current.
 func TestMissingSymlinksAreRestored(t *testing.T) {
+	unshare.Require(t)
 	dir := t.TempDir()
 	d, err := openVolumeFS(dir)
 	require.NoError(t, err)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // errCrash simulates a crash between two steps.
@@ -135,6 +137,7 @@ func payloads() *rapid.Generator[payload] {
 // After a crash at any step, readers see one complete payload with its final owners and modes, and the next write
 // recovers (INV-16).
 func TestWriterIsAtomic(t *testing.T) {
+	needs.Root(t)
 	base := t.TempDir()
 	var group *int64
 	round := 0

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func mountOnHost(t *testing.T, source, target string) (unmount func()) {
@@ -36,6 +38,7 @@ func mountInContainer(t *testing.T, source, target string) (unmount func()) {
 }
 
 func TestDeleteRefusesMountedDirectory(t *testing.T) {
+	unshare.Require(t)
 	mounts := map[string]func(*testing.T, string, string) func(){"host": mountOnHost, "container": mountInContainer}
 	for where, mount := range mounts {
 		for _, tt := range []struct {

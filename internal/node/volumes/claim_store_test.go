@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 var dataKey = types.NamespacedName{Namespace: "n", Name: "data"}
@@ -93,6 +94,7 @@ func TestDeleteKeepsOtherClaimsData(t *testing.T) {
 }
 
 func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
+	needs.Root(t)
 	for _, from := range []string{"file", pod.ClusterSource} {
 		setUp := func(t *testing.T, s corev1.PersistentVolumeSource) (*Manager, *corev1.Pod) {
 			t.Helper()

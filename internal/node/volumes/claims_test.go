@@ -13,10 +13,13 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // A claim's directory outlives its pods until it is explicitly deleted.
 func TestClaims(t *testing.T) {
+	unshare.Require(t)
 	m := contentManager(t, newFakeObjects())
 	key := types.NamespacedName{Namespace: "n", Name: "data"}
 	v := volumeOf(t, `persistentVolumeClaim: {claimName: data}`)
@@ -72,6 +75,7 @@ func TestClaims(t *testing.T) {
 
 // fsGroup is applied once per pod, so later mode changes survive an agent restart.
 func TestFSGroupAppliesOncePerPod(t *testing.T) {
+	needs.Root(t)
 	m := contentManager(t, newFakeObjects())
 	bindClaims(m.Claims, dataClaim())
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
@@ -99,6 +103,7 @@ func TestFSGroupAppliesOncePerPod(t *testing.T) {
 
 // fsGroup applies to existing files without following symlinks. OnRootMismatch checks only the root.
 func TestApplyFSGroup(t *testing.T) {
+	needs.Root(t)
 	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "outside")
 	require.NoError(t, os.WriteFile(outside, nil, 0o600))
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "d/e"), 0o700))

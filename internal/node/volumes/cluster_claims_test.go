@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // withClusterClaim returns a manager whose claim n/data has these annotations, and a cluster's pod that mounts it.
@@ -92,6 +93,7 @@ func TestUnusableVolumeSettingBlocksOnlyNewPods(t *testing.T) {
 }
 
 func TestLocalBlockDeviceIsExplained(t *testing.T) {
+	needs.Root(t)
 	device := filepath.Join(t.TempDir(), "disk")
 	require.NoError(t, unix.Mknod(device, unix.S_IFBLK|0o600, 0))
 	m, p := withClusterClaim(t, localVolume(device))

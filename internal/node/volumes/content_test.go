@@ -12,6 +12,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // fakeObjects implements Objects in memory.
@@ -140,6 +142,7 @@ name "p" -r--r----- 0:0`},
 
 // Content volumes track their sources, survive their deletion, and are torn down.
 func TestContent(t *testing.T) {
+	needs.Root(t)
 	objects := newFakeObjects()
 	m := contentManager(t, objects)
 	vs := []corev1.Volume{
@@ -227,6 +230,7 @@ func TestContent(t *testing.T) {
 // TestOptionalSubPaths checks that a container starts when the optional object or key of a subPath is missing or was
 // removed.
 func TestOptionalSubPaths(t *testing.T) {
+	unshare.Require(t)
 	optional := new(true)
 	name := corev1.LocalObjectReference{Name: "late"}
 	for kind, source := range map[string]corev1.VolumeSource{
@@ -278,6 +282,7 @@ func TestOptionalSubPaths(t *testing.T) {
 
 // After an agent restart, mounted tokens are kept until the API server responds.
 func TestTokenSurvivesAgentRestart(t *testing.T) {
+	unshare.Require(t)
 	objects := newFakeObjects()
 	m := contentManager(t, objects)
 	v := volumeOf(t, `projected: {sources: [{serviceAccountToken: {path: token}}]}`)
@@ -300,6 +305,7 @@ func TestTokenSurvivesAgentRestart(t *testing.T) {
 }
 
 func TestPinnedContainerGetsItsOwnCopy(t *testing.T) {
+	unshare.Require(t)
 	objects := newFakeObjects()
 	objects.configMaps["n/settings@good"] = &corev1.ConfigMap{Data: map[string]string{"a": "0"}}
 	m := contentManager(t, objects)

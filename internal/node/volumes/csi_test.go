@@ -23,6 +23,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // bindDriver is a CSI driver that publishes a directory with a bind mount. It also fakes the API server.
@@ -96,6 +98,7 @@ func withCSIClaim(t *testing.T, mode corev1.PersistentVolumeMode) (*Manager, *co
 
 // TearDown never deletes a CSI volume's data, even if the driver leaves it mounted (INV-15).
 func TestCSIDataSurvivesTearDown(t *testing.T) {
+	needs.Root(t)
 	m, p, d := withCSIClaim(t, corev1.PersistentVolumeFilesystem)
 	p.Spec.Volumes = append(p.Spec.Volumes, emptyDirVolume("scratch"))
 	p.Spec.Containers[0].VolumeMounts[0].SubPath = "db"
@@ -128,6 +131,7 @@ func TestCSIDataSurvivesTearDown(t *testing.T) {
 }
 
 func TestCSIVolumeModeMustMatchItsUse(t *testing.T) {
+	unshare.Require(t)
 	for _, mode := range []corev1.PersistentVolumeMode{corev1.PersistentVolumeBlock, corev1.PersistentVolumeFilesystem} {
 		m, p, _ := withCSIClaim(t, mode)
 		mountErr := m.SetUp(t.Context(), p)
@@ -177,6 +181,7 @@ func TestHungJobRunsOnceAndKeepsItsFailure(t *testing.T) {
 }
 
 func TestCSIVolumeIsRelabelledOnlyIfWritableAndLabelled(t *testing.T) {
+	unshare.Require(t)
 	m, p, _ := withCSIClaim(t, corev1.PersistentVolumeFilesystem)
 	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = true
 	require.True(t, firstMount(t, m, p).SkipSELinuxRelabel)

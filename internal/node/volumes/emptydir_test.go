@@ -11,9 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestEmpty(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
@@ -58,6 +62,7 @@ func TestEmpty(t *testing.T) {
 }
 
 func TestHugePagesEmptyDir(t *testing.T) {
+	needs.Root(t)
 	m, v := newManager(t), memoryVolume("huge", "5Mi")
 	v.EmptyDir.Medium = corev1.StorageMediumHugePages
 	p := testPod([]corev1.Volume{v})

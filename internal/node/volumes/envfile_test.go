@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestEnvValue(t *testing.T) {
@@ -63,6 +65,7 @@ func TestEnvValue(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))

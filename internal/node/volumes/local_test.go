@@ -14,6 +14,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // withLocalVolume returns a cluster's pod whose claim is bound to the local volume "pv", and the volume's directory.
@@ -56,6 +58,7 @@ func requireSingleVolumeDir(t *testing.T, m *Manager) string {
 }
 
 func TestLocalVolumeHasTheKubeletsLayout(t *testing.T) {
+	unshare.Require(t)
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, m.SetUp(t.Context(), p))
 	target := requireSingleVolumeDir(t, m)
@@ -77,6 +80,7 @@ func TestLocalVolumeHasTheKubeletsLayout(t *testing.T) {
 }
 
 func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
+	unshare.Require(t)
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.NoError(t, os.Rename(dir, dir+".old"))
@@ -88,6 +92,7 @@ func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
 }
 
 func TestEmptyLocalVolumeIsRemountedAfterDiskMount(t *testing.T) {
+	unshare.Require(t)
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, errors.Join(os.Remove(dir+"/rows"), os.MkdirAll(m.markerPath(p, &p.Spec.Volumes[0]), 0o700)))
 	require.NoError(t, m.Refresh(t.Context(), p))
@@ -100,6 +105,7 @@ func TestEmptyLocalVolumeIsRemountedAfterDiskMount(t *testing.T) {
 }
 
 func TestLocalVolumeKeepsItsSubmounts(t *testing.T) {
+	unshare.Require(t)
 	m, p, dir := withLocalVolume(t)
 	propagating := p.DeepCopy()
 	propagating.Spec.Containers[0].VolumeMounts[0].MountPropagation = new(corev1.MountPropagationHostToContainer)
@@ -112,6 +118,7 @@ func TestLocalVolumeKeepsItsSubmounts(t *testing.T) {
 }
 
 func TestUpgradeAddsTheLocalVolumeOfARunningPod(t *testing.T) {
+	unshare.Require(t)
 	m, p, dir := withLocalVolume(t)
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(7))}
 	require.True(t, pod.NeedsRefresh(p))
@@ -136,6 +143,7 @@ func TestOnlyWritableLocalVolumesAreRelabelled(t *testing.T) {
 }
 
 func TestUnchangeableFilesDoNotBlockThePod(t *testing.T) {
+	needs.Root(t)
 	m, p, dir := withLocalVolume(t)
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(7))}
 	require.NoError(t, os.Mkdir(dir+"/private", 0o700))

@@ -7,9 +7,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestMayHaveMounts(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m, "file")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))

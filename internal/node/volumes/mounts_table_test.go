@@ -10,6 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestTmpfsSize covers the kubelet's cases for the size of a tmpfs emptyDir.
@@ -49,6 +50,7 @@ func TestTmpfsSize(t *testing.T) {
 
 // TestGeneratedMounts checks the mounts generated for a container.
 func TestGeneratedMounts(t *testing.T) {
+	unshare.Require(t)
 	const none, hostToContainer, bidirectional = corev1.MountPropagationNone, corev1.MountPropagationHostToContainer, corev1.MountPropagationBidirectional
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "sub"), 0o700))

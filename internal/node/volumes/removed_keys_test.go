@@ -9,9 +9,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestRemovedKeyAppearsOnlyWhereItIsRequired(t *testing.T) {
+	unshare.Require(t)
 	objects := newFakeObjects()
 	for _, key := range []string{"old", "user"} {
 		objects.secrets["n/login/"+key+"@removed"] = &corev1.Secret{Data: map[string][]byte{key: []byte("retained")}}

@@ -11,6 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // podWithSubPath has one emptyDir, mounted by the given subPaths.
@@ -27,6 +30,7 @@ func podWithSubPath(t *testing.T, m *Manager, subPaths ...string) (*corev1.Pod, 
 
 // Missing directories get the volume's mode, and each start resolves the subPath again.
 func TestSubPath(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m, "a/b", "file", "link", "socket")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600))
@@ -66,6 +70,7 @@ func TestSubPath(t *testing.T) {
 
 // All directories created for a subPath belong to the fsGroup.
 func TestSubPathGroup(t *testing.T) {
+	needs.Root(t)
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")}, corev1.VolumeMount{Name: "e", MountPath: "/m", SubPath: "a/b/c"})
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(77))}
@@ -108,6 +113,7 @@ func TestSubPathEscape(t *testing.T) {
 
 // A symlink target is mounted without opening it, which could block on a FIFO or activate a device.
 func TestSubPathLinkToSpecialFile(t *testing.T) {
+	needs.Root(t)
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m, "pipe-link", "in/chain", "device-link")
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "in"), 0o700))
@@ -141,6 +147,7 @@ func TestSubPathErrorOmitsExpandedValue(t *testing.T) {
 
 // Replacing a mounted subPath with a symlink does not redirect the mount.
 func TestSubPathSwappedLater(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m, "a")
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
@@ -154,6 +161,7 @@ func TestSubPathSwappedLater(t *testing.T) {
 
 // TestForeignMount checks INV-15: a foreign mount inside a volume is preserved, with the pod's directory.
 func TestForeignMount(t *testing.T) {
+	unshare.Require(t)
 	for _, medium := range []corev1.StorageMedium{corev1.StorageMediumDefault, corev1.StorageMediumMemory} {
 		m := newManager(t)
 		foreignDir := t.TempDir()
@@ -182,6 +190,7 @@ func TestForeignMount(t *testing.T) {
 
 // Removal stops at a bind mount of the same file system, even one created after the mount table was read.
 func TestRemoveStopsAtMounts(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m)
 	foreignDir := filepath.Join(filepath.Dir(m.pods), "foreign")

@@ -20,9 +20,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// These tests mount for real, so they run as root.
+func TestMain(m *testing.M) {
+	unshare.Enter() // these tests mount for real
+	m.Run()
+}
 
 const uid = types.UID("11111111-2222")
 
@@ -106,6 +111,7 @@ func TestEmptyDir(t *testing.T) {
 
 // The fsGroup owns a new emptyDir, regardless of its mode.
 func TestEmptyDirOwner(t *testing.T) {
+	needs.Root(t)
 	m := newManager(t)
 	narrow := emptyDirVolume("narrow")
 	narrow.EmptyDir.Mode = new(int32(0o1700))
@@ -136,6 +142,7 @@ func TestListPodUIDsWithoutRoot(t *testing.T) {
 
 // A memory-backed emptyDir is sized to the smallest applicable limit.
 func TestMemoryEmptyDir(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	m.memoryBytes = 64 << 20
 	p := testPod([]corev1.Volume{memoryVolume("small", "1Mi"), memoryVolume("large", "1Gi"), memoryVolume("none", "")})
@@ -164,6 +171,7 @@ func TestMemoryEmptyDir(t *testing.T) {
 }
 
 func TestHostPath(t *testing.T) {
+	needs.Root(t)
 	host := t.TempDir()
 	at := func(name string) string { return filepath.Join(host, name) }
 	require.NoError(t, os.Mkdir(at("dir"), 0o700))
@@ -349,6 +357,7 @@ func TestImageMount(t *testing.T) {
 
 // TestSupportsNoSwap: the detected noswap support matches a real mount.
 func TestSupportsNoSwap(t *testing.T) {
+	unshare.Require(t)
 	m := newManager(t)
 	p := testPod([]corev1.Volume{memoryVolume("e", "1Mi")})
 	require.NoError(t, m.SetUp(t.Context(), p))

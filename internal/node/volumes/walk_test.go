@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // createNestedDirs creates nested directories with a file in the innermost.
@@ -41,6 +43,7 @@ func openFiles(t *testing.T) int {
 
 // Deep nesting costs linear time and few file descriptors.
 func TestWalkDeepTree(t *testing.T) {
+	needs.Root(t)
 	const levels = 4000 // twice PATH_MAX
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})

@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func parseStoredOnly(t *testing.T, text string) []objects.Object {
@@ -137,6 +138,7 @@ func requestsToCompare() []string {
 
 // TestRealRBACVerdicts sends the same requests under the same rules to nodelet and to kube-apiserver.
 func TestRealRBACVerdicts(t *testing.T) {
+	needs.Isolation(t)
 	const accounts = 40
 	plane := controlplane.ForTest(t, controlplane.Options{
 		Tools: controlplane.FindForTest(t, "../../.."), Dir: t.TempDir(), Address: "127.0.0.1", Controllers: "clusterrole-aggregation",

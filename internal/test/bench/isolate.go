@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 
-	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -20,7 +19,7 @@ func isolate(ctx context.Context) error {
 	if os.Getenv(variable) == "" {
 		return unshare.Exec(unshare.Mounts|unshare.Network, variable+"=1")
 	}
-	errs := []error{testenv.SetUpOwnNetwork(ctx)}
+	errs := []error{unshare.SetUpNetwork()}
 	for _, dir := range []string{"/var/lib", "/var/log", "/dev/shm"} { // podman keeps its locks in /dev/shm
 		errs = append(errs, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m"))
 	}

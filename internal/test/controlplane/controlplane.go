@@ -20,6 +20,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 const (
@@ -73,10 +74,9 @@ func Find(root string) (string, error) {
 func FindForTest(tb testing.TB, root string) string {
 	tb.Helper()
 	dir, err := Find(root)
-	if err != nil && os.Getenv("CI") != "true" {
-		tb.Skip(err)
+	if err != nil {
+		needs.Missing(tb, err.Error())
 	}
-	require.NoError(tb, err)
 	return dir
 }
 

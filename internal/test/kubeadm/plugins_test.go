@@ -26,7 +26,7 @@ type csiFixture struct {
 // tests a device plug-in.
 func TestPlugins(t *testing.T) {
 	if *suiteDir == "" {
-		t.Skip("run it with make test-storage")
+		t.Skip("run it with make test-conformance SPECS=storage")
 	}
 	s := &csiFixture{testCluster: newTestCluster(t, *kubeletPath)}
 	_, err := s.Init(s.ctx)

@@ -24,7 +24,7 @@ const (
 // TestStorageSpecs runs Kubernetes' CSI specs.
 func TestStorageSpecs(t *testing.T) {
 	if *suiteDir == "" {
-		t.Skip("run it with make test-storage")
+		t.Skip("run it with make test-conformance SPECS=storage")
 	}
 	focus := "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"
 	nodeletResults, kubeletResults := runSuite(t, focus, func(s *testCluster, focus string) map[string]specResult {

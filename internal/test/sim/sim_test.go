@@ -35,9 +35,12 @@ func TestSimulator(t *testing.T) {
 	runSeeds(t, defaultSeeds, nil)
 }
 
-// runSeeds runs the seeds that the flags select, by default the first count.
+// runSeeds runs the seeds that the flags select: by default the first count, and a tenth of them with -short.
 func runSeeds(t *testing.T, count int, with func(w *simulation, seed uint64)) {
 	t.Helper()
+	if testing.Short() {
+		count = max(1, count/10)
+	}
 	n, first := cmp.Or(*seedCount, count), cmp.Or(*seedFirst, firstSeed)
 	const shards = 4
 	test := t.Name()

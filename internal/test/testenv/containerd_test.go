@@ -14,10 +14,19 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-func TestRealStartDebian(t *testing.T) { startRunStop(t, Debian) }
-func TestRealStartV2(t *testing.T)     { startRunStop(t, V2) }
+func TestRealStartDebian(t *testing.T) {
+	needs.Isolation(t)
+	startRunStop(t, Debian)
+}
+
+func TestRealStartV2(t *testing.T) {
+	needs.Isolation(t)
+	startRunStop(t, V2)
+}
 
 func startRunStop(t *testing.T, flavor Flavor) {
 	t.Helper()
@@ -58,6 +67,7 @@ func startRunStop(t *testing.T, flavor Flavor) {
 }
 
 func TestRealSweepStopsOrphanedInstances(t *testing.T) {
+	needs.Isolation(t)
 	c := ForTest(t, Debian)
 	require.NoError(t, Sweep(t.Context(), os.TempDir()))
 	require.True(t, c.daemon.running(), "the owning process is still alive")
@@ -169,6 +179,7 @@ func TestSplitRule(t *testing.T) {
 }
 
 func TestBusyboxDigestIsReproducible(t *testing.T) {
+	needs.Program(t, busyboxPath, "busybox-static")
 	var digests []v1.Hash
 	for range 2 {
 		image, err := Busybox(t.Context(), "1")

@@ -9,12 +9,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // BuildExample builds an example of package podworkers as a program in another module, which cannot import internal
 // packages. root is the repository, and function the example in the file. It returns the program's path.
 func BuildExample(t *testing.T, root, file, function string) string {
 	t.Helper()
+	needs.Build(t)
 	dir := t.TempDir()
 	root, err := filepath.Abs(root)
 	require.NoError(t, err)

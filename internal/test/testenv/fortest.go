@@ -5,12 +5,14 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 const stopWait = 2 * time.Minute
 
-// ForTest starts a private containerd that stops when the test finishes, and prints its log on failure. A missing
-// dependency fails the test instead of skipping it.
+// ForTest starts a private containerd that stops when the test finishes, and prints its log on failure. It skips a test
+// that does not run under isolate.sh. There, a missing dependency is a failure, because somebody has asked for the test.
 func ForTest(tb testing.TB, flavor Flavor) *Containerd {
 	tb.Helper()
 	return ForTestWith(tb, Options{Flavor: flavor})
@@ -19,6 +21,7 @@ func ForTest(tb testing.TB, flavor Flavor) *Containerd {
 // ForTestWith is ForTest with options. It overrides Dir and Owned.
 func ForTestWith(tb testing.TB, o Options) *Containerd {
 	tb.Helper()
+	needs.Isolation(tb)
 	if err := Sweep(tb.Context(), os.TempDir()); err != nil {
 		tb.Log(err)
 	}

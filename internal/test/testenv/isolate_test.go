@@ -6,11 +6,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestRealIsolation runs isolate.sh on a simulated host that has run a kubelet and uses systemd-resolved.
 func TestRealIsolation(t *testing.T) {
+	needs.Isolation(t)
 	cmd := exec.CommandContext(t.Context(), "bash", "-euxc", `
 		mkdir "$0/etc"; cp -a /etc/alternatives "$0/etc"; ln -s ../run/systemd/resolve/stub.conf "$0/etc/resolv.conf"
 		mount --bind "$0/etc" /etc; mount -t tmpfs lib /var/lib; mount -t tmpfs run /run; mount -t sysfs sys /sys

@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestRealMountOverKeepsCheckout(t *testing.T) {
+	needs.Isolation(t)
 	if !unshare.Test(t, unshare.Mounts) {
 		return
 	}

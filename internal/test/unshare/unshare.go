@@ -1,5 +1,5 @@
 // Package unshare runs tests and commands in new Linux namespaces, so that they cannot change the host's mounts or
-// network. It requires root.
+// network.
 package unshare
 
 import (
@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netns"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // Namespaces is a set of namespace types.
@@ -41,6 +43,7 @@ func Test(t *testing.T, n Namespaces, env ...string) (child bool) {
 	if os.Getenv(childVariable) != "" {
 		return true
 	}
+	needs.Root(t)
 	levels := strings.Split("^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$", "/")
 	requested := strings.Split(flag.Lookup("test.run").Value.String(), "/")
 	levels = append(levels, requested[min(len(levels), len(requested)):]...) // keeps a filter on subtests
@@ -49,7 +52,7 @@ func Test(t *testing.T, n Namespaces, env ...string) (child bool) {
 		args = append(args, "-test.timeout="+time.Until(deadline).String())
 	}
 	flag.Visit(func(f *flag.Flag) {
-		if !strings.HasPrefix(f.Name, "test.") || f.Name == "test.cpu" || f.Name == "test.parallel" {
+		if !strings.HasPrefix(f.Name, "test.") || slices.Contains([]string{"test.cpu", "test.parallel", "test.short"}, f.Name) {
 			args = append(args, "-"+f.Name+"="+f.Value.String())
 		}
 	})

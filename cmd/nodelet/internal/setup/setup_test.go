@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // machine is a fake host in a temporary directory. It records runtime calls.
@@ -193,10 +194,11 @@ func TestUneditableFile(t *testing.T) {
 
 // A full or read-only disk is reported, and no file is lost.
 func TestFullOrReadOnlyDisk(t *testing.T) {
-	root := t.TempDir()
-	if err := unix.Mount("none", root, "tmpfs", 0, "size=64k"); err != nil {
-		t.Skipf("mounting requires root: %v", err)
+	if !unshare.Test(t, unshare.Mounts) {
+		return
 	}
+	root := t.TempDir()
+	require.NoError(t, unix.Mount("none", root, "tmpfs", 0, "size=64k"))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(root, unix.MNT_DETACH)) })
 	m := newMachine(t, root)
 	m.put("/etc/a", "precious")

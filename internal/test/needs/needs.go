@@ -1,0 +1,73 @@
+// Package needs skips a test that this machine or this run cannot serve, and says why.
+//
+// With CI=true, a missing privilege or tool fails the test instead, so that CI cannot pass by skipping.
+package needs
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// Missing skips the test because the machine lacks something, or fails it in CI.
+func Missing(tb testing.TB, reason string) {
+	tb.Helper()
+	if os.Getenv("CI") == "true" {
+		tb.Fatalf("%s (with CI=true, this is a failure and not a skip)", reason)
+	}
+	tb.Skip(reason)
+}
+
+// Root requires the privileges to mount file systems, create namespaces and cgroups, and give files to other users.
+func Root(tb testing.TB) {
+	tb.Helper()
+	if os.Geteuid() != 0 || !mayAdminister() || !hasOtherUsers() {
+		Missing(tb, "this test needs root, with CAP_SYS_ADMIN")
+	}
+}
+
+// mayAdminister is false for root in an unprivileged container.
+func mayAdminister() bool {
+	var sets [2]unix.CapUserData
+	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0])
+	return err == nil && sets[0].Effective&(1<<unix.CAP_SYS_ADMIN) != 0
+}
+
+// hasOtherUsers is false in the user namespace of an ordinary user, which maps a single ID.
+func hasOtherUsers() bool {
+	text, _ := os.ReadFile("/proc/self/uid_map") // a kernel without user namespaces has no such file
+	mapping := strings.Fields(string(text))
+	return len(mapping) != 3 || mapping[2] != "1"
+}
+
+// Program requires a program, by name or by path, from a Debian package.
+func Program(tb testing.TB, program, debianPackage string) {
+	tb.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		Missing(tb, fmt.Sprintf("this test needs %s, from the Debian package %s", program, debianPackage))
+	}
+}
+
+// Build skips a test that builds a program under -short.
+func Build(tb testing.TB) {
+	tb.Helper()
+	if testing.Short() {
+		tb.Skip("-short omits the tests that build a program")
+	}
+}
+
+// Isolated reports whether testenv/isolate.sh has started this process.
+func Isolated() bool { return os.Getenv("NODELET_TEST_ISOLATED") != "" }
+
+// Isolation skips a test that could change the machine, unless it runs under testenv/isolate.sh. Running that script
+// is therefore the only way to ask for such a test.
+func Isolation(tb testing.TB) {
+	tb.Helper()
+	if !Isolated() {
+		tb.Skip("this test runs only when asked for, in isolation; see make help")
+	}
+}
