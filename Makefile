@@ -3,6 +3,7 @@
 SHELL      := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
+MAKEFLAGS  += --no-print-directory
 
 ifneq ($(words $(CURDIR)),1)
 $(error make cannot work in a path with spaces: move the checkout)
@@ -53,7 +54,7 @@ DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
 # Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
+PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry
@@ -79,8 +80,9 @@ TREE    := $(BIN)/tree
 HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 
 # Builds, checks, tools and tests use the same flags, so that each package is compiled once, and once more for -race.
-# grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`.
-export GOFLAGS     := $(shell go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace
+# grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`. The linker discards debug information,
+# so the compiler need not generate it.
+export GOFLAGS     := $(shell go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
 # The tests need root, and git refuses to read another user's checkout. Running this Makefile already trusts that checkout.
@@ -90,13 +92,11 @@ export GIT_CONFIG_KEY_0   := safe.directory
 export GIT_CONFIG_VALUE_0 := $(CURDIR)
 endif
 
-PKG     ?= $(REAL)
-RUN     ?= .
-N       ?= 200
-HALF    ?=
-SEED    ?= 0
+# RUN selects tests, steps or stages by a regular expression.
+RUN      ?= .
+# FULL=1 runs test and test-race without -short.
+FULL     ?=
 FUZZTIME ?= 30s
-SOAK    ?= 30m
 
 # CRUN=1 runs test-real and bench on crun instead of runc.
 ifeq ($(CRUN),1)
@@ -118,17 +118,11 @@ demo-down: build ## stop the demo and delete its files
 demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
 	go run ./internal/test/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
 
-test: ## run all but the long unit tests, and one test on real containerd for each feature, as root
-	@rm -rf $(LOGS); mkdir -p $(LOGS); status=0; \
-	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' EXCEPT='$(LONG_TESTS)' || status=$$?; \
-	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
-
-test-all: ## run test-unit, test-real and test-race, as root
-	$(MAKE) -j1 --no-print-directory test-unit test-real test-race
-
-RELEASE_TESTS ?= test-unit test-real test-race test-firewalls sim-faults test-openkruise test-conformance test-storage soak test-vm
-test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
-	@.ci/release $(BIN)/release $(RELEASE_TESTS)
+# The unit tests compute while the others mostly wait, so all run at once, after their common packages are compiled.
+test: ## run the short unit tests and the integration tests; as root, also four scenarios on containerd
+	@$(if $(MAY_ISOLATE),$(MAKE) deps,echo "==> the scenarios on containerd are skipped: they need root")
+	go build ./...
+	@$(MAKE) -j3 unit test-integration $(if $(MAY_ISOLATE),smoke)
 
 build: ## build the programs into bin/
 	go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
@@ -186,15 +180,6 @@ package: $(TOOLS)/nfpm ## build this machine's .deb and .rpm into bin/package
 packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into bin/packages
 	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages
 
-test-packages: PACKAGES += rpm
-test-packages: deps packages ## check the contents of the packages, and that the build is reproducible
-	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
-	diff -r $(BIN)/packages $(BIN)/packages-again
-	go test -count=1 ./cmd/nodelet/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
-
-test-go-install: deps ## install a tag with go install, outside the checkout, and run a pod, as root
-	go test -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestGoInstall$$' -go-install
-
 ## Checks
 
 check: lint arch compat deadcode lean ## check format, lint, architecture, compatibility, dead code and binary size
@@ -229,144 +214,121 @@ deadcode: $(TOOLS)/deadcode ## find unreachable code
 # -gcflags gives the main package its own cache entry. Otherwise go build would replay the dump from the cache.
 lean: ## check that the program is under 56 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
-	@go build -gcflags=-dwarf=false -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@go build -gcflags='-dwarf=false -dwarflocationlists=false' -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
 	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 56000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
-## Tests, tier by tier
+## Tests
 
 MODULE = $(shell go list -m)
 # -e keeps a broken package in the list, so that go test reports it.
-golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
-ALL      = $(call golist)
-SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
-# Regular expressions for the tests that two files list.
-test-names = $(shell grep -o '^Test\w*' $(1) | paste -sd '|')
-SCENARIOS  = $(call test-names,internal/test/scenarios.txt)
-LONG_TESTS = $(call test-names,internal/test/long.txt)
-# Regular expressions for the names that test-real runs, and that it and the unit tests skip.
-ONLY     = TestReal.*
-EXCEPT   =
-# More flags for test-real, such as -kill.n=50.
-ARGS     =
-# Linking the other packages' tests would take minutes.
-REAL     = $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*_test.go' '^func ($(ONLY))\b' $(filter-out bin/,$(wildcard */))))))
-if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
+golist = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
+INTEGRATION = ./cmd/nodelet ./cmd/nodelet/e2e
+# go test starts packages in this order, so the slow ones come first.
+SLOW = ./internal/agent ./internal/test/sim
+UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION),$(call golist))
+
+SHORT = $(if $(filter 1,$(FULL)),,-short)
+# Vetting is left to make check. The timeout only catches a hang. Shuffling disables Go's result cache, so only CI does it.
+GO_TEST = go test -vet=off -timeout 40m $(if $(filter true,$(CI)),-shuffle=on)
+# The real tests run only under this script. They have no network there, so what they build is downloaded first.
+ISOLATED    = -exec $(CURDIR)/internal/test/testenv/isolate.sh -count=1
+MAY_ISOLATE = $(shell unshare --mount --net true 2>/dev/null && echo yes)
+
+# Fewer collections speed up the compiler and the tests. The targets that measure an agent's memory keep the default.
+test test-integration test-race check tools: export GOGC = 400
+
+unit:
+	$(GO_TEST) $(SHORT) $(UNIT)
+
+smoke:
+	TEST_CONTAINERD=debian $(GO_TEST) $(ISOLATED) -parallel 4 -run '^TestRealSmoke' ./cmd/nodelet/e2e
+
+test-integration: ## test the commands and the agent's binary against a fake CRI runtime
+	$(GO_TEST) $(INTEGRATION)
+
+# Pure packages start no goroutine, and the end-to-end tests start a build that has no race detector.
+PURE = $(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|./\1|p' .golangci.yml)
+RACE = $(filter-out $(PURE) ./internal/test/% ./cmd/nodelet/e2e ./cmd/nodelet/packaging%,$(call golist))
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
-ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
-# A busy machine cannot explain a failure of these, so they are never rerun.
-DETERMINISTIC = internal/test/sim internal/test/arch \
-	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
+if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
+SYNCTEST    = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
 
-# Arguments for gotestsum, such as --format testname.
-RUNNER ?=
-# RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
-RERUN ?=
-SUM   = $(TOOLS)/gotestsum --format pkgname-and-test-fails --hide-summary=skipped $(RUNNER)
-UNIT  = -shuffle=on -timeout 15m -skip '^(TestReal.*|$(EXCEPT))$$'
-ISOLATED = -exec $(CURDIR)/internal/test/testenv/isolate.sh
-
-# $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any. Vetting is left to make check.
-gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
-	$(SUM) --jsonfile $$log --packages='$(1)' -- -vet=off $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) -vet=off $(2); }))
-rerun  = [ $$? = 1 ] && go run ./internal/test/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $$log
-define gotest-race
-$(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race,-race)
-$(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1,-one-core)
-endef
-
-# Many packages mostly wait, so twice as many run as there are cores.
-test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
-	$(call gotest,$(ALL),$(UNIT) -p $$((2 * $$(nproc))))
-
-# Fills the build cache for test-race, without linking or running a test.
-race-cache:
-	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
-
-test-race: race-agent race-others race-scripts race-sim ## run the unit tests and scripts with the race detector
-
-# The timeout only catches a hang: at a low priority, the duration depends on what else runs.
-race-agent: $(TOOLS)/gotestsum
-	$(call gotest-race,./internal/agent,$(UNIT) -timeout 60m)
-
+# By default the detector sleeps for a second at each exit, and the command scripts run hundreds of programs.
+test-race: export GORACE = atexit_sleep_ms=50
+test-race: export CGO_ENABLED = 1
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
-race-sim: $(TOOLS)/gotestsum
-	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4)
+test-race: ## run the short tests of the packages that start goroutines under the race detector
+	$(GO_TEST) -race $(SHORT) -cpu 1 $(filter $(SYNCTEST),$(RACE))
+	$(GO_TEST) -race $(SHORT) $(filter-out $(SYNCTEST),$(RACE))
+	$(if $(SHORT),,$(GO_TEST) -race ./internal/test/sim -sim.n=4)
 
-# The end-to-end tests start a release build, which has no race detector. Pure packages start no goroutine.
-race-others: $(TOOLS)/gotestsum
-	$(call gotest-race,$(filter-out $(addprefix ./,cmd/nodelet cmd/nodelet/e2e internal/agent $(DETERMINISTIC)),$(ALL)),$(UNIT))
+# Linking the other packages' tests would take minutes.
+REAL = $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*_test.go' '^func TestReal($(RUN))' $(filter-out bin/,$(wildcard */))))))
+REAL_FLAGS = -vet=off $(ISOLATED) -p 1 -parallel 4 -timeout $(if $(SOAK),0,60m) -run '^TestReal($(RUN))' $(ARGS)
 
-race-scripts: $(TOOLS)/gotestsum
-	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
-
-# By default the detector sleeps for a second at each exit, and these tests run hundreds of programs.
-race-others race-scripts: export GORACE = atexit_sleep_ms=50
-
-# Isolated tests have no network, so what they build is downloaded first.
-test-real: export TEST_HALF = $(HALF)
-test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd versions, as root; HALF=1 or 2 runs each test on one
+test-real: export TEST_CONTAINERD = $(CONTAINERD)
+test-real: export E2E_SOAK = $(SOAK)
+test-real: deps containerd $(TOOLS)/gotestsum ## test on both containerd versions, or on CONTAINERD=debian or v2, as root
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
-	@go list -deps $(DEVICE_PLUGIN) > /dev/null
-	@$(if $(filter ./runtime/conformance,$(PKG)),$(MAKE) --no-print-directory $(TOOLS)/critest)
-	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 60m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$' $(ARGS))
+	@go list -deps ./cmd/nodelet $(DEVICE_PLUGIN) > /dev/null
+	@$(if $(filter ./runtime/conformance,$(REAL)),$(MAKE) $(TOOLS)/critest)
+	@mkdir -p $(LOGS); rm -f $(LOGS)/real.json
+	$(TOOLS)/gotestsum --format pkgname-and-test-fails --jsonfile $(LOGS)/real.json \
+		--packages='$(or $(REAL),$(error no real test matches RUN=$(RUN)))' -- $(REAL_FLAGS) \
+		$(if $(filter 1,$(RERUN)),|| go run ./internal/test/rerun $(LOGS)/real.json $(REAL_FLAGS))
 
-test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
-	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
-
-test-firewalls: PACKAGES += dbus-daemon python3-dbus python3-gi
-test-firewalls: deps containerd $(FIREWALLS_DIR)/usr/sbin/ufw ## run check and setup behind Debian's firewalld and ufw, as root
-	go test $(ISOLATED) -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestFirewalls$$' -firewalls $(FIREWALLS_DIR)
-
-test-clients: PACKAGES += tmux
-test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Kubernetes API with k9s, stern and Prometheus, as root
-	E2E_CLIENTS=$(TOOLS)/clients/bin go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestKubernetesClients$$'
-
-test-applications: deps containerd $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik ## run charts of Traefik, Prometheus and PostgreSQL, as root
-	E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
-		go test $(ISOLATED) -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestApplication'
-
-test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
-	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
-
-test-kubeadm: PACKAGES += curl
 test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test two nodes with kubeadm, as root; KUBELET=real tests the kubelet
 	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm$(if $(filter surface,$(RUN)),Replaces)' \
 		-steps '$(RUN)' -logs $(LOGS)-kubeadm -kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 
-SUITE_TEST = go test -count=1 -v -timeout 4h ./internal/test/kubeadm -focus '$(RUN)' -logs $(LOGS)-$(@:test-%=%) \
-	-kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) -control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
+test-interop: PACKAGES += dbus-daemon python3-dbus python3-gi tmux
+test-interop: $(PROMETHEUS_DIR)/usr/bin/prometheus $(FIREWALLS_DIR)/usr/sbin/ufw $(TOOLS)/clients/bin/k9s
+test-interop: $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik $(TOOLS)/openkruise/manager
+test-interop: deps containerd controlplane ## test with Prometheus, k9s, Helm charts, firewalls, OpenKruise and CoreDNS, as root
+	testdata/conformance/build.sh $(TOOLS)/dns coredns
+	@go list -deps ./cmd/nodelet > /dev/null
+	E2E_CLIENTS=$(TOOLS)/clients/bin E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
+		$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./cmd/nodelet/e2e -prometheus -firewalls $(FIREWALLS_DIR)
+	$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./internal/network/dns -coredns $(TOOLS)/dns/coredns
+
+test-packages: PACKAGES += rpm
+test-packages: deps packages ## check the packages' contents, that their build is reproducible, and go install, as root
+	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
+	diff -r $(BIN)/packages $(BIN)/packages-again
+	$(GO_TEST) -count=1 -run '^TestPackages$$' ./cmd/nodelet/packaging -packages $(BIN)/packages
+	go mod download
+	$(GO_TEST) $(ISOLATED) -run '^TestGoInstall$$' ./cmd/nodelet/e2e -go-install
 
 suite: PACKAGES += mmdebstrap gcc libc6-dev bzip2
-suite: deps containerd
+suite: deps containerd ## build Kubernetes' test suite and its images, as root
 	testdata/conformance/build.sh $(SUITE_DIR)
 	unshare --mount testdata/conformance/layers.sh $(SUITE_DIR)
 
-test-conformance: suite build ## run the Conformance specs that match RUN on two nodes, as root; see testdata/conformance
-	$(SUITE_TEST) -run '^TestConformance$$'
-
-test-dns: ## send the same queries to nodelet's DNS server and to CoreDNS
-	testdata/conformance/build.sh $(TOOLS)/dns coredns
-	go test -count=1 ./internal/network/dns -run '^TestCoreDNS$$' -coredns $(TOOLS)/dns/coredns
-
-test-storage: suite build ## test CSI and device plug-ins on two nodes, and run the CSI specs that match RUN, as root
+SPECS ?= conformance
+SPECS_conformance = ^TestConformance$$
+SPECS_storage     = ^Test(Plugins|StorageSpecs)$$
+test-conformance: suite build ## run the Conformance specs on two nodes, or with SPECS=storage those of CSI and plug-ins, as root
+ifeq ($(SPECS),storage)
 	testdata/conformance/sidecars.sh $(SUITE_DIR)
 	go build -o $(SUITE_DIR)/ ./internal/test/csidriver $(DEVICE_PLUGIN)
-	$(SUITE_TEST) -run '^Test(Plugins|StorageSpecs)$$'
+endif
+	go test -count=1 -v -timeout 4h ./internal/test/kubeadm -run '$(or $(SPECS_$(SPECS)),$(error SPECS must be conformance or storage))' \
+		-focus '$(RUN)' -logs $(LOGS)-$(SPECS) -kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) \
+		-control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
 
 test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=nfs or kubeadm selects another script of testdata/vm
 	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
-sim: ## run every simulation: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/test/sim -sim.n=$(N) -sim.seed=$(SEED)
+RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
+	sim-faults test-conformance 'test-conformance SPECS=storage' test-vm
+test-release: ## run every test that has not yet passed on this code, as root; test-vm needs VM
+	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
 sim-faults: ## plant the faults that match RUN in production code, and check that the simulator detects each
 	go run ./internal/test/sim/faults -run '$(RUN)'
-
-soak: deps containerd controlplane ## check that SOAK of updates, Jobs, exec, DNS and watches leaks nothing, as root
-	E2E_SOAK=$(SOAK) go test -count=1 -v -timeout 0 ./cmd/nodelet/e2e -run '^TestSoak$$'
 
 fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 	@for target in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs grep -HoE '^func Fuzz[A-Za-z0-9]+' | sed -E 's|/[^/]*:func |:|'); do \
@@ -416,7 +378,7 @@ $(CRUN_BINARY):
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put crun into $(@D)"; exit 1; }
 	micromamba create -q -y -p $(TOOLS)/crun-$(CRUN_VERSION) -c conda-forge crun=$(CRUN_VERSION)
 
-tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools
+tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
 
 containerd: $(CONTAINERD_DIR)/ctr ## build the newer of the two containerd versions that the tests use
 
@@ -475,4 +437,7 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-agent race-sim race-others race-scripts test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-firewalls test-vm sim sim-faults soak bench bench-alone fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
+.PHONY: check fmt vet lint arch compat surface api-baseline deadcode lean
+.PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
+.PHONY: test-release sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help

@@ -15,9 +15,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestApplicationPostgreSQL follows the Helm pipeline of the guide. The generated password must work after an upgrade, an
+// TestInteropPostgreSQLChart follows the Helm pipeline of the guide. The generated password must work after an upgrade, an
 // undo and a boot without a network.
-func TestApplicationPostgreSQL(t *testing.T) {
+func TestInteropPostgreSQLChart(t *testing.T) {
 	needs.Isolation(t)
 	helm := os.Getenv("E2E_HELM")
 	if helm == "" {

@@ -44,9 +44,9 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 	})
 }
 
-// TestApplicationTraefik: another machine reaches an Ingress and an IngressRoute over HTTP and HTTPS, and no request
+// TestInteropTraefikChart: another machine reaches an Ingress and an IngressRoute over HTTP and HTTPS, and no request
 // fails while the backend is updated in place or replaced.
-func TestApplicationTraefik(t *testing.T) {
+func TestInteropTraefikChart(t *testing.T) {
 	needs.Isolation(t)
 	withController(t, "traefik", func(t *testing.T, n *node) {
 		t.Helper()
@@ -97,8 +97,8 @@ func TestApplicationTraefik(t *testing.T) {
 	})
 }
 
-// TestApplicationPrometheus: in-cluster discovery finds each role's targets, and they are up with verified certificates.
-func TestApplicationPrometheus(t *testing.T) {
+// TestInteropPrometheusChart: in-cluster discovery finds each role's targets, and they are up with verified certificates.
+func TestInteropPrometheusChart(t *testing.T) {
 	needs.Isolation(t)
 	withController(t, "prometheus", func(t *testing.T, n *node) {
 		t.Helper()

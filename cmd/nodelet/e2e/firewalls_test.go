@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-var firewallsDir = flag.String("firewalls", "", "run TestFirewalls with Debian's firewalld and ufw, unpacked in this directory")
+var firewallsDir = flag.String("firewalls", "", "run TestInteropFirewalls with Debian's firewalld and ufw, unpacked in this directory")
 
 // installFirewalls overlays the unpacked packages, in the test's mount namespace.
 const installFirewalls = `
@@ -31,8 +31,8 @@ const installFirewalls = `
 const openBus = `<busconfig><auth>EXTERNAL</auth><listen>unix:tmpdir=/run</listen>
 <policy context="default"><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>`
 
-// TestFirewalls checks that the default configuration of each firewall is reported, and that setup opens it for pods.
-func TestFirewalls(t *testing.T) {
+// TestInteropFirewalls checks that the default configuration of each firewall is reported, and that setup opens it for pods.
+func TestInteropFirewalls(t *testing.T) {
 	needs.Isolation(t)
 	if *firewallsDir == "" {
 		t.Skip("run it with make test-interop")

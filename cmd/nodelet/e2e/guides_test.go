@@ -23,7 +23,7 @@ var guidesTestedElsewhere = map[string]string{
 	"tutorial":      "TestRealTutorial",
 	"installation":  "make test-vm",
 	"configuration": "make test-vm",
-	"ingress":       "TestApplicationTraefik",
+	"ingress":       "TestInteropTraefikChart",
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",
 	"csi":           "make test-conformance SPECS=storage",

@@ -25,8 +25,8 @@ scrape_configs:
   - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
 `
 
-// TestKubernetesClients: stern, Prometheus and k9s work against the agent alone, at its default address.
-func TestKubernetesClients(t *testing.T) {
+// TestInteropKubernetesClients: stern, Prometheus and k9s work against the agent alone, at its default address.
+func TestInteropKubernetesClients(t *testing.T) {
 	needs.Isolation(t)
 	clients := os.Getenv(clientsVariable)
 	if clients == "" {

@@ -80,8 +80,8 @@ func forEachRuntimeExclusive(t *testing.T, test func(t *testing.T, c *testenv.Co
 	}
 }
 
-// TestRealLifecycle creates, edits and deletes pods, with container and agent restarts in between.
-func TestRealLifecycle(t *testing.T) {
+// TestRealSmokeLifecycle creates, edits and deletes pods, with container and agent restarts in between.
+func TestRealSmokeLifecycle(t *testing.T) {
 	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
@@ -166,8 +166,8 @@ func TestRealLifecycle(t *testing.T) {
 	})
 }
 
-// TestRealImageSwap checks that an in-place image update (swap) pulls first and restarts only the changed container.
-func TestRealImageSwap(t *testing.T) {
+// TestRealSmokeImageSwap checks that an in-place image update (swap) pulls first and restarts only the changed container.
+func TestRealSmokeImageSwap(t *testing.T) {
 	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()

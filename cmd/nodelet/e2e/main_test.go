@@ -1,4 +1,4 @@
-// Package e2e tests the built nodelet binary. Tests named TestReal* use a real containerd, and those named Test* also
+// Package e2e tests the built nodelet binary. Tests named TestReal* use a real containerd, and those named TestInterop* also
 // other projects' programs. The others are integration tests on fakecri.
 package e2e
 

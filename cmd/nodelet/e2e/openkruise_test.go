@@ -45,9 +45,9 @@ spec:
       - {name: main, image: "nodelet.local/busybox:1", imagePullPolicy: IfNotPresent, command: [sleep, infinity]}
 `
 
-// TestRealOpenKruise: the real OpenKruise controllers update images in place, and detect from the pod status that the
+// TestInteropOpenKruise: the real OpenKruise controllers update images in place, and detect from the pod status that the
 // update is complete.
-func TestRealOpenKruise(t *testing.T) {
+func TestInteropOpenKruise(t *testing.T) {
 	needs.Isolation(t)
 	tools := controlplane.FindForTest(t, repoRoot)
 	kruise, err := filepath.Abs(repoRoot + "/bin/tools/openkruise")

@@ -24,7 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-var withPrometheus = flag.Bool("prometheus", false, "run TestPrometheus, which needs Debian's package unpacked in bin/prometheus")
+var withPrometheus = flag.Bool("prometheus", false, "run TestInteropPrometheus, which needs Debian's package unpacked in bin/prometheus")
 
 // prometheusAddress is in the test's own network namespace.
 const prometheusAddress = "127.0.0.1:9090"
@@ -84,9 +84,9 @@ spec:
     readinessProbe: {exec: {command: ["true"]}, periodSeconds: 1}
 `
 
-// TestPrometheus: a real Prometheus scrapes the node as kube-prometheus does, and finds the series that its kubelet
+// TestInteropPrometheus: a real Prometheus scrapes the node as kube-prometheus does, and finds the series that its kubelet
 // dashboards, recording rules and alerts read.
-func TestPrometheus(t *testing.T) {
+func TestInteropPrometheus(t *testing.T) {
 	needs.Isolation(t)
 	if !*withPrometheus {
 		t.Skip("run it with make test-interop")

@@ -173,9 +173,9 @@ func TestRealReleaseRestoresImageOfMovedTag(t *testing.T) {
 	})
 }
 
-// TestRealReleaseRestoresOnlyPod: a StatefulSet, a DaemonSet and a Recreate Deployment, each with one pod, get a
+// TestRealSmokeReleaseRestoresOnlyPod: a StatefulSet, a DaemonSet and a Recreate Deployment, each with one pod, get a
 // crashing image in one release. All serve again, and Redis loses no acknowledged write.
-func TestRealReleaseRestoresOnlyPod(t *testing.T) {
+func TestRealSmokeReleaseRestoresOnlyPod(t *testing.T) {
 	needs.Isolation(t)
 	forEachReleaseNode(t, func(t *testing.T, n *releaseNode) {
 		t.Helper()

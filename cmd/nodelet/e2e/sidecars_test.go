@@ -108,9 +108,9 @@ func startClient(t *testing.T, ip string) (client *testenv.Client, stop func()) 
 	return client, stop
 }
 
-// TestRealHotUpgrade: no request fails and the pod stays ready during repeated hot upgrades, even if the agent or the
+// TestRealSmokeHotUpgrade: no request fails and the pod stays ready during repeated hot upgrades, even if the agent or the
 // runtime is killed during one.
-func TestRealHotUpgrade(t *testing.T) {
+func TestRealSmokeHotUpgrade(t *testing.T) {
 	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()

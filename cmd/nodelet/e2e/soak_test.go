@@ -49,9 +49,9 @@ func soakManifest(cycle int) string {
 // warmUpCycles is enough cycles to fill the event log.
 const warmUpCycles = 120
 
-// TestSoak compares the idle agent's resource usage before and after a long workload. A warm-up precedes the first
+// TestRealSoak compares the idle agent's resource usage before and after a long workload. A warm-up precedes the first
 // measurement: it fills the event log and the caches, which are bounded but never emptied.
-func TestSoak(t *testing.T) {
+func TestRealSoak(t *testing.T) {
 	needs.Isolation(t)
 	duration, err := time.ParseDuration(os.Getenv("E2E_SOAK"))
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-var coreDNS = flag.String("coredns", "", "the CoreDNS binary for TestCoreDNS")
+var coreDNS = flag.String("coredns", "", "the CoreDNS binary for TestInteropCoreDNS")
 
 // corefile is kubeadm's, on loopback and without the HTTP listeners. The first upstream is dead.
 const corefile = `.:%d {
@@ -156,7 +156,7 @@ func normalize(reply *dns.Msg) string {
 	return strings.Join(out, "; ")
 }
 
-func TestCoreDNS(t *testing.T) {
+func TestInteropCoreDNS(t *testing.T) {
 	needs.Isolation(t)
 	if *coreDNS == "" {
 		t.Skip("run it with make test-interop")

@@ -3,7 +3,7 @@ package arch
 
 import (
 	"os"
-	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -39,19 +39,20 @@ func TestDocumentedPathsExist(t *testing.T) {
 	}
 }
 
-// After a rename, make test would silently run no test for a feature, or CI would run a long test again.
-func TestListedTestsExist(t *testing.T) {
-	grep := exec.CommandContext(t.Context(), "grep", "-rh", "--include=*_test.go", "--exclude-dir=bin", "^func Test", "../../..")
-	tests, err := grep.Output()
-	require.NoError(t, err)
-	for file, prefix := range map[string]string{"scenarios.txt": "TestReal", "long.txt": "Test"} {
-		list, err := os.ReadFile("../" + file)
-		require.NoError(t, err)
-		names := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(list), -1)
-		require.NotEmpty(t, names, file)
-		for _, name := range names {
-			require.True(t, strings.HasPrefix(name, prefix), "%s lists %s, which does not begin with %s", file, name, prefix)
-			require.True(t, strings.Contains(string(tests), "func "+name+"("), "%s lists %s, which does not exist", file, name)
+// The Makefile selects the real tests by their names, and a plain go test must not run them.
+func TestIsolationIsRequiredByEveryRealTest(t *testing.T) {
+	opening := regexp.MustCompile(`(?m)^func (Test(?:Real|Interop)\w*)\(.*\n(.*)`)
+	smoke := 0
+	eachGoFile(t, func(path, text string) {
+		for _, m := range opening.FindAllStringSubmatch(text, -1) {
+			if m[2] != "\tneeds.Isolation(t)" {
+				t.Errorf("%s: %s must begin with needs.Isolation(t)", path, m[1])
+			}
+			if strings.HasPrefix(m[1], "TestRealSmoke") {
+				require.Equal(t, root+"cmd/nodelet/e2e", filepath.Dir(path), "make test would not run %s", m[1])
+				smoke++
+			}
 		}
-	}
+	})
+	require.Equal(t, 4, smoke, "make test promises a start, an in-place swap, a hot upgrade and a rollback")
 }

@@ -8,9 +8,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestMakeChecksGoVersion(t *testing.T) {
+	needs.Program(t, "make", "make")
 	for script, accepted := range map[string]bool{
 		"echo go1.19.8": false, "echo go1.9": false, "echo broken >&2; exit 1": false, "echo go1.100.0": true, "echo go1.99rc1": true,
 	} {
@@ -36,6 +39,8 @@ func TestReadmeNamesGoVersion(t *testing.T) {
 }
 
 func TestReleaseTestsResume(t *testing.T) {
+	needs.Program(t, "make", "make")
+	needs.Program(t, "git", "git")
 	script, err := filepath.Abs("../../../.ci/release")
 	require.NoError(t, err)
 	cmd := exec.CommandContext(t.Context(), "bash", "-euxc", `
@@ -50,6 +55,7 @@ func TestReleaseTestsResume(t *testing.T) {
 		touch README.md; expect 0 ''
 		touch new.go; expect 0 abc
 		git add .; expect 0 ''
+		: >bin/ran; "$0" bin a 'a RUN=1' 'a RUN=1'; [ "$(<bin/ran)" = a1 ]
 		if "$0" bin edit; then exit 1; fi`, script)
 	cmd.Dir, cmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()

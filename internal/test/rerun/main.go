@@ -1,6 +1,7 @@
-// Command rerun gives the failed tests of a `go test -json` log one more run, if the CI policy allows it.
+// Command rerun gives the failed tests of a `go test -json` log one more run, if the CI policy allows it. CI uses it only
+// for the real tests, whose timing depends on the kernel and the runtime.
 //
-//	rerun -never 'PACKAGE...' LOG [GO TEST FLAG...]
+//	rerun LOG [GO TEST FLAG...]
 //
 // gotestsum's --rerun-fails is not enough: it reports success after a crash that left tests
 // unrun, a failure in TestMain, or a data race in a child process.
@@ -10,7 +11,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,23 +20,21 @@ import (
 )
 
 func main() {
-	never := flag.String("never", "", "import paths of the packages that are never rerun, separated by white space")
-	flag.Parse()
-	if err := run(context.Background(), strings.Fields(*never), flag.Args()); err != nil {
+	if err := run(context.Background(), os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, never, args []string) error {
+func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
-		return errors.New("usage: rerun -never 'PACKAGE...' LOG [GO TEST FLAG...]")
+		return errors.New("usage: rerun LOG [GO TEST FLAG...]")
 	}
 	log, err := os.ReadFile(args[0])
 	if err != nil {
 		return err
 	}
-	tests, err := rerunnable(log, never)
+	tests, err := rerunnable(log)
 	if err != nil {
 		return fmt.Errorf("no test is rerun: %w", err)
 	}

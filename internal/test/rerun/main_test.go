@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // sample counts its runs in the file "runs", and fails as $FAULT says.
@@ -38,17 +40,17 @@ func TestSample(t *testing.T) {
 `
 
 func TestOnlyFlakyTestsPass(t *testing.T) {
+	needs.Build(t)
 	t.Chdir(t.TempDir())
 	require.NoError(t, os.WriteFile("go.mod", []byte("module sample\ngo 1.24\n"), 0o600))
 	require.NoError(t, os.WriteFile("sample_test.go", []byte(sample), 0o600))
 	for _, c := range []struct {
-		fault, never, err string
-		runs              int
+		fault, err string
+		runs       int
 	}{
 		{fault: "flaky", runs: 2},
 		{fault: "always", runs: 2, err: "did not pass its rerun"},
 		{fault: "skip", runs: 2, err: "did not pass its rerun"},
-		{fault: "pure", never: "sample", runs: 1, err: "is deterministic"},
 		{fault: "race", runs: 1, err: "DATA RACE"},
 		{fault: "panic", runs: 1, err: "panic: once"},
 		{fault: "exit", runs: 1, err: "crashed"},
@@ -62,7 +64,7 @@ func TestOnlyFlakyTestsPass(t *testing.T) {
 			require.Error(t, err)
 			require.NoError(t, os.WriteFile("log", log, 0o600))
 
-			err = run(t.Context(), []string{c.never}, []string{"log", "-vet=off"})
+			err = run(t.Context(), []string{"log", "-vet=off"})
 			if c.err == "" {
 				require.NoError(t, err)
 			} else {

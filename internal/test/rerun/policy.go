@@ -20,7 +20,7 @@ var fatal = regexp.MustCompile(`WARNING: DATA RACE|fatal error: concurrent map|^
 type event struct{ Action, Package, Test, Output string }
 
 // rerunnable returns the innermost failed tests of a failed run, or the reason why the failure is final.
-func rerunnable(log []byte, never []string) ([]event, error) {
+func rerunnable(log []byte) ([]event, error) {
 	var tests []event
 	finished := map[string]bool{} // by package: all tests ran, and some failed
 	for line := range bytes.Lines(log) {
@@ -34,8 +34,6 @@ func rerunnable(log []byte, never []string) ([]event, error) {
 		case e.Test == "" && e.Output == "FAIL\n":
 			finished[e.Package] = true
 		case e.Action != "fail":
-		case slices.Contains(never, e.Package):
-			return nil, fmt.Errorf("%s is deterministic", e.Package)
 		case e.Test == "":
 			if !finished[e.Package] || !hasTest(tests, e.Package, "") {
 				return nil, fmt.Errorf("%s did not build, crashed, or failed outside a test", e.Package)

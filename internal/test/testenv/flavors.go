@@ -1,30 +1,24 @@
 package testenv
 
 import (
-	"hash/fnv"
 	"os"
 	"slices"
 	"testing"
 )
 
-// shardVariable selects a shard of the real-runtime tests. Each test runs on one flavor in shard 1, and on the other in
-// shard 2. If it is empty, tests run on both.
-const shardVariable = "TEST_HALF"
+// flavorVariable limits the real tests to one flavor. `make test-real CONTAINERD=...` sets it.
+const flavorVariable = "TEST_CONTAINERD"
 
-// Flavors returns the containerd builds on which a test runs. The choice depends on a hash of the test's name, so each
-// shard covers both.
+// Flavors returns the containerd builds on which a test runs: all of them, unless this run has selected one.
 func Flavors(tb testing.TB) []Flavor {
 	tb.Helper()
 	all := []Flavor{Debian, V2}
-	half := os.Getenv(shardVariable)
-	if half == "" {
+	selected := Flavor(os.Getenv(flavorVariable))
+	if selected == "" {
 		return all
 	}
-	shard := slices.Index([]string{"1", "2"}, half)
-	if shard < 0 {
-		tb.Fatalf("%s=%q: it must be 1 or 2", shardVariable, half)
+	if !slices.Contains(all, selected) {
+		tb.Fatalf("%s=%q: it must be one of %q", flavorVariable, selected, all)
 	}
-	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(tb.Name()))
-	return []Flavor{all[(int(hash.Sum32()%2)+shard)%2]}
+	return []Flavor{selected}
 }

@@ -1,7 +1,6 @@
 package testenv_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,21 +8,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// The two shards together run each test on both flavors, and each shard uses both.
 func TestFlavors(t *testing.T) {
-	t.Setenv("TEST_HALF", "")
-	require.Equal(t, []testenv.Flavor{testenv.Debian, testenv.V2}, testenv.Flavors(t))
-	first := map[testenv.Flavor]int{}
-	for _, name := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
-		t.Run(name, func(t *testing.T) {
-			t.Setenv("TEST_HALF", "1")
-			one := testenv.Flavors(t)
-			t.Setenv("TEST_HALF", "2")
-			both := slices.Concat(one, testenv.Flavors(t))
-			require.Len(t, one, 1)
-			require.ElementsMatch(t, []testenv.Flavor{testenv.Debian, testenv.V2}, both)
-			first[one[0]]++
-		})
+	for selected, want := range map[string][]testenv.Flavor{"": {testenv.Debian, testenv.V2}, "debian": {testenv.Debian}, "v2": {testenv.V2}} {
+		t.Setenv("TEST_CONTAINERD", selected)
+		require.Equal(t, want, testenv.Flavors(t))
 	}
-	require.Len(t, first, 2)
 }
