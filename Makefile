@@ -120,8 +120,8 @@ demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
 
 # The unit tests compute while the others mostly wait, so all run at once, after their common packages are compiled.
 test: ## run the short unit tests and the integration tests; as root, also four scenarios on containerd
-	@$(if $(MAY_ISOLATE),$(MAKE) deps,echo "==> the scenarios on containerd are skipped: they need root")
-	go build ./...
+	@$(if $(MAY_ISOLATE),$(MAKE) deps,echo "==> the scenarios on containerd are skipped: they need root"; [ "$(CI)" != true ])
+	go list -export ./... > /dev/null
 	@$(MAKE) -j3 unit test-integration $(if $(MAY_ISOLATE),smoke)
 
 build: ## build the programs into bin/
@@ -193,8 +193,9 @@ vet: ## run go vet
 lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 	$(TOOLS)/golangci-lint run ./...
 
+ARCH = ./internal/test/arch
 arch: ## check the import rule and the size limits
-	go test -count=1 ./internal/test/arch
+	go test -count=1 $(ARCH)
 
 compat: $(TOOLS)/apidiff ## check that the Go API, commands, flags, configuration, routes and metrics only grow
 	internal/test/arch/apidiff.sh $(TOOLS)/apidiff
@@ -226,11 +227,12 @@ golist = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error 
 INTEGRATION = ./cmd/nodelet ./cmd/nodelet/e2e
 # go test starts packages in this order, so the slow ones come first.
 SLOW = ./internal/agent ./internal/test/sim
-UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION),$(call golist))
+UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION) $(ARCH),$(call golist))
 
 SHORT = $(if $(filter 1,$(FULL)),,-short)
 # Vetting is left to make check. The timeout only catches a hang. Shuffling disables Go's result cache, so only CI does it.
-GO_TEST = go test -vet=off -timeout 40m $(if $(filter true,$(CI)),-shuffle=on)
+TIMEOUT = 40m
+GO_TEST = go test -vet=off -timeout $(TIMEOUT) $(if $(filter true,$(CI)),-shuffle=on)
 # The real tests run only under this script. They have no network there, so what they build is downloaded first.
 ISOLATED    = -exec $(CURDIR)/internal/test/testenv/isolate.sh -count=1
 MAY_ISOLATE = $(shell unshare --mount --net true 2>/dev/null && echo yes)
@@ -249,7 +251,7 @@ test-integration: ## test the commands and the agent's binary against a fake CRI
 
 # Pure packages start no goroutine, and the end-to-end tests start a build that has no race detector.
 PURE = $(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|./\1|p' .golangci.yml)
-RACE = $(filter-out $(PURE) ./internal/test/% ./cmd/nodelet/e2e ./cmd/nodelet/packaging%,$(call golist))
+RACE = $(filter-out $(PURE) $(ARCH) ./internal/test/sim ./cmd/nodelet/e2e ./cmd/nodelet/packaging%,$(call golist))
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
@@ -258,6 +260,7 @@ SYNCTEST    = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{ra
 # By default the detector sleeps for a second at each exit, and the command scripts run hundreds of programs.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: export CGO_ENABLED = 1
+test-race: TIMEOUT = $(if $(SHORT),40m,2h)
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 test-race: ## run the short tests of the packages that start goroutines under the race detector
 	$(GO_TEST) -race $(SHORT) -cpu 1 $(filter $(SYNCTEST),$(RACE))
@@ -288,6 +291,7 @@ test-interop: PACKAGES += dbus-daemon python3-dbus python3-gi tmux
 test-interop: $(PROMETHEUS_DIR)/usr/bin/prometheus $(FIREWALLS_DIR)/usr/sbin/ufw $(TOOLS)/clients/bin/k9s
 test-interop: $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik $(TOOLS)/openkruise/manager
 test-interop: deps containerd controlplane ## test with Prometheus, k9s, Helm charts, firewalls, OpenKruise and CoreDNS, as root
+	@grep -rqE '^func TestInterop($(RUN))' cmd internal || { echo "no test matches RUN=$(RUN)"; exit 1; }
 	testdata/conformance/build.sh $(TOOLS)/dns coredns
 	@go list -deps ./cmd/nodelet > /dev/null
 	E2E_CLIENTS=$(TOOLS)/clients/bin E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -145,6 +146,8 @@ func (n *deliveryNode) awaitState(want string, r deliveredRelease) {
 
 // A seeded sequence of good and bad releases leads to the same states, however it is delivered.
 func TestAllDeliveriesEndInTheSameState(t *testing.T) {
+	needs.Program(t, "git", "git")
+	needs.Program(t, "rsync", "rsync")
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(67, 1))
 	kinds := []string{"good", "crash", "hook", "typo", "typo"}

@@ -132,7 +132,7 @@ func (n *node) start() {
 func (n *node) configure(lines string) {
 	n.t.Helper()
 	switch {
-	case os.Getenv(binaryVariable) == "": // the test runs in the host's network namespace, where the agent must not add DNS interfaces or rules
+	case os.Getenv(binaryVariable) == "": // parallel tests share the network namespace, so the agent must not add DNS interfaces or rules
 		lines = "services: {enabled: false}\n" + lines
 	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
 		lines = "resolvConf: \"\"\n" + lines

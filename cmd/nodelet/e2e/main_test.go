@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,9 +48,6 @@ func TestMain(m *testing.M) {
 
 // build inherits GOFLAGS and CGO_ENABLED, so that it reuses the packages that go test has compiled.
 var build = sync.OnceValues(func() (path string, err error) {
-	if path := os.Getenv(binaryVariable); path != "" {
-		return path, nil
-	}
 	if buildDir, err = os.MkdirTemp("", "nodelet-e2e"); err != nil {
 		return "", err
 	}
@@ -60,18 +56,15 @@ var build = sync.OnceValues(func() (path string, err error) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}
-	// This package does not import the program. Listing its sources makes go test discard a cached result when they change.
-	return path, filepath.WalkDir(repoRoot, func(_ string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.IsDir() && (entry.Name() == "bin" || entry.Name() == ".git") {
-			return fs.SkipDir
-		}
-		return err
-	})
+	return path, nil
 })
 
 // binary returns the path of nodelet, which is built once per test run.
 func binary(t *testing.T) string {
 	t.Helper()
+	if path := os.Getenv(binaryVariable); path != "" {
+		return path
+	}
 	needs.Build(t)
 	unshare.Require(t)
 	path, err := build()

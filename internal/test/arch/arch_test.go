@@ -39,14 +39,15 @@ func TestDocumentedPathsExist(t *testing.T) {
 	}
 }
 
-// The Makefile selects the real tests by their names, and a plain go test must not run them.
+// The Makefile selects the real tests by their names, and nothing else may run them.
 func TestIsolationIsRequiredByEveryRealTest(t *testing.T) {
-	opening := regexp.MustCompile(`(?m)^func (Test(?:Real|Interop)\w*)\(.*\n(.*)`)
+	opening := regexp.MustCompile(`(?m)^func (Test\w*)\(.*\n(.*)`)
+	selected := regexp.MustCompile(`^Test(Real|Interop|GoInstall$)`)
 	smoke := 0
 	eachGoFile(t, func(path, text string) {
 		for _, m := range opening.FindAllStringSubmatch(text, -1) {
-			if m[2] != "\tneeds.Isolation(t)" {
-				t.Errorf("%s: %s must begin with needs.Isolation(t)", path, m[1])
+			if selected.MatchString(m[1]) != (m[2] == "\tneeds.Isolation(t)") {
+				t.Errorf("%s: %s must begin with needs.Isolation(t) if and only if its name matches %s", path, m[1], selected)
 			}
 			if strings.HasPrefix(m[1], "TestRealSmoke") {
 				require.Equal(t, root+"cmd/nodelet/e2e", filepath.Dir(path), "make test would not run %s", m[1])

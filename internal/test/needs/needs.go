@@ -5,11 +5,14 @@ package needs
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 )
 
@@ -52,12 +55,21 @@ func Program(tb testing.TB, program, debianPackage string) {
 	}
 }
 
-// Build skips a test that builds a program under -short.
+// Build skips a test that builds a program under -short. Otherwise it lists the module's files: the test does not import
+// the program, so go test would not know that an edit invalidates its cached result.
 func Build(tb testing.TB) {
 	tb.Helper()
 	if testing.Short() {
 		tb.Skip("-short omits the tests that build a program")
 	}
+	goMod, err := exec.CommandContext(tb.Context(), "go", "env", "GOMOD").Output()
+	require.NoError(tb, err)
+	require.NoError(tb, filepath.WalkDir(filepath.Dir(string(goMod)), func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && (entry.Name() == "bin" || entry.Name() == ".git") {
+			return fs.SkipDir
+		}
+		return err
+	}))
 }
 
 // Isolated reports whether testenv/isolate.sh has started this process.

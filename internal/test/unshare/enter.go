@@ -16,6 +16,9 @@ import (
 // enteredVariable marks a test binary that [Enter] has started, and its children.
 const enteredVariable = "NODELET_TEST_ENTERED"
 
+// exitUnusable is the status of a process that could not set up its new namespaces.
+const exitUnusable = 77
+
 // Enter runs the test binary again in new mount and network namespaces, and exits with its status. Call it first in the
 // TestMain of a package whose tests mount file systems or run an agent. An ordinary user becomes root of a new user
 // namespace.
@@ -30,10 +33,24 @@ func Enter() {
 	case "":
 		restart()
 	case "new":
-		if err := errors.Join(SetUpNetwork(), os.Setenv(enteredVariable, "ready")); err != nil {
-			panic(err)
+		if err := errors.Join(SetUpNetwork(), hideInstallation(), os.Setenv(enteredVariable, "ready")); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(exitUnusable)
 		}
 	}
+}
+
+// hideInstallation keeps the tests away from the configuration, sockets and data of a nodelet or kubelet on this machine.
+func hideInstallation() error {
+	for _, dir := range []string{
+		"/etc/nodelet", "/run/nodelet", "/var/lib/nodelet", "/etc/kubernetes", "/var/lib/kubelet",
+		"/run/containerd", "/var/log/containers", "/var/log/pods",
+	} {
+		if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "mode=755"); err != nil && !errors.Is(err, syscall.ENOENT) {
+			return fmt.Errorf("cannot hide %s: %w", dir, err)
+		}
+	}
+	return nil
 }
 
 // Entered reports whether the process has its own mounts and network.
@@ -67,6 +84,7 @@ func TempDirInMemory() (remove func()) {
 	}
 }
 
+// restart returns only if the namespaces cannot be created or set up.
 func restart() {
 	cmd := exec.Command(os.Args[0], os.Args[1:]...) //nolint:noctx // the child enforces the test's timeout
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -79,13 +97,13 @@ func restart() {
 	}
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	runtime.LockOSThread() // the signal is sent when the thread that started the child ends
-	if cmd.Start() != nil {
-		runtime.UnlockOSThread()
-		return
-	}
-	if err := cmd.Wait(); err != nil {
+	err := cmd.Run()
+	runtime.UnlockOSThread()
+	switch {
+	case err == nil:
+		os.Exit(0)
+	case cmd.Process != nil && cmd.ProcessState.ExitCode() != exitUnusable:
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	os.Exit(0)
 }
