@@ -269,7 +269,7 @@ test-race: ## run the short tests of the packages that start goroutines under th
 
 # Linking the other packages' tests would take minutes.
 REAL = $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*_test.go' '^func TestReal($(RUN))' $(filter-out bin/,$(wildcard */))))))
-REAL_FLAGS = -vet=off $(ISOLATED) -p 1 -parallel 4 -timeout $(if $(SOAK),0,60m) -run '^TestReal($(RUN))' $(ARGS)
+REAL_FLAGS = -vet=off $(ISOLATED) -p 2 -parallel 4 -timeout $(if $(SOAK),0,60m) -run '^TestReal($(RUN))' $(ARGS)
 
 test-real: export TEST_CONTAINERD = $(CONTAINERD)
 test-real: export E2E_SOAK = $(SOAK)

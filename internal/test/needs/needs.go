@@ -73,7 +73,7 @@ func Build(tb testing.TB) {
 }
 
 // Isolated reports whether testenv/isolate.sh has started this process.
-func Isolated() bool { return os.Getenv("NODELET_TEST_ISOLATED") != "" }
+func Isolated() bool { return os.Getenv("TEST_ISOLATED") != "" }
 
 // Isolation skips a test that could change the machine, unless it runs under testenv/isolate.sh. Running that script
 // is therefore the only way to ask for such a test.

@@ -36,5 +36,5 @@ resolv=$(readlink -m /etc/resolv.conf)
 if [[ $resolv = /run/* ]]; then mkdir -p "${resolv%/*}" && touch "$resolv"; fi
 mount --bind /run/resolv.conf "$resolv"
 
-export NODELET_TEST_ISOLATED=1 # see internal/test/needs
+export TEST_ISOLATED=1 # see internal/test/needs
 exec "$@"

@@ -14,7 +14,7 @@ import (
 )
 
 // enteredVariable marks a test binary that [Enter] has started, and its children.
-const enteredVariable = "NODELET_TEST_ENTERED"
+const enteredVariable = "TEST_ENTERED"
 
 // exitUnusable is the status of a process that could not set up its new namespaces.
 const exitUnusable = 77
