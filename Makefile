@@ -240,8 +240,9 @@ MAY_ISOLATE = $(shell unshare --mount --net true 2>/dev/null && echo yes)
 # Fewer collections speed up the compiler and the tests. The targets that measure an agent's memory keep the default.
 test test-integration test-race check tools: export GOGC = 400
 
+# Many packages mostly wait, so twice as many run as there are cores.
 unit:
-	$(GO_TEST) $(SHORT) $(UNIT)
+	$(GO_TEST) -p $$((2 * $$(nproc))) $(SHORT) $(UNIT)
 
 smoke:
 	TEST_CONTAINERD=debian $(GO_TEST) $(ISOLATED) -parallel 4 -run '^TestRealSmoke' ./cmd/nodelet/e2e

@@ -1,7 +1,6 @@
 package testenv
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,24 +12,19 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-// BuildExample builds an example of package podworkers as a program in another module, which cannot import internal
-// packages. root is the repository, and function the example in the file. It returns the program's path.
+// BuildExample builds an example of package podworkers as a program outside the module, where it cannot import
+// internal packages. root is the repository, and function the example in the file. It returns the program's path.
 func BuildExample(t *testing.T, root, file, function string) string {
 	t.Helper()
 	needs.Build(t)
 	dir := t.TempDir()
-	root, err := filepath.Abs(root)
+	text, err := os.ReadFile(filepath.Join(root, "podworkers", file))
 	require.NoError(t, err)
-	copyFile := func(from, to string, replacements ...string) {
-		text, err := os.ReadFile(filepath.Join(root, from))
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, to), []byte(strings.NewReplacer(replacements...).Replace(string(text))), 0o600))
-	}
-	copyFile("podworkers/"+file, "main.go", "package podworkers_test", "package main", "func "+function+"()", "func main()")
-	copyFile("go.sum", "go.sum")
-	copyFile("go.mod", "go.mod", "module nodelet.dev/nodelet\n",
-		fmt.Sprintf("module example.com/agent\nrequire nodelet.dev/nodelet v0.0.0\nreplace nodelet.dev/nodelet => %q\n", root))
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-ldflags=-s -w", "-o", "agent").CombinedOutput()
+	program := strings.NewReplacer("package podworkers_test", "package main", "func "+function+"()", "func main()").Replace(string(text))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600))
+	// Building from the repository reuses the packages that go test has compiled.
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", root, "-ldflags=-s -w", "-o", dir+"/agent", dir+"/main.go")
+	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return filepath.Join(dir, "agent")
 }
