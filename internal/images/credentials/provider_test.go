@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,6 +31,9 @@ func newPluginFixture(t *testing.T) pluginFixture {
 func (p pluginFixture) writePlugin(name, script string) {
 	p.Helper()
 	text := fmt.Sprintf("#!/bin/sh\necho run >> %s/%s.runs\n%s\n", p.dir, name, script)
+	// A process that a parallel test forks would inherit the open file, and running the script would fail with ETXTBSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	require.NoError(p, os.WriteFile(filepath.Join(p.dir, name), []byte(text), 0o700))
 }
 
