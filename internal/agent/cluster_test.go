@@ -19,7 +19,6 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
-	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -202,7 +201,6 @@ func addServiceAccountVolume(p *corev1.Pod) {
 
 // Cluster pods restart after a reboot, even if the API server is unavailable.
 func TestRebootDuringAPIServerOutage(t *testing.T) {
-	unshare.Require(t)
 	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	web := newPod("web")

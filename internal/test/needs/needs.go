@@ -28,16 +28,16 @@ func Missing(tb testing.TB, reason string) {
 // Root requires the privileges to mount file systems, create namespaces and cgroups, and give files to other users.
 func Root(tb testing.TB) {
 	tb.Helper()
-	if os.Geteuid() != 0 || !mayAdminister() || !hasOtherUsers() {
+	if os.Geteuid() != 0 || !HasCapability(unix.CAP_SYS_ADMIN) || !hasOtherUsers() {
 		Missing(tb, "this test needs root, with CAP_SYS_ADMIN")
 	}
 }
 
-// mayAdminister is false for root in an unprivileged container.
-func mayAdminister() bool {
+// HasCapability reports whether a capability is in effect for this process. Root lacks some in a container.
+func HasCapability(capability int) bool {
 	var sets [2]unix.CapUserData
 	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0])
-	return err == nil && sets[0].Effective&(1<<unix.CAP_SYS_ADMIN) != 0
+	return err == nil && sets[capability/32].Effective&(1<<(capability%32)) != 0
 }
 
 // hasOtherUsers is false in the user namespace of an ordinary user, which maps a single ID.

@@ -7,8 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // binaries are the absolute paths that an instance runs.
@@ -98,17 +100,4 @@ func checkBusybox() error {
 
 // mayLowerOOMScore reports whether this process has CAP_SYS_RESOURCE, without which runc cannot set a sandbox's
 // oom_score_adj below its own and no sandbox starts.
-func mayLowerOOMScore() bool {
-	const capSysResource = 24
-	status, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return false
-	}
-	for line := range strings.Lines(string(status)) {
-		if value, found := strings.CutPrefix(line, "CapEff:"); found {
-			set, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
-			return err == nil && set&(1<<capSysResource) != 0
-		}
-	}
-	return false
-}
+func mayLowerOOMScore() bool { return needs.HasCapability(unix.CAP_SYS_RESOURCE) }
