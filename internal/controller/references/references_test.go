@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	secret = `{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: x, token: x, cert: x}}
+	secret = `{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: x, token: x, conf: x, cert: x}}
 ---
 `
 	service = `{apiVersion: v1, kind: Service, metadata: {name: front}, spec: {selector: {app: shop}, ports: [{name: www, port: 80, targetPort: 8080}]}}
@@ -24,8 +24,8 @@ const (
 	web = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2, selector: {matchLabels: {id: web}}, template: {
   metadata: {labels: {id: web, app: "shop"}}, spec: {
   volumes: [{name: a, secret: {secretName: login, items: [{key: token, path: t}]}},
-    {name: b, projected: {sources: [{secret: {name: login, items: [{key: cert, path: c}]}}]}}],
-  containers: [{name: c, image: a, ports: [{name: http, containerPort: 8080}],
+    {name: b, projected: {sources: [{secret: {name: login, items: [{key: cert, path: c}]}}]}}, {name: d, secret: {secretName: login}}],
+  containers: [{name: c, image: a, ports: [{name: http, containerPort: 8080}], volumeMounts: [{name: d, mountPath: /d, subPath: conf}],
     env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}]}]}}}}
 ---
 `
@@ -75,6 +75,7 @@ func TestBrokenReferences(t *testing.T) {
 		"variable":        {shop, edited(shop, "password: x", "pw: x"), `secret/login would lose the key "password", which deployment/web requires`},
 		"volume":          {shop, edited(shop, "token: x, ", ""), `key "token"`},
 		"projection":      {shop, edited(shop, ", cert: x", ""), `key "cert"`},
+		"subPath":         {shop, edited(shop, "conf: x, ", ""), `key "conf"`},
 		"Job that reruns": {secret + job, edited(secret+job, "password: x", "pw: x", "image: seed", "image: b"), "job/seed requires"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,10 +5,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
 )
 
@@ -41,24 +39,11 @@ func hasKey(s *corev1.Secret, key string) bool {
 	return encoded || plain
 }
 
-// requiredKeys returns the sorted keys of a Secret without which a pod cannot start. Unlike [values.RequiredKeys], it
-// omits those that only a subPath names.
+// requiredKeys returns the sorted keys of a Secret without which a pod cannot start.
 func requiredKeys(p *corev1.Pod, secret string) (keys []string) {
-	for c := range pod.Containers(&p.Spec) {
-		for _, variable := range c.Env {
-			if ref := ptr.Deref(variable.ValueFrom, corev1.EnvVarSource{}).SecretKeyRef; ref != nil && ref.Name == secret &&
-				!ptr.Deref(ref.Optional, false) {
-				keys = append(keys, ref.Key)
-			}
-		}
-	}
-	for i := range p.Spec.Volumes {
-		for _, s := range values.RequiredSecrets(&p.Spec.Volumes[i]) {
-			for _, item := range s.Items {
-				if s.Name == secret {
-					keys = append(keys, item.Key)
-				}
-			}
+	for _, name := range values.RequiredKeys(&p.Spec) {
+		if owner, key, _ := values.SplitKeyName(name); owner == secret {
+			keys = append(keys, key)
 		}
 	}
 	slices.Sort(keys)
