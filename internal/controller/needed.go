@@ -99,7 +99,7 @@ func (c *referenceCollector) addManifests(snapshot *objects.Set) {
 	}
 }
 
-// addHeld finds the owners that an invalid manifest holds back. The same release may have removed their objects from another file.
+// addHeld finds the owners whose manifest is invalid. The same release may have removed their objects from another file.
 func (c *referenceCollector) addHeld(problems []objects.Problem) {
 	origins := map[string]bool{}
 	for _, p := range problems {

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// An edit that breaks a working reference is held back like an invalid one. Unlike that, it can become valid through another
+// An edit that breaks a working reference is rejected like an invalid one. Unlike that, it can become valid through another
 // file, so it is kept and judged again after each change.
 
 // ReferenceCheck returns the references that a change of the objects breaks.
@@ -19,7 +19,7 @@ type ReferenceCheck func(before, after []objects.Object) []objects.BrokenReferen
 // reasonBrokenReference is the reason of the problem that an edit breaks a reference.
 const reasonBrokenReference = "BrokenReference"
 
-// acceptEdits puts the pending edits into force that break no reference, and holds back the others.
+// acceptEdits puts the pending edits into force that break no reference, and rejects the others.
 func (s *lastGoodStore) acceptEdits() {
 	// Files may be valid only together. So all are tried, and then fewer, without those that have an end of a broken reference.
 	group := slices.Sorted(maps.Keys(s.pendingEdits))

@@ -21,7 +21,7 @@ type File struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
-	// CheckReferences, if set, holds back an edit that breaks a reference.
+	// CheckReferences, if set, rejects an edit that breaks a reference.
 	CheckReferences ReferenceCheck
 
 	problems

@@ -1,7 +1,7 @@
 // Package references finds the edits that disconnect a working application although no pod fails, so that no rollback would
 // follow. It is pure, and judges only the pods that manifests would create.
 //
-// Holding back a correct edit is a fault too, so every doubt counts in favour of the edit.
+// Rejecting a correct edit is a fault too, so every doubt counts in favour of the edit.
 package references
 
 import (

@@ -104,7 +104,7 @@ func (s *Stage) number(set *objects.Set, changed sets.Set[string], now time.Time
 		}
 	}
 	for _, origin := range slices.Sorted(maps.Keys(manifests)) {
-		// A file that is held back has its last release, but after a restart only those objects that were in force.
+		// A rejected file has its last release, but after a restart only those objects that were in force.
 		isHeld := slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.KeptLastGood })
 		if isHeld && s.apps[origin] != nil {
 			s.apps[origin].RemovedAt = time.Time{}
