@@ -65,18 +65,46 @@ func (s *lastGoodStore) hasEndOf(broken []objects.BrokenReference) func(name str
 
 // brokenBy returns the references that the pending edits of some origins break together.
 func (s *lastGoodStore) brokenBy(names []string) []objects.BrokenReference {
-	var before, after []objects.Object
-	changesObject := false
+	edited, changesObject, affectsOthers := sets.New[id](), false, false
 	for _, name := range names {
 		for i, it := range s.pendingEdits[name].items {
-			changesObject = changesObject || (len(s.definedIn[i]) > 0 || s.lastGood(i) != nil) && s.origin(name).items[i].value != it.value
+			edited.Insert(i)
+			if s.origin(name).items[i].value != it.value {
+				changesObject = changesObject || len(s.definedIn[i]) > 0 || s.lastGood(i) != nil
+				affectsOthers = affectsOthers || affectsOtherPods(i.Kind)
+			}
 		}
-		after = append(after, valuesOf(slices.Collect(maps.Values(s.pendingEdits[name].items)))...)
 	}
 	if s.checkReferences == nil || !changesObject {
 		return nil
 	}
+	// Most edits change only their own pods. The pods of other origins can then excuse a broken reference, but cannot add one, so
+	// the usual edit need not read them.
+	if !affectsOthers && len(s.brokenAmong(names, func(i id) bool { return edited.Has(i) || affectsOtherPods(i.Kind) })) == 0 {
+		return nil
+	}
+	return s.brokenAmong(names, func(id) bool { return true })
+}
+
+// affectsOtherPods reports whether an edit of such an object can break a reference to or from the pods of another origin.
+func affectsOtherPods(kind string) bool {
+	switch kind {
+	case apis.KindService, apis.KindIngress, apis.KindSecret, apis.KindSidecarSet, apis.KindNamespace:
+		return true
+	}
+	return false
+}
+
+// brokenAmong checks the pending edits of some origins against those objects in force that include selects.
+func (s *lastGoodStore) brokenAmong(names []string, include func(id) bool) []objects.BrokenReference {
+	var before, after []objects.Object
+	for _, name := range names {
+		after = append(after, valuesOf(slices.Collect(maps.Values(s.pendingEdits[name].items)))...)
+	}
 	for i, origins := range s.definedIn {
+		if !include(i) {
+			continue
+		}
 		owner := origins[max(0, slices.Index(origins, s.owner[i]))]
 		if o, ok := s.origins[owner].items[i].value.(objects.Object); ok {
 			if before = append(before, o); !slices.Contains(names, owner) {

@@ -74,3 +74,29 @@ func TestHeldEditDelaysNoOtherFile(t *testing.T) {
 	h.forget("/web")
 	require.Equal(t, "b", ends(h.buildSet()), "nothing is left to break")
 }
+
+func TestPodsOfAnotherFileKeepAServiceWorking(t *testing.T) {
+	h := checkingStore(newLastGoodStore(objects.FileSource, nil))
+	loadManifest(h, "/service", selecting("web", "a"))
+	loadManifest(h, "/blue", labelled("blue", "a", "i"))
+	loadManifest(h, "/green", labelled("green", "a", "j"))
+	require.Equal(t, "a b=i a=j", ends(loadManifest(h, "/blue", labelled("blue", "b", "i"))))
+	require.Equal(t, "a b=i a=j !BrokenReference(kept)", ends(loadManifest(h, "/green", labelled("green", "b", "j"))))
+}
+
+func TestEditOfAWorkloadIsNotCheckedAgainstUnrelatedOnes(t *testing.T) {
+	h := newLastGoodStore(objects.FileSource, nil)
+	loadManifest(h, "/service", selecting("web", "a"))
+	for _, name := range []string{"a", "b", "c"} {
+		loadManifest(h, "/"+name, labelled(name, name, "i"))
+	}
+	var read []string
+	h.checkReferences = func(before, after []objects.Object) []objects.BrokenReference {
+		for _, o := range after {
+			read = append(read, objects.RefOf(o).String())
+		}
+		return references.Broken(before, after)
+	}
+	loadManifest(h, "/a", labelled("a", "a", "j"))
+	require.ElementsMatch(t, []string{"deployment/a", "service/web"}, read)
+}
