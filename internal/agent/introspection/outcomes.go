@@ -2,7 +2,6 @@ package introspection
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -12,11 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Outcomes returns the worst outcome among the rollouts of each origin. It is not known until the pods have been recovered.
+// Outcomes returns the worst outcome among the rollouts of each origin, and none for an origin whose rollouts are all complete. It
+// is not known until the pods have been recovered.
 func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	bestFirst := []string{apps.RolloutComplete, apps.ReasonPaused, apps.RolloutProgressing, apps.RolloutFailed, apps.ReasonRolledBack}
+	bestFirst := []string{apps.ReasonPaused, apps.RolloutProgressing, apps.RolloutFailed, apps.ReasonRolledBack}
 	out := map[string]apps.Outcome{}
 	add := func(origin string, key apps.Key, r agentapi.Rollout) {
 		if o := outcomeOf(key, &r); slices.Index(bestFirst, o.Result) > slices.Index(bestFirst, out[origin].Result) {
@@ -31,7 +31,14 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 	for _, s := range v.published.SidecarSets {
 		add(pod.Origin(s.Set), objects.RefOf(s.Set), sidecarSetRollout(s, nil))
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(v.published.BarePods), pod.ObjectKey.Compare) {
+	var incomplete []pod.ObjectKey // only these are sorted, because this runs at each edit
+	for key, p := range v.published.BarePods {
+		if podRollout(key.NamespacedName, p, nil).Phase != apps.RolloutComplete {
+			incomplete = append(incomplete, key)
+		}
+	}
+	slices.SortFunc(incomplete, pod.ObjectKey.Compare)
+	for _, key := range incomplete {
 		p := v.published.BarePods[key]
 		add(p.Origin, apps.Key{Kind: apis.KindPod, NamespacedName: key.NamespacedName}, podRollout(key.NamespacedName, p, nil))
 	}
@@ -40,10 +47,9 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 
 // outcomeOf leaves out the log of a failure, which may have Secret values, and the message, which changes with each retry.
 func outcomeOf(key apps.Key, r *agentapi.Rollout) apps.Outcome {
-	name := key.String()
 	switch f := r.Failure; {
 	case f != nil:
-		o := apps.Outcome{Result: apps.RolloutFailed, Cause: name + ": " + f.Summary()}
+		o := apps.Outcome{Result: apps.RolloutFailed, Cause: key.String() + ": " + f.Summary()}
 		if r.Reason == apps.ReasonRolledBack {
 			o.Result = r.Reason
 		}
@@ -51,7 +57,7 @@ func outcomeOf(key apps.Key, r *agentapi.Rollout) apps.Outcome {
 	case r.Phase == apps.RolloutPaused:
 		return apps.Outcome{Result: apps.ReasonPaused}
 	case r.Phase == apps.RolloutFailed:
-		return apps.Outcome{Result: r.Phase, Cause: name + ": " + cmp.Or(r.Message, r.Reason)}
+		return apps.Outcome{Result: r.Phase, Cause: key.String() + ": " + cmp.Or(r.Message, r.Reason)}
 	}
 	return apps.Outcome{Result: r.Phase}
 }

@@ -125,14 +125,13 @@ func (s *Stage) wasReleased(manifest []objects.Object) bool {
 
 // applicationFor returns the application of a manifest. A renamed file continues the application whose objects it has.
 func (s *Stage) applicationFor(source, origin string, manifest []objects.Object) *Application {
-	for _, earlier := range slices.Sorted(maps.Keys(s.apps)) {
+	for _, earlier := range s.RemovedOrigins() {
 		app, own := s.apps[earlier], s.apps[origin]
 		// Of the parts of a split file, one with a workload continues it.
 		continues := func(o objects.Object) bool {
 			return identifies(o) && (templateOf(o) != nil || len(app.Versions) == 0) && app.Digests[nameOf(o)] != ""
 		}
-		if earlier != origin && !app.RemovedAt.IsZero() && (own == nil || own.latest().Number < app.latest().Number) &&
-			slices.ContainsFunc(manifest, continues) {
+		if earlier != origin && (own == nil || own.latest().Number < app.latest().Number) && slices.ContainsFunc(manifest, continues) {
 			s.apps[origin] = app
 			delete(s.apps, earlier)
 			s.unsaved.Insert(earlier)
@@ -164,13 +163,14 @@ func (s *Stage) inheritPassed(app *Application, versions []string) {
 // identifies reports whether an object shows that two files are versions of one application.
 func identifies(o objects.Object) bool { return !apis.IsShared(apis.KindOf(o), o) }
 
-// RemovedOrigins returns the origins of the applications whose manifest is gone, in no particular order.
+// RemovedOrigins returns the sorted origins of the applications whose manifest is gone.
 func (s *Stage) RemovedOrigins() (origins []string) {
 	for origin, app := range s.apps {
 		if !app.RemovedAt.IsZero() {
 			origins = append(origins, origin)
 		}
 	}
+	slices.Sort(origins)
 	return origins
 }
 
@@ -179,7 +179,6 @@ func (s *Stage) forgetExcess() {
 		return
 	}
 	removed := s.RemovedOrigins()
-	slices.Sort(removed)
 	slices.SortStableFunc(removed, func(a, b string) int { return s.apps[a].RemovedAt.Compare(s.apps[b].RemovedAt) })
 	for _, origin := range removed[:max(0, len(removed)-removedMax)] {
 		delete(s.apps, origin)
@@ -232,7 +231,7 @@ func (s *Stage) decide(src *sourceState, before []objects.Object, waits func(ori
 	return src.inForce
 }
 
-// Observe records the outcome of each application's latest release. An origin without one has nothing to roll out.
+// Observe records the outcome of each application's latest release. An origin without one has nothing left to roll out.
 func (s *Stage) Observe(outcomes map[string]apps.Outcome) {
 	for origin, app := range s.apps {
 		outcome := cmp.Or(outcomes[origin], apps.Outcome{Result: apps.RolloutComplete})
