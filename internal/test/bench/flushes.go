@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"nodelet.dev/nodelet/internal/node/housekeeping"
 )
 
 // commitsMetric counts state file commits. Each commit flushes twice: the data pages, then the meta page.
@@ -16,8 +18,8 @@ const (
 	flushesPerCommit = 2
 )
 
-// commitWait exceeds the time for which nodelet batches writes.
-const commitWait = 10 * time.Second
+// commitWait exceeds the time until nodelet has stored the result of a release: the next housekeeping, and the batching of writes.
+const commitWait = housekeeping.Period + 10*time.Second
 
 // flushes counts nodelet's disk flushes during a pod start and the following minute. It excludes the runtime's flushes.
 func (b *bench) flushes(ctx context.Context) error {
