@@ -314,8 +314,12 @@ func TestRealSandboxStopped(t *testing.T) {
 		defer func() { require.NoError(t, conn.Close()) }()
 		for range 3 {
 			before := n.pods()["worker"]
-			_, err = runtimeapi.NewRuntimeServiceClient(conn).StopPodSandbox(t.Context(), &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandboxOf(t, c, "worker")})
-			require.NoError(t, err)
+			stop := &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandboxOf(t, c, "worker")}
+			// The agent stops a dead sandbox too, and one of two concurrent network teardowns can fail.
+			n.eventually("the sandbox is stopped", func() bool {
+				_, err := runtimeapi.NewRuntimeServiceClient(conn).StopPodSandbox(t.Context(), stop)
+				return err == nil
+			})
 			n.await("worker", "ready in a new sandbox", func(p *corev1.Pod) bool {
 				if p.Status.PodIP == before.Status.PodIP {
 					return false
