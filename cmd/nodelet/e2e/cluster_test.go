@@ -63,7 +63,7 @@ func startCluster(t *testing.T, tools string) *clusterClient {
 	n := newNode(t, binary(t), containerd.Endpoint(), "--bootstrap-kubeconfig", bootstrap,
 		"--kubeconfig", filepath.Join(containerd.Dir(), "edge.kubeconfig"))
 	// Disable image GC, because the host's disk may be nearly full.
-	n.configure("imageGCHighThresholdPercent: 100\nserverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
+	n.configure("serverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
 	n.start()
 	u := &clusterClient{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
 	u.kubectl("wait", "--for=create", "node/edge")

@@ -134,6 +134,7 @@ func TestRealEviction(t *testing.T) {
 		require.NoError(t, os.WriteFile(n.config(), []byte(fmt.Sprintf(`apiVersion: config.nodelet.dev/v1alpha1
 kind: NodeletConfiguration
 registryPullQPS: 0
+imageGCHighThresholdPercent: 100
 enforceNodeAllocatable: [pods]
 systemReserved: {memory: "%d"}
 evictionHard: {memory.available: 128Mi, nodefs.available: 50%%}

@@ -137,6 +137,10 @@ func (n *node) configure(lines string) {
 	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
 		lines = "resolvConf: \"\"\n" + lines
 	}
+	// On a machine whose disk is 85% full, the agent would remove the imported images, which cannot be pulled again.
+	if !strings.Contains(lines, "imageGCHighThresholdPercent") {
+		lines = "imageGCHighThresholdPercent: 100\n" + lines
+	}
 	require.NoError(n.t, os.WriteFile(filepath.Join(n.dir, "config.yaml"),
 		[]byte("apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nregistryPullQPS: 0\nevictionHard: {}\n"+lines), 0o600))
 }

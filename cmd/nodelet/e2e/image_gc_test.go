@@ -50,7 +50,8 @@ func TestRealImageCollection(t *testing.T) {
 					require.NoError(t, err)
 					require.NoError(t, c.Import(t.Context(), map[string]v1.Image{fmt.Sprintf("nodelet.local/spare-%d:1", i): image}))
 				}
-				n.collectImagesUntil("images are removed", "", func() bool { return len(n.nodeEvents("ImagesRemoved")) > 0 })
+				n.collectImagesUntil("images are removed", "imageGCHighThresholdPercent: 85\n",
+					func() bool { return len(n.nodeEvents("ImagesRemoved")) > 0 })
 				require.False(t, imageFSUsageAtLeast(t, c, 85))
 				n.requireNeededImages(present)
 			})

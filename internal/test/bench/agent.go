@@ -29,7 +29,7 @@ type agent struct {
 func newNodelet(o options, dir, endpoint string) *agent {
 	a := &agent{subject: subjectNodelet, dir: dir, files: map[string]string{
 		"config.yaml": "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nmaxPods: 10000\nevictionHard: {}\n" +
-			fmt.Sprintln("enableProfilingHandler:", o.profiles != ""),
+			"imageGCHighThresholdPercent: 100\n" + fmt.Sprintln("enableProfilingHandler:", o.profiles != ""),
 	}}
 	a.args = []string{
 		o.nodelet, "run", "--config", a.path("config.yaml"), "--root-dir", a.path("root"), "--run-dir", a.path("run"),
