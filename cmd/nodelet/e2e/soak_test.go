@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -151,9 +152,15 @@ func (n *node) usage(c *testenv.Containerd) map[string]float64 {
 		to := filepath.Join(repoRoot, "bin", "soak-"+name+time.Now().Format("-150405"))
 		require.NoError(n.t, os.WriteFile(to, []byte(read("/debug/pprof/"+path)), 0o600))
 	}
+	// A scrape of the metrics and the periodic tasks start short-lived goroutines. A leaked one is in every profile.
+	goroutines := math.Inf(1)
+	for range 10 {
+		goroutines = min(goroutines, number(read("/debug/pprof/goroutine?debug=1"), "goroutine profile: total"))
+		time.Sleep(150 * time.Millisecond)
+	}
 	return map[string]float64{
 		"live heap": number(heap, "# HeapAlloc ="), "anonymous memory": 1024 * number(status, "RssAnon:"),
-		"goroutines": number(metrics, "go_goroutines"), "descriptors": number(metrics, "process_open_fds"),
+		"goroutines": goroutines, "descriptors": number(metrics, "process_open_fds"),
 		"state file":      float64(len(file(filepath.Join(n.dir, "root", "state.db")))),
 		"mounts":          float64(strings.Count(mounts, " "+n.dir+"/") + strings.Count(mounts, " "+c.Dir()+"/")),
 		"addresses":       count(filepath.Join(c.Dir(), "cni", "data", "*", "*.*.*.*")),
