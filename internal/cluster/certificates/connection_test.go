@@ -93,6 +93,8 @@ func TestExpiredCertificateIsBootstrappedAgain(t *testing.T) {
 	c.Bootstrap = s.Kubeconfig()
 	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Hour)
 	conn, user, _ := startConnection(t, s, c)
+	// Certificates have whole seconds. If both were issued in the same one, the first would count as a renewal of the second.
+	time.Sleep(time.Second)
 	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Second)
 	s.WaitFor(func() bool { return s.Sign(48*time.Hour) == 1 })
 	s.WaitFor(func() bool {
