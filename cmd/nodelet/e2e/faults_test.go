@@ -312,14 +312,16 @@ func TestRealSandboxStopped(t *testing.T) {
 		conn, err := c.Dial()
 		require.NoError(t, err)
 		defer func() { require.NoError(t, conn.Close()) }()
+		cri := runtimeapi.NewRuntimeServiceClient(conn)
 		for range 3 {
 			before := n.pods()["worker"]
 			stop := &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandboxOf(t, c, "worker")}
-			// The agent stops a dead sandbox too, and one of two concurrent network teardowns can fail.
-			n.eventually("the sandbox is stopped", func() bool {
-				_, err := runtimeapi.NewRuntimeServiceClient(conn).StopPodSandbox(t.Context(), stop)
-				return err == nil
-			})
+			if _, err = cri.StopPodSandbox(t.Context(), stop); err != nil {
+				// The agent stops a dead sandbox too, and one of two concurrent network teardowns can fail.
+				require.ErrorContains(t, err, "failed to destroy network")
+				_, err = cri.StopPodSandbox(t.Context(), stop)
+			}
+			require.NoError(t, err)
 			n.await("worker", "ready in a new sandbox", func(p *corev1.Pod) bool {
 				if p.Status.PodIP == before.Status.PodIP {
 					return false
