@@ -62,7 +62,6 @@ func startCluster(t *testing.T, tools string) *clusterClient {
 	require.NoError(t, err)
 	n := newNode(t, binary(t), containerd.Endpoint(), "--bootstrap-kubeconfig", bootstrap,
 		"--kubeconfig", filepath.Join(containerd.Dir(), "edge.kubeconfig"))
-	// Disable image GC, because the host's disk may be nearly full.
 	n.configure("serverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
 	n.start()
 	u := &clusterClient{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
