@@ -64,6 +64,7 @@ spec:
   template:
     metadata: {labels: {app: web}}
     spec:
+      enableServiceLinks: false
       containers:
       - name: server
         image: nginx:1.27
