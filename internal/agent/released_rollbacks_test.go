@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/test/unshare"
@@ -84,13 +83,17 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 	unshare.Require(t)
 	for file, changing := range map[string][]string{
-		"good":     {"probation-unready-0"},
-		"failed":   {"rolling-back-0", "retrying-0"},
-		"held":     nil,
-		"sidecars": {"trial-0"},
+		"60de628e/good":      {"probation-unready-0"},
+		"60de628e/failed":    {"rolling-back-0", "retrying-0"},
+		"60de628e/held":      nil,
+		"60de628e/sidecars":  {"trial-0"},
+		"dc70f841/revisions": {"retry-due-0", "unready-0"},
+		"dc70f841/hooks":     nil,
+		"dc70f841/workloads": nil,
 	} {
 		t.Run(file, func(t *testing.T) {
-			_, path, _ := openReleaseFixture(t, "60de628e", file)
+			release, name, _ := strings.Cut(file, "/")
+			_, path, _ := openReleaseFixture(t, release, name)
 			content, err := os.ReadFile(path)
 			require.NoError(t, err)
 			crash := func(context.Context, *fakecri.Process) int { return 1 }
@@ -110,8 +113,7 @@ func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 					}
 				}
 				require.NotEmpty(s, s.a.Status(s.Context()).Workloads, "the stored workloads are reconciled")
-				s.sendSet(objects.Set{Source: objects.FileSource}) // which unmounts the volumes
-				s.advance(time.Minute)
+				s.removeAllPods()
 			})
 		})
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strings"
@@ -136,14 +137,105 @@ func releasedSituations() map[string]string {
 	}
 }
 
+// situationsOfDc70f841 is releasedSituations for dc70f841. BUCKET:KEY names the entries of a bucket whose keys end with KEY.
+func situationsOfDc70f841() map[string]string {
+	return map[string]string{
+		"revisions": `
+			deployment/settled             !history.state good.0 !candidate pod-0=app:2
+			deployment/trial               state=Trial candidate pod-0=app:2
+			deployment/unready             state=Trial !candidate startingSince pod-0=app:2
+			deployment/paused              state=Trial withheld pod-0=app:1
+			deployment/held                state=Held hold=OnFailure pod-0=app:bad
+			deployment/restored            state=Restored retries=2 !failure.waiting pod-0=app:1
+			deployment/retry-due           state=Restored retries=1 !failure.waiting pod-0=app:1
+			deployment/waiting             state=Restored failure.waiting pod-0=app:1
+			deployment/retry               state=Retry retries=1 candidate pod-0=app:flaky
+			statefulset/trial-stateful     state=Trial candidate pod-0=app:2
+			statefulset/restored-stateful  state=Restored retries=2 pod-0=app:1
+			statefulset/held-stateful      state=Held migratedIn pod-0=app:migrates
+			sidecarset/trial-side          state=Trial candidate pod-0=side:2
+			sidecarset/restored-side       state=Restored retries=2 pod-0=side:1
+			sidecarset/held-side           state=Held hold=OnFailure pod-0=side:bad`,
+		"hooks": `
+			Application:/installed.yaml    releases.0.outcome=Complete !releases.1 passed !hookRelease
+			job/installed-pre              result.complete=true pod-0=task:1
+			Application:/upgraded.yaml     releases.2.outcome=Complete passed.8 hookRelease=3
+			job/upgraded-pre               result.complete=true release=3 pod-2=task:3
+			job/upgraded-post              result.complete=true release=3 pod-1=task:3
+			Application:/undone.yaml       releases.2.outcome=Complete !passed.6 !hookRelease
+			deployment/undone              released.1 pod-0=app:1
+			job/undone-pre                 result.complete=true pod-2=task:1
+			job/undone-post                result.complete=true pod-1=task:1
+			deployment/pre-running         awaitsHook pod-0=app:1
+			job/pre-running-pre            !result release=2 pod-1=task:slow
+			deployment/pre-failed          awaitsHook pod-0=app:1
+			job/pre-failed-pre             result.complete=false release=2
+			deployment/post-succeeded      !awaitsHook pod-0=app:2
+			job/post-succeeded-post        result.complete=true release=2 pod-1=task:2
+			deployment/post-running        !awaitsHook pod-0=app:2
+			job/post-running-post          !result release=2 pod-0=task:slow
+			deployment/post-failed         !awaitsHook pod-0=app:2
+			job/post-failed-post           result.complete=false release=2
+			Application:/rolled-back.yaml  releases.1.outcome=RolledBack hookRelease=2
+			deployment/rolled-back         state=Restored retries=2 pod-0=app:1
+			job/rolled-back-pre            result.complete=true release=2
+			job/rolled-back-post           result.complete=true release=2 pod-1=task:2`,
+		"workloads": `
+			deployment/mounts                dev/restart-on-change=true configMap.name secret.secretName !mounted
+			deployment/mounts-edited         dev/restart-on-change=true configMap.name secret.secretName good.0.mounted !good.1
+			job/completed                    result.complete=true
+			job/running                      !result pod-0=task:slow
+			cronjob/nightly                  nightly-15778085.result.complete=true nightly-15778090.result.complete=true
+			deployment/restarted             restart pod-0=app:1
+			deployment/no-sidecar            !restart labels.sidecar=late pod-0=app:1
+			deployment/no-sidecar-restarted  restart labels.sidecar=late pod-0=app:1
+			SidecarSet:late                  matchLabels.sidecar=late image=side:1
+			sidecarset/hot-side              pod-0=empty:1,side:2
+			deployment/probed                startupProbe livenessProbe postStart
+			instances:                       metadata.name=starting startupProbe.failureThreshold=120
+			deployment/unused-volume         volumes.0.configMap !volumeMounts pod-0=app:1
+			deployment/sys-admin             allowPrivilegeEscalation=false add.0=SYS_ADMIN pod-0=app:1
+			Service:source-ranges            type=LoadBalancer io/load-balancer-source-ranges=10.0.0.0/8
+			Passive:/bad-ingress%Ingress.networking.k8s.io  service.port=80
+			Passive:/ingress%Ingress.networking.k8s.io      service.port.number=80
+			Passive:/proxy%IngressClass.networking.k8s.io   spec.controller`,
+		"problems": `
+			meta:user.problems  0.kind=Unavailable 0.object=shop/deployment/down !0.seemsOver
+			meta:user.problems  1.kind=ReleaseFailed 1.object=shop/deployment/failed !1.seemsOver
+			meta:user.problems  2.kind=ReleaseFailed 2.object=shop/deployment/fixed 2.seemsOver=true
+			meta:user.problems  3.kind=JobFailed 3.object=shop/job/job !3.seemsOver !4`,
+		"drained": `
+			deployment/web  pod-0=app:1
+			job/exits-zero  result.complete=true
+			job/killed      result.complete=false
+			job/stopping    !result pod-0=task:slow`,
+		"node": `
+			Stopped:shop/stopped                    since
+			Evicted:shop/evicted                    signal=memory.available
+			RetiredObject:ConfigMap/shop/retired-1  configMap
+			deployment/follower                     followed.builds`,
+	}
+}
+
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
-	for file, situations := range releasedSituations() {
-		t.Run(file, func(t *testing.T) {
-			db, _, _ := openReleaseFixture(t, "60de628e", file)
+	requireSituations(t, "60de628e", releasedSituations())
+	requireSituations(t, "dc70f841", situationsOfDc70f841())
+}
+
+func requireSituations(t *testing.T, release string, files map[string]string) {
+	t.Helper()
+	for file, situations := range files {
+		t.Run(release+"/"+file, func(t *testing.T) {
+			db, _, content := openReleaseFixture(t, release, file)
 			for line := range strings.Lines(strings.TrimSpace(situations)) {
 				fields := strings.Fields(line)
-				stored := storedFacts(t, db, fields[0])
+				var stored string
+				if bucket, key, isEntry := strings.Cut(fields[0], ":"); isEntry {
+					stored = entryFacts(t, content[bucket], key)
+				} else {
+					stored = storedFacts(t, db, fields[0])
+				}
 				for _, fact := range fields[1:] {
 					text, negated := strings.CutPrefix(fact, "!")
 					if regexp.MustCompile(`\.`+regexp.QuoteMeta(text)+`\b`).MatchString(stored) == negated {
@@ -153,6 +245,26 @@ func TestReleasedStateHoldsItsSituations(t *testing.T) {
 			}
 		})
 	}
+}
+
+// entryFacts returns the content of the entries whose keys have a suffix.
+func entryFacts(t *testing.T, bucket map[string]string, suffix string) string {
+	t.Helper()
+	var facts []string
+	for key, value := range bucket {
+		if !strings.HasSuffix(key, suffix) {
+			continue
+		}
+		text := []byte(value)
+		if object, isObject := decodeStoredObject(value); isObject {
+			text = object.Raw
+		}
+		var entry any
+		require.NoError(t, json.Unmarshal(text, &entry))
+		facts = appendPaths(facts, "", entry)
+	}
+	require.NotEmpty(t, facts, suffix)
+	return strings.Join(facts, "\n")
 }
 
 // storedFacts returns the state of a workload, or the histories of a SidecarSet, and the images of the pods of that name.

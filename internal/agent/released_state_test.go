@@ -22,7 +22,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/release"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/images"
@@ -41,6 +43,8 @@ type nodeletRelease struct {
 	name, format string
 	files        []string
 	kinds        string // the bbolt bucket names and metadata keys in the files, as that release spelled them
+	// converted means that the release had no named revision states. Today's code converts its histories and drops some fields.
+	converted bool
 }
 
 func releases() []nodeletRelease {
@@ -50,22 +54,29 @@ func releases() []nodeletRelease {
 			cluster/ConfigMap cluster/Secret cluster/Service cluster/PersistentVolumeClaim
 			Event Stopped Evicted WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImageMarks ImagePullIntent ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.drained user.pressure
-			user.shutdown user.userns user.clusterEvents`},
+			user.shutdown user.userns user.clusterEvents`, true},
 		{"1873f70", "2", []string{"standalone"}, `instances records
 			ConfigMap Secret Service PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
-			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress`},
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress`, true},
 		{"d3eb601", "2", append(slices.Collect(maps.Values(hotUpgradeFixtures())), "standalone"), `instances records
 			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
-			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`},
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`, true},
 		{"60de628e", "2", slices.Collect(maps.Keys(releasedSituations())), `instances records
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Passive Deployment StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
 			ImageUse ImagePullRecord
-			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts`},
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts`, true},
+		{"dc70f841", "2", slices.Collect(maps.Keys(situationsOfDc70f841())), `instances records
+			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
+			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
+			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
+			ImageUse ImagePullIntent ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts user.problems
+			user.drained user.pressure user.shutdown user.userns user.devices user.imagesDir user.networksReleased`, false},
 	}
 }
 
@@ -113,7 +124,7 @@ func (rel nodeletRelease) requireLosslessDecode(t *testing.T) {
 				kind, raw := bucket, []byte(value)
 				switch bucket {
 				case "instances", "records":
-					requireSameFields(t, bucket+" "+key, raw, []byte(rewritten[bucket][key]))
+					rel.requireSameFields(t, bucket+" "+key, raw, []byte(rewritten[bucket][key]))
 				case "meta":
 					kind = key
 				default:
@@ -124,7 +135,7 @@ func (rel nodeletRelease) requireLosslessDecode(t *testing.T) {
 					require.NoError(t, json.Unmarshal(raw, into), "%s %s", kind, key)
 					again, err := json.Marshal(into)
 					require.NoError(t, err)
-					requireSameFields(t, kind+" "+key, raw, withCandidatesAsGood(t, again))
+					rel.requireSameFields(t, kind+" "+key, raw, rel.withCandidatesAsGood(t, again))
 				}
 			}
 		}
@@ -151,18 +162,19 @@ func storedType(kind string) any {
 		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
 		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange), "ConfigMapVersion": new(corev1.ConfigMap),
+		"Application": new(release.Application), "user.problems": new([]agentapi.Problem), "user.shutdown": new(shutdownTimes),
 	}[kind]
 }
 
 // withCandidatesAsGood moves the candidate of each history back to the end of its good revisions, where 60de628e had it.
-func withCandidatesAsGood(t *testing.T, value json.RawMessage) json.RawMessage {
+func (rel nodeletRelease) withCandidatesAsGood(t *testing.T, value json.RawMessage) json.RawMessage {
 	t.Helper()
 	var fields map[string]json.RawMessage
-	if !bytes.Contains(value, []byte(`"candidate":`)) || json.Unmarshal(value, &fields) != nil {
+	if !rel.converted || !bytes.Contains(value, []byte(`"candidate":`)) || json.Unmarshal(value, &fields) != nil {
 		return value
 	}
 	for name := range fields {
-		fields[name] = withCandidatesAsGood(t, fields[name])
+		fields[name] = rel.withCandidatesAsGood(t, fields[name])
 	}
 	if candidate := fields["candidate"]; candidate != nil {
 		fields["good"] = fmt.Appendf(nil, "%s,%s]", bytes.TrimSuffix(fields["good"], []byte("]")), candidate)
@@ -174,13 +186,15 @@ func withCandidatesAsGood(t *testing.T, value json.RawMessage) json.RawMessage {
 
 // isRetired reports whether a stored field served a rule that no longer exists, or is converted. See
 // TestReleasedHistoriesGetTheirStates for the latter.
-func isRetired(path string) bool { return retiredFields.MatchString(path) }
+func (rel nodeletRelease) isRetired(path string) bool {
+	return rel.converted && retiredFields.MatchString(path)
+}
 
 var retiredFields = regexp.MustCompile(`\.rollout\.growth$|\.sidecars\.[^.]+\.(readySince|readyRestarts)$|` +
 	`\.(history|groups\.[^.]+)\.(releasedAt|probation|evidence|retries|tainted|failure\.(late|suspects)|good.*\.(hadSuccessor|recovered))$`)
 
 // requireSameFields compares two JSON values. The second may have more fields.
-func requireSameFields(t *testing.T, path string, old, current json.RawMessage) {
+func (rel nodeletRelease) requireSameFields(t *testing.T, path string, old, current json.RawMessage) {
 	t.Helper()
 	var oldFields, currentFields map[string]json.RawMessage
 	var oldItems, currentItems []json.RawMessage
@@ -188,13 +202,13 @@ func requireSameFields(t *testing.T, path string, old, current json.RawMessage) 
 	case bytes.Equal(old, current):
 	case json.Unmarshal(old, &oldFields) == nil && json.Unmarshal(current, &currentFields) == nil:
 		for name := range oldFields {
-			if !isRetired(path + "." + name) {
-				requireSameFields(t, path+"."+name, oldFields[name], currentFields[name])
+			if !rel.isRetired(path + "." + name) {
+				rel.requireSameFields(t, path+"."+name, oldFields[name], currentFields[name])
 			}
 		}
 	case json.Unmarshal(old, &oldItems) == nil && json.Unmarshal(current, &currentItems) == nil && len(oldItems) == len(currentItems):
 		for i := range oldItems {
-			requireSameFields(t, fmt.Sprintf("%s[%d]", path, i), oldItems[i], currentItems[i])
+			rel.requireSameFields(t, fmt.Sprintf("%s[%d]", path, i), oldItems[i], currentItems[i])
 		}
 	default:
 		t.Fatalf("%s was stored as %s and is read as %s", path, old, current)
@@ -204,19 +218,31 @@ func requireSameFields(t *testing.T, path string, old, current json.RawMessage) 
 // openReleaseFixture opens a copy of a fixture, and returns its content from before the migration.
 func openReleaseFixture(t *testing.T, release, name string) (db *store.Store, path string, content map[string]map[string]string) {
 	t.Helper()
-	packed, err := os.ReadFile(filepath.Join("testdata", release, name+".db.gz"))
+	path = unpackReleaseFixture(t, release, name)
+	content = dumpState(t, path)
+	db, err := store.Open(path)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db, path, content
+}
+
+// unpackReleaseFixture returns the path of a copy of a fixture.
+func unpackReleaseFixture(t *testing.T, release, name string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), stateFile)
+	require.NoError(t, os.WriteFile(path, gunzipFile(t, filepath.Join("testdata", release, name+".db.gz")), 0o600))
+	return path
+}
+
+func gunzipFile(t *testing.T, path string) []byte {
+	t.Helper()
+	packed, err := os.ReadFile(path)
 	require.NoError(t, err)
 	reader, err := gzip.NewReader(bytes.NewReader(packed))
 	require.NoError(t, err)
 	data, err := io.ReadAll(reader)
 	require.NoError(t, err)
-	path = filepath.Join(t.TempDir(), stateFile)
-	require.NoError(t, os.WriteFile(path, data, 0o600))
-	content = dumpState(t, path)
-	db, err = store.Open(path)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db, path, content
+	return data
 }
 
 // dumpState returns the values of a state file by innermost bucket and key. It reads a copy, because an open file is locked.

@@ -1,0 +1,223 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/references"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/unshare"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// recordedRuntime is the content of NAME.runtime.json.gz: what the runtime held when the agent that wrote NAME.db.gz stopped.
+type recordedRuntime struct {
+	StoppedAt pod.Timestamp `json:"stoppedAt"`
+	// ManifestDir and AgentDir are the paths on the recording machine. AgentDir held the root and log directories.
+	ManifestDir string `json:"manifestDir"`
+	AgentDir    string `json:"agentDir"`
+
+	Images []string      `json:"images"`
+	Steps  []runtimeStep `json:"steps"`
+}
+
+// runtimeStep starts or stops the sandbox or container ID. A step without a configuration and an exit code stops a sandbox.
+type runtimeStep struct {
+	At        time.Time                    `json:"at"`
+	ID        string                       `json:"id"`
+	Sandbox   *runtimeapi.PodSandboxConfig `json:"sandbox,omitempty"`
+	Container *runtimeapi.ContainerConfig  `json:"container,omitempty"`
+	SandboxID string                       `json:"sandboxID,omitempty"` // of Container
+	ExitCode  *int32                       `json:"exitCode,omitempty"`
+}
+
+// releasedPrograms returns the programs of the recorded images that end by themselves. All others run until they are stopped.
+func releasedPrograms() map[string]fakecri.Program {
+	exit := func(after time.Duration, code int) fakecri.Program {
+		return func(_ context.Context, p *fakecri.Process) int { p.Sleep(after); return code }
+	}
+	crash, task := exit(500*time.Millisecond, 1), exit(5*time.Second, 0)
+	return map[string]fakecri.Program{
+		"app:bad": crash, "side:bad": crash, "task:bad": crash, "app:migrates": exit(15*time.Second, 1),
+		"task:1": task, "task:2": task, "task:3": task,
+	}
+}
+
+// withUpgradedMachine runs a test against today's agent as it takes over from a release, without a reboot. The agent finds
+// the state file, the containers and the manifests that the release left. It has just received those manifests, which are
+// passed to the test, and s.calls has only its own calls.
+func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAgent, manifests objects.Set)) {
+	t.Helper()
+	unshare.Require(t)
+	var recorded recordedRuntime
+	require.NoError(t, json.Unmarshal(gunzipFile(t, filepath.Join("testdata", release, name+".runtime.json.gz")), &recorded))
+	state := unpackReleaseFixture(t, release, name)
+	dir := unpackManifests(t, filepath.Join("testdata", release, name+".yaml"))
+	rewriteState(t, state, strings.NewReplacer(recorded.ManifestDir, dir).Replace)
+	manifests := readManifests(t, dir, state)
+
+	withAgent(t, fakecri.Options{Programs: releasedPrograms()}, fileSource, func(s *testAgent) {
+		s.stop()
+		moves := []string{recorded.AgentDir, filepath.Dir(s.cfg.RootDirectory), recorded.StoppedAt.BootID, s.clock.Now().BootID}
+		for recordedID, id := range s.replay(recorded, strings.NewReplacer(append(moves, recorded.ManifestDir, dir)...)) {
+			moves = append(moves, recordedID, id)
+		}
+		move, shift := strings.NewReplacer(moves...), s.clock.Now().Boot-recorded.StoppedAt.Boot
+		rewriteState(s, state, func(text string) string { return shiftBootClock(s, move.Replace(text), shift) })
+		require.NoError(s, os.Rename(state, filepath.Join(s.cfg.RootDirectory, stateFile)))
+
+		s.start()
+		s.sendSet(manifests)
+		test(s, manifests)
+		s.removeAllPods()
+	})
+}
+
+// removeAllPods unmounts the volumes, so that the test's directory can be removed.
+func (s *testAgent) removeAllPods() {
+	s.sendSet(objects.Set{Source: objects.FileSource})
+	s.advance(time.Minute)
+}
+
+// replay repeats the steps at their recorded times, and waits until the time at which the recorded agent stopped. It returns
+// the new ID of each sandbox and container by its recorded ID. move adapts the configurations to this machine.
+func (s *testAgent) replay(recorded recordedRuntime, move *strings.Replacer) map[string]string {
+	s.Helper()
+	ctx, ids := s.Context(), map[string]string{}
+	for _, image := range recorded.Images {
+		s.cri.SetImage(fakecri.Image{Ref: image, Present: true})
+	}
+	text, err := json.Marshal(recorded.Steps)
+	require.NoError(s, err)
+	var steps []runtimeStep
+	require.NoError(s, json.Unmarshal([]byte(move.Replace(string(text))), &steps))
+	for _, step := range steps {
+		s.advance(time.Until(step.At))
+		switch {
+		case step.Sandbox != nil:
+			require.NoError(s, os.MkdirAll(step.Sandbox.GetLogDirectory(), 0o700))
+			created, err := s.cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{Config: step.Sandbox})
+			require.NoError(s, err)
+			ids[step.ID] = created.GetPodSandboxId()
+		case step.Container != nil:
+			created, err := s.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{PodSandboxId: ids[step.SandboxID], Config: step.Container})
+			require.NoError(s, err)
+			ids[step.ID] = created.GetContainerId()
+			_, err = s.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: ids[step.ID]})
+			require.NoError(s, err)
+		case step.ExitCode != nil:
+			_ = s.cri.Exit(ids[step.ID], *step.ExitCode, "") // fails if the program has just exited by itself
+		default:
+			_, err := s.cri.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: ids[step.ID]})
+			require.NoError(s, err)
+		}
+	}
+	s.advance(time.Until(recorded.StoppedAt.Wall))
+	return ids
+}
+
+// shiftBootClock moves the stored readings of the boot clock, which depend on the uptime of the machine that runs the test.
+func shiftBootClock(tb testing.TB, text string, shift time.Duration) string {
+	tb.Helper()
+	const field = `"boot":`
+	return bootClockReading.ReplaceAllStringFunc(text, func(match string) string {
+		reading, err := strconv.ParseInt(strings.TrimPrefix(match, field), 10, 64)
+		require.NoError(tb, err)
+		return fmt.Sprint(field, reading+int64(shift))
+	})
+}
+
+var bootClockReading = regexp.MustCompile(`"boot":[1-9]\d*`) // 0 belongs to a timestamp that is not set
+
+// rewriteState edits every key and value of a state file as text, so that today's types do not touch the recorded content.
+func rewriteState(tb testing.TB, path string, edit func(string) string) {
+	tb.Helper()
+	db, err := bbolt.Open(path, 0o600, nil)
+	require.NoError(tb, err)
+	var rewrite func(name []byte, b *bbolt.Bucket) error
+	rewrite = func(_ []byte, b *bbolt.Bucket) error {
+		entries := map[string]string{}
+		err := b.ForEach(func(k, v []byte) error {
+			if v == nil {
+				return rewrite(k, b.Bucket(k))
+			}
+			entries[string(k)] = string(v)
+			return nil
+		})
+		for key, value := range entries {
+			require.NoError(tb, b.Delete([]byte(key)))
+			require.NoError(tb, b.Put([]byte(edit(key)), editValue(tb, value, edit)))
+		}
+		return err
+	}
+	require.NoError(tb, db.Update(func(tx *bbolt.Tx) error { return tx.ForEach(rewrite) }))
+	require.NoError(tb, db.Close())
+}
+
+// decodeStoredObject decodes a value of the bucket objects, which has the object's JSON in base64.
+func decodeStoredObject(value string) (object store.Object, isObject bool) {
+	err := json.Unmarshal([]byte(value), &object)
+	return object, err == nil && object.Raw != nil
+}
+
+func editValue(tb testing.TB, value string, edit func(string) string) []byte {
+	tb.Helper()
+	object, isObject := decodeStoredObject(value)
+	if !isObject {
+		return []byte(edit(value))
+	}
+	object.Raw = []byte(edit(string(object.Raw)))
+	edited, err := json.Marshal(object)
+	require.NoError(tb, err)
+	return edited
+}
+
+// unpackManifests writes each part of a file that begins with the line "--- # NAME" to the file NAME of a new directory.
+func unpackManifests(t *testing.T, path string) (dir string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	dir = t.TempDir()
+	for _, part := range strings.Split(string(text), "--- # ")[1:] {
+		name, manifest, _ := strings.Cut(part, "\n")
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(manifest), 0o600))
+	}
+	return dir
+}
+
+// readManifests returns the first set that the file source sends to an agent with a state file. That source watches its
+// directory, so it cannot run in a synctest bubble.
+func readManifests(t *testing.T, dir, state string) objects.Set {
+	t.Helper()
+	db, err := store.Open(state)
+	require.NoError(t, err)
+	instances, err := db.All()
+	require.NoError(t, err)
+	lastGood := checkpoint.Open(db, objects.NewCache()).LastGood(instances)
+	require.NoError(t, db.Close())
+
+	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], CheckReferences: references.Broken}
+	ctx, cancel := context.WithCancel(t.Context())
+	sets, done := make(chan objects.Set), make(chan error)
+	go func() { done <- files.Run(ctx, sets) }()
+	set := <-sets
+	cancel()
+	require.NoError(t, <-done)
+	return set
+}

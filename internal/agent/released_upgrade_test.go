@@ -1,0 +1,88 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+// changedPods returns the sorted names of the pods in which the agent has created or stopped a container.
+func (s *testAgent) changedPods() []string {
+	names := sets.New[string]()
+	for _, c := range s.cri.Calls() {
+		if c.RPC == "CreateContainer" || c.RPC == "StopContainer" {
+			names.Insert(c.Pod)
+		}
+	}
+	return sets.List(names)
+}
+
+// An upgrade of nodelet restarts no container and runs no hook or Job again. The test waits for longer than a trial lasts, and
+// lists the pods that dc70f841 would have changed in that time too.
+func TestUpgradeKeepsReleasedContainers(t *testing.T) {
+	for file, c := range map[string]struct {
+		// unstable pods are crashing or stopping, and due pods reach a retry or a deadline some minutes after the upgrade.
+		unstable, due []string
+	}{
+		"revisions": {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
+		"hooks":     {},
+		"workloads": {},
+		"problems":  {unstable: []string{"failed-surge"}},
+		"drained":   {unstable: []string{"stopping-0"}},
+	} {
+		t.Run(file, func(t *testing.T) {
+			withUpgradedMachine(t, "dc70f841", file, func(s *testAgent, manifests objects.Set) {
+				for _, p := range manifests.Problems {
+					require.True(s, p.IsInformational(), "a manifest that was in force is rejected: %s", p.Message)
+				}
+				s.advance(2 * time.Minute)
+				require.Subset(s, c.unstable, s.changedPods())
+				s.advance(13 * time.Minute)
+				require.ElementsMatch(s, slices.Concat(c.unstable, c.due), s.changedPods())
+			})
+		})
+	}
+}
+
+func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
+	withUpgradedMachine(t, "dc70f841", "hooks", func(s *testAgent, manifests objects.Set) {
+		startedPods := func(skip int) (names []string) {
+			for _, c := range s.calls("StartContainer", "")[skip:] {
+				names = append(names, c.Pod)
+			}
+			return names
+		}
+		for _, hook := range []string{"pre-running-pre-1", "post-running-post-0"} {
+			require.NoError(s, s.cri.ExitNamed(containerKey(s, hook, "main"), 0, ""))
+		}
+		s.advance(15 * time.Minute)
+		rest := []string{"pre-running-surge", "pre-running-0", "pre-running-post-0"}
+		require.ElementsMatch(s, rest, startedPods(0), "only the release that waited for its hook continues")
+
+		s.stop()
+		s.cri.Reboot()
+		require.NoError(s, s.cri.Resume())
+		s.start()
+		s.sendSet(manifests)
+		s.advance(15 * time.Minute)
+		require.ElementsMatch(s, []string{
+			"installed-0", "upgraded-0", "undone-0", "pre-running-0", "pre-failed-0",
+			"post-succeeded-0", "post-running-0", "post-failed-0", "rolled-back-0",
+		}, startedPods(len(rest)), "a reboot starts the Deployments and no hook")
+	})
+}
+
+// A receiver gets a message when the announced list changes, so an upgrade must not drop a problem that persists.
+func TestUpgradeKeepsAnnouncedProblems(t *testing.T) {
+	withUpgradedMachine(t, "dc70f841", "problems", func(s *testAgent, _ objects.Set) {
+		require.Equal(s, []string{
+			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, JobFailed shop/job/job",
+			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, JobFailed shop/job/job",
+		}, s.announcements(15*time.Minute))
+	})
+}
