@@ -64,6 +64,14 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 	return c, result
 }
 
+// countsFirstRun reports whether the result of a target's first run counts. A liveness or startup probe first runs as soon as it
+// may, whereas the kubelet's runs up to a period later. That failure is ignored, so that the container has initialDelaySeconds +
+// failureThreshold * periodSeconds to start. A container that has passed the probe before is not starting.
+func countsFirstRun(t *ProbeTarget, r Result) bool {
+	stopsContainer := t.Kind == pod.Liveness || t.Kind == pod.Startup
+	return !stopsContainer || t.Known != pod.NoResult || r == Success || r == Warning
+}
+
 // Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.
 func Decided(kind pod.ProbeKind, result pod.ProbeResult) bool {
 	switch kind {

@@ -5,5 +5,6 @@
 // carry over to a restarted container. [Count] applies the success and failure thresholds, and is pure.
 //
 // Exec, HTTP, TCP and gRPC probes follow the kubelet's rules. A probe that cannot be run, because it is invalid or the
-// runtime is unavailable, neither succeeds nor fails.
+// runtime is unavailable, neither succeeds nor fails. If the first run of a liveness or startup probe fails, that failure does
+// not count towards failureThreshold.
 package probes

@@ -190,6 +190,38 @@ func TestInitialDelay(t *testing.T) {
 	})
 }
 
+// A new container has initialDelaySeconds + failureThreshold * periodSeconds before a probe stops it.
+func TestTimeToStart(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		kind     pod.ProbeKind
+		known    pod.ProbeResult
+		passesAt time.Duration // the probe fails at all other times
+		want     []string
+	}{
+		{"liveness", pod.Liveness, pod.NoResult, 0, []string{"35s c none/failed/none"}},
+		{"startup", pod.Startup, pod.NoResult, 0, []string{"35s c failed/none/none"}},
+		{"the last run passes", pod.Startup, pod.NoResult, 35 * time.Second, []string{"35s c passed/none/none"}},
+		{"the first run passes", pod.Liveness, pod.NoResult, 5 * time.Second, []string{"5s c none/passed/none", "35s c none/failed/none"}},
+		{"an adopted container had passed", pod.Liveness, pod.Passed, 0, []string{"25s c none/failed/none"}},
+		{"readiness stops nothing", pod.Readiness, pod.NoResult, 0, []string{"25s c none/none/failed"}},
+	} {
+		withManager(t, func(s *fixture) {
+			s.setHandler(strings.ToLower(tt.kind.String()), func(context.Context) (int, error) {
+				if time.Since(s.began) == tt.passesAt {
+					return 0, nil
+				}
+				return 1, nil
+			})
+			one := target("c", tt.kind, func(p *corev1.Probe) { p.InitialDelaySeconds = 5 })
+			one.Known = tt.known
+			s.Set(s.pod, []pod.ProbeTarget{one}, s)
+			time.Sleep(time.Minute)
+			require.Equal(s, tt.want, s.take(&s.published), tt.name)
+		})
+	}
+}
+
 // A probe with a final result does not run again, even if Set repeats it. A restarted container gets a new counter.
 func TestFinalResult(t *testing.T) {
 	withManager(t, func(s *fixture) {
@@ -204,10 +236,10 @@ func TestFinalResult(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.Empty(s, s.take(&s.published), "failures do not carry over to the restarted container")
 		time.Sleep(time.Minute)
-		require.ElementsMatch(s, []string{"35s c2 none/failed/none", "35s c2 failed/none/none"}, s.take(&s.published))
+		require.ElementsMatch(s, []string{"45s c2 none/failed/none", "45s c2 failed/none/none"}, s.take(&s.published))
 		s.Set(s.pod, second, s)
 		time.Sleep(time.Minute)
-		require.Equal(s, secs(15, 25, 35), s.times("c2 liveness"))
+		require.Equal(s, secs(15, 25, 35, 45), s.times("c2 liveness"))
 		require.Equal(s, secs(0, 10), s.times("c1 liveness"))
 
 		s.setExitCode("startup", 0)

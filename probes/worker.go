@@ -72,7 +72,7 @@ func (w *worker) run(ctx context.Context) {
 	next := time.Now().Add(w.initialDelay())
 	timer := time.NewTimer(time.Until(next))
 	defer timer.Stop()
-	for {
+	for first := true; ; first = false {
 		select {
 		case <-ctx.Done():
 			return
@@ -85,6 +85,9 @@ func (w *worker) run(ctx context.Context) {
 		w.sem.Release(1)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
+		}
+		if first && !countsFirstRun(&w.target, r) {
+			r = None
 		}
 		if w.recordResult(r) {
 			return
