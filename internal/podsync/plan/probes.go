@@ -37,9 +37,9 @@ type ProbeInput struct {
 	Now     pod.Timestamp
 }
 
-// Probes returns the probes that should be running, in spec order. Only running containers are probed. Liveness and
-// readiness probes wait for the startup probe, and a probe stops once its result is final. A terminating pod runs only
-// readiness probes.
+// Probes returns the probes that should be running, in spec order. Only running containers are probed, once their
+// postStart hook has returned. Liveness and readiness probes wait for the startup probe, and a probe stops once its result
+// is final. A terminating pod runs only readiness probes.
 func Probes(in ProbeInput) []pod.ProbeTarget {
 	if in.Record.Phase > pod.PhaseTerminating {
 		return nil
@@ -55,10 +55,10 @@ func Probes(in ProbeInput) []pod.ProbeTarget {
 
 func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
-	if inst.State != pod.StateRunning {
+	cr := in.Record.Container(c.Name)
+	if inst.State != pod.StateRunning || cr.PostStartPending(c, inst.ID) {
 		return nil
 	}
-	cr := in.Record.Container(c.Name)
 	results := cr.Probed
 	if results.ContainerID != inst.ID {
 		results = pod.ProbeResults{ContainerID: inst.ID}
