@@ -33,7 +33,7 @@ func capabilities(in ContainerInput, c *corev1.Capabilities) (*runtimeapi.Capabi
 func capabilityNames(in ContainerInput, list string, names []corev1.Capability) ([]string, error) {
 	var out []string
 	for i, given := range names {
-		name := capabilityName(given)
+		name := strings.TrimPrefix(strings.ToUpper(string(given)), "CAP_")
 		if name != allCapabilities && !slices.Contains(linuxcap.Known(), "CAP_"+name) {
 			return nil, in.invalid(fmt.Sprintf("securityContext.capabilities.%s[%d]", list, i),
 				"is not a Linux capability: %q", given)
@@ -41,8 +41,4 @@ func capabilityNames(in ContainerInput, list string, names []corev1.Capability) 
 		out = append(out, name)
 	}
 	return out, nil
-}
-
-func capabilityName(given corev1.Capability) string {
-	return strings.TrimPrefix(strings.ToUpper(string(given)), "CAP_")
 }

@@ -33,7 +33,7 @@ func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityCon
 		NamespaceOptions: namespaces(in.Pod, in.TargetID),
 		Privileged:       privileged(in.Container),
 		ReadonlyRootfs:   sc.ReadOnlyRootFilesystem != nil && *sc.ReadOnlyRootFilesystem,
-		NoNewPrivs:       noNewPrivs(sc),
+		NoNewPrivs:       securitycontext.AddNoNewPrivileges(sc),
 		SelinuxOptions:   seLinux(cmp.Or(sc.SELinuxOptions, podContext.SELinuxOptions)),
 		Apparmor:         appArmor(in),
 	}
@@ -91,19 +91,6 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 		out.RunAsUser = &runtimeapi.Int64Value{}
 	}
 	return nil
-}
-
-// noNewPrivs implements allowPrivilegeEscalation, which does not apply to privileged or SYS_ADMIN containers.
-func noNewPrivs(sc *corev1.SecurityContext) bool {
-	if !securitycontext.AddNoNewPrivileges(sc) {
-		return false
-	}
-	if sc.Privileged != nil && *sc.Privileged {
-		return false
-	}
-	return sc.Capabilities == nil || !slices.ContainsFunc(sc.Capabilities.Add, func(c corev1.Capability) bool {
-		return capabilityName(c) == "SYS_ADMIN"
-	})
 }
 
 // maskedPaths returns the standard paths in /proc and /sys that leak host information. Kubernetes'
