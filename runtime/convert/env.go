@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -184,7 +185,7 @@ func FieldValue(p *corev1.Pod, path string, podIPs []string, node Node) (string,
 		}
 		return node.Name, nil
 	case "spec.serviceAccountName":
-		return p.Spec.ServiceAccountName, nil
+		return cmp.Or(p.Spec.ServiceAccountName, "default"), nil // as the API server fills it in
 	case "status.hostIP":
 		return first(node.HostIPs), nil
 	case "status.hostIPs":

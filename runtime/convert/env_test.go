@@ -87,7 +87,7 @@ func TestEnvResolution(t *testing.T) {
 		{name: "missing optional key keeps envFrom", container: fromC + `env: [{name: ONE, valueFrom: {secretKeyRef: {name: s, key: NONE, optional: true}}}]`, want: []string{"EMPTY=", "ONE=1", "REPLACE=of c"}},
 
 		{name: "pod fields", container: `env: [` + name + `, {name: NS, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}, {name: UID, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.uid}}}]`, want: []string{"POD=web", "NS=shop", "UID=u"}},
-		{name: "default node name", container: `env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}, {name: ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}]`, want: []string{"NODE=node-1", "ACCOUNT="}},
+		{name: "default node and account", container: `env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}, {name: ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}]`, want: []string{"NODE=node-1", "ACCOUNT=default"}},
 		{name: "missing label and annotation", container: `env: [{name: L, valueFrom: {fieldRef: {fieldPath: "metadata.labels['none']"}}}, {name: A, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['none']"}}}]`, want: []string{"L=", "A="}},
 		{
 			name: "pod and host IPs", container: `env: [{name: P, valueFrom: {fieldRef: {fieldPath: status.podIP}}}, {name: PS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}, {name: H, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}, {name: HS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}]`,
