@@ -39,8 +39,8 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 		}
 	}
 	for i := range p.Spec.Volumes {
-		if v := p.Spec.Volumes[i].Image; v != nil {
-			add(v.Reference, v.PullPolicy)
+		if v := &p.Spec.Volumes[i]; v.Image != nil && UsesVolume(&p.Spec, v) {
+			add(v.Image.Reference, v.Image.PullPolicy)
 		}
 	}
 	return out

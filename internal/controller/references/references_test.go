@@ -25,7 +25,8 @@ const (
   metadata: {labels: {id: web, app: "shop"}}, spec: {
   volumes: [{name: a, secret: {secretName: login, items: [{key: token, path: t}]}},
     {name: b, projected: {sources: [{secret: {name: login, items: [{key: cert, path: c}]}}]}}, {name: d, secret: {secretName: login}}],
-  containers: [{name: c, image: a, ports: [{name: http, containerPort: 8080}], volumeMounts: [{name: d, mountPath: /d, subPath: conf}],
+  containers: [{name: c, image: a, ports: [{name: http, containerPort: 8080}],
+    volumeMounts: [{name: a, mountPath: /a}, {name: b, mountPath: /b}, {name: d, mountPath: /d, subPath: conf}],
     env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}]}]}}}}
 ---
 `
@@ -116,6 +117,7 @@ func TestCorrectEditsAreAccepted(t *testing.T) {
 		"no selector":               {shop, edited(shop, "selector: {app: shop}, ", "")},
 		"backend by name":           {shop, edited(shop, "number: 80", "name: www")},
 		"optional key":              {optional, edited(optional, "password: x", "pw: x")},
+		"key of an unused volume":   {shop, edited(shop, "{name: a, mountPath: /a}, ", "", "token: x, ", "")},
 		"key that is still to come": {shop, edited(shop, "key: password", "key: pw")},
 		"finished Job":              {secret + service + job, edited(secret+service, "password: x", "pw: x", "{app: shop}", "{app: x}") + job},
 		"annotated Service":         {shop, edited(typo, "{name: front}", "{name: front"+allow)},

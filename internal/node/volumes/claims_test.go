@@ -78,7 +78,7 @@ func TestFSGroupAppliesOncePerPod(t *testing.T) {
 	needs.Root(t)
 	m := contentManager(t, newFakeObjects())
 	bindClaims(m.Claims, dataClaim())
-	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
+	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)}, mountOf("v"))
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(77))}
 	require.NoError(t, m.SetUp(t.Context(), p))
 	dir := m.Claims.dir(types.NamespacedName{Namespace: "n", Name: "data"})

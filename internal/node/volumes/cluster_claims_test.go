@@ -54,6 +54,22 @@ func TestUnusedVolumeDoesNotBlockClusterPod(t *testing.T) {
 	}
 }
 
+func TestUnusedVolumeDoesNotBlockLocalPod(t *testing.T) {
+	for _, source := range []string{
+		`persistentVolumeClaim: {claimName: missing}`, `configMap: {name: missing}`, `secret: {secretName: missing}`,
+		`projected: {sources: [{serviceAccountToken: {path: token}}]}`, `hostPath: {path: /does/not/exist, type: Directory}`,
+	} {
+		m, p := contentManager(t, newFakeObjects()), testPod([]corev1.Volume{volumeOf(t, source)})
+		require.NoError(t, m.SetUp(t.Context(), p), source)
+		paths, err := m.CheckSources(p)
+		require.NoError(t, err, source)
+		require.Empty(t, paths, source)
+
+		p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{mountOf("v")}
+		require.Error(t, m.SetUp(t.Context(), p), source)
+	}
+}
+
 func TestVolumeGroupIsSupplemental(t *testing.T) {
 	annotations := localVolume(t.TempDir())
 	annotations[claims.GroupAnnotation] = "1234"

@@ -19,7 +19,7 @@ func (m *Manager) WithVolumeGroups(p *corev1.Pod) *corev1.Pod {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		name, _, isClaim := pod.ClaimOf(p, v)
-		if !isClaim || isUnused(p, v) {
+		if !isClaim || !pod.UsesVolume(&p.Spec, v) {
 			continue
 		}
 		for _, group := range m.claimGroups(p, name) {

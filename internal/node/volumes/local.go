@@ -106,7 +106,7 @@ func usesPropagation(p *corev1.Pod, v *corev1.Volume) bool {
 // adoptLocal adds the mount of a local volume to a pod that an earlier release started.
 func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
 	name, _, isClaim := pod.ClaimOf(p, v)
-	if !isClaim || isUnused(p, v) || !exists(cp.PodDir(p.UID)) {
+	if !isClaim || !pod.UsesVolume(&p.Spec, v) || !exists(cp.PodDir(p.UID)) {
 		return nil
 	}
 	volume, _ := cp.resolveClaim(p, name, false)

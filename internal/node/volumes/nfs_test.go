@@ -93,6 +93,7 @@ func TestNFSClaim(t *testing.T) {
 	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
 		Name: volume.Name, VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{Server: "other", Path: export}},
 	})
+	p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, mountOf(volume.Name))
 	require.NoError(t, m.SetUp(t.Context(), p))
 	dir := filepath.Join(m.PodDir(uid), volumesDir, nfsDir)
 	require.Equal(t, []string{

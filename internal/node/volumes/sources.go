@@ -20,7 +20,7 @@ import (
 func (m *Manager) CheckSources(p *corev1.Pod) (paths []pod.RequiredPath, err error) {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
-		if isUnused(p, v) || v.Ephemeral != nil {
+		if !pod.UsesVolume(&p.Spec, v) || v.Ephemeral != nil {
 			continue
 		}
 		volume, err := m.checkSource(p, v)

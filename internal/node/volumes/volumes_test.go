@@ -55,6 +55,10 @@ func testPod(volumes []corev1.Volume, mounts ...corev1.VolumeMount) *corev1.Pod 
 	}
 }
 
+func mountOf(volume string) corev1.VolumeMount {
+	return corev1.VolumeMount{Name: volume, MountPath: "/" + volume}
+}
+
 func emptyDirVolume(name string) corev1.Volume {
 	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 }
@@ -210,7 +214,7 @@ func TestHostPath(t *testing.T) {
 	}
 	for _, tt := range tests {
 		m := newManager(t)
-		err := m.SetUp(t.Context(), testPod([]corev1.Volume{hostPathVolume("h", tt.path, tt.kind)}))
+		err := m.SetUp(t.Context(), testPod([]corev1.Volume{hostPathVolume("h", tt.path, tt.kind)}, mountOf("h")))
 		if tt.want == "" {
 			require.NoErrorf(t, err, "%s %s", tt.kind, tt.path)
 			continue
@@ -226,7 +230,7 @@ func TestHostPath(t *testing.T) {
 	// The error names every failed volume.
 	err = newManager(t).SetUp(t.Context(), testPod([]corev1.Volume{
 		hostPathVolume("one", at("gone"), corev1.HostPathFile), hostPathVolume("two", at("gone"), corev1.HostPathSocket),
-	}))
+	}, mountOf("one"), mountOf("two")))
 	require.ErrorContains(t, err, `"one"`)
 	require.ErrorContains(t, err, `"two"`)
 }

@@ -44,6 +44,9 @@ func RequiredKeys(spec *corev1.PodSpec) (names []string) {
 		}
 	}
 	for i := range spec.Volumes {
+		if !pod.UsesVolume(spec, &spec.Volumes[i]) {
+			continue
+		}
 		for _, s := range RequiredSecrets(&spec.Volumes[i]) {
 			for _, key := range namedKeys(s.Items, subPaths[spec.Volumes[i].Name]...) {
 				names = append(names, KeyName(s.Name, key))

@@ -10,7 +10,7 @@ import (
 
 // setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created.
 func (b *builder) setUpVolumes() bool {
-	names := volumeNames(&b.Pod.Spec)
+	names := volumeNames(b.Pod.Spec)
 	if mountedNames := b.rec.VolumesOf; b.rec.VolumesReady && mountedNames == names {
 		return b.refreshVolumes()
 	}
@@ -23,11 +23,15 @@ func (b *builder) setUpVolumes() bool {
 	return false
 }
 
-// volumeNames identifies the set of volumes, which can grow while the pod runs.
-func volumeNames(spec *corev1.PodSpec) string {
+// volumeNames identifies the set of volumes in use, which can grow while the pod runs. Ephemeral containers are left out: they set up
+// their volumes themselves, so that a failure does not affect the other containers.
+func volumeNames(spec corev1.PodSpec) string {
+	spec.EphemeralContainers = nil
 	names := make([]string, 0, len(spec.Volumes))
 	for i := range spec.Volumes {
-		names = append(names, spec.Volumes[i].Name)
+		if v := &spec.Volumes[i]; pod.UsesVolume(&spec, v) {
+			names = append(names, v.Name)
+		}
 	}
 	return strings.Join(names, ",")
 }
