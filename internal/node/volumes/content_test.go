@@ -280,6 +280,24 @@ func TestOptionalSubPaths(t *testing.T) {
 	}
 }
 
+func TestSubPathOfMissingKey(t *testing.T) {
+	unshare.Require(t)
+	m := contentManager(t, newFakeObjects())
+	p := testPod([]corev1.Volume{volumeOf(t, `configMap: {name: settings}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v", SubPath: "typo"})
+	require.NoError(t, m.SetUp(t.Context(), p))
+	_, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
+	require.EqualError(t, err, `cannot mount subPath "typo" of volume "v" in container "c": the volume has no such key; `+
+		`add the key, or set optional: true on the volume to mount an empty directory`)
+	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
+
+	p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
+	require.NoError(t, err)
+	entries, err := os.ReadDir(mounts[0].HostPath)
+	require.NoError(t, err)
+	require.Empty(t, entries, "a cluster's pod gets an empty directory, as from the kubelet")
+}
+
 // After an agent restart, mounted tokens are kept until the API server responds.
 func TestTokenSurvivesAgentRestart(t *testing.T) {
 	unshare.Require(t)

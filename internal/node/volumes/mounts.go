@@ -111,28 +111,34 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		mount.ImageSubPath = subPath
 	} else if subPath != "" {
 		target := filepath.Join(m.PodDir(p.UID), subPathsDir, cmp.Or(src.name, v.Name), c.Name, strconv.Itoa(index))
-		displayPath := subPath
 		err := m.bindSubPathOf(ctx, src, subPath, target)
-		if errors.Is(err, fs.ErrNotExist) && src.optional {
+		// The kubelet mounts an empty directory for a missing key. A local pod waits for a required key instead, because its program
+		// would silently run with its defaults.
+		if src.generated && errors.Is(err, fs.ErrNotExist) && (src.optional || pod.FromCluster(p)) {
 			err = createEmptyTarget(target)
 		}
-		if vm.SubPathExpr != "" { // a part of the path may come from a Secret
-			displayPath, err = vm.SubPathExpr, withoutPath(err)
-		}
 		if err != nil {
-			class, reason := pod.ClassUnknown, ReasonFailedMount
-			if pod.FromCluster(p) {
-				reason = convert.ReasonContainerConfig // as the kubelet reports it
-			}
-			if src.generated && errors.Is(err, fs.ErrNotExist) {
-				class = pod.ClassMissing // an update of the object may add it
-			}
-			return pod.Mount{}, pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
-				displayPath, v.Name, c.Name, err)
+			return pod.Mount{}, subPathError(p, c, vm, src, err)
 		}
 		mount.HostPath = target
 	}
 	return mount, nil
+}
+
+func subPathError(p *corev1.Pod, c *corev1.Container, vm *corev1.VolumeMount, src source, err error) error {
+	class, reason := pod.ClassUnknown, ReasonFailedMount
+	if pod.FromCluster(p) {
+		reason = convert.ReasonContainerConfig // as the kubelet reports it
+	}
+	switch {
+	case src.generated && errors.Is(err, fs.ErrNotExist):
+		class = pod.ClassMissing // an update of the object may add the key
+		err = errors.New("the volume has no such key; add the key, or set optional: true on the volume to mount an empty directory")
+	case vm.SubPathExpr != "": // a part of the path may come from a Secret
+		err = withoutPath(err)
+	}
+	return pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
+		cmp.Or(vm.SubPathExpr, vm.SubPath), vm.Name, c.Name, err)
 }
 
 func (h *host) bindSubPathOf(ctx context.Context, src source, subPath, target string) error {
