@@ -86,7 +86,7 @@ func (w atomicWriter) write(ctx context.Context, want payload) (changed bool, er
 	}
 	// Unlike the kubelet, create the symlinks before the switch, so that new files appear together with the other
 	// changes.
-	if err := w.link(want); err != nil {
+	if err := w.link(".", want); err != nil {
 		return false, err
 	}
 	if changed {
@@ -94,7 +94,7 @@ func (w atomicWriter) write(ctx context.Context, want payload) (changed bool, er
 			return false, err
 		}
 	}
-	return changed, w.clean(ctx, current, want)
+	return changed, w.clean(ctx, ".", current, want)
 }
 
 // current returns the target of ..data, or "".
@@ -211,16 +211,42 @@ func (w atomicWriter) mkdir(name string) error {
 	return w.disk.Chmod(name, mode)
 }
 
-// link creates the user-visible symlinks. An existing entry that is not a symlink is the runtime's mount point, and is
-// kept.
-func (w atomicWriter) link(want payload) error {
-	for _, name := range want.topLevelNames() {
-		_, err := w.disk.Lstat(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			err = w.disk.Symlink(filepath.Join(dataLink, name), name)
+// addMountPoints creates the mount points that are missing. Call it before the first write, which then creates no link in their place.
+func (w atomicWriter) addMountPoints(points []mountPoint) error {
+	for _, point := range points {
+		steps := strings.Split(point.path, "/")
+		for i := range steps {
+			path := filepath.Join(steps[:i+1]...)
+			_, err := w.disk.Lstat(path)
+			switch {
+			case !errors.Is(err, fs.ErrNotExist):
+			case path == point.path && !point.isDir:
+				err = w.disk.WriteFile(path, nil, 0o600)
+			default:
+				err = w.mkdir(path)
+			}
+			if err != nil {
+				return fmt.Errorf("cannot create the mount point %s: %w", point.path, err)
+			}
+		}
+	}
+	return nil
+}
+
+// link creates the user-visible symlinks in a directory. An existing entry that is not a symlink is a mount point or leads to a mount
+// point, and is kept.
+func (w atomicWriter) link(dir string, want payload) error {
+	for _, path := range want.entries(dir) {
+		info, err := w.disk.Lstat(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			toRoot := strings.Repeat("../", strings.Count(path, "/"))
+			err = w.disk.Symlink(toRoot+filepath.Join(dataLink, path), path)
+		case err == nil && info.IsDir():
+			err = w.link(path, want)
 		}
 		if err != nil {
-			return fmt.Errorf("cannot link %s to its content: %w", name, err)
+			return fmt.Errorf("cannot link %s to its content: %w", path, err)
 		}
 	}
 	return nil
@@ -240,22 +266,24 @@ func (w atomicWriter) swapDataLink(dir string) error {
 	return nil
 }
 
-// clean removes dangling links, old content and leftovers of interrupted writes. It keeps other entries, because
-// removing a mount point would unmount it in the container.
-func (w atomicWriter) clean(ctx context.Context, current string, want payload) error {
-	entries, err := fs.ReadDir(w.disk, ".")
+// clean removes dangling links, old content and leftovers of interrupted writes from a directory. It keeps other entries,
+// because removing a mount point would unmount it in the container.
+func (w atomicWriter) clean(ctx context.Context, dir, current string, want payload) error {
+	entries, err := fs.ReadDir(w.disk, dir)
 	if err != nil {
 		return fmt.Errorf("cannot list the volume: %w", err)
 	}
-	visible := want.topLevelNames()
+	visible := want.entries(dir)
 	var errs []error
 	for _, e := range entries {
-		name := e.Name()
+		name := filepath.Join(dir, e.Name())
 		switch {
 		case name == dataLink || name == current:
 			continue
 		case strings.HasPrefix(name, reservedPrefix):
 			err = w.disk.RemoveTree(ctx, name)
+		case e.IsDir():
+			err = w.clean(ctx, name, current, want)
 		case e.Type() != fs.ModeSymlink || slices.Contains(visible, name):
 			continue
 		default:

@@ -103,7 +103,7 @@ func TestWriterUpdates(t *testing.T) {
 				require.Equal(t, unchanged, before == now, "..data changes only with the content, because applications watch it")
 				require.Equal(t, render(want, nil), read(t, dir, all...))
 				requireNoLeftovers(t, dir, want)
-				for _, name := range want.topLevelNames() {
+				for _, name := range want.entries(".") {
 					target, err := os.Readlink(filepath.Join(dir, name))
 					require.NoError(t, err)
 					require.Equal(t, filepath.Join(dataLink, name), target)

@@ -203,7 +203,7 @@ func requireNoLeftovers(t require.TestingT, dir string, want payload) {
 			got = append(got, e.Name())
 		}
 	}
-	require.Equal(t, want.topLevelNames(), got)
+	require.Equal(t, want.entries("."), got)
 }
 
 // The runtime's mount points are kept, because removing one would unmount it in the container.

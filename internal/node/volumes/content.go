@@ -56,15 +56,15 @@ func (c contentPlugin) contentDir(uid types.UID, v *corev1.Volume) string {
 //
 // keptOld means that the payload is unavailable and the previous content remains, so deleting an object does not affect
 // running pods.
-func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (keptOld bool, err error) {
+func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume, points ...mountPoint) (keptOld bool, err error) {
 	want, err := c.payload(p, v)
 	if err != nil {
 		return isPopulated(c.contentDir(p.UID, v)), err
 	}
-	return false, c.writePayload(ctx, p, v, want)
+	return false, c.writePayload(ctx, p, v, want, points...)
 }
 
-func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev1.Volume, want payload) error {
+func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev1.Volume, want payload, points ...mountPoint) error {
 	dir := c.contentDir(p.UID, v)
 	if !isPopulated(dir) {
 		if err := c.mountContent(p, v, dir); err != nil {
@@ -75,7 +75,10 @@ func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev
 	if err != nil {
 		return setUpError(v.Name, "cannot open its directory: %w", err)
 	}
-	_, err = atomicWriter{disk: d, group: fsGroup(p), now: time.Now}.write(ctx, want)
+	w := atomicWriter{disk: d, group: fsGroup(p), now: time.Now}
+	if err = w.addMountPoints(points); err == nil {
+		_, err = w.write(ctx, want)
+	}
 	if err = errors.Join(err, d.Close()); err != nil {
 		return setUpError(v.Name, "%w", err)
 	}
@@ -111,7 +114,7 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	}
 	c := contentPlugin{m.host}
 	var errs []error
-	for _, v := range withPrivateCopies(p) {
+	for _, v := range c.withCopies(p) {
 		errs = append(errs, emptyDirPlugin(c).grow(p, v), claimPlugin(c).adoptLocal(ctx, p, v))
 		if !hasContent(v) || !isPopulated(c.contentDir(p.UID, v)) {
 			continue // SetUp creates it

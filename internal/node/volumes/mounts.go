@@ -57,6 +57,9 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		mountedPaths[filepath.Clean(mount.ContainerPath)] = true
 		mounts = append(mounts, mount)
 	}
+	if err := m.makeMountPoints(ctx, r.Pod, c, mounts); err != nil {
+		return nil, err
+	}
 	for _, d := range c.VolumeDevices {
 		device, err := m.device(ctx, r.Pod, c.Name, d)
 		if err != nil {

@@ -36,12 +36,15 @@ type payload map[string]file
 // names returns the paths in order.
 func (p payload) names() []string { return slices.Sorted(maps.Keys(p)) }
 
-// topLevelNames returns the sorted, unique top-level names.
-func (p payload) topLevelNames() []string {
+// entries returns the sorted paths of the files and directories that are directly in a directory. The root is ".".
+func (p payload) entries(dir string) []string {
 	var out []string
-	for _, name := range p.names() {
-		first, _, _ := strings.Cut(name, "/")
-		out = append(out, first)
+	for path := range p {
+		for ; path != "."; path = filepath.Dir(path) {
+			if filepath.Dir(path) == dir {
+				out = append(out, path)
+			}
+		}
 	}
 	slices.Sort(out)
 	return slices.Compact(out)

@@ -1,6 +1,8 @@
 package volumes
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -13,8 +15,12 @@ import (
 // The containers of a pod share a ConfigMap volume, but may have to start from different versions of it, as the two slots
 // of a hot upgrade do. A container whose version is not the shared one gets a private copy, which follows its pin.
 
-// copySeparator joins the names of a volume and a container, neither of which can contain it.
-const copySeparator = "@"
+// A copy is named VOLUME@CONTAINER. If it has mount points, it is named VOLUME+HASH or VOLUME@CONTAINER+HASH. The names in a spec
+// cannot contain these separators.
+const (
+	copySeparator   = "@"
+	nestedSeparator = "+"
+)
 
 func privateCopy(v *corev1.Volume, container string) *corev1.Volume {
 	return &corev1.Volume{Name: v.Name + copySeparator + container, VolumeSource: v.VolumeSource}
@@ -22,7 +28,8 @@ func privateCopy(v *corev1.Volume, container string) *corev1.Volume {
 
 // objectsFor returns the objects as a volume or a private copy must show them.
 func (h *host) objectsFor(p *corev1.Pod, v *corev1.Volume) values.Objects {
-	if _, container, private := strings.Cut(v.Name, copySeparator); private {
+	name, _, _ := strings.Cut(v.Name, nestedSeparator)
+	if _, container, private := strings.Cut(name, copySeparator); private {
 		return values.ForContainer(p, container, h.objects)
 	}
 	return values.ForVolumes(p, h.objects)
@@ -41,14 +48,18 @@ func (h *host) needsPrivateCopy(p *corev1.Pod, v *corev1.Volume, container strin
 	})
 }
 
-// withPrivateCopies returns the volumes of a pod, and the private copies that may exist.
-func withPrivateCopies(p *corev1.Pod) (all []*corev1.Volume) {
+// withCopies returns the volumes of a pod, and the copies of them that exist.
+func (c contentPlugin) withCopies(p *corev1.Pod) (all []*corev1.Volume) {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		all = append(all, v)
-		if len(configMapsOf(v)) > 0 {
-			for c := range pod.Containers(&p.Spec) {
-				all = append(all, privateCopy(v, c.Name))
+		if !hasContent(v) {
+			continue
+		}
+		entries, _ := os.ReadDir(filepath.Dir(c.contentDir(p.UID, v))) // it is missing before SetUp
+		for _, e := range entries {
+			if strings.HasPrefix(e.Name(), v.Name+copySeparator) || strings.HasPrefix(e.Name(), v.Name+nestedSeparator) {
+				all = append(all, &corev1.Volume{Name: e.Name(), VolumeSource: v.VolumeSource})
 			}
 		}
 	}

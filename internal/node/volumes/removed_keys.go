@@ -21,7 +21,7 @@ func (m *Manager) sourceForMount(ctx context.Context, p *corev1.Pod, v *corev1.V
 		if _, removed := values.RemovedKey(m.objectsFor(p, own), values.KindSecret, pod.RefKey(p, s.Name), key); !removed || len(s.Items) > 0 {
 			continue
 		}
-		if today, _ := plugin.payload(p, own); slices.Contains(today.topLevelNames(), key) {
+		if today, _ := plugin.payload(p, own); slices.Contains(today.entries("."), key) {
 			break
 		}
 		own = own.DeepCopy()
