@@ -332,6 +332,10 @@ RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak 
 test-release: ## run every test that has not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
+record-kubelet: deps containerd controlplane ## record the kubelet's results for TestRealKubeletTable, as root
+	testdata/conformance/build.sh $(SUITE_DIR) kubelet
+	$(GO_TEST) $(ISOLATED) -run '^TestRealKubeletTable$$' ./cmd/nodelet/e2e -record-kubelet $(SUITE_DIR)/kubelet
+
 sim-faults: ## plant the faults that match RUN in production code, and check that the simulator detects each
 	go run ./internal/test/sim/faults -run '$(RUN)'
 
@@ -445,4 +449,4 @@ help: ## list the targets
 .PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
 .PHONY: check fmt vet lint arch compat surface api-baseline deadcode lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
-.PHONY: test-release sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help
+.PHONY: test-release record-kubelet sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help
