@@ -22,13 +22,15 @@ import (
 // agentQueryTimeout is how long apply waits for the agent's SidecarSets before it relies on the directory alone.
 const agentQueryTimeout = 5 * time.Second
 
-// agentSidecarSets is the SidecarSet state that only the agent has. It is zero if no agent reads the manifest directory.
+// agentSidecarSets is the SidecarSet state that only the agent has.
 type agentSidecarSets struct {
 	active []*kruise.SidecarSet
 	// external are active sets without a valid manifest in the directory: from a URL, or the last valid version of a
 	// file.
 	external  []*kruise.SidecarSet
 	histories map[string]sidecarset.History
+	// historyUnknown has the installed sets if no agent reads the manifest directory.
+	historyUnknown map[string]bool
 }
 
 // admitSidecarSets returns an error if the agent would reject a SidecarSet of the input.
@@ -43,29 +45,27 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 	}
 	before, _ := agentState.admit(agentState.active, plan.Installed)
 	_, rejections := agentState.admit(before, slices.Concat(plan.Inputs, plan.Kept))
-	refuse := func(set *kruise.SidecarSet, why error) {
-		err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", set.Annotations[pod.OriginAnnotation], set.Name, why))
-	}
 	for _, r := range rejections {
 		if slices.Contains(inputs, r.Set) { // a rejected SidecarSet in another file must not block this apply
-			refuse(r.Set, r.Errors.ToAggregate())
+			err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", pod.Origin(r.Set), r.Set.Name, r.Errors.ToAggregate()))
 		}
 	}
 	for _, set := range inputs {
-		history := agentState.histories[set.Name]
-		if i := slices.IndexFunc(before, sameName(set)); i >= 0 {
-			history = history.Revise(before[i], pod.Timestamp{})
-		}
-		switch missing := history.Revise(set, pod.Timestamp{}).CheckPinned(); {
-		case missing == nil:
-		case agentState.histories == nil && len(history) > 0:
+		if agentState.historyUnknown[set.Name] && agentState.historyWith(before, set).CheckPinned() != nil {
 			plan.Warnings = append(plan.Warnings,
 				fmt.Sprintf("SidecarSet %s: spec.injectionStrategy.revision cannot be checked without the agent", set.Name))
-		default:
-			refuse(set, missing)
 		}
 	}
 	return err
+}
+
+// historyWith returns the revisions that a set has once it has replaced its active version.
+func (a agentSidecarSets) historyWith(active []*kruise.SidecarSet, set *kruise.SidecarSet) sidecarset.History {
+	history := a.histories[set.Name]
+	if i := slices.IndexFunc(active, sameName(set)); i >= 0 {
+		history = history.Revise(active[i], pod.Timestamp{})
+	}
+	return history.Revise(set, pod.Timestamp{})
 }
 
 func sameName(set *kruise.SidecarSet) func(*kruise.SidecarSet) bool {
@@ -80,7 +80,13 @@ func (a agentSidecarSets) admit(active []*kruise.SidecarSet, dir []objects.Objec
 			whitelist = c
 		}
 	}
-	return injection.Resolve(active, slices.Concat(objects.OfType[*kruise.SidecarSet](dir), a.external), whitelist)
+	desired := slices.Concat(objects.OfType[*kruise.SidecarSet](dir), a.external)
+	return injection.Resolve(active, desired, whitelist, func(set *kruise.SidecarSet) []injection.Version {
+		if a.historyUnknown[set.Name] {
+			return nil
+		}
+		return a.historyWith(active, set).Versions()
+	})
 }
 
 func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (agentState agentSidecarSets, err error) {
@@ -94,6 +100,10 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (agentState agentS
 	list, rolloutsErr := c.Rollouts(ctx, true)
 	states, setsErr := c.SidecarSets(ctx)
 	if reached := rolloutsErr == nil && setsErr == nil; !reached || !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
+		agentState.historyUnknown = map[string]bool{}
+		for _, set := range objects.OfType[*kruise.SidecarSet](plan.Installed) {
+			agentState.historyUnknown[set.Name] = true
+		}
 		return agentState, nil
 	}
 	agentState.histories = map[string]sidecarset.History{}

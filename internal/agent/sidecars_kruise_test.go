@@ -162,8 +162,22 @@ func TestKruiseCustomVersion(t *testing.T) {
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("web"))
 		s.sendWithSidecarSets(set("log:2", "injectionStrategy: {revision: {customVersion: gone}}"), selectedPod("web"), selectedPod("new"))
-		require.Equal(t, "InjectionFailed", s.getPod("new").Status.Reason)
-		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `no revision has version "gone"`)
+		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `"gone"; the previous version remains active`)
+		s.advance(time.Minute)
+		require.Equal(t, "log=log:2 main=app:1", s.images("new"))
+	})
+}
+
+func TestNewSidecarSetWithUnknownPinBlocksNoPod(t *testing.T) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
+		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1")+"\ninjectionStrategy: {revision: {revisionName: gone}}")}
+		s.sendWithSidecarSets(sets, selectedPod("web"))
+		require.Equal(t, "main=app:1", s.images("web"))
+		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `revision "gone" not found`)
+		s.restart()
+		s.sendWithSidecarSets(sets, selectedPod("web"), selectedPod("new"))
+		require.Equal(t, "main=app:1", s.images("new"))
+		require.Empty(t, s.a.SidecarSets())
 	})
 }
 

@@ -83,7 +83,7 @@ func FuzzSidecarSetShapes(f *testing.F) {
 		defaulted := apis.DefaultObject(set.DeepCopy()).(*kruise.SidecarSet)
 		apis.ValidateObject(defaulted)
 		injection.Hash(defaulted)
-		injection.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{defaulted}, &corev1.ConfigMap{})
+		injection.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{defaulted}, &corev1.ConfigMap{}, nil)
 		for _, s := range []*kruise.SidecarSet{set, defaulted} {
 			injection.Matches(s, p, nil)
 			injections := injection.NewInjections([]injection.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})

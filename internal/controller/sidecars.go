@@ -78,11 +78,13 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 			desired = append(desired, set)
 		}
 	}
-	accepted, refusals := injection.Resolve(s.active, desired, whitelist)
+	accepted, refusals := injection.Resolve(s.active, desired, whitelist, func(set *kruise.SidecarSet) []injection.Version {
+		return s.histories[set.Name].Revise(s.withState(set), now).Versions()
+	})
 	revised := map[string]sidecarset.History{}
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		accepted[i] = inheritGeneration(sidecarset.WithBuildsOf(set, before), before.Set)
+		accepted[i] = s.withState(set)
 		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now)
 		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
@@ -95,6 +97,12 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	maps.DeleteFunc(s.startedRollouts, func(name, _ string) bool { return s.find(name) == nil })
 	s.updateHistories(revised)
 	return out, s.problems(refusals)
+}
+
+// withState returns a declared set with the builds, the restart token and the generation that its history has.
+func (s *sidecars) withState(set *kruise.SidecarSet) *kruise.SidecarSet {
+	latest, _ := s.histories[set.Name].Latest()
+	return inheritGeneration(sidecarset.WithBuildsOf(set, latest), latest.Set)
 }
 
 // restart gives a set a revision that recreates all its sidecars. This also retries a failed revision.
@@ -186,11 +194,11 @@ func (s *sidecars) problems(refusals []injection.Rejection) (out []objects.Probl
 			})
 		}
 	}
-	for _, set := range s.active {
+	for _, set := range s.active { // an earlier release may have activated a set with such a pin
 		if err := s.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
 			out = append(out, objects.Problem{
-				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: kruise.Kind, Reason: "RevisionNotFound",
+				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: kruise.Kind, Reason: injection.RejectedPin,
 				Message: fmt.Sprintf("%s: SidecarSet %s cannot be injected into new pods: %v", origin, set.Name, err),
 			})
 		}

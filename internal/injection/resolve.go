@@ -15,11 +15,15 @@ import (
 
 // Reasons for rejecting a declared set.
 const (
-	RejectedDuplicate = "Duplicate" // another source declares a set of the same name
-	RejectedEdit      = "Edit"      // the update changes an immutable field
-	RejectedPatch     = "Patch"     // it patches a forbidden annotation
-	RejectedConflict  = "Conflict"  // it conflicts with another active set
+	RejectedDuplicate = "Duplicate"        // another source declares a set of the same name
+	RejectedEdit      = "Edit"             // the update changes an immutable field
+	RejectedPatch     = "Patch"            // it patches a forbidden annotation
+	RejectedConflict  = "Conflict"         // it conflicts with another active set
+	RejectedPin       = "RevisionNotFound" // it pins a revision that does not exist, so no pod that it selects could start
 )
+
+// RevisionsFunc returns the revisions that a set would have once it is accepted, or nil if they are unknown.
+type RevisionsFunc func(*kruise.SidecarSet) []Version
 
 // Rejection explains why a declared set was rejected.
 type Rejection struct {
@@ -32,18 +36,20 @@ type Rejection struct {
 
 // Resolve returns the new active sets and the rejected ones, both sorted by name. The desired sets must be validated,
 // defaulted and annotated with their source. config is the whitelist ConfigMap, or nil; changing it does not affect
-// active sets. Each call retries the rejected sets.
+// active sets. revisionsOf may be nil. Each call retries the rejected sets.
 //
 // In a conflict, an active set wins over a new one, and otherwise the first by name. Changes to several sets are
 // accepted together if their combined result has no conflict.
-func Resolve(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (accepted []*kruise.SidecarSet, refused []Rejection) {
+func Resolve(
+	active, desired []*kruise.SidecarSet, config *corev1.ConfigMap, revisionsOf RevisionsFunc,
+) (accepted []*kruise.SidecarSet, refused []Rejection) {
 	r := resolver{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, active: map[string]*kruise.SidecarSet{}}
 	for _, set := range active {
 		r.before[set.Name] = set
 	}
 	r.deduplicate(desired)
 	for _, name := range sortedNames(r.next) {
-		r.validateUpdate(name, config)
+		r.validateUpdate(name, config, revisionsOf)
 	}
 	if !r.acceptAll() {
 		r.acceptIndividually()
@@ -93,7 +99,7 @@ func (r *resolver) rank(set *kruise.SidecarSet) int {
 func sourceOf(set *kruise.SidecarSet) string { return set.Annotations[pod.SourceAnnotation] }
 
 // validateUpdate validates a set in isolation and against its active version, which remains if the update is rejected.
-func (r *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
+func (r *resolver) validateUpdate(name string, config *corev1.ConfigMap, revisionsOf RevisionsFunc) {
 	before, next := r.before[name], r.next[name]
 	rejection := Rejection{Set: next, Kept: before != nil}
 	if before != nil {
@@ -105,6 +111,12 @@ func (r *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	if rejection.Reason == "" && !samePatches(before, next) {
 		if rejection.Errors = ValidatePatches(next, config); len(rejection.Errors) > 0 {
 			rejection.Reason = RejectedPatch
+		}
+	}
+	if pin := next.Spec.InjectionStrategy.Revision; rejection.Reason == "" && pin != nil && revisionsOf != nil {
+		revisions := revisionsOf(next)
+		if _, err := FindPinned(pin, revisions); err != nil && revisions != nil {
+			rejection.Reason, rejection.Errors = RejectedPin, field.ErrorList{err}
 		}
 	}
 	switch {

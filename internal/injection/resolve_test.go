@@ -90,18 +90,18 @@ func TestResolve(t *testing.T) {
 		"changing a canary's base is rejected":         {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			accepted, refused := injection.Resolve(c.active, c.desired, nil)
+			accepted, refused := injection.Resolve(c.active, c.desired, nil, nil)
 			require.Equal(t, c.accepted, versions(accepted))
 			require.Equal(t, c.refused, formatRejections(refused))
 			for _, r := range refused {
 				require.NotEmpty(t, r.Errors)
 			}
-			again, same := injection.Resolve(accepted, c.desired, nil)
+			again, same := injection.Resolve(accepted, c.desired, nil, nil)
 			require.Equal(t, accepted, again, "a second call changes nothing")
 			require.Equal(t, formatRejections(refused), formatRejections(same))
 		})
 	}
-	_, refused := injection.Resolve(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil)
+	_, refused := injection.Resolve(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil, nil)
 	require.Equal(t, "metadata.name: Forbidden: /file/a already defines a SidecarSet with this name", errorLines(refused[0].Errors))
 	require.Equal(t, "/http/a", refused[0].Set.Annotations[pod.OriginAnnotation])
 }
@@ -125,7 +125,7 @@ func TestResolveWhitelist(t *testing.T) {
 		"set predates the whitelist":       {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			accepted, refused := injection.Resolve(c.active, c.desired, list)
+			accepted, refused := injection.Resolve(c.active, c.desired, list, nil)
 			require.Equal(t, c.accepted, versions(accepted))
 			require.Equal(t, c.refused, formatRejections(refused))
 		})
@@ -149,7 +149,7 @@ func TestResolveProperties(t *testing.T) {
 					desired = append(desired, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
 				}
 			}
-			accepted, refused := injection.Resolve(active, desired, nil)
+			accepted, refused := injection.Resolve(active, desired, nil, nil)
 			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
 			for _, s := range active {
 				was[s.Name] = s
@@ -177,4 +177,16 @@ func TestResolveProperties(t *testing.T) {
 			active = accepted
 		}
 	})
+}
+
+// An earlier release activated sets whose pin names no revision. They must stay active, or their sidecars would be removed.
+func TestActiveSetWithUnknownPinStaysActive(t *testing.T) {
+	set := sourceSet(t, "file", "a", "web", "x", "1")
+	set.Spec.InjectionStrategy.Revision = &kruise.InjectionRevision{CustomVersion: new("gone")}
+	revisionsOf := func(s *kruise.SidecarSet) []injection.Version { return []injection.Version{{Set: s}} }
+	accepted, refused := injection.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{set.DeepCopy()}, nil, revisionsOf)
+	require.Equal(t, []*kruise.SidecarSet{set}, accepted)
+	require.Len(t, refused, 1)
+	require.Equal(t, injection.RejectedPin, refused[0].Reason)
+	require.True(t, refused[0].Kept)
 }

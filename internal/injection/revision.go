@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
@@ -54,7 +55,8 @@ func RevisionName(set *kruise.SidecarSet) string {
 }
 
 // FindPinned returns the position of the revision that an injection strategy names, or -1. The newest revision comes last.
-func FindPinned(pin *kruise.InjectionRevision, revisions []Version) (int, error) {
+func FindPinned(pin *kruise.InjectionRevision, revisions []Version) (int, *field.Error) {
+	path := field.NewPath("spec", "injectionStrategy", "revision")
 	switch {
 	case pin == nil:
 	case pin.RevisionName != nil:
@@ -65,15 +67,15 @@ func FindPinned(pin *kruise.InjectionRevision, revisions []Version) (int, error)
 			}
 			names = append(names, r.Revision)
 		}
-		return -1, fmt.Errorf("spec.injectionStrategy.revision.revisionName: revision %q not found; use one of %s",
-			*pin.RevisionName, strings.Join(names, ", "))
+		return -1, field.Forbidden(path.Child("revisionName"),
+			fmt.Sprintf("revision %q not found; use one of %s", *pin.RevisionName, strings.Join(names, ", ")))
 	case pin.CustomVersion != nil:
 		for i, r := range slices.Backward(revisions) {
 			if r.CustomVersion == *pin.CustomVersion {
 				return i, nil
 			}
 		}
-		return -1, fmt.Errorf("spec.injectionStrategy.revision.customVersion: no revision has version %q", *pin.CustomVersion)
+		return -1, field.Forbidden(path.Child("customVersion"), fmt.Sprintf("no revision has version %q", *pin.CustomVersion))
 	}
 	return -1, nil
 }

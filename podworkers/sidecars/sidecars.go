@@ -44,7 +44,7 @@ func inject(p *corev1.Pod, manifests [][]byte) (*corev1.Pod, []string, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	active, rejections := injection.Resolve(nil, in.sets, in.whitelist)
+	active, rejections := injection.Resolve(nil, in.sets, in.whitelist, nil)
 	for _, r := range rejections {
 		err = errors.Join(err, fmt.Errorf("SidecarSet %s: %w", r.Set.Name, r.Errors.ToAggregate()))
 	}

@@ -113,15 +113,22 @@ func (h History) pinned(r *kruise.InjectionRevision) (*Revision, error) {
 	if r == nil {
 		return nil, nil
 	}
-	var versions []injection.Version
-	for _, one := range h {
-		versions = append(versions, one.Version())
-	}
-	at, err := injection.FindPinned(r, versions)
-	if at < 0 {
+	switch at, err := injection.FindPinned(r, h.Versions()); {
+	case err != nil:
 		return nil, err
+	case at < 0:
+		return nil, nil
+	default:
+		return &h[at], nil
 	}
-	return &h[at], nil
+}
+
+// Versions returns the revisions in the form that is injected.
+func (h History) Versions() (versions []injection.Version) {
+	for _, r := range h {
+		versions = append(versions, r.Version())
+	}
+	return versions
 }
 
 // CheckPinned returns an error if the injection strategy names a revision that does not exist.
