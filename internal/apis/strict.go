@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
-// decodeStrict decodes a node into an object. It returns unknown, duplicate and mistyped fields in file order.
+// decodeStrict decodes a node into an object. It returns unknown, conflicting and mistyped fields in file order.
 func (t *tree) decodeStrict(n *yaml3.Node, object runtime.Object) []Error {
 	var raw bytes.Buffer
 	t.json(&raw, n, 0)
@@ -30,7 +30,7 @@ func (t *tree) decodeStrict(n *yaml3.Node, object runtime.Object) []Error {
 	_, secret := object.(*corev1.Secret)
 	c := checker{tree: t, secret: secret}
 	c.check(n, n, reflect.TypeOf(object).Elem(), "", 0)
-	if len(c.errs) == 0 && t.syntaxErr == nil {
+	if len(c.errs) == 0 && t.syntaxErr == nil && err != nil { // without err, keys were only repeated with equal values
 		c.add(n, "", "Type", "the object does not match the schema of its kind")
 	}
 	return c.errs
@@ -91,15 +91,16 @@ func (c *checker) object(n *yaml3.Node, t reflect.Type, path string, depth int) 
 	})
 }
 
-// fields visits each field of a mapping, and reports duplicates.
+// fields visits each field of a mapping, and reports a key that is repeated with another value. Helm templates often repeat a label.
 func (c *checker) fields(n *yaml3.Node, path string, depth int, do func(f mappingField)) {
-	first := map[string]*yaml3.Node{}
+	first := map[string]mappingField{}
 	for _, f := range c.tree.fields(n, depth) {
-		if before := first[f.name]; before != nil {
-			c.add(f.key, join(path, f.name), "DuplicateField", fmt.Sprintf("is set twice, first at line %d; remove one", c.tree.line(before)))
+		if before, repeated := first[f.name]; !repeated {
+			first[f.name] = f
+		} else if !c.tree.equal(before.value, f.value, depth+1) {
+			c.add(f.key, join(path, f.name), "DuplicateField", fmt.Sprintf("is set twice, first at line %d; remove one", c.tree.line(before.key)))
 			continue
 		}
-		first[f.name] = f.key
 		do(f)
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"reflect"
 
 	yaml3 "go.yaml.in/yaml/v3"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
 
 	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
@@ -173,6 +175,20 @@ func (t *tree) json(out *bytes.Buffer, n *yaml3.Node, depth int) {
 			out.Write(quoted(n.Value))
 		}
 	}
+}
+
+// equal reports whether two nodes have the same value.
+func (t *tree) equal(a, b *yaml3.Node, depth int) bool {
+	var x, y bytes.Buffer
+	t.json(&x, a, depth)
+	t.json(&y, b, depth)
+	return SameJSON(x.Bytes(), y.Bytes())
+}
+
+// SameJSON reports whether two JSON texts have the same value. It ignores the order of keys.
+func SameJSON(a, b json.RawMessage) bool {
+	var x, y any
+	return bytes.Equal(a, b) || utiljson.Unmarshal(a, &x) == nil && utiljson.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
 // literal returns the JSON of a scalar, or nil for a string. Kubernetes reads YAML 1.1, in which yes, no, on and off
