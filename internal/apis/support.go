@@ -136,8 +136,8 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
 		}
 	})
-	if s, ok := object.(*corev1.Service); ok && s.Spec.IPFamilyPolicy == nil && len(s.Spec.IPFamilies) > 1 {
-		out = append(out, IgnoredField{"spec.ipFamilies", ReasonNeedsCluster, "spec.ipFamilies is ignored and needs a cluster: " + ipv4Only})
+	if s, ok := object.(*corev1.Service); ok {
+		out = append(out, ignoredServiceFields(s)...)
 	}
 	if set, ok := object.(*kruise.SidecarSet); ok {
 		for _, key := range kruise.UnknownAnnotations(set) {
@@ -167,11 +167,26 @@ func walk(table map[string]rules, v reflect.Value, path *field.Path, report func
 		if !ok {
 			return // a leaf, such as a quantity
 		}
+		if spec, ok := reflect.TypeAssert[corev1.PodSpec](v); ok {
+			v = reflect.ValueOf(withoutUnmountedProjections(spec))
+		}
 		for _, f := range fieldsOf(v.Type()) {
 			walkField(table, v, f, typeRules[f.name], path.Child(f.name), report)
 		}
 	default: // walkField has already checked scalars
 	}
+}
+
+// withoutUnmountedProjections hides the projected volumes that no container mounts. They are never set up, so they may ask for a
+// token, as those of many charts do.
+func withoutUnmountedProjections(spec corev1.PodSpec) corev1.PodSpec {
+	spec.Volumes = slices.Clone(spec.Volumes)
+	for i := range spec.Volumes {
+		if v := &spec.Volumes[i]; v.Projected != nil && !mountsVolume(&spec, v.Name) {
+			v.Projected = nil
+		}
+	}
+	return spec
 }
 
 func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule, path *field.Path, report func(*field.Path, rule)) {

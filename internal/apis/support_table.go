@@ -150,7 +150,7 @@ func podSecurityRules() rules {
 		supports("runAsUser", "runAsGroup", "runAsNonRoot", "supplementalGroups", "supplementalGroupsPolicy", "seccompProfile",
 			"seLinuxOptions", "sysctls", "appArmorProfile", "fsGroup", "fsGroupChangePolicy"),
 		ignores("local volumes are always relabeled recursively", "seLinuxChangePolicy"),
-		needsCluster("Windows", "windowsOptions"),
+		ignores("it applies only to Windows", "windowsOptions"),
 	)
 }
 
@@ -168,7 +168,7 @@ func securityRules() rules {
 	return merge(
 		supports("capabilities", "privileged", "runAsUser", "runAsGroup", "runAsNonRoot", "readOnlyRootFilesystem",
 			"allowPrivilegeEscalation", "seccompProfile", "procMount", "seLinuxOptions", "appArmorProfile"),
-		needsCluster("Windows", "windowsOptions"),
+		ignores("it applies only to Windows", "windowsOptions"),
 	)
 }
 

@@ -82,8 +82,14 @@ containers:
   image: d
   livenessProbe: {tcpSocket: {port: 80}}
   lifecycle: {preStop: {sleep: {seconds: 3}}, stopSignal: SIGINT}`},
-		{name: "volumes", spec: `
+		{name: "unmounted token", spec: `
 containers: [{name: a, image: b}]
+ephemeralContainers: [{name: e, image: b, volumeMounts: [{name: mounted, mountPath: /t}]}]
+volumes:
+- {name: unmounted, projected: {sources: [{serviceAccountToken: {path: t}}]}}
+- {name: mounted, projected: {sources: [{serviceAccountToken: {path: t}}]}}`, want: []string{"spec.volumes[1].projected.sources[0].serviceAccountToken"}},
+		{name: "volumes", spec: `
+containers: [{name: a, image: b, volumeMounts: [{name: t, mountPath: /t}]}]
 volumes:
 - {name: v, configMap: {name: x, items: [{key: k, path: p/k, mode: 0400}], defaultMode: 0600}}
 - {name: t, projected: {sources: [{secret: {name: s}}, {serviceAccountToken: {path: t}}, {clusterTrustBundle: {name: c, path: c}}, {podCertificate: {signerName: a/b, keyType: ED25519, credentialBundlePath: c}}]}}
@@ -110,9 +116,7 @@ containers: [{name: a, image: b, securityContext: {windowsOptions: {hostProcess:
 securityContext: {windowsOptions: {hostProcess: true}}
 os: {name: windows}
 serviceAccountName: robot
-imagePullSecrets: [{name: x}]`, want: []string{
-			"spec.containers[0].securityContext.windowsOptions", "spec.securityContext.windowsOptions", "spec.os",
-		}},
+imagePullSecrets: [{name: x}]`, want: []string{"spec.os"}},
 		{name: "security", spec: `
 hostUsers: false
 securityContext:

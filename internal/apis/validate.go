@@ -45,6 +45,9 @@ func Validate(p *corev1.Pod) field.ErrorList {
 		errs = append(errs, field.Required(field.NewPath("metadata", "name"), "give it a name; generateName works only through an API server"))
 		internal.Name = "none" // avoid a second error for the name
 	}
+	if internal.Spec.ServiceAccountName == "" { // admission sets it before validation, which requires it for a token volume
+		internal.Spec.ServiceAccountName, internal.Spec.DeprecatedServiceAccount = "default", "default" //nolint:staticcheck // they must be equal
+	}
 	options := podapi.GetValidationOptionsFromPodSpecAndMeta(&internal.Spec, nil, &internal.ObjectMeta, nil)
 	options.ResourceIsPod = true
 	return slices.Concat(errs, validateCreate(&internal, options), validateRunnable(p), validateAnnotations(p))
