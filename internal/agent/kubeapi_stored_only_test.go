@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -33,5 +35,25 @@ func TestKubeAPIServesStoredOnlyObjectsAfterRestart(t *testing.T) {
 		r.sendSet(objects.Set{Source: "file", Objects: m.StoredOnly[:1]})
 		r.restart()
 		require.Len(r, r.a.components.Objects.StoredOnlyObjects(), 1)
+	})
+}
+
+func TestKubeAPIOmitsUndecodableObjects(t *testing.T) {
+	m := source.Parse("/m", []byte(`---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: good}, spec: {defaultBackend: {service: {name: a, port: {number: 80}}}}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: bad}, spec: {defaultBackend: {service: {name: a, port: 80}}}}
+---
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: bad}, spec: {selector: all}}
+`))
+	require.Len(t, m.StoredOnly, 3)
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.sendSet(objects.Set{Source: "file", Objects: m.StoredOnly})
+		for range 2 { // the second agent has only the state file
+			api := r.a.newKubeAPI(r.Context())
+			require.Len(r, apiGet[networkingv1.IngressList](r.testAgent, api, "/apis/networking.k8s.io/v1/ingresses").Items, 1)
+			require.Empty(r, apiGet[policyv1.PodDisruptionBudgetList](r.testAgent, api, "/apis/policy/v1/poddisruptionbudgets").Items)
+			r.restart()
+		}
 	})
 }

@@ -103,7 +103,12 @@ func groupOf(apiVersion string) string {
 // mayBeIntendedFor reports whether apiVersion may be intended for a supported kind, as opposed to a custom
 // resource with a similar name. Custom groups contain a dot, and k8s.io is reserved.
 func mayBeIntendedFor(apiVersion, kind string) bool {
-	group, own := groupOf(apiVersion), groupOf(kindNamed(kind).versions[0])
+	return mayMeanGroup(apiVersion, groupOf(kindNamed(kind).versions[0]))
+}
+
+// mayMeanGroup is mayBeIntendedFor for a kind of the group own.
+func mayMeanGroup(apiVersion, own string) bool {
+	group := groupOf(apiVersion)
 	return !strings.Contains(group, ".") || group == own || group == cmp.Or(own, "core")+".k8s.io" ||
 		spelling.Nearest(group, []string{own}) != ""
 }

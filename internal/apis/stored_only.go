@@ -36,6 +36,9 @@ type StoredOnlyObject struct {
 	Typed runtime.Object
 	// Defines is the resource of a valid CustomResourceDefinition.
 	Defines *Resource
+	// Undecodable is why the Go type of a built-in kind cannot decode the object, or "". The API must not serve such an object: a
+	// client would fail to decode the whole list.
+	Undecodable string
 }
 
 // The stored-only kinds that nodelet reads, as KindOf returns them.
@@ -72,7 +75,9 @@ func (o *StoredOnlyObject) GroupKind() schema.GroupKind { return o.GroupVersionK
 
 // DeepCopyObject implements runtime.Object.
 func (o *StoredOnlyObject) DeepCopyObject() runtime.Object {
-	return &StoredOnlyObject{TypeMeta: o.TypeMeta, ObjectMeta: *o.DeepCopy(), Fields: maps.Clone(o.Fields), Typed: o.Typed, Defines: o.Defines}
+	out := *o
+	out.ObjectMeta, out.Fields = *o.DeepCopy(), maps.Clone(o.Fields)
+	return &out
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -85,6 +90,7 @@ func (o *StoredOnlyObject) UnmarshalJSON(data []byte) error {
 	for _, name := range []string{"apiVersion", "kind", "metadata"} {
 		delete(o.Fields, name)
 	}
+	o.Undecodable = o.whyUndecodable()
 	if KindOf(o) == KindCRD {
 		o.Defines = definedResource(o.Fields["spec"])
 	}

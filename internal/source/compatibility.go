@@ -79,11 +79,15 @@ func (c compatChecker) update(removed, added []objects.Object) {
 			c.dependents[o] = true
 			return groups()
 		})
+		reason := apis.ReasonNeedsCluster
+		if stored, ok := o.(*apis.StoredOnlyObject); ok && stored.Undecodable != "" {
+			reason, difference = apis.ReasonMalformed, "not served, because clients could not decode it: "+stored.Undecodable
+		}
 		if difference != "" {
 			kind, _, _ := strings.Cut(apis.KindOf(o), ".")
 			origin, i := pod.Origin(o), id{Kind: kind, NamespacedName: pod.KeyOf(o)}
 			c.differences[o] = objects.Problem{
-				Origin: origin, Reason: apis.ReasonNeedsCluster, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
+				Origin: origin, Reason: reason, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
 			}
 		}
 	}

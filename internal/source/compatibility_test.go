@@ -21,7 +21,9 @@ func TestCompatibilityWarnings(t *testing.T) {
 		"metadata: {name: s, annotations: {kubernetes.io/service-account.name: a}}"
 	reads := binding + role("r", "verbs: [get], resources: [pods]")
 	policy := func(spec string) string { return document("networking.k8s.io/v1", "NetworkPolicy", "a", spec) }
-	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", ""), document("example.com/v1", "Route", "a", "")
+	const backend = "defaultBackend: {service: {name: a, port: {number: 80}}}"
+	class := document("networking.k8s.io/v1", "IngressClass", "a", "controller: example.com/a")
+	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", backend), document("example.com/v1", "Route", "a", "")
 	for _, tt := range []struct {
 		text   string
 		access bool
@@ -35,9 +37,10 @@ func TestCompatibilityWarnings(t *testing.T) {
 		{text: binding + role("r", "verbs: ['*'], resources: [secrets]"), access: true, want: "may write secrets"},
 		{text: binding + role("r", "verbs: [get], resources: [secrets], resourceName: [a]"), want: `did you mean "resourceNames"`},
 		{text: ingress, want: "no IngressClass"},
-		{text: ingress + document("networking.k8s.io/v1", "IngressClass", "a", "")},
-		{text: document("networking.k8s.io/v1beta1", "Ingress", "a", ""), want: "must be networking.k8s.io/v1"},
-		{text: document("networking.k8s.io/v1", "Ingress", "a", "ingressClassName: b") + document("networking.k8s.io/v1", "IngressClass", "a", ""), want: "no IngressClass"},
+		{text: ingress + class},
+		{text: document("networking.k8s.io/v1beta1", "NetworkPolicy", "a", ""), want: "must be networking.k8s.io/v1"},
+		{text: policy("ingress: [{ports: [80]}]"), want: "NetworkPolicy default/a: not served, because clients could not decode it"},
+		{text: document("networking.k8s.io/v1", "Ingress", "a", "ingressClassName: b, "+backend) + class, want: "no IngressClass"},
 		{text: route, want: "no CustomResourceDefinition"},
 		{text: route + document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "routes.example.com",
 			"group: example.com, names: {kind: Route, plural: routes}, versions: [{name: v1, served: true}]")},

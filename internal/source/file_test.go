@@ -177,11 +177,11 @@ func TestLastGoodStays(t *testing.T) {
 func TestOtherKinds(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
-	write(t, file, manifest("a", "i")+"---\napiVersion: v1\nkind: Ingress\nmetadata: {name: web}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: old}\n---\nkind: PodDisruptionBudget\napiVersion: policy/v1\nmetadata: {name: reader}\n")
+	write(t, file, manifest("a", "i")+"---\napiVersion: v1\nkind: Route\nmetadata: {name: web}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: old}\n---\nkind: PodDisruptionBudget\napiVersion: policy/v1\nmetadata: {name: reader}\n")
 	out := start(t, &File{Path: dir})
 	s := waitForUpdate(t, out, "a=i !NeedsCluster !WithoutEffect")
 	require.Equal(t, file+`: no effect on one node: Namespace old, PodDisruptionBudget reader`, s.Problems[1].Message)
-	require.Contains(t, s.Problems[0].Message, file+": Ingress web: ignored")
+	require.Contains(t, s.Problems[0].Message, file+": Route web: ignored")
 	require.True(t, s.Problems[0].IsInformational())
 	require.Empty(t, s.IncompleteOrigins)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))

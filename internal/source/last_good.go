@@ -132,6 +132,7 @@ func (s *lastGoodStore) isDefined(it item) bool {
 // and broken_references.go.
 func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	delete(s.pendingEdits, name)
+	s.rejectChanged(&content)
 	s.rejectForbiddenUpdates(name, &content)
 	o, refused := s.origin(name), s.rejectExcessData(name, &content)
 	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(o, &content), refusedData: refused}

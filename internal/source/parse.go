@@ -52,6 +52,8 @@ type parsedManifest struct {
 	broken     []id // invalid objects with a known name
 	incomplete bool // an invalid document has no known name
 	brokenHook bool // an invalid object is a pre-install or pre-upgrade hook
+	// ratcheted are the objects whose validity depends on the version in force. Until rejectChanged, they count as valid.
+	ratcheted []ratchetedObject
 	// guessedNames is nil unless the content is incomplete.
 	guessedNames sets.Set[string]
 	// upgradeHooks are [objects.Set.UpgradeHooks].
@@ -74,15 +76,13 @@ func parse(source, origin string, data []byte) parsedManifest {
 	for d, err := range apis.Decode(data) {
 		if err != nil {
 			present[idOf(err)] = true
-			out.reject(origin, err)
-			if err.StoredOnly != nil {
-				out.addStoredOnly(source, origin, err.StoredOnly, err.Line)
-			}
+			out.addUndecoded(source, origin, err)
 			continue
 		}
 		skipReason := exportSkipReason(d.Object)
 		it, problems := validateDocument(source, origin, d)
 		present[it.id] = true
+		out.addRatcheted(origin, it, it.Kind, apis.CheckSourceRangesAnnotation(d))
 		switch {
 		case skipReason != "":
 			out.skip(it.id, it.line, apis.ReasonSkipped, skipReason)

@@ -24,6 +24,8 @@ type Manifest struct {
 	UpgradeHooks []objects.Object
 	// Problems are the errors, warnings and informational messages.
 	Problems []objects.Problem
+	// Ratcheted are further errors. If their object is unchanged from the installed version, they are [Tolerated].
+	Ratcheted []objects.Problem
 }
 
 // Errors returns only the errors.
@@ -51,10 +53,14 @@ func IsIgnorable(path string, data []byte) bool {
 }
 
 func manifestOf(in parsedManifest, data []byte) Manifest {
-	return Manifest{
+	m := Manifest{
 		Data: data, Problems: in.problems, Objects: valuesOf(in.items), StoredOnly: valuesOf(in.storedOnly),
 		UpgradeHooks: valuesOf(in.upgradeHooks),
 	}
+	for _, r := range in.ratcheted {
+		m.Ratcheted = append(m.Ratcheted, r.errors...)
+	}
+	return m
 }
 
 func valuesOf(items []item) (out []objects.Object) {

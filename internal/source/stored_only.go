@@ -1,16 +1,30 @@
 package source
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"reflect"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
+
+// addUndecoded records an object for which Decode has an error, which may only say that nodelet does not run the kind.
+func (p *parsedManifest) addUndecoded(source, origin string, e *apis.Error) {
+	it := item{id: idOf(e), line: e.Line}
+	if e.StoredOnly != nil {
+		p.addStoredOnly(source, origin, e.StoredOnly, e.Line)
+		it.value = e.StoredOnly
+	}
+	if len(e.IngressErrors) == 0 {
+		p.reject(origin, e)
+		return
+	}
+	if it.Kind = e.IngressErrors[0].Kind; it.Kind == apis.KindIngressClass {
+		it.Namespace = ""
+	}
+	p.addRatcheted(origin, it, e.Kind, e.IngressErrors)
+}
 
 // addStoredOnly records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.
 func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.StoredOnlyObject, line int) {
@@ -24,17 +38,11 @@ func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.StoredOnly
 // StoredOnlyConflict returns a warning if two copies of a stored-only object differ in more than metadata. Equal copies are
 // common, because applications repeat ClusterRoles and CustomResourceDefinitions.
 func StoredOnlyConflict(used, other *apis.StoredOnlyObject) []objects.Problem {
-	if maps.EqualFunc(used.Fields, other.Fields, sameJSON) {
+	if maps.EqualFunc(used.Fields, other.Fields, apis.SameJSON) {
 		return nil
 	}
 	origin, i := other.Annotations[pod.OriginAnnotation], id{Kind: other.Kind, NamespacedName: pod.KeyOf(other)}
 	return []objects.Problem{{Origin: origin, Reason: objects.ReasonOverridden, Message: fmt.Sprintf(
 		"%s: %q differs from its copy in %s, and only the first one installed is used; remove one of them",
 		origin, i, used.Annotations[pod.OriginAnnotation])}}
-}
-
-// sameJSON ignores the order of keys.
-func sameJSON(a, b json.RawMessage) bool {
-	var x, y any
-	return bytes.Equal(a, b) || json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
 }

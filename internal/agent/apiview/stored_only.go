@@ -24,6 +24,9 @@ func (p *projection) addStoredOnly() {
 		}
 	}
 	for _, o := range all {
+		if o.Undecodable != "" {
+			continue
+		}
 		if o = objects.Copy(o); clusterScoped[o.GroupKind()] {
 			o.Namespace = ""
 		}

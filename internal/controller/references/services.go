@@ -136,7 +136,7 @@ func (e edit) checkIngress(ref objects.Ref) (broken []objects.BrokenReference) {
 	return broken
 }
 
-// pathsOf returns the paths that lead to a Service. nodelet does not validate an Ingress, and a malformed one has none.
+// pathsOf returns the paths that lead to a Service. A malformed Ingress, which an earlier release may have stored, has none.
 func pathsOf(o objects.Object) (paths []ingressPath) {
 	var spec networkingv1.IngressSpec
 	if stored, is := o.(*apis.StoredOnlyObject); !is || json.Unmarshal(stored.Fields["spec"], &spec) != nil {

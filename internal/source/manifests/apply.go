@@ -71,6 +71,9 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.compare(plan); err != nil {
 		return nil, err
 	}
+	if err := plan.checkRatcheted(inputs); err != nil {
+		return nil, err
+	}
 	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
 	if err := a.prune(plan, kept); err != nil {
 		return nil, err
@@ -92,6 +95,21 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		plan.moveBackupLast()
 	}
 	return plan, nil
+}
+
+// checkRatcheted returns the ratcheted errors of the objects that the plan creates or changes, and warns about the others.
+func (p *Plan) checkRatcheted(inputs []*Manifest) (err error) {
+	for _, in := range inputs {
+		for _, problem := range in.Ratcheted {
+			ref := NewRef(problem.Kind, problem.Object.Namespace, problem.Object.Name)
+			if slices.ContainsFunc(p.Changes, func(c Change) bool { return c.Object == ref && c.Result != "unchanged" }) {
+				err = errors.Join(err, errors.New(problem.Message))
+			} else {
+				p.Warnings = append(p.Warnings, source.Tolerated(problem).Message)
+			}
+		}
+	}
+	return err
 }
 
 // checkTogether returns why the agent would refuse the manifests that the directory has after the apply.

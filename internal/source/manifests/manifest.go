@@ -148,11 +148,16 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 	if err := m.err(); err != nil {
 		return nil, err
 	}
-	m, err := m.inNamespace(namespace)
+	rewritten, err := m.inNamespace(namespace)
 	if err != nil {
 		return nil, err
 	}
-	return m, m.err()
+	if len(rewritten.Ratcheted) == len(m.Ratcheted) { // Apply reports these errors
+		for i, p := range m.Ratcheted {
+			rewritten.Ratcheted[i].Message = p.Message
+		}
+	}
+	return rewritten, rewritten.err()
 }
 
 // LoadForDelete parses an input to delete. Its objects need not be valid, but each must be identifiable.
