@@ -363,6 +363,10 @@ golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite
 	go test ./runtime/convert -count=1 -rewrite
 
+.PHONY: record-apiserver
+record-apiserver: controlplane ## record the real API server's verdicts, with which the tests compare nodelet apply, as root
+	$(GO_TEST) $(ISOLATED) -run '^TestRealAPIServerVerdicts$$' ./cmd/nodelet -rewrite
+
 ## Tools
 
 deps: ## install the Debian packages that are missing
