@@ -66,11 +66,12 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	if err := os.MkdirAll(filepath.Dir(filepath.Join(sandbox.GetLogDirectory(), config.GetLogPath())), logDirMode); err != nil {
 		return "", wrapError(err, ReasonCreateContainer, "create the log directory of container %s of pod %s", r.Name, key)
 	}
+	endCreation := c.leaked.beginCreation(r.Pod.UID)
 	created, err := c.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: r.Sandbox.ID, Config: config, SandboxConfig: sandbox,
 	})
+	endCreation(err)
 	if err != nil {
-		c.leaked.failedCreations.Add(1)
 		return "", pod.Errorf(classifyCreateError(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
 			r.Name, key, trimRPCPrefix(err))
 	}
@@ -201,8 +202,8 @@ func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {
 func (c *Client) RemoveContainer(ctx context.Context, id string) error {
 	request := &runtimeapi.RemoveContainerRequest{ContainerId: id}
 	_, err := c.cri.RemoveContainer(ctx, request)
-	if hasLeakedTask(err) {
-		if err = c.leaked.removeTask(ctx, id); err == nil {
+	if repair := repairFor(err); repair != nil {
+		if err = c.leaked.repair(ctx, id, repair); err == nil {
 			_, err = c.cri.RemoveContainer(ctx, request)
 		}
 	}

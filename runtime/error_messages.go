@@ -59,6 +59,11 @@ func hasLeakedTask(err error) bool {
 	return messageContains(err, "cannot delete running task")
 }
 
+// isOnlyInCRI reports whether RemoveContainer failed because CRI lists a container that containerd does not have.
+func isOnlyInCRI(err error) bool {
+	return isNotFound(err) && messageContains(err, "get container info")
+}
+
 // classifyCreateError is the class of a failure to create a sandbox or container.
 func classifyCreateError(err error) pod.Class {
 	if nameReserved(err) {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,14 +20,16 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/anypb"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
 const (
-	// maxCRIListDelay is how long a new container may exist in containerd before CRI lists it.
+	// maxCRIListDelay is how long a container that a previous agent requested may exist in containerd before CRI lists it.
 	maxCRIListDelay = 5 * time.Second
 	// shimTimeout limits each wait for a leaked container's shim.
 	shimTimeout = 5 * time.Second
@@ -45,6 +48,49 @@ type leakedContainers struct {
 	// cleanupSem serializes the work. StartContainer waits for kill, so a container that is still being created has no task
 	// to kill.
 	cleanupSem *semaphore.Weighted
+
+	mu        sync.Mutex // guards creations
+	creations []*creation
+}
+
+// creation is a CreateContainer call. It expires when containerd responds, or else well after the call's timeout, because
+// containerd may still complete a call that the client has abandoned.
+type creation struct {
+	uid     types.UID
+	expires time.Time
+}
+
+func (c *creation) expired() bool { return time.Now().After(c.expires) }
+
+// beginCreation protects the containers of a pod from removal. The caller passes the result of CreateContainer to end.
+func (l *leakedContainers) beginCreation(uid types.UID) (end func(error)) {
+	call := &creation{uid: uid, expires: time.Now().Add(2 * l.transport.timeout)}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.creations = append(slices.DeleteFunc(l.creations, (*creation).expired), call)
+	return func(err error) {
+		if err != nil {
+			l.failedCreations.Add(1)
+		}
+		if class := classOf(err); class != pod.ClassDeadline && class != pod.ClassCancelled {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			call.expires = time.Time{}
+		}
+	}
+}
+
+// mayBeNew reports whether a container that CRI did not list may be in creation, or has been created since that listing.
+func (l *leakedContainers) mayBeNew(ctx context.Context, c *containersapi.Container) bool {
+	uid := types.UID(c.GetLabels()[convert.LabelPodUID])
+	l.mu.Lock()
+	isCreating := slices.ContainsFunc(l.creations, func(call *creation) bool { return call.uid == uid && !call.expired() })
+	l.mu.Unlock()
+	if isCreating || time.Since(c.GetCreatedAt().AsTime()).Abs() < maxCRIListDelay {
+		return true
+	}
+	_, err := containerStatus(ctx, runtimeapi.NewRuntimeServiceClient(l.transport), c.GetID())
+	return !isNotFound(err)
 }
 
 // epoch changes whenever containers may have leaked.
@@ -71,7 +117,7 @@ func (c *Client) RemoveLeakedContainers(ctx context.Context) (found []string, er
 	var errs []error
 	err = c.leaked.each(ctx, &c.leaked.removedEpoch, func(ctx context.Context, conn *grpc.ClientConn, ctr *containersapi.Container) bool {
 		id := ctr.GetID()
-		if time.Since(ctr.GetCreatedAt().AsTime()).Abs() < maxCRIListDelay {
+		if c.leaked.mayBeNew(ctx, ctr) {
 			return false
 		}
 		err := deleteTask(ctx, conn, id)
@@ -113,16 +159,28 @@ func (l *leakedContainers) each(
 	return err
 }
 
-// removeTask removes a task that CRI has lost track of, and that prevents the removal of its container. containerd leaves
-// one if the agent dies during StartContainer (containerd/containerd#11037).
-func (l *leakedContainers) removeTask(ctx context.Context, id string) error {
+// repairFunc makes containerd's own state of a container agree with CRI's.
+type repairFunc func(ctx context.Context, conn *grpc.ClientConn, id string) error
+
+// repairFor returns the repair that lets a failed RemoveContainer succeed, or nil.
+func repairFor(err error) repairFunc {
+	switch {
+	case hasLeakedTask(err): // the agent died during StartContainer (containerd/containerd#11037)
+		return deleteTask
+	case isOnlyInCRI(err): // containerd 1.6.20 would list the container, and reserve its name, until it restarts
+		return createPlaceholder
+	}
+	return nil
+}
+
+func (l *leakedContainers) repair(ctx context.Context, id string, repair repairFunc) error {
 	conn, err := l.transport.connection(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := l.containerdContext(ctx)
 	defer cancel()
-	return deleteTask(ctx, conn.runtime, id)
+	return repair(ctx, conn.runtime, id)
 }
 
 // containerdContext returns a context for calls to containerd's own API.
@@ -156,6 +214,13 @@ func (l *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*
 		delete(all, c.GetId())
 	}
 	return slices.Collect(maps.Values(all)), nil
+}
+
+// createPlaceholder creates an empty container in containerd, for CRI to remove.
+func createPlaceholder(ctx context.Context, conn *grpc.ClientConn, id string) error {
+	placeholder := &containersapi.Container{ID: id, Runtime: &containersapi.Container_Runtime{Name: "none"}, Spec: &anypb.Any{}}
+	_, err := containersapi.NewContainersClient(conn).Create(ctx, &containersapi.CreateContainerRequest{Container: placeholder})
+	return err
 }
 
 // deleteTask kills and deletes the task of a container. A missing task is not an error.
