@@ -79,12 +79,17 @@ func (b *builder) syncContainer(c *corev1.Container) bool {
 	return b.startContainer(c)
 }
 
-// retryInterruptedStart removes an instance whose start was interrupted. It never ran, so its attempt number is reused.
+// retryInterruptedStart removes an instance whose start was interrupted.
 func (b *builder) retryInterruptedStart(c *corev1.Container, inst pod.Container) {
+	b.retryAttempt(c, inst, "its start was interrupted")
+}
+
+// retryAttempt removes an instance that never ran, so that the next instance reuses its attempt number.
+func (b *builder) retryAttempt(c *corev1.Container, inst pod.Container, message string) {
 	cr := b.rec.Container(c.Name)
 	cr.Retry = true
 	b.rec.SetContainer(c.Name, cr)
-	b.removeContainer(inst, "its start was interrupted")
+	b.removeContainer(inst, message)
 }
 
 // syncRunningContainer handles resizes, failed probes, spec changes and the postStart hook. An in-place update that
@@ -152,8 +157,8 @@ func (b *builder) markForReplacement(c *corev1.Container, inst pod.Container) {
 	b.rec.SetContainer(c.Name, cr)
 }
 
-// startCreated starts a created instance, or removes it if the spec has changed since its creation, for example while
-// the agent was down.
+// startCreated starts a created instance, or removes it if the runtime has lost it, or if the spec has changed since its
+// creation, for example while the agent was down.
 func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	if !inst.Matches(b.Pod, c) && !inst.Matches(b.Pod, b.withPreviousImage(c)) {
 		b.removeContainer(inst, "its definition changed before it ran")
@@ -170,6 +175,11 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	f := cr.Failure
 	if f != nil && isPullKey(f.Key) {
 		f = cr.FormerFailure // the container starts with its previous image
+	}
+	if f != nil && f.Class == pod.ClassNotFound && cr.StartFailed == inst.ID {
+		// CRI lists a container that containerd has lost as created, however often its start fails.
+		b.retryAttempt(c, inst, "the container runtime no longer has it")
+		return
 	}
 	if b.inBackoff(f) {
 		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)

@@ -27,6 +27,7 @@ func TestDirected(t *testing.T) {
 		"LostExitEvent":      (*scriptedScenario).lostExitEvent,
 		"UnlistedContainer":  (*scriptedScenario).unlistedContainer,
 		"UnlistedPod":        (*scriptedScenario).unlistedPod,
+		"LostCreation":       (*scriptedScenario).lostCreation,
 		"MissedOrphan":       (*scriptedScenario).missedOrphan,
 		"CrashLoop":          (*scriptedScenario).crashLoop,
 		"ImageUpdate":        (*scriptedScenario).imageUpdate,
@@ -176,6 +177,18 @@ func (d *scriptedScenario) unlistedPod() {
 	c := d.start("first")
 	d.node.removeSandbox(&callScope{}, c.uid, c.SandboxID, func(error) {})
 	d.awaitExitObserved(c, relistPeriod)
+}
+
+// containerd loses a created container, which CRI keeps listing. It never ran, so its replacement is not a restart.
+func (d *scriptedScenario) lostCreation() {
+	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyNever
+	d.apply()
+	d.await("INV-22", "a container is created", time.Minute, func() bool { return len(d.node.containers) > 0 })
+	lost := d.node.containers[0]
+	lost.deletedBelowCRI = true
+	if c := d.awaitRunning(lost.Name); c.Attempt != lost.Attempt {
+		d.violate("INV-11", "%s replaces a container that never ran, and has attempt %d", c.ID, c.Attempt)
+	}
 }
 
 // The only PLEG event for an orphaned pod is discarded, as when it arrives while the pod's worker exits.

@@ -1,8 +1,8 @@
 // Package sim runs the production pod manager, executor, pod workers and PLEG against a model of the node. Their goroutines
 // are coroutines on a virtual clock, and every choice is drawn from a seed, so a failed run can be replayed.
 //
-// The model injects faults: runtime calls fail, hang or take effect late; events are lost; containers exit or ignore
-// signals; the disk fills up; the state file is lost; the agent is killed; the host reboots; the wall clock steps.
+// The model injects faults: runtime calls fail, hang or take effect late; events and created containers are lost; containers
+// exit or ignore signals; the disk fills up; the state file is lost; the agent is killed; the host reboots; the wall clock steps.
 //
 // The oracle records what really ran. Checks compare it with internal/INVARIANTS.md throughout a run. After the
 // last fault every pod must converge within a bound, and after the last deletion nothing may remain.

@@ -56,6 +56,8 @@ type container struct {
 	activeProbes              map[pod.ProbeKind]*probeWorker // probes that are in flight
 	// createdExternally is set if another runtime client created the container.
 	createdExternally bool
+	// deletedBelowCRI means that containerd no longer has the created container. CRI lists it until it is removed.
+	deletedBelowCRI bool
 	// The applied resources, the sequence number of the last resize, and the time until which memory usage is too high
 	// to lower the limit.
 	applied         pod.Resources
@@ -158,6 +160,7 @@ func (m *nodeModel) createContainer(s *callScope, req runtime.ContainerRequest, 
 			if h := pod.HookOf(spec, pod.PreStop); h != nil {
 				created.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
 			}
+			created.deletedBelowCRI = m.w.chaos.creationLost()
 			created.initResources()
 			created.slot = m.w.rollouts.slot(p, spec)
 			m.reservedNames[name] = created.ID
@@ -175,7 +178,7 @@ func (m *nodeModel) startContainer(s *callScope, uid types.UID, id string, reply
 		onArrival: func() (func(), error) {
 			return func() {
 				// The runtime cancels a start whose caller is gone.
-				if c := m.container(id); c != nil && c.State == pod.StateCreated {
+				if c := m.container(id); c != nil && c.State == pod.StateCreated && !c.deletedBelowCRI {
 					m.failStart(c)
 				}
 			}, nil
@@ -183,7 +186,7 @@ func (m *nodeModel) startContainer(s *callScope, uid types.UID, id string, reply
 		latency: m.w.between(5*time.Millisecond, 200*time.Millisecond),
 		effect: func(_ *call, finish func(error)) {
 			c := m.container(id)
-			if c == nil {
+			if c == nil || c.deletedBelowCRI {
 				finish(callError(pod.ClassNotFound, "start container "+id))
 				return
 			}

@@ -230,6 +230,12 @@
   new: 'false && in.Observed.TakenAt.Before(in.ActedAt)'
   test: TestDirected
 
+- name: planner/lost-container-started-forever
+  file: internal/podsync/plan/container.go
+  old: 'f.Class == pod.ClassNotFound'
+  new: 'false && f.Class == pod.ClassNotFound'
+  test: TestDirected
+
 - name: planner/exit-not-recorded
   file: internal/podsync/plan/observe.go
   old: 'cr.Exit = &e'
