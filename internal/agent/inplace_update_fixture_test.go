@@ -38,7 +38,7 @@ type webApp struct {
 	value      string // in the ConfigMap and the Secret settings
 	priority   int32  // of the default PriorityClass
 	overhead   string // CPU of the RuntimeClass vm
-	sidecarSet string // spec of the SidecarSet logs
+	sidecarSet string // spec of the SidecarSet logs, if any
 }
 
 // logSidecarSet returns a SidecarSet for pods with the label logs=v2. fields are added to its container.
@@ -170,7 +170,9 @@ func (w *webApp) manifests(s *testAgent) objects.Set {
 		&corev1.Secret{ObjectMeta: metaOf("settings"), Data: map[string][]byte{"value": []byte(w.value)}},
 		defaultClass("normal", w.priority),
 	}}
-	set.SidecarSets = append(set.SidecarSets, s.newSidecarSet("logs", w.sidecarSet))
+	if w.sidecarSet != "" {
+		set.SidecarSets = append(set.SidecarSets, s.newSidecarSet("logs", w.sidecarSet))
+	}
 	meta, template, selector := metaOf("web"), w.PodTemplateSpec, metav1.SetAsLabelSelector(map[string]string{"app": "web"})
 	var o apps.Object
 	switch w.kind {
@@ -363,8 +365,12 @@ func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, editLog
 
 // actions applies edits, and returns for each affected pod "replace", or the containers that were started or resized.
 func (r *webFixture) actions(edits string) map[string]string {
+	return r.actionsOf(func() { r.apply(edits) })
+}
+
+func (r *webFixture) actionsOf(change func()) map[string]string {
 	before := len(r.cri.Calls())
-	r.apply(edits)
+	change()
 	verbs := map[string]string{"RunPodSandbox": "replace", "StartContainer": "start ", "UpdateContainerResources": "resize "}
 	done, out := map[string][]string{}, map[string]string{}
 	for _, c := range r.cri.Calls()[before:] {

@@ -63,8 +63,10 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 		// The classification of a bare pod is final.
 	case apps.NeedsReplacement(owner, instance.Desired, desired):
 		update.class = specdiff.Replace
-	case !changesInPlace || !apps.TemplateChanged(instance.Desired, desired):
-		// Only a new template that is applied in place can leave the pod different from a new one.
+	case !changesInPlace:
+		// The pod is unchanged, or is replaced anyway.
+	case !apps.TemplateChanged(instance.Desired, desired):
+		p.planRestart(update, instance, desired, now)
 	case !instance.IsObserved():
 		update.unobserved = true
 	default:
@@ -76,6 +78,21 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 		}
 	}
 	return update
+}
+
+// planRestart turns a restart request into a replacement if a new pod would get other sidecars.
+func (p *updatePlanner) planRestart(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
+	if desired.Annotations[pod.RestartAnnotation] == instance.Desired.Annotations[pod.RestartAnnotation] {
+		return
+	}
+	if fresh, err := p.controllers.SidecarsFor(desired, now); err != nil {
+		update.replaceReason = err.Error() // admission reports it for the replacement
+	} else {
+		update.replaceReason = p.controllers.SidecarDrift(desired, instance.Sidecars, fresh)
+	}
+	if update.replaceReason != "" {
+		update.class = specdiff.Replace
+	}
 }
 
 // compareWithNew plans an update in place, and fills in replaceReason if its result would differ from a new pod.
