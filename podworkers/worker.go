@@ -150,6 +150,9 @@ func (w *podWorker) requestStop(req StopRequest) {
 func (w *podWorker) requestSuspend(req *SuspendRequest) {
 	old := w.podState.Suspension
 	w.podState = plan.RequestSuspend(w.podState, w.pod, req, w.now)
+	if old == nil && req != nil && pod.FromJob(w.pod) {
+		w.cache.requireInspection(w.config.Scheduler.Now()) // work that has just finished must not count as interrupted
+	}
 	if current := w.podState.Suspension; w.batch.inFlight() && req != nil && (old == nil || current.GraceSeconds < old.GraceSeconds) {
 		w.batch.cancel()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -51,6 +52,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	out.RunsCurrentSpec = staysActive && instance.IsUpToDate(out.Pod) && !instance.HasStaleConfig(pl.node.ConfigHash)
 	out.View = viewOf(instance)
 	out.Phase = instance.Report.Status.Phase
+	out.Interrupted = out.Phase == corev1.PodFailed && pod.IsMaintenance(instance.Report.Status.Reason)
 	out.Created = instance.Report.Record.Started
 	out.FinishedAt = instance.EndedAt()
 	if out.Admitted {

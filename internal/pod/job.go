@@ -1,6 +1,9 @@
 package pod
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // OpenKruise's environment variables for job sidecars. The boolean ones take EnvTrue or EnvFalse.
 const (
@@ -15,6 +18,12 @@ const (
 	EnvTrue  = "true"
 	EnvFalse = "false"
 )
+
+// FromJob reports whether a Job controls the pod, on this node or in a cluster.
+func FromJob(p *corev1.Pod) bool {
+	owner := metav1.GetControllerOfNoCopy(p)
+	return owner != nil && owner.Kind == "Job"
+}
 
 // JobSidecars returns the names of a pod's job sidecars, or nil. A pod has none if its restart policy is Always,
 // because it never completes, or if it has no main container.

@@ -37,7 +37,7 @@ type Record struct {
 	Restart *Restart `json:"restart,omitempty"`
 	// InPlace is set while an in-place update keeps the readiness gate InPlaceGate False.
 	InPlace *InPlace `json:"inPlace,omitempty"`
-	// Outcome is the terminal phase. Once set, it never changes.
+	// Outcome is the terminal phase. It may be decided before the containers have stopped, and then never changes.
 	Outcome *Outcome `json:"outcome,omitempty"`
 	// Status is the last published status. Conditions take their transition
 	// times from it.

@@ -1,5 +1,14 @@
 package pod
 
+// The reasons of a [Suspension] for a drain and for a shutdown.
+const (
+	ReasonDrained    = "Drained"
+	ReasonTerminated = "Terminated"
+)
+
+// IsMaintenance reports whether a pod was stopped for a drain or a shutdown, which is no fault of the pod.
+func IsMaintenance(reason string) bool { return reason == ReasonDrained || reason == ReasonTerminated }
+
 // Suspension is the state of a temporarily stopped pod. Its containers and sandbox are stopped in termination order,
 // but its volumes and record are kept so that it can resume.
 type Suspension struct {

@@ -18,9 +18,9 @@ const (
 	ReasonStopped    = "Stopped"         // by a command or an annotation
 	ReasonEvicted    = pod.ReasonEvicted // by node pressure, or for exceeding a limit
 	ReasonPreempting = "Preempting"      // a critical pod needs its resources
-	ReasonDrained    = "Drained"
-	ReasonShutdown   = "NodeShutdown" // for pods that have not started
-	ReasonTerminated = "Terminated"   // for pods that a shutdown stopped
+	ReasonDrained    = pod.ReasonDrained
+	ReasonShutdown   = "NodeShutdown"       // for pods that have not started
+	ReasonTerminated = pod.ReasonTerminated // for pods that a shutdown stopped
 )
 
 // suspensions tracks stops, evictions, drains and shutdowns. A suspended pod has no running containers but keeps its

@@ -80,7 +80,9 @@ func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
 		}
 		ordinal := ordinalOf(owned.Pod)
 		j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
-		if ordinal >= run.FirstOrdinal && !owned.Terminating {
+		// An interrupted pod is deleted, and like any deleted pod it is replaced without counting as a failure.
+		isDeleted := owned.Terminating || owned.Interrupted && run.Result == nil
+		if ordinal >= run.FirstOrdinal && !isDeleted {
 			j.pods = append(j.pods, owned)
 		}
 		if j.blocksReplacement(owned) {

@@ -43,6 +43,8 @@ type OwnedPod struct {
 	// Phase is PodSucceeded or PodFailed for a pod that terminated, at FinishedAt.
 	Phase               corev1.PodPhase
 	Created, FinishedAt pod.Timestamp
+	// Interrupted means that a drain or a shutdown is the reason why the pod has failed.
+	Interrupted bool
 	// Restarts is the sum of its containers' restart counts.
 	Restarts int32
 

@@ -65,7 +65,9 @@ func (b *builder) killPod(sandbox pod.Sandbox, changeReason string) bool {
 	switch {
 	case b.rec.Stop != nil:
 		b.beginTermination()
-	case b.enforceActiveDeadline():
+	case b.rec.Outcome != nil && b.rec.Suspension == nil:
+		b.finishPod() // the suspension that failed the pod has ended before the containers stopped
+	case b.rec.Outcome == nil && b.enforceActiveDeadline():
 	case b.rec.Suspension != nil:
 		b.suspend()
 	default:

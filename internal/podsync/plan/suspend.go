@@ -49,7 +49,7 @@ func resume(rec pod.Record) pod.Record {
 }
 
 // suspend stops the containers and the sandbox in termination order, and starts nothing. If no container could be
-// restarted on resume, the pod terminates (INV-7).
+// restarted on resume, or if the suspension interrupts a Job, the pod terminates (INV-7).
 func (b *builder) suspend() {
 	p := b.rec.Suspension
 	b.rec.Resizing = nil
@@ -59,17 +59,43 @@ func (b *builder) suspend() {
 	if !b.rec.Restart.Finished() {
 		abortRestart(b.mutableRestart(), "the pod is suspended", b.Now)
 	}
+	if b.rec.Outcome == nil && b.interruptsJob() {
+		// This is stored before the stop signal, because a program may answer the signal with exit code 0.
+		b.rec.Outcome = &pod.Outcome{Phase: corev1.PodFailed, Reason: p.Reason, Message: p.Message}
+	}
 	b.markAllForReplacement()
 	if b.stopContainers(p.Deadline, "") || b.removeCreated() || b.stopSandboxes() {
 		b.setWaiting("", p.Reason, p.Message)
 		return
 	}
-	if !b.shouldCreateSandbox() {
+	switch {
+	case b.rec.Outcome == nil && b.shouldCreateSandbox():
+		b.setWaiting("", p.Reason, p.Message)
+	case b.rec.Outcome == nil && pod.FromJob(b.Pod):
+		b.finishPod() // its work had ended before the suspension, so its exit codes count
+	default:
 		b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}, b.Now)
 		b.beginTermination()
-		return
 	}
-	b.setWaiting("", p.Reason, p.Message)
+}
+
+// interruptsJob reports whether the suspension fails the unfinished pod of a Job. A container with the restart policy Never
+// cannot resume its work. Other containers could, but their restarts count against the Job's backoffLimit, so a drain or a
+// shutdown has the pod replaced. A cluster pod does resume, because its cluster may be unreachable after the reboot.
+func (b *builder) interruptsJob() bool {
+	if !pod.FromJob(b.Pod) {
+		return false
+	}
+	spec := &b.Pod.Spec
+	replaces := pod.IsMaintenance(b.rec.Suspension.Reason) && !pod.FromCluster(b.Pod)
+	for _, inst := range b.Observed.Containers {
+		c, kind := pod.Find(spec, inst.Name)
+		doesWork := kind == pod.KindInit || kind == pod.KindNormal && !pod.JobSidecars(spec)[inst.Name]
+		if inst.Live() && doesWork && (replaces || pod.RestartPolicy(spec, c) == corev1.RestartPolicyNever) {
+			return true
+		}
+	}
+	return replaces && b.shouldCreateSandbox()
 }
 
 // markAllForReplacement makes all live containers restart regardless of their exit codes, unless their restart policy
