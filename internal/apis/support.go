@@ -182,7 +182,7 @@ func walk(table map[string]rules, v reflect.Value, path *field.Path, report func
 func withoutUnmountedProjections(spec corev1.PodSpec) corev1.PodSpec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i := range spec.Volumes {
-		if v := &spec.Volumes[i]; v.Projected != nil && !mountsVolume(&spec, v.Name) {
+		if v := &spec.Volumes[i]; v.Projected != nil && !pod.UsesVolume(&spec, v) {
 			v.Projected = nil
 		}
 	}
