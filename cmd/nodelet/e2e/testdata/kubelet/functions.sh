@@ -12,6 +12,6 @@ await_edit() {
 }
 # request prints the first HTTP request to a port, with its headers sorted.
 request() {
-	nc -l -p "$1" -e sh -c 'sed "/^.$/q" > /tmp/request'
+	nc -l -p "$1" -e sh -c 'while read -r line && [ ${#line} -gt 1 ]; do echo "$line"; done > /tmp/request'
 	tr -d '\r' < /tmp/request | sed "s/$(hostname -i)/POD/; s|nodelet/.*|nodelet/X|" | sort
 }

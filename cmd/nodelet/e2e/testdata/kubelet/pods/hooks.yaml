@@ -54,6 +54,10 @@
     - name: no-pre-stop-after-exit
       args: [exit 4]
       lifecycle: {preStop: {exec: {command: [sh, -c, echo hook > /proc/1/fd/1]}}}
+  differences:
+    pre-stop-http:
+      result: "Accept: */*; Connection: close; GET /stop HTTP/1.1; Host: POD:8080; User-Agent: kube-lifecycle/1.37; exit 3"
+      reason: nodelet sends hooks as it sends probes. It discards the response, so it asks for no compression and keeps no connection.
 
 - name: order
   spec:
