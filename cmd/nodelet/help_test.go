@@ -146,6 +146,7 @@ func statusWords(t *testing.T) (words []string) {
 		`\b(?:Reason|State)\w+ += "([A-Z]\w+)"`: {
 			"runtime/errors.go", "runtime/convert/features.go", "runtime/convert/node.go", "internal/apis/apps/status.go",
 			"internal/apis/agentapi/status.go", "internal/podmanager/suspensions.go", "internal/podmanager/admission/*.go",
+			"internal/pod/suspension.go",
 		},
 		`\bState\w+ += "(\w+)"`:             {"internal/controller/sidecarset/pod_state.go"},
 		`batchv1\.JobReason(\w+)`:           {"internal/controller/workload/job.go"},
