@@ -71,7 +71,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.compare(plan); err != nil {
 		return nil, err
 	}
-	if err := plan.checkRatcheted(inputs); err != nil {
+	if err := plan.checkRatcheted(inputs, o.Undo); err != nil {
 		return nil, err
 	}
 	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
@@ -98,7 +98,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 }
 
 // checkRatcheted returns the ratcheted errors of the objects that the plan creates or changes, and warns about the others.
-func (p *Plan) checkRatcheted(inputs []*Manifest) (err error) {
+func (p *Plan) checkRatcheted(inputs []*Manifest, isUndo bool) (err error) {
 	for _, in := range inputs {
 		for _, problem := range in.Ratcheted {
 			ref := NewRef(problem.Kind, problem.Object.Namespace, problem.Object.Name)
@@ -108,6 +108,9 @@ func (p *Plan) checkRatcheted(inputs []*Manifest) (err error) {
 				p.Warnings = append(p.Warnings, source.Tolerated(problem).Message)
 			}
 		}
+	}
+	if err != nil && isUndo {
+		return fmt.Errorf("%w; an earlier nodelet accepted that, so correct it in the earlier manifest, and apply that manifest", err)
 	}
 	return err
 }
