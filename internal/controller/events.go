@@ -80,10 +80,15 @@ func (m *Manager) applySnapshot(e podmanager.SourceUpdated) {
 	newSets := !synced || !slices.Equal(before.SidecarSets, e.Snapshot.SidecarSets)
 	newLabels := !apiequality.Semantic.DeepEqual(labels, m.pods.Node.Namespaces)
 	if newObjects := len(e.Changed) > 0; newSets || newLabels || newObjects || m.sidecars.hasDeleted() { // the whitelist is a ConfigMap
-		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
-		m.pods.Emit(effects...)
-		m.pods.ReportProblems(sidecarSetProblemsKey, refused)
+		m.whitelist = e.Whitelist
+		m.syncSidecarSets()
 	}
+}
+
+func (m *Manager) syncSidecarSets() {
+	effects, refused := m.sidecars.syncSets(m.whitelist, m.now)
+	m.pods.Emit(effects...)
+	m.pods.ReportProblems(sidecarSetProblemsKey, refused)
 }
 
 func (e SidecarSetsSaved) handle(m *Manager) { m.sidecars.finishSave(e.Err) }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -17,6 +19,8 @@ type Manager struct {
 	workloads *workloads // the state of Deployments, Jobs and the other workloads
 	sidecars  *sidecars  // SidecarSet revisions and rollouts
 	planner   *planner   // decides the pods of the workloads
+	// whitelist is the last value of [podmanager.SourceUpdated.Whitelist].
+	whitelist *corev1.ConfigMap
 
 	// These belong to the current event.
 	now              pod.Timestamp
@@ -80,6 +84,9 @@ func (m *Manager) apply(e podmanager.Event) {
 		if m.pods.Pods.HasOrphans() && len(m.workloads.states) > 0 { // they must decide again before any pod is adopted or started
 			m.changes.schedule(stepPlan | stepPlanAllWorkloads)
 		}
+		if m.pods.Pods.HasOrphans() && slices.ContainsFunc(m.pods.Sources.Sorted(), declaresSidecarSets) {
+			m.syncSidecarSets() // an orphan may show that a rejected set was active before the state file was lost
+		}
 	case podmanager.WorkerFinished:
 		m.pods.Apply(m.now, e)
 		m.sidecars.forget(e.UID)
@@ -90,6 +97,8 @@ func (m *Manager) apply(e podmanager.Event) {
 		m.pods.Apply(m.now, e)
 	}
 }
+
+func declaresSidecarSets(s *podmanager.Snapshot) bool { return len(s.SidecarSets) > 0 }
 
 // decide takes all decisions on workloads and their sidecars that are due. Workloads come first, because maxUnavailable may no
 // longer allow an update that a rollout step would apply.

@@ -79,6 +79,9 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		}
 	}
 	accepted, refusals := injection.Resolve(s.active, desired, whitelist, func(set *kruise.SidecarSet) []injection.Version {
+		if s.mayHaveLostPin(set) {
+			return nil
+		}
 		return s.histories[set.Name].Revise(s.withState(set), now).Versions()
 	})
 	revised := map[string]sidecarset.History{}
@@ -97,6 +100,17 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	maps.DeleteFunc(s.startedRollouts, func(name, _ string) bool { return s.find(name) == nil })
 	s.updateHistories(revised)
 	return out, s.problems(refusals)
+}
+
+// mayHaveLostPin reports whether a set has been in force without the revision that it pins, as after a loss of the state file. Its
+// rejection would take the sidecars from running pods, or refuse every update of them.
+func (s *sidecars) mayHaveLostPin(set *kruise.SidecarSet) bool {
+	history := s.histories[set.Name]
+	if latest, known := history.Latest(); known {
+		samePin := apiequality.Semantic.DeepEqual(latest.Set.Spec.InjectionStrategy.Revision, set.Spec.InjectionStrategy.Revision)
+		return samePin && history.CheckPinned() != nil
+	}
+	return s.pods.AnyOrphan(func(o pod.Observation) bool { return sidecarset.ContainerLookup(o.Latest).Has(set) })
 }
 
 // withState returns a declared set with the builds, the restart token and the generation that its history has.

@@ -2,6 +2,7 @@ package podmanager
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,6 +34,11 @@ func isAbsent(o pod.Observation) bool { return len(o.Sandboxes) == 0 && len(o.Co
 
 // HasOrphans reports whether the runtime has pods that are neither adopted nor deleted yet.
 func (t *Table) HasOrphans() bool { return len(t.orphans) > 0 }
+
+// AnyOrphan reports whether some orphan matches.
+func (t *Table) AnyOrphan(matches func(pod.Observation) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(t.orphans)), matches)
+}
 
 func (t *Table) takeOrphan(uid types.UID) pod.Observation {
 	o := t.orphans[uid]
