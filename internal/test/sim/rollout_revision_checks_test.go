@@ -22,6 +22,8 @@ type revisionHistory struct {
 	// The manifests of the pod's revision and of the one before. Each is nil if there is none, or if the agent
 	// reconstructed it from running containers.
 	current, previous *desiredSet
+	// initial is the manifest of the pod's first revision.
+	initial *desiredSet
 	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
 	rolledBackFrom int
 	rolledBackAt   simTime
@@ -60,6 +62,9 @@ func (r *rollouts) recordRevision(p *rolloutPod, before *corev1.Pod, s *desiredS
 	next := r.manifestOf(p.storedPod, s.name)
 	if next == h.current {
 		return
+	}
+	if h.initial == nil {
+		h.initial = next
 	}
 	h.previous = h.current
 	h.current = next
@@ -159,7 +164,11 @@ func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
 	}
 	p := r.pods[uid]
 	for c := range pod.Containers(&p.storedPod.Spec) {
-		if r.isBrokenSidecar(c) && p.history(r.setOf(c.Name).name).previous == nil {
+		if !r.isBrokenSidecar(c) {
+			continue
+		}
+		// A failed hot upgrade takes the pod back to its first revision.
+		if h := p.history(r.setOf(c.Name).name); h.previous == nil || h.current == h.initial {
 			return true
 		}
 	}
