@@ -24,6 +24,7 @@ func podAndClaimManifests(name string) objects.Set {
 	consumer.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 	}}}
+	consumer.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	return objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
 }
 

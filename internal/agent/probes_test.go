@@ -226,7 +226,7 @@ func TestSidecarStartup(t *testing.T) {
 			p.Spec.RestartPolicy = corev1.RestartPolicyNever
 			p.Spec.InitContainers = []corev1.Container{side}
 		}))
-		s.advance(11 * time.Second)
+		s.advance(16 * time.Second)
 		require.Equal(s, []string{"a side"}, s.running())
 		s.advance(time.Second)
 		require.EqualValues(s, 1, s.getPod("a").Status.InitContainerStatuses[0].RestartCount)
@@ -248,7 +248,7 @@ func TestProbeLoop(t *testing.T) {
 		starts := s.calls("StartContainer", "a")
 		var waits []int
 		for i := range starts[1:6] {
-			waits = append(waits, int((starts[i+1].Began.Sub(starts[i].Began) - 10*time.Second).Round(time.Second).Seconds()))
+			waits = append(waits, int((starts[i+1].Began.Sub(starts[i].Began) - 15*time.Second).Round(time.Second).Seconds()))
 		}
 		require.Equal(s, []int{0, 10, 20, 40, 80}, waits)
 	})

@@ -81,7 +81,9 @@ func TestClaimsOfStatefulSet(t *testing.T) {
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{
 				ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 					Replicas: &replicas, Selector: &metav1.LabelSelector{},
-					Template:             corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "db:1"}}}},
+					Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{
+						{Name: "main", Image: "db:1", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}},
+					}}},
 					VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
 				},
 			})}})
