@@ -38,8 +38,8 @@ func (m *Manager) makeMountPoints(ctx context.Context, p *corev1.Pod, c *corev1.
 		}
 		// The name depends on the mount points, so they never change under a running container.
 		hash := sha256.Sum256(fmt.Append(nil, c.Name, points))
-		own := &corev1.Volume{Name: fmt.Sprintf("%s%s%x", filepath.Base(mounts[i].HostPath), nestedSeparator, hash[:8]), VolumeSource: v.VolumeSource}
-		plugin := contentPlugin{m.host}
+		name := fmt.Sprintf("%s%s%x", filepath.Base(mounts[i].HostPath), nestedSeparator, hash[:8])
+		plugin, own := contentPlugin{m.host}, &corev1.Volume{Name: name, VolumeSource: v.VolumeSource}
 		if keptOld, err := plugin.write(ctx, p, own, points...); err != nil && !keptOld {
 			return err
 		}
