@@ -105,6 +105,7 @@ func releaseDetails(r apps.Release) (details []string) {
 	add("changed", r.Changed)
 	add("added", r.Added)
 	add("removed", r.Removed)
+	add("skipped the hooks", r.SkippedHooks)
 	if r.Cause != "" {
 		details = append(details, r.Cause)
 	}

@@ -178,7 +178,7 @@ func TestHookDelaysNoUndoAndNoRollback(t *testing.T) {
 		require.Equal(c, "bad", c.release("2", "bad"))
 		c.release("2", "m3")
 		c.advance(time.Hour)
-		require.Equal(c, "-web-0 +web-0=1 bad", c.release("1", "bad"), "an old migration may fail on the new schema")
+		require.Equal(c, "-web-0 +web-0=1", c.release("1", "m1"), "an old migration may fail on the new schema")
 		c.expect(apps.ReasonAvailable, "web-0=1")
 	})
 }

@@ -33,6 +33,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 		return
 	}
 	l.recordOutcomes()
+	l.resumeReleases() // hooks that have just succeeded still count for the release that this set replaces
 	l.applyReleases(l.releases.Accept(set, l.Now().Wall))
 	l.resumeReleases()
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -91,17 +92,48 @@ func (h hook) when(isUpgrade bool) (before, with bool) {
 	return h.PreInstall, h.PostInstall && !h.PreInstall
 }
 
+// followsRollout reports whether a hook waits until the workloads of its chart have rolled out. A hook that is also post-install may
+// be the only migration, for which the new pods wait. So it starts with the workloads, unless a pre-upgrade hook can be that migration.
+func (c *chart) followsRollout(h hook) bool {
+	if h.job == nil || h.PreUpgrade || apps.HookRelease(h.job) == 0 {
+		return false
+	}
+	return !h.PostInstall || slices.ContainsFunc(c.hooks, func(other hook) bool { return other.job != nil && other.PreUpgrade })
+}
+
+// pendingRollout returns the first workload of a chart that has not rolled out, if any. It passes over Jobs, CronJobs, and the workloads
+// whose rollout the user holds back.
+func (w *workloads) pendingRollout(c *chart) apps.Key {
+	// A drain or a shutdown stops pods too, but their rollout continues afterwards.
+	isInterrupted := func(p *corev1.Pod) bool {
+		suspension := w.manager.SuspensionOf(p)
+		return suspension != nil && suspension.Reason != podmanager.ReasonStopped
+	}
+	for _, p := range c.all {
+		switch {
+		case p.isHook(), p.key.Kind == "Job", p.key.Kind == "CronJob", p.Paused:
+		case p.Status.Reason == apps.ReasonStopped && !slices.ContainsFunc(p.Pods, isInterrupted):
+		case apps.RolloutPhase(p.key.Kind, &p.Status) != apps.RolloutComplete:
+			return p.key
+		}
+	}
+	return apps.Key{}
+}
+
 // predecessors returns the hooks that precede a workload or another hook, in their order.
 func (c *chart) predecessors(p *workloadPlan, isUpgrade bool) []hook {
-	var pre, post []hook
+	var pre, post, afterRollout []hook
 	for _, h := range c.hooks {
-		if before, with := h.when(isUpgrade); before {
+		switch before, with := h.when(isUpgrade); {
+		case before:
 			pre = append(pre, h)
-		} else if with {
+		case c.followsRollout(h):
+			afterRollout = append(afterRollout, h)
+		case with:
 			post = append(post, h)
 		}
 	}
-	all := slices.Concat(pre, post)
+	all := slices.Concat(pre, post, afterRollout)
 	if i := slices.IndexFunc(all, func(h hook) bool { return h.plan == p }); i >= 0 {
 		return all[:i]
 	}
@@ -119,6 +151,8 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 		out.IsHook, out.Restarts = true, w.restartsOf(c)
 		if before, _ := h.when(isUpgrade); before {
 			out.Waiting = w.waitingFor(p, c)
+		} else if c.followsRollout(h) {
+			out.Rollout = w.pendingRollout(c)
 		}
 	}
 	for _, h := range c.predecessors(p, isUpgrade) {
@@ -181,19 +215,26 @@ func (pl *planner) decideHookDependents(in workload.Input) (out []podmanager.Eff
 		}
 	}
 	for _, origin := range slices.Sorted(maps.Keys(pl.charts)) {
-		for _, h := range pl.charts[origin].hooks {
+		// The workloads depend on the hooks that precede them, and the post-upgrade hooks depend on the workloads.
+		c := pl.charts[origin]
+		for _, h := range c.hooks {
 			update(h.plan)
 		}
-		for _, p := range pl.charts[origin].all {
+		for _, p := range c.all {
 			update(p)
+		}
+		for _, h := range c.hooks {
+			update(h.plan)
 		}
 	}
 	return out
 }
 
-// hooksLast orders the hooks after the workloads whose versions they need to know.
+// hooksLast orders the hooks after the workloads whose versions and progress they need to know.
 func (w *workloads) hooksLast(a, b apps.Key) int {
-	isLast := func(key apps.Key) bool { return w.charts != nil && w.plans[key] != nil && w.plans[key].isPreHookJob() }
+	isLast := func(key apps.Key) bool {
+		return w.charts != nil && key.Kind == "Job" && w.plans[key] != nil && w.plans[key].isHook()
+	}
 	return pod.CompareBool(isLast(a), isLast(b))
 }
 
@@ -201,6 +242,18 @@ func (w *workloads) hooksLast(a, b apps.Key) int {
 func (m *Manager) AwaitsHook(origin string) bool {
 	c := m.workloads.charts[origin]
 	return c != nil && slices.ContainsFunc(c.all, func(p *workloadPlan) bool { return p.WaitingVersion != "" && !p.isHook() })
+}
+
+// HookIsRunning implements [release.Workloads].
+func (m *Manager) HookIsRunning(job apps.Key) bool {
+	run, started := m.workloads.states[job].Runs[job.Name]
+	return started && run.Result == nil
+}
+
+// HookHasSucceeded implements [release.Workloads].
+func (m *Manager) HookHasSucceeded(job apps.Key, release int) bool {
+	run := m.workloads.states[job].Runs[job.Name]
+	return run.Result != nil && run.Result.Complete && run.Release == release
 }
 
 // WasReleased implements [release.Workloads].

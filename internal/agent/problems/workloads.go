@@ -82,11 +82,11 @@ func (f *findings) addWorkload(s subject, w *workload.Progress) {
 	}
 }
 
-// isIdle reports whether the user has stopped, paused or suspended a workload.
+// isIdle reports whether the user has stopped, paused or suspended a workload, or has taken back the release of a hook.
 func isIdle(w *workload.Progress) bool {
 	deployment, isDeployment := w.Object.(*appsv1.Deployment)
 	return isDeployment && deployment.Spec.Paused || w.Status.Reason == apps.ReasonScaledDown || w.Status.Reason == apps.ReasonSuspended ||
-		len(w.OwnedPods) > 0 && stoppedPods(w) == len(w.OwnedPods)
+		w.Status.Reason == apps.ReasonSuperseded || len(w.OwnedPods) > 0 && stoppedPods(w) == len(w.OwnedPods)
 }
 
 func stoppedPods(w *workload.Progress) (n int) {

@@ -17,6 +17,8 @@ type Release struct {
 	Added   []string `json:"added,omitempty"`
 	Changed []string `json:"changed,omitempty"`
 	Removed []string `json:"removed,omitempty"`
+	// SkippedHooks names the upgrade hooks that did not run, because the release returned to earlier versions.
+	SkippedHooks []string `json:"skippedHooks,omitempty"`
 	Outcome
 }
 
@@ -49,6 +51,8 @@ func ApplicationOf(origin string) string {
 const (
 	// HookReleaseAnnotation is the number of the upgrade for which the Job must run.
 	HookReleaseAnnotation = "nodelet.dev/hook-release"
+	// HookSkippedAnnotation marks a Job that must not start, because its application has returned to earlier versions.
+	HookSkippedAnnotation = "nodelet.dev/hook-skipped"
 	// HookPodAnnotation marks a Job that runs in place of the Pod of the same name.
 	HookPodAnnotation = "nodelet.dev/hook-pod"
 )
@@ -58,3 +62,6 @@ func HookRelease(o Object) int {
 	number, _ := strconv.Atoi(o.GetAnnotations()[HookReleaseAnnotation])
 	return number
 }
+
+// IsSkippedHook reports whether an object has HookSkippedAnnotation.
+func IsSkippedHook(o Object) bool { return o.GetAnnotations()[HookSkippedAnnotation] != "" }

@@ -78,7 +78,9 @@ const (
 	// ReasonWaitingForHook and ReasonHookFailed: a change is not applied until a Helm hook has succeeded.
 	ReasonWaitingForHook = "WaitingForHook"
 	ReasonHookFailed     = "HookFailed"
-	// ReasonSuperseded: a later release has replaced the one that was rolling out, or for which a hook has failed.
+	// ReasonWaitingForRollout: a post-upgrade hook does not start until the workloads of its file have rolled out.
+	ReasonWaitingForRollout = "WaitingForRollout"
+	// ReasonSuperseded: a later release has replaced a release that was rolling out, or a return to earlier versions skips a hook.
 	ReasonSuperseded = "Superseded"
 )
 
@@ -102,7 +104,7 @@ func RolloutPhase(kind string, s *Status) string {
 		return RolloutPaused
 	case ReasonProgressDeadlineExceeded, ReasonRolledBack, ReasonHookFailed:
 		return RolloutFailed
-	case ReasonWaitingForHook:
+	case ReasonWaitingForHook, ReasonWaitingForRollout:
 		return RolloutProgressing
 	}
 	switch {

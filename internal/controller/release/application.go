@@ -42,6 +42,13 @@ type Application struct {
 	Passed   []string `json:"passed,omitempty"`
 	// HookRelease is the number of the upgrade for which hooks run. It is 0 for an install, and for a return to earlier versions.
 	HookRelease int `json:"hookRelease,omitempty"`
+	// Returned means that the current versions were reached by a return, so their hooks are skipped.
+	Returned bool `json:"returned,omitempty"`
+	// Upgrades tells a return which post-upgrade hooks it must still run. It is empty for a manifest that never had such a hook.
+	Upgrades []Upgrade `json:"upgrades,omitempty"`
+
+	// hooks has the Jobs and Pods of the latest release that run at upgrades.
+	hooks []upgradeHook
 }
 
 func (a *Application) latest() *apps.Release {
@@ -58,6 +65,7 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 	if a.RemovedAt = (time.Time{}); returns && !wasReleased && len(a.Versions) > 0 { // it is installed again
 		*a = Application{Source: a.Source, Releases: a.Releases}
 	}
+	a.hooks = upgradeHooksOf(manifest)
 	digests, images := map[string]string{}, imagesOf(manifest)
 	for _, o := range manifest {
 		digests[nameOf(o)] += digestOf(o) // an upgrade hook may have the name of another object
@@ -75,7 +83,8 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 	maps.DeleteFunc(a.Builds, func(tag, _ string) bool { return !slices.Contains(images, tag) })
 	a.add(release, now)
 	if same := slices.Equal(before, a.versionsAndBuilds()); !same || editsOthers && !a.hasPassed() { // scaling repeats no hook
-		a.chooseHookRelease(before, wasReleased)
+		workloads := versionsOf(slices.DeleteFunc(slices.Clone(manifest), isHook))
+		a.chooseHooks(before, workloads, wasReleased)
 	}
 	return true
 }
@@ -95,7 +104,7 @@ func (a *Application) acceptBuilds(builds map[string]string, now time.Time) (cha
 	a.Builds = apps.Merge(a.Builds, builds)
 	maps.DeleteFunc(a.Builds, func(_, name string) bool { return name == "" })
 	a.add(apps.Release{Images: limited(images)}, now)
-	a.chooseHookRelease(before, false)
+	a.chooseHooks(before, a.versionsAndBuilds(), false)
 	return true
 }
 
@@ -105,30 +114,6 @@ func (a *Application) add(r apps.Release, now time.Time) {
 	}
 	r.Number, r.Time, r.Result = a.latest().Number+1, now.Truncate(time.Second), apps.RolloutProgressing
 	a.Releases = append(a.Releases[max(0, len(a.Releases)+1-releasesMax):], r)
-}
-
-// chooseHookRelease makes the hooks run for the latest release if that is an upgrade: to something new, or forward again after an undo.
-// before has the versions of the previous release.
-func (a *Application) chooseHookRelease(before []string, wasReleased bool) {
-	after := a.versionsAndBuilds()
-	replaced, gained := a.newestOf(before, after), a.newestOf(after, before)
-	a.HookRelease = 0
-	if isInstalled := wasReleased || len(a.Passed) > 0; isInstalled && (!a.hasPassed() || replaced >= 0 && gained > replaced) {
-		a.HookRelease = a.latest().Number
-	}
-}
-
-// newestOf returns the last position in Passed of the versions that others lacks, or -1. One that has not passed is the newest.
-func (a *Application) newestOf(versions, others []string) int {
-	newest := -1
-	for v := range sets.New(versions...).Delete(others...) {
-		i := slices.Index(a.Passed, v)
-		if i < 0 {
-			return len(a.Passed)
-		}
-		newest = max(newest, i)
-	}
-	return newest
 }
 
 func (a *Application) versionsAndBuilds() []string {

@@ -35,10 +35,11 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 		app, ref := s.apps[pod.Origin(o)], objects.RefOf(o)
 		old := inForce[ref]
 		if old == nil && isPodHook(o) {
-			old = inForce[objects.Ref{Kind: "Job", NamespacedName: ref.NamespacedName}]
+			old = inForce[jobRefOf(o)]
 		}
 		isDue := app.HookRelease > 0 && (app.HookRelease == app.latest().Number || !app.hasPassed())
-		if isDue || old != nil && apis.IsUpgradeHook(old.GetAnnotations()) {
+		isStillDue := app.Returned && s.releaseFor(o) > 0
+		if isDue || isStillDue || old != nil && apis.IsUpgradeHook(old.GetAnnotations()) {
 			put(&set, o)
 		}
 	}
@@ -59,18 +60,42 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 // releaseFor returns the number of the upgrade for which a hook must run, or 0.
 func (s *Stage) releaseFor(o objects.Object) int {
 	if hook, _ := apis.HookOf(o.GetAnnotations()); hook.AtUpgrade() {
-		return s.apps[pod.Origin(o)].HookRelease
+		return s.apps[pod.Origin(o)].releaseFor(jobRefOf(o).String())
 	}
 	return 0
 }
 
-// withRelease returns a hook with [apps.HookReleaseAnnotation]. It returns inForce if that is equal, because unchanged objects
-// must keep their pointers.
+// isSkipped reports whether a return keeps a hook from starting. An install hook that is in force belongs to no upgrade, so a return
+// leaves it alone.
+func (s *Stage) isSkipped(job *batchv1.Job, inForce objects.Object) bool {
+	if apis.IsInstallHook(job.Annotations) && inForce != nil && !apps.IsSkippedHook(inForce) {
+		return false
+	}
+	return s.apps[pod.Origin(job)].Returned && s.releaseFor(job) == 0
+}
+
+// keepRunningHooks adds the running hooks that a return would remove to a set, because they may be migrating data. It returns their keys.
+func (s *Stage) keepRunningHooks(set *objects.Set, before []objects.Object) (kept []apps.Key) {
+	for _, job := range objects.OfType[*batchv1.Job](before) {
+		app, key := s.apps[pod.Origin(job)], objects.RefOf(job)
+		hasReturned := app != nil && app.Returned && app.RemovedAt.IsZero()
+		if isHook(job) && hasReturned && indexOf(set.Workloads, job) < 0 && s.workloads.HookIsRunning(key) {
+			put(set, s.withRelease(job, job))
+			kept = append(kept, key)
+		}
+	}
+	return kept
+}
+
+// withRelease returns a hook with [apps.HookReleaseAnnotation] or [apps.HookSkippedAnnotation]. It returns inForce if that is equal,
+// because unchanged objects must keep their pointers.
 func (s *Stage) withRelease(job *batchv1.Job, inForce objects.Object) objects.Object {
 	job = objects.Copy(job)
-	job.Annotations = apps.WithoutKeys(job.Annotations, apps.HookReleaseAnnotation)
+	job.Annotations = apps.WithoutKeys(job.Annotations, apps.HookReleaseAnnotation, apps.HookSkippedAnnotation)
 	if number := s.releaseFor(job); number > 0 {
 		job.Annotations[apps.HookReleaseAnnotation] = strconv.Itoa(number)
+	} else if s.isSkipped(job, inForce) {
+		job.Annotations[apps.HookSkippedAnnotation] = "true"
 	}
 	if apiequality.Semantic.DeepEqual(inForce, objects.Object(job)) {
 		return inForce

@@ -26,6 +26,10 @@ const removedMax = 1000
 type Workloads interface {
 	// AwaitsHook reports whether a workload of an origin waits for one of its hooks.
 	AwaitsHook(origin string) bool
+	// HookIsRunning reports whether a Job has a run without a result.
+	HookIsRunning(job apps.Key) bool
+	// HookHasSucceeded reports whether the last run of a Job was for this release, and has succeeded.
+	HookHasSucceeded(job apps.Key, release int) bool
 	// WasReleased reports whether some version of a workload has passed its hooks.
 	WasReleased(key apps.Key) bool
 }
@@ -45,6 +49,8 @@ type sourceState struct {
 	declared, inForce objects.Set
 	// deferred are the origins whose changes wait for hooks.
 	deferred []string
+	// finishing are the hooks that a return has removed, and that stay in force until their runs end.
+	finishing []apps.Key
 }
 
 // NewStage returns a Stage with the stored applications, and the stored objects by source and origin.
@@ -216,7 +222,9 @@ func (s *Stage) Resume() (changed []objects.Set) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
 		src := s.sources[name]
-		if slices.ContainsFunc(src.deferred, func(origin string) bool { return !s.workloads.AwaitsHook(origin) }) {
+		hasPassed := slices.ContainsFunc(src.deferred, func(origin string) bool { return !s.workloads.AwaitsHook(origin) })
+		hasFinished := slices.ContainsFunc(src.finishing, func(job apps.Key) bool { return !s.workloads.HookIsRunning(job) })
+		if hasPassed || hasFinished {
 			changed = append(changed, s.decide(src, contents(&src.inForce), s.workloads.AwaitsHook))
 		}
 	}
@@ -226,16 +234,21 @@ func (s *Stage) Resume() (changed []objects.Set) {
 // decide computes the set that is in force. before has the objects that were. waits is nil if any origin with hooks may wait.
 func (s *Stage) decide(src *sourceState, before []objects.Object, waits func(origin string) bool) objects.Set {
 	set := s.withHooks(src.declared, before)
+	src.finishing = s.keepRunningHooks(&set, before)
 	origins := slices.DeleteFunc(preHookOrigins(&set), func(origin string) bool { return waits != nil && !waits(origin) })
 	src.inForce, src.deferred = deferChanges(set, before, origins)
 	return src.inForce
 }
 
-// Observe records the outcome of each application's latest release. An origin without one has nothing left to roll out.
+// Observe records the outcome of each application's latest release, and the post-upgrade hooks that have succeeded. An origin without
+// an outcome has nothing left to roll out.
 func (s *Stage) Observe(outcomes map[string]apps.Outcome) {
 	for origin, app := range s.apps {
 		outcome := cmp.Or(outcomes[origin], apps.Outcome{Result: apps.RolloutComplete})
 		if app.RemovedAt.IsZero() && s.sources[app.Source] != nil && app.observe(outcome) {
+			s.unsaved.Insert(origin)
+		}
+		if app.observeHooks(s.workloads) {
 			s.unsaved.Insert(origin)
 		}
 	}

@@ -27,6 +27,9 @@ type node struct {
 func (n *node) AwaitsHook(string) bool        { return n.failing }
 func (n *node) WasReleased(key apps.Key) bool { return n.released[key] }
 
+func (n *node) HookIsRunning(apps.Key) bool         { return false }
+func (n *node) HookHasSucceeded(apps.Key, int) bool { return !n.failing }
+
 func newNode() *node {
 	n := &node{released: map[apps.Key]bool{}}
 	n.Stage = NewStage(n, nil, nil)

@@ -14,11 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// A Helm hook delays a version of a workload that has never been released. A version is the template of the manifest with the
-// ConfigMap values that it reads and the builds of its followed tags, so an undo, a restart and a rotated Secret do not wait.
+// A Helm hook delays any change of a workload's version. A version is the template of the manifest with the ConfigMap values that it
+// reads and the builds of its followed tags, so a restart and a rotated Secret do not wait. An undo has no hook to wait for.
 
 const (
-	// maxReleased is how many versions of a workload an undo can return to without waiting for a hook.
+	// maxReleased is the length of [State.Released].
 	maxReleased = 10
 	// slowHook is how long a pre-install hook may run before the status suggests that it waits for a workload of its chart.
 	slowHook = time.Minute
@@ -31,6 +31,8 @@ type Hooks struct {
 	Failure string
 	// MayNeedWorkload means that Pending is a pre-install hook with [Decision.HookIsSlow].
 	MayNeedWorkload bool
+	// Rollout is the first workload whose rollout a post-upgrade hook waits for, if any.
+	Rollout apps.Key
 
 	// IsHook means that the workload is a Job and a hook itself. Waiting then identifies the versions that wait for it, if any,
 	// and Restarts the restart requests for its manifest. A change of either gives a failed hook another run.
@@ -58,7 +60,8 @@ func (d *Decision) manifestVersion(in *Input) string {
 // runs already, as after an upgrade of nodelet.
 func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	version, released := d.manifestVersion(in), d.State.Released
-	if in.Hooks.Pending != (apps.Key{}) && !hasStarted && (in.Hooks.IsHook || !slices.Contains(released, version)) {
+	isReleased := !in.Hooks.IsHook && len(released) > 0 && released[len(released)-1] == version
+	if cmp.Or(in.Hooks.Pending, in.Hooks.Rollout) != (apps.Key{}) && !hasStarted && !isReleased {
 		d.WaitingVersion = version + " " + in.State.Restart // so that a restart request retries a failed hook
 		return true
 	}
@@ -71,6 +74,9 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 func (d *Decision) describeHook(hooks Hooks) {
 	d.Status.Stabilizing = false
 	d.Status.Reason, d.Status.Message = apps.ReasonWaitingForHook, "waiting for the Helm hook "+hooks.Pending.String()
+	if hooks.Rollout != (apps.Key{}) {
+		d.Status.Reason, d.Status.Message = apps.ReasonWaitingForRollout, "this Helm hook starts when "+hooks.Rollout.String()+" has rolled out"
+	}
 	if hooks.Failure != "" {
 		d.Status.Reason = apps.ReasonHookFailed
 		d.Status.Message = "the Helm hook " + hooks.Pending.String() + " has failed (" + hooks.Failure +
@@ -79,6 +85,42 @@ func (d *Decision) describeHook(hooks Hooks) {
 	if hooks.MayNeedWorkload {
 		d.Status.Message += "; if the hook needs this workload, such as a database, change its pre-install to post-install"
 	}
+}
+
+// decideSkippedHook returns the pods of a hook that must not start. A pod that is at work may finish, because it may be migrating
+// data. The run gets no new pod.
+func decideSkippedHook(in Input, object *batchv1.Job) Decision {
+	out := Decision{State: in.State}
+	run, started := in.State.Runs[object.Name]
+	j := newJob(&in, &out, object, run)
+	if started {
+		j = newJob(&in, &out, jobOfRun(object, run), run)
+		j.decideWithoutNewPods()
+		out.State.Runs = map[string]Run{object.Name: j.run}
+	}
+	out.Status = j.status()
+	switch result := j.run.Result; {
+	case started && result == nil:
+		out.Status.Reason, out.Status.Message = apps.ReasonSuperseded, "the hook's release has been taken back, but its running pod may finish"
+	case !started || !result.Complete || !run.hasTemplate(&object.Spec.Template):
+		out.Status.Reason, out.Status.Message = apps.ReasonSuperseded, "the hook is skipped, because its release returns to earlier versions"
+	}
+	return out
+}
+
+func (j *job) decideWithoutNewPods() {
+	if j.run.Result == nil {
+		j.checkFinished()
+	}
+	mayBeWorking := func(p OwnedPod) bool { return p.Working || p.Unobserved }
+	if j.run.Result == nil && !slices.ContainsFunc(j.active, mayBeWorking) {
+		j.finish(Result{Reason: apps.ReasonSuperseded, Message: "The hook's release has been taken back"})
+	}
+	if j.run.Result != nil {
+		j.keepFinished()
+		return
+	}
+	j.keep(j.pods)
 }
 
 // describeHookRun completes the decision for a Job that is a hook.
@@ -98,6 +140,8 @@ func (j *job) describeHookRun() {
 // HookResult reports whether what follows a hook may go on, or else why the hook has failed, if it has.
 func (s *State) HookResult(object *batchv1.Job) (passed bool, failure string) {
 	switch run := s.Runs[object.Name]; {
+	case apps.IsSkippedHook(object):
+		return true, ""
 	case run.Result == nil || !run.isFor(object):
 		return false, ""
 	case run.Result.Complete || run.isUndone(object):
@@ -118,7 +162,7 @@ func (r *Run) isFor(object *batchv1.Job) bool {
 
 func (r *Run) hasFailed() bool { return r.Result != nil && !r.Result.Complete }
 
-// isUndone reports whether a run has failed for an upgrade, and the manifest has returned to versions that need no hook.
+// isUndone reports whether a run has failed for an upgrade that was undone under an earlier nodelet, which marked no hook as skipped.
 func (r *Run) isUndone(object *batchv1.Job) bool {
 	return r.hasFailed() && r.Release > 0 && apps.HookRelease(object) == 0
 }

@@ -23,6 +23,9 @@ const (
 // decideJob returns the pods of a Job. The run is stored so that it is never repeated. A changed template starts a new
 // run, and so does another release of a hook.
 func decideJob(in Input, object *batchv1.Job) Decision {
+	if in.Hooks.IsHook && apps.IsSkippedHook(object) {
+		return decideSkippedHook(in, object)
+	}
 	out := Decision{State: in.State}
 	run, started := in.State.Runs[object.Name]
 	// A hook that still runs for an earlier release may finish, because a migration must not be cut short.
@@ -33,7 +36,7 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		out.Status = newJob(&in, &out, object, run).status()
 		return out
 	case waits: // the previous run goes on
-		object = &batchv1.Job{TypeMeta: object.TypeMeta, ObjectMeta: object.ObjectMeta, Spec: run.Spec}
+		object = jobOfRun(object, run)
 	case !continues:
 		run = Run{Started: in.Now, Release: apps.HookRelease(object)}
 		// The new run continues the ordinals, which tells its pods from those of earlier runs.
@@ -56,6 +59,11 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		j.describeHookRun()
 	}
 	return out
+}
+
+// jobOfRun returns a Job with the spec of one of its runs.
+func jobOfRun(object *batchv1.Job, run Run) *batchv1.Job {
+	return &batchv1.Job{TypeMeta: object.TypeMeta, ObjectMeta: object.ObjectMeta, Spec: run.Spec}
 }
 
 // job holds the state for reconciling one run of a Job.

@@ -30,7 +30,8 @@ type State struct {
 	// source has been read.
 	Followed    tags.State `json:"followed,omitzero"`
 	FollowsTags bool       `json:"followsTags,omitempty"`
-	// Released lists the last versions that no Helm hook has held back, newest last. JobTemplate is the newest of a CronJob.
+	// Released lists the last versions that no Helm hook has held back, newest last. Only the newest counts, but an earlier nodelet
+	// needs the others for an undo. JobTemplate is the newest version of a CronJob.
 	Released    []string                 `json:"released,omitempty"`
 	JobTemplate *batchv1.JobTemplateSpec `json:"jobTemplate,omitempty"`
 	// ManifestRemovedAt is when the manifest disappeared, zero while a source declares the workload.

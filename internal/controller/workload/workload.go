@@ -45,6 +45,8 @@ type OwnedPod struct {
 	Created, FinishedAt pod.Timestamp
 	// Interrupted means that a drain or a shutdown is the reason why the pod has failed.
 	Interrupted bool
+	// Working means that a container other than a sidecar is running or has succeeded.
+	Working bool
 	// Restarts is the sum of its containers' restart counts.
 	Restarts int32
 

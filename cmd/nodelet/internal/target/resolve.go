@@ -250,6 +250,6 @@ func (t *Target) Finished() bool {
 	if len(t.Workloads) == 0 { // a pod, a run of a CronJob, or a Job of the cluster
 		return !slices.ContainsFunc(t.Pods, func(p corev1.Pod) bool { return !podutil.IsPodTerminal(&p) })
 	}
-	reason := t.Workloads[0].Status.Reason
-	return reason != apps.ReasonRunning && reason != apps.ReasonSuspended && reason != apps.ReasonWaitingForHook
+	unfinished := []string{apps.ReasonRunning, apps.ReasonSuspended, apps.ReasonWaitingForHook, apps.ReasonWaitingForRollout}
+	return !slices.Contains(unfinished, t.Workloads[0].Status.Reason)
 }
