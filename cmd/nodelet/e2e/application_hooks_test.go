@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestInteropHelmHooks upgrades a chart that real Helm renders. Its backup hook has a new name each time, and its migration hook an
-// unchanged template.
+// TestInteropHelmHooks takes a chart that real Helm renders through an upgrade, a crashing upgrade, an undo and a second upgrade. The
+// chart has a backup with a new name each time, a migration and a post-upgrade smoke test.
 func TestInteropHelmHooks(t *testing.T) {
 	needs.Isolation(t)
 	helm := interopHelm(t)
@@ -27,13 +27,21 @@ func TestInteropHelmHooks(t *testing.T) {
 	require.NoError(t, os.CopyFS(filepath.Join(v.home, "chart"), os.DirFS("testdata/hooks")))
 
 	data := t.TempDir()
-	for version := 1; version <= 4; version++ {
-		v.requireOutput(fmt.Sprintf("helm template shop ./chart --set image=%s,data=%s,version=%d | nodelet apply --name shop -f - "+
-			"--config %s --static-pod-path %s --run-dir %s/run --wait", testenv.BusyboxImage, data, version, n.config(), n.manifests, n.dir))
+	paths := fmt.Sprintf(" --config %s --static-pod-path %s --run-dir %s/run --wait", n.config(), n.manifests, n.dir)
+	apply := func(values string) string {
+		return fmt.Sprintf("helm template shop ./chart --set image=%s,data=%s,%s | nodelet apply --name shop -f -", testenv.BusyboxImage, data, values)
 	}
-	v.requireOutput("cat "+data+"/backups", `\A1\n2\n3\n\z`)
-	v.requireOutput("cat "+data+"/schema", `\A4\n\z`)
-	v.requireOutput("nodelet rollout history shop --run-dir "+n.dir+"/run", `^shop +4 .* Complete `)
+	for _, step := range []struct{ command, hooks string }{
+		{apply("version=1") + paths, "migrate-1"},
+		{apply("version=2") + paths, "backup-of-1 migrate-2 test-2-meets-2"},
+		{"! " + apply("version=3,crash=yes") + paths, "backup-of-2 migrate-3"},
+		{"nodelet rollout undo shop" + paths, ""},
+		{apply("version=4") + paths, "backup-of-3 migrate-4 test-4-meets-4"},
+	} {
+		v.requireOutput(step.command)
+		v.requireOutput(fmt.Sprintf(`echo "hooks: $(xargs < %[1]s/runs)."; : > %[1]s/runs`, data), "(?m)^hooks: "+step.hooks+`\.$`)
+	}
+	v.requireOutput("nodelet rollout history shop --run-dir "+n.dir+"/run", `^shop +5 .* Complete `, `skipped the hooks job/a-migration, job/backup-`)
 }
 
 // interopHelm returns the path of the Helm that make test-interop installs.

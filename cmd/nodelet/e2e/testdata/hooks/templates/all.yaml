@@ -19,7 +19,7 @@ spec:
       containers:
       - name: backup
         image: "{{ .Values.image }}"
-        command: [sh, -c, "cat /data/schema >> /data/backups"]
+        command: [sh, -c, "echo backup-of-$(cat /data/schema) >> /data/runs"]
         volumeMounts: [{name: data, mountPath: /data}]
 ---
 apiVersion: batch/v1
@@ -36,8 +36,25 @@ spec:
       containers:
       - name: migrate
         image: "{{ .Values.image }}"
-        command: [sh, -c, "echo $VERSION > /data/schema"]
+        command: [sh, -c, "echo migrate-{{ .Values.version }} >> /data/runs; echo $VERSION > /data/schema"]
         envFrom: [{configMapRef: {name: schema}}]
+        volumeMounts: [{name: data, mountPath: /data}]
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: smoke-test
+  annotations: {helm.sh/hook: post-upgrade}
+spec:
+  template:
+    spec:
+      restartPolicy: Never
+      hostNetwork: true
+      volumes: [{name: data, hostPath: {path: "{{ .Values.data }}"}}]
+      containers:
+      - name: test
+        image: "{{ .Values.image }}"
+        command: [sh, -c, "echo test-{{ .Values.version }}-meets-$(wget -qO- 127.0.0.1:8080) >> /data/runs"]
         volumeMounts: [{name: data, mountPath: /data}]
 ---
 apiVersion: apps/v1
@@ -54,5 +71,12 @@ spec:
       containers:
       - name: web
         image: "{{ .Values.image }}"
-        command: [sh, -c, "grep -qx {{ .Values.version }} /data/schema && exec sleep 9999"]
-        volumeMounts: [{name: data, mountPath: /data}]
+        command:
+        - sh
+        - -c
+        - |
+          [ $(cat /data/schema) -ge {{ .Values.version }} ] && [ -z "{{ .Values.crash }}" ] || exit 1
+          echo {{ .Values.version }} > /tmp/index.html
+          exec httpd -f -p 8080 -h /tmp
+        readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
+        volumeMounts: [{name: data, mountPath: /data, readOnly: true}]
