@@ -69,7 +69,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	return append(all, validateEnvVars(p)...)
 }
 
-// ignoredAnnotations reports the annotations for revisions that have no effect. They are no errors, because earlier
+// ignoredAnnotations reports the annotations for revisions and hooks that have no effect. They are no errors, because earlier
 // releases accepted them.
 func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	warn := func(parent *field.Path, annotations map[string]string, key, why string) {
@@ -86,6 +86,9 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	workload, ok := object.(metav1.Object)
 	if why := whyTagsAreNotFollowed(object); ok && why != "" {
 		warn(nil, workload.GetAnnotations(), apps.FollowTagsAnnotation, why)
+	}
+	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
+		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")
 	}
 	if !ok || template == nil {
 		return out

@@ -71,6 +71,26 @@ func IsInstalled(annotations map[string]string) bool {
 	return install
 }
 
+// YieldsToRegular reports whether an object is a hook that a regular object of the same name replaces. Charts render a ConfigMap or
+// Secret twice, because Helm creates the regular object only after the hook Job that reads it.
+func YieldsToRegular(kind string, annotations map[string]string) bool {
+	return IsHook(annotations) && (kind == KindConfigMap || kind == KindSecret)
+}
+
+// argoHookAnnotation lists the phases in which Argo CD creates an object.
+const argoHookAnnotation = "argocd.argoproj.io/hook"
+
+// helmCoversArgoHook reports whether a Helm hook is also marked for the phases of an ordinary sync only. Charts that support both
+// tools have such hooks, and Helm's annotation then gives the intended order.
+func helmCoversArgoHook(annotations map[string]string) bool {
+	for phase := range strings.SplitSeq(annotations[argoHookAnnotation], ",") {
+		if phase = strings.TrimSpace(phase); phase != "PreSync" && phase != "Sync" && phase != "PostSync" {
+			return false
+		}
+	}
+	return IsHook(annotations)
+}
+
 // SurvivesUpgrade reports whether an object stays when the next version of its chart omits it. Charts render a generated
 // Secret only while it does not exist, and rely on Helm deleting neither hooks nor objects with the policy keep.
 // The Jobs and Pods of upgrades do not stay, because many have a new name each time.

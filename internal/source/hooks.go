@@ -14,6 +14,26 @@ import (
 // skippedUpgradeHook explains when an upgrade-only Helm hook runs.
 const skippedUpgradeHook = "Helm upgrade hook: runs at upgrades, but not at the first install"
 
+// SkippedHookCopy explains why a hook for which [apis.YieldsToRegular] holds is not used.
+const SkippedHookCopy = "Helm hook: the regular object of the same name is used instead"
+
+// addHookCopies adds the ConfigMap and Secret hooks whose name no regular object has. It runs after all other objects were added.
+func (p *parsedManifest) addHookCopies(origin string, hooks []candidate, seen map[id]int) {
+	regular := p.named()
+	for _, c := range hooks {
+		if regular.Has(c.id) {
+			p.skip(c.id, c.line, apis.ReasonSkipped, SkippedHookCopy)
+		} else {
+			p.add(origin, c, seen)
+		}
+	}
+}
+
+func (it item) yieldsToRegular() bool {
+	o, ok := it.value.(objects.Object)
+	return ok && apis.YieldsToRegular(it.Kind, o.GetAnnotations())
+}
+
 func (it item) isUpgradeHook() bool {
 	o, ok := it.value.(objects.Object)
 	return ok && apis.IsUpgradeHook(o.GetAnnotations())

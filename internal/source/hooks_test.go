@@ -92,3 +92,29 @@ func TestUpgradeHookStaysWhenItsFileIsReplacedByAnInvalidOne(t *testing.T) {
 		require.Equal(t, before.UpgradeHooks, after.UpgradeHooks, name)
 	}
 }
+
+func TestRegularObjectReplacesItsHookCopy(t *testing.T) {
+	const regular = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: key}, data: {k: regular}}\n"
+	for _, events := range []string{"pre-install", "pre-upgrade", "post-install,post-upgrade", "pre-delete"} {
+		hook := "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: '" + events + "'}}}\n"
+		for _, chart := range []string{hook + regular, regular + hook} {
+			s := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", chart)
+			require.Equal(t, "!Skipped", summary(s), chart)
+			require.Equal(t, "regular", objects.OfType[*corev1.ConfigMap](s.Objects)[0].Data["k"], chart)
+			require.Empty(t, s.UpgradeHooks, chart)
+		}
+	}
+}
+
+func TestArgoHookOnlyWarns(t *testing.T) {
+	for annotations, warnings := range map[string]int{
+		"PostDelete": 1, "PreSync": 1, "SyncFail, helm.sh/hook: post-install": 1, "PreSync, helm.sh/hook: pre-install": 0,
+	} {
+		m := Parse("/m", []byte(strings.Replace(migration("x", "a"), "helm.sh/hook: 'x'", "argocd.argoproj.io/hook: "+annotations, 1)))
+		require.Len(t, m.Objects, 1, annotations)
+		require.Len(t, m.Problems, warnings, annotations)
+		for _, p := range m.Problems {
+			require.True(t, p.Warning(), annotations)
+		}
+	}
+}

@@ -73,6 +73,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 	var out parsedManifest
 	seen, present := map[id]int{}, map[id]bool{}
 	var owned []candidate // decided last, because kubectl prints pods before their controllers
+	var hooks []candidate
 	for d, err := range apis.Decode(data) {
 		if err != nil {
 			present[idOf(err)] = true
@@ -88,6 +89,8 @@ func parse(source, origin string, data []byte) parsedManifest {
 			out.skip(it.id, it.line, apis.ReasonSkipped, skipReason)
 		case len(it.controllers) > 0:
 			owned = append(owned, candidate{it, problems})
+		case it.yieldsToRegular():
+			hooks = append(hooks, candidate{it, problems})
 		default:
 			out.add(origin, candidate{it, problems}, seen)
 		}
@@ -99,6 +102,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 			out.add(origin, c, seen)
 		}
 	}
+	out.addHookCopies(origin, hooks, seen)
 	slices.SortStableFunc(out.items, func(a, b item) int { return cmp.Compare(a.line, b.line) })
 	delete(present, id{})
 	out.notManifest, out.isEmpty = len(present) == 0 && !manifestField.Match(data), len(data) == 0

@@ -53,10 +53,10 @@ type applier struct {
 // Apply plans the installation of inputs. They replace the files that hold their objects.
 func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	a := applier{ApplyOptions: o, dir: d, inputs: inputs, versions: map[*Manifest][]*Manifest{}}
-	if err := a.index(); err != nil {
+	plan := &Plan{dir: d.path}
+	if err := a.index(plan); err != nil {
 		return nil, err
 	}
-	plan := &Plan{dir: d.path}
 	if err := a.pinInstallHooks(plan); err != nil {
 		return nil, err
 	}
@@ -207,12 +207,16 @@ func objectsOf(all []*Manifest) (objects []objects.Object) {
 func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 
 // index fills inputOf, and merges the inputs of a named application into one.
-func (a *applier) index() error {
+func (a *applier) index(plan *Plan) error {
 	a.inputOf = map[Ref]*Manifest{}
 	var documents []apis.RawDocument
 	for _, in := range a.inputs {
 		for _, ref := range filter(in.refs, in.isReconciled) {
-			if first := a.inputOf[ref]; first != nil {
+			switch first := a.inputOf[ref]; {
+			case first == nil:
+			case a.App != "" && (isHookCopy(first.byRef[ref], in.byRef[ref]) || isHookCopy(in.byRef[ref], first.byRef[ref])):
+				plan.Notes = append(plan.Notes, fmt.Sprintf("%s: %s: %s", a.App, ref, source.SkippedHookCopy))
+			default:
 				return fmt.Errorf("cannot apply %s twice: it is in %s and in %s", ref, first.name, in.name)
 			}
 			a.inputOf[ref] = in
@@ -227,7 +231,7 @@ func (a *applier) index() error {
 		return err
 	}
 	a.inputs = []*Manifest{all}
-	return cmp.Or(all.err(), a.index())
+	return cmp.Or(all.err(), a.index(plan))
 }
 
 func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.dir.appPath(a.App) }

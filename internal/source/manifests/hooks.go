@@ -39,14 +39,14 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
 			in.name, formatRefs(ignored)))
 	}
-	return a.index()
+	return a.index(plan)
 }
 
 // upgradeDocuments returns the YAML documents to install for an input, and the hooks whose addition or change is ignored.
 func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, ignored []Ref) {
 	upgraded := slices.ContainsFunc(installed, func(f *Manifest) bool { return upgrades(in, f) && !a.dropsFailedHook(in, f) })
 	for _, p := range in.documents {
-		if ref := refOfDocument(&p); apis.IsInstallHook(p.Annotations()) {
+		if ref := refOfDocument(&p); apis.IsInstallHook(p.Annotations()) && !isHookCopy(&p, in.byRef[ref]) {
 			switch old, valid := installedDocument(installed, ref); {
 			case old == nil && upgraded:
 				ignored = append(ignored, ref)
@@ -60,6 +60,11 @@ func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documen
 	return documents, ignored
 }
 
+// isHookCopy reports whether a document is a hook that is unused, because other is the regular object of the same name.
+func isHookCopy(p, other *apis.RawDocument) bool {
+	return other != nil && apis.YieldsToRegular(p.Kind, p.Annotations()) && !apis.IsHook(other.Annotations())
+}
+
 // dropsFailedHook reports whether an input retries a failed install with a hook of another name.
 func (a *applier) dropsFailedHook(in, f *Manifest) bool {
 	return slices.ContainsFunc(f.refs, func(r Ref) bool {
@@ -71,7 +76,8 @@ func (a *applier) dropsFailedHook(in, f *Manifest) bool {
 func (a *applier) survivors(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, refs []Ref) {
 	for _, f := range filter(installed, func(f *Manifest) bool { return a.isApp(f) && upgrades(in, f) }) {
 		for _, p := range f.documents {
-			if ref := refOfDocument(&p); !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !a.mayRetry(ref) {
+			ref := refOfDocument(&p)
+			if !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !isHookCopy(&p, f.byRef[ref]) && !a.mayRetry(ref) {
 				documents, refs = append(documents, p), append(refs, ref)
 			}
 		}
@@ -91,7 +97,7 @@ func (a *applier) mayRetry(hook Ref) bool {
 func installedDocument(files []*Manifest, ref Ref) (part *apis.RawDocument, valid bool) {
 	for _, f := range files {
 		for i := range f.documents {
-			if p := &f.documents[i]; refOfDocument(p) == ref && apis.IsInstalled(p.Annotations()) {
+			if p := &f.documents[i]; refOfDocument(p) == ref && apis.IsInstalled(p.Annotations()) && !isHookCopy(p, f.byRef[ref]) {
 				return p, !f.isReconciled(ref) || f.reconciled[ref] != nil
 			}
 		}

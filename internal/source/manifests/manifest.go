@@ -38,6 +38,8 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 	for i := range m.documents {
 		if ref := refOfDocument(&m.documents[i]); ref.Kind != "" && !m.has(ref) {
 			m.refs, m.byRef[ref] = append(m.refs, ref), &m.documents[i]
+		} else if m.has(ref) && isHookCopy(m.byRef[ref], &m.documents[i]) {
+			m.byRef[ref] = &m.documents[i]
 		}
 	}
 	for _, p := range m.Errors() {
