@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// sidecarSetAsPod wraps a set's containers, volumes and pull secrets in a minimal pod, so that pod defaulting and validation
+// SidecarSetAsPod wraps a set's containers, volumes and pull secrets in a minimal pod, so that pod defaulting and validation
 // apply. Field paths are the same in both.
-func sidecarSetAsPod(s *kruise.SidecarSet) *corev1.Pod {
+func SidecarSetAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "sidecars", Namespace: corev1.NamespaceDefault},
 		Spec: corev1.PodSpec{
@@ -47,7 +47,7 @@ func sidecarSetAsPod(s *kruise.SidecarSet) *corev1.Pod {
 func defaultSidecarSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	out := s.DeepCopy()
 	out.APIVersion, out.Kind = kruise.V1Beta1, kruise.Kind
-	p := Default(sidecarSetAsPod(s))
+	p := Default(SidecarSetAsPod(s))
 	for i := range out.Spec.InitContainers {
 		out.Spec.InitContainers[i].Container = p.Spec.InitContainers[i]
 	}
@@ -66,7 +66,7 @@ func validateSidecarSet(s *kruise.SidecarSet) field.ErrorList {
 	anyName := func(string, bool) []string { return nil }
 	errs := apivalidation.ValidateObjectMeta(&meta, false, anyName, field.NewPath("metadata"))
 	errs = append(errs, kruise.Validate(s)...)
-	errs = append(errs, Validate(Default(sidecarSetAsPod(s)))...)
+	errs = append(errs, Validate(Default(SidecarSetAsPod(s)))...)
 	if len(errs) == 0 {
 		errs = validateStandbyContainers(s)
 	}
@@ -78,7 +78,7 @@ func validateSidecarSet(s *kruise.SidecarSet) field.ErrorList {
 func validateStandbyContainers(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationStandbyOverrides)
-	for _, e := range Validate(Default(sidecarSetAsPod(kruise.WithStandbyOverrides(s)))) {
+	for _, e := range Validate(Default(SidecarSetAsPod(kruise.WithStandbyOverrides(s)))) {
 		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationStandbyOverrides], e.Error()))
 	}
 	return all

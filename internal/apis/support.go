@@ -107,7 +107,7 @@ func NoEffectMessages(object runtime.Object) []string {
 	case *corev1.Pod:
 		messages = append(messages, envVarsWithoutEffect(o)...)
 	case *kruise.SidecarSet:
-		messages = append(messages, envVarsWithoutEffect(sidecarSetAsPod(o))...)
+		messages = append(messages, envVarsWithoutEffect(SidecarSetAsPod(o))...)
 	}
 	return messages
 }

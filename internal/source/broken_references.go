@@ -11,7 +11,7 @@ import (
 )
 
 // An edit that breaks a working reference is rejected like an invalid one. Unlike that, it can become valid through another
-// file, so it is kept and judged again after each change.
+// file, so it is kept and judged again after each change that may repair the reference; see reference_scope.go.
 
 // ReferenceCheck returns the references that a change of the objects breaks.
 type ReferenceCheck func(before, after []objects.Object) []objects.BrokenReference
@@ -19,23 +19,28 @@ type ReferenceCheck func(before, after []objects.Object) []objects.BrokenReferen
 // reasonBrokenReference is the reason of the problem that an edit breaks a reference.
 const reasonBrokenReference = "BrokenReference"
 
-// acceptEdits puts the pending edits into force that break no reference, and rejects the others.
-func (s *lastGoodStore) acceptEdits() {
+// acceptEdits puts those of some pending edits into force that break no reference, and rejects the others.
+func (s *lastGoodStore) acceptEdits(names []string) {
 	// Files may be valid only together. So all are tried, and then fewer, without those that have an end of a broken reference.
-	group := slices.Sorted(maps.Keys(s.pendingEdits))
+	group := slices.Clone(names)
+	for _, name := range names {
+		s.pendingEdits[name].blockedBy = nil
+	}
 	for broken := s.brokenBy(group); len(broken) > 0; broken = s.brokenBy(group) {
-		if !slices.ContainsFunc(group, s.hasEndOf(broken)) {
+		size := len(group)
+		group = slices.DeleteFunc(group, func(name string) bool { return s.pendingEdits[name].recordEnds(broken) })
+		if len(group) == size {
 			group = nil
 		}
-		group = slices.DeleteFunc(group, s.hasEndOf(broken))
 	}
 	s.accept(group)
 	// One end may be in a file whose own edit is harmless.
-	for _, name := range slices.Sorted(maps.Keys(s.pendingEdits)) {
+	names = slices.DeleteFunc(names, func(name string) bool { return s.pendingEdits[name] == nil })
+	for i, name := range names {
 		broken := s.brokenBy([]string{name})
 		if len(broken) == 0 {
 			s.accept([]string{name})
-			s.acceptEdits()
+			s.acceptEdits(slices.Delete(names, i, i+1))
 			return
 		}
 		s.holdEdit(name, broken)
@@ -49,65 +54,47 @@ func (s *lastGoodStore) accept(names []string) {
 	}
 }
 
-// hasEndOf returns whether the pending edit of an origin has an end of some reference, or a SidecarSet that may be part of one.
-func (s *lastGoodStore) hasEndOf(broken []objects.BrokenReference) func(name string) bool {
-	return func(name string) bool {
-		for i := range s.pendingEdits[name].items {
-			ref := objects.Ref(i)
-			isEnd := func(b objects.BrokenReference) bool { return b.From == ref || b.To == ref }
-			if i.Kind == apis.KindSidecarSet || slices.ContainsFunc(broken, isEnd) {
-				return true
-			}
-		}
-		return false
+// recordEnds adds to blockedBy the references of which a pending edit has an end, or a SidecarSet that may be part of them. It
+// reports whether there are any.
+func (o *origin) recordEnds(broken []objects.BrokenReference) bool {
+	known, hasSidecars := len(o.blockedBy), false
+	for i := range o.items {
+		hasSidecars = hasSidecars || i.Kind == apis.KindSidecarSet
 	}
+	for _, b := range broken {
+		if hasSidecars || o.items[id(b.From)].value != nil || o.items[id(b.To)].value != nil {
+			o.blockedBy = append(o.blockedBy, b)
+		}
+	}
+	return len(o.blockedBy) > known
 }
 
 // brokenBy returns the references that the pending edits of some origins break together.
 func (s *lastGoodStore) brokenBy(names []string) []objects.BrokenReference {
-	edited, changesObject, affectsOthers := sets.New[id](), false, false
+	edited, changesObject := sets.New[id](), false
+	var changes []item
 	for _, name := range names {
+		changes = append(changes, s.pendingChanges(name)...)
 		for i, it := range s.pendingEdits[name].items {
 			edited.Insert(i)
-			if s.origin(name).items[i].value != it.value {
-				changesObject = changesObject || len(s.definedIn[i]) > 0 || s.lastGood(i) != nil
-				affectsOthers = affectsOthers || affectsOtherPods(i.Kind)
-			}
+			changesObject = changesObject || s.origin(name).items[i].value != it.value && (len(s.definedIn[i]) > 0 || s.lastGood(i) != nil)
 		}
 	}
 	if s.checkReferences == nil || !changesObject {
 		return nil
 	}
-	// Most edits change only their own pods. The pods of other origins can then excuse a broken reference, but cannot add one, so
-	// the usual edit need not read them.
-	if !affectsOthers && len(s.brokenAmong(names, func(i id) bool { return edited.Has(i) || affectsOtherPods(i.Kind) })) == 0 {
-		return nil
-	}
-	return s.brokenAmong(names, func(id) bool { return true })
+	return s.brokenAmong(names, s.scopeOf(edited, changes))
 }
 
-// affectsOtherPods reports whether an edit of such an object can break a reference to or from the pods of another origin.
-func affectsOtherPods(kind string) bool {
-	switch kind {
-	case apis.KindService, apis.KindIngress, apis.KindSecret, apis.KindSidecarSet, apis.KindNamespace:
-		return true
-	}
-	return false
-}
-
-// brokenAmong checks the pending edits of some origins against those objects in force that include selects.
-func (s *lastGoodStore) brokenAmong(names []string, include func(id) bool) []objects.BrokenReference {
+// brokenAmong checks the pending edits of some origins against some objects in force.
+func (s *lastGoodStore) brokenAmong(names []string, scope []item) []objects.BrokenReference {
 	var before, after []objects.Object
 	for _, name := range names {
 		after = append(after, valuesOf(slices.Collect(maps.Values(s.pendingEdits[name].items)))...)
 	}
-	for i, origins := range s.definedIn {
-		if !include(i) {
-			continue
-		}
-		owner := origins[max(0, slices.Index(origins, s.owner[i]))]
-		if o, ok := s.origins[owner].items[i].value.(objects.Object); ok {
-			if before = append(before, o); !slices.Contains(names, owner) {
+	for _, it := range scope {
+		if o, ok := it.value.(objects.Object); ok {
+			if before = append(before, o); !slices.Contains(names, s.usedOrigin(it.id)) {
 				after = append(after, o)
 			}
 		}
@@ -117,12 +104,41 @@ func (s *lastGoodStore) brokenAmong(names []string, include func(id) bool) []obj
 	}
 	slices.SortStableFunc(before, objects.Compare) // for stable messages
 	slices.SortStableFunc(after, objects.Compare)
-	return s.checkReferences(before, after)
+	broken := slices.DeleteFunc(s.checkReferences(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })
+	if !slices.ContainsFunc(broken, func(b objects.BrokenReference) bool { return b.From.Kind == apis.KindService }) {
+		return broken
+	}
+	// A targetPort may follow a template that the same scan has just accepted from another file.
+	onlyWarned := s.warnedSinceLastSet(before, after)
+	return slices.DeleteFunc(broken, func(b objects.BrokenReference) bool { return b.From.Kind == apis.KindService && onlyWarned[b.From] })
+}
+
+// warnedSinceLastSet returns the objects whose references get only warnings if all changes since the last set count as one edit.
+func (s *lastGoodStore) warnedSinceLastSet(before, after []objects.Object) map[objects.Ref]bool {
+	var delivered []objects.Object
+	for _, o := range before {
+		if old, ok := s.lastGood(id(objects.RefOf(o))).(objects.Object); ok {
+			delivered = append(delivered, old)
+		}
+	}
+	onlyWarned := map[objects.Ref]bool{}
+	for _, b := range s.checkReferences(delivered, after) {
+		soFar, seen := onlyWarned[b.From]
+		onlyWarned[b.From] = b.IsWarning && (soFar || !seen)
+	}
+	return onlyWarned
+}
+
+// usedOrigin returns the origin whose definition of an object is in force. The object must be defined.
+func (s *lastGoodStore) usedOrigin(i id) string {
+	origins := s.definedIn[i]
+	return origins[max(0, slices.Index(origins, s.owner[i]))]
 }
 
 // holdEdit keeps the objects of an origin whose pending edit breaks references.
 func (s *lastGoodStore) holdEdit(name string, broken []objects.BrokenReference) {
 	edit, next := s.pendingEdits[name], *s.origin(name)
+	edit.blockedBy = append(edit.blockedBy, broken...)
 	next.invalid = &invalidContent{arrivedAt: s.now, named: sets.KeySet(edit.items), broken: sets.New[id]()}
 	for _, b := range broken[:min(len(broken), problemsMax)] {
 		next.invalid.problems = append(next.invalid.problems, objects.Problem{

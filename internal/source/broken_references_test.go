@@ -100,3 +100,76 @@ func TestEditOfAWorkloadIsNotCheckedAgainstUnrelatedOnes(t *testing.T) {
 	loadManifest(h, "/a", labelled("a", "a", "j"))
 	require.ElementsMatch(t, []string{"deployment/a", "service/web"}, read)
 }
+
+// withKey returns an application whose Secret has one key, and whose pods require the key "password".
+func withKey(name, key, image string) string {
+	env := ", env: [{name: P, valueFrom: {secretKeyRef: {name: " + name + ", key: password}}}]"
+	return selecting(name, name) + labelled(name, name, image+env) +
+		"---\n{apiVersion: v1, kind: Secret, metadata: {name: " + name + "}, stringData: {" + key + ": x}}\n"
+}
+
+// deliverKeys replaces n files in one scan.
+func deliverKeys(h *lastGoodStore, n int, key string) objects.Set {
+	for i := range n {
+		name := fmt.Sprint("app", i)
+		h.replace("/"+name, parse(objects.FileSource, "/"+name, []byte(withKey(name, key, "i"))))
+	}
+	return h.buildSet()
+}
+
+func TestRejectedEditsAreNotCheckedAgainstUnrelatedFiles(t *testing.T) {
+	const files = 20
+	h, read := newLastGoodStore(objects.FileSource, nil), 0
+	h.checkReferences = func(before, after []objects.Object) []objects.BrokenReference {
+		read += len(after)
+		return references.Broken(before, after)
+	}
+	loadManifest(h, "/other", withKey("other", "password", "i"))
+	deliverKeys(h, files, "password")
+	require.Len(t, deliverKeys(h, files, "pw").Problems, files)
+	require.LessOrEqual(t, read, 6*files)
+
+	read = 0
+	require.Contains(t, ends(loadManifest(h, "/other", withKey("other", "password", "j"))), "other=j")
+	require.Equal(t, 3, read)
+}
+
+func TestRejectedEditIsAcceptedWhenANewFileRepairsIt(t *testing.T) {
+	h := checkingStore(newLastGoodStore(objects.FileSource, nil))
+	loadManifest(h, "/service", selecting("web", "a"))
+	loadManifest(h, "/blue", labelled("blue", "a", "i"))
+	require.Equal(t, "a a=i !BrokenReference(kept)", ends(loadManifest(h, "/service", selecting("web", "b"))))
+	require.Equal(t, "b a=i b=j", ends(loadManifest(h, "/green", labelled("green", "b", "j"))))
+}
+
+func TestTargetPortFollowsTheTemplateOfAnotherFile(t *testing.T) {
+	files := func(port string) map[string]string {
+		return map[string]string{
+			"/service": strings.Replace(selecting("web", "a"), "80", "80, targetPort: "+port, 1),
+			"/web":     labelled("web", "a", "i"+port+", ports: [{containerPort: 7000}]"),
+		}
+	}
+	for _, order := range [][]string{{"/service", "/web"}, {"/web", "/service"}} {
+		h := checkingStore(newLastGoodStore(objects.FileSource, nil))
+		for _, port := range []string{"7000", "7100"} {
+			for _, name := range order {
+				h.replace(name, parse(objects.FileSource, name, []byte(files(port)[name])))
+			}
+			require.Equal(t, "a a=i"+port, ends(h.buildSet()), order)
+		}
+	}
+}
+
+func BenchmarkFilesThatLoseASecretKey(b *testing.B) {
+	for _, files := range []int{125, 500} {
+		b.Run(fmt.Sprint(files), func(b *testing.B) {
+			h := checkingStore(newLastGoodStore(objects.FileSource, nil))
+			for b.Loop() {
+				b.StopTimer()
+				deliverKeys(h, files, "password")
+				b.StartTimer()
+				require.Len(b, deliverKeys(h, files, "pw").Problems, files)
+			}
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -34,6 +35,8 @@ type lastGoodStore struct {
 	// pendingEdits are the origins' valid contents that checkReferences has not accepted yet.
 	pendingEdits    map[string]*origin
 	checkReferences ReferenceCheck
+	// byTopic finds the objects that an edit may concern; see topicsOf.
+	byTopic map[id]sets.Set[definition]
 	// dataBytes is the size of the ConfigMaps and Secrets of all origins, and dataBytesMax its limit.
 	dataBytes, dataBytesMax int
 
@@ -50,6 +53,8 @@ type origin struct {
 	invalid *invalidContent
 	// refusedData is nil unless the latest content exceeds dataBytesMax. It then has the sizes that the content needs.
 	refusedData dataSizes
+	// blockedBy are the references that a pending edit breaks, alone or together with other edits.
+	blockedBy []objects.BrokenReference
 }
 
 // inherit adds the objects that an invalid origin lacks. They include upgrade hooks: without its failed hook, a release would proceed.
@@ -73,7 +78,7 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 	s := &lastGoodStore{
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
 		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, departed: map[string][]item{},
-		pendingEdits: map[string]*origin{}, dataBytesMax: dataBytesMax, setBuilder: newSetBuilder(),
+		pendingEdits: map[string]*origin{}, byTopic: map[id]sets.Set[definition]{}, dataBytesMax: dataBytesMax, setBuilder: newSetBuilder(),
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -131,6 +136,7 @@ func (s *lastGoodStore) isDefined(it item) bool {
 // replace sets the content of an origin, unless an invalid object or a broken reference holds all of it back; see invalid.go
 // and broken_references.go.
 func (s *lastGoodStore) replace(name string, content parsedManifest) {
+	withdrawn := s.pendingChanges(name)
 	delete(s.pendingEdits, name)
 	s.rejectChanged(&content)
 	s.rejectForbiddenUpdates(name, &content)
@@ -142,6 +148,7 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 			next.inherit(revived)
 			next.invalid.problems = slices.Concat(content.problems, s.heldVolumes(name, content.items))
 			s.hold(name, next)
+			s.acceptEdits(s.editsToRetry(withdrawn))
 			return
 		}
 	}
@@ -154,7 +161,7 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	}
 	next.problems = slices.Concat(content.problems, s.pinInstallHooks(name, next.items))
 	s.pendingEdits[name] = next
-	s.acceptEdits()
+	s.acceptEdits(s.editsToRetry(append(withdrawn, s.pendingChanges(name)...), name))
 }
 
 // dropsObjects reports whether valid content lacks an object that only this origin defines.
@@ -178,17 +185,19 @@ func (s *lastGoodStore) markUnreadable(name, message string) {
 
 // forget drops an origin that is gone.
 func (s *lastGoodStore) forget(name string) {
+	changes := slices.AppendSeq(s.pendingChanges(name), maps.Values(s.origin(name).items))
 	s.rememberVanished(name)
 	s.put(name, &origin{})
 	delete(s.origins, name)
 	delete(s.pendingEdits, name)
-	s.acceptEdits()
+	s.acceptEdits(s.editsToRetry(changes))
 }
 
 // put replaces an origin and updates the indexes.
 func (s *lastGoodStore) put(name string, next *origin) {
 	before := s.origin(name)
 	s.dataBytes += s.dataGrowth(name, next.dataSizes())
+	s.indexTopics(name, before, next)
 	for i, it := range before.items {
 		if _, stays := next.items[i]; stays {
 			continue

@@ -171,4 +171,6 @@ type BrokenReference struct {
 	From, To Ref
 	// Message names both ends.
 	Message string
+	// IsWarning means that the edit may be correct, and is accepted.
+	IsWarning bool
 }

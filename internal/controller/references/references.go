@@ -16,7 +16,8 @@ import (
 const AllowAnnotation = "nodelet.dev/allow-broken-references"
 
 // Broken returns the references that resolve among the objects before an edit, and no longer resolve after it although both
-// ends are still declared. Only the first of several objects with one name counts.
+// ends are still declared. It also warns of a removed Service that an Ingress names. Only the first of several objects with
+// one name counts.
 func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 	e := newEdit(before, after)
 	for _, ref := range e.after.refs {
@@ -30,9 +31,14 @@ func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 		case ref.Kind == apis.KindSecret:
 			found = e.checkSecret(ref)
 		}
+		if ref.Kind == apis.KindIngress {
+			found = append(found, e.checkRemovedBackends(ref)...)
+		}
 		for _, b := range found {
 			if !e.allows(b.From) && !e.allows(b.To) {
-				b.Message += fmt.Sprintf(`; if that is intended, give one of them the annotation %s: "true"`, AllowAnnotation)
+				if !b.IsWarning {
+					b.Message += fmt.Sprintf(`; if that is intended, give one of them the annotation %s: "true"`, AllowAnnotation)
+				}
 				broken = append(broken, b)
 			}
 		}
@@ -45,11 +51,15 @@ type edit struct {
 	before, after *manifests
 	// changedOwners are the workloads and Pods of before whose pods may differ now.
 	changedOwners []objects.Ref
+	removed       map[objects.Ref]bool
 }
 
 func newEdit(before, after []objects.Object) edit {
-	e := edit{after: newManifests(after)}
-	isRemoved := func(o objects.Object) bool { return e.after.byRef[objects.RefOf(o)] == nil }
+	e := edit{after: newManifests(after), removed: map[objects.Ref]bool{}}
+	for _, o := range before {
+		e.removed[objects.RefOf(o)] = e.after.byRef[objects.RefOf(o)] == nil
+	}
+	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))
 	e.changedOwners = e.before.owners
 	if slices.Equal(e.before.sidecarSets, e.after.sidecarSets) {
@@ -62,5 +72,5 @@ func newEdit(before, after []objects.Object) edit {
 func (e edit) changes(ref objects.Ref) bool { return e.before.byRef[ref] != e.after.byRef[ref] }
 
 func (e edit) allows(ref objects.Ref) bool {
-	return e.after.byRef[ref].GetAnnotations()[AllowAnnotation] == "true"
+	return !e.removed[ref] && e.after.byRef[ref].GetAnnotations()[AllowAnnotation] == "true"
 }

@@ -45,7 +45,7 @@ func edited(text string, oldNew ...string) string {
 	return strings.NewReplacer(oldNew...).Replace(text)
 }
 
-func broken(t *testing.T, before, after string) (messages []string) {
+func broken(t *testing.T, before, after string) (messages, warnings []string) {
 	t.Helper()
 	require.NotEqual(t, before, after)
 	parse := func(text string) []objects.Object {
@@ -54,10 +54,14 @@ func broken(t *testing.T, before, after string) (messages []string) {
 		return append(m.Objects, m.StoredOnly...)
 	}
 	for _, b := range Broken(parse(before), parse(after)) {
+		if b.IsWarning {
+			warnings = append(warnings, b.Message)
+			continue
+		}
 		require.Contains(t, b.Message, AllowAnnotation)
 		messages = append(messages, b.Message)
 	}
-	return messages
+	return messages, warnings
 }
 
 func TestBrokenReferences(t *testing.T) {
@@ -67,8 +71,6 @@ func TestBrokenReferences(t *testing.T) {
 		"label":           {shop, edited(shop, `"shop"`, "store"), "selector app=shop of service/front"},
 		"label of a Job":  {shop + job, edited(shop, `"shop"`, "store") + job, "selector app=shop of service/front"},
 		"target port":     {shop, edited(shop, "targetPort: 8080", "targetPort: 81"), "targetPort 81 of service/front would match no container port of deployment/web"},
-		"container port":  {shop, edited(shop, "containerPort: 8080", "containerPort: 81"), "targetPort 8080"},
-		"protocol":        {shop, edited(shop, "containerPort: 8080", "containerPort: 8080, protocol: UDP"), "targetPort 8080"},
 		"port name":       {named, edited(named, "name: http", "name: web"), "targetPort http"},
 		"sidecar's port":  {viaSidecar, edited(viaSidecar, "name: tls", "name: https"), "targetPort tls"},
 		"backend":         {shop, edited(shop, `"front"`, "fornt"), `"a.example/" of Ingress default/door would no longer lead to service/front`},
@@ -80,7 +82,7 @@ func TestBrokenReferences(t *testing.T) {
 		"Job that reruns": {secret + job, edited(secret+job, "password: x", "pw: x", "image: seed", "image: b"), "job/seed requires"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			messages := broken(t, tt.before, tt.after)
+			messages, _ := broken(t, tt.before, tt.after)
 			require.Len(t, messages, 1)
 			require.Contains(t, messages[0], tt.want)
 		})
@@ -102,7 +104,7 @@ func TestCorrectEditsAreAccepted(t *testing.T) {
 		"both keys":                 {shop, edited(shop, "password", "pw")},
 		"renamed Service":           {shop, edited(shop, "front", "back")},
 		"removed workload":          {shop, secret + service + ingress},
-		"removed Service":           {shop, secret + ingress + web},
+		"removed Service":           {shop, secret + web},
 		"removed Secret":            {shop, service + ingress + web},
 		"removed SidecarSet":        {edited(shop, "targetPort: 8080", "targetPort: tls") + sidecar, edited(shop, "targetPort: 8080", "targetPort: tls")},
 		"scale to zero":             {shop, stopped},
@@ -123,6 +125,33 @@ func TestCorrectEditsAreAccepted(t *testing.T) {
 		"annotated Service":         {shop, edited(typo, "{name: front}", "{name: front"+allow)},
 		"annotated Secret":          {shop, edited(shop, "password: x", "pw: x", "{name: login}", "{name: login"+allow)},
 	} {
-		t.Run(name, func(t *testing.T) { require.Empty(t, broken(t, tt[0], tt[1])) })
+		t.Run(name, func(t *testing.T) {
+			messages, warnings := broken(t, tt[0], tt[1])
+			require.Empty(t, messages)
+			require.Empty(t, warnings)
+		})
 	}
+}
+
+func TestDoubtfulEditsOnlyWarn(t *testing.T) {
+	const port, moved = "targetPort: 8080", "targetPort: 81"
+	configured := edited(shop, "image: a,", "image: a, envFrom: [{configMapRef: {name: conf}}],") +
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {PORT: old}}"
+	for name, tt := range map[string]struct{ before, after, want string }{
+		"container port":  {shop, edited(shop, "containerPort: 8080", "containerPort: 81"), "targetPort 8080"},
+		"protocol":        {shop, edited(shop, "containerPort: 8080", "containerPort: 8080, protocol: UDP"), "targetPort 8080"},
+		"with a template": {shop, edited(shop, port, moved, "image: a", "image: b"), "targetPort 81"},
+		"with ConfigMap":  {configured, edited(configured, port, moved, "PORT: old", "PORT: new"), "targetPort 81"},
+		"removed Service": {shop, secret + ingress + web, `Service "front" is deleted`},
+		"renamed Service": {shop, edited(shop, "{name: front}", "{name: back}"), `Service "front" is deleted`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			messages, warnings := broken(t, tt.before, tt.after)
+			require.Empty(t, messages)
+			require.Len(t, warnings, 1)
+			require.Contains(t, warnings[0], tt.want)
+		})
+	}
+	messages, _ := broken(t, configured, edited(configured, port, moved, "replicas: 2", "replicas: 3"))
+	require.Len(t, messages, 1, "scaling moves no program to another port")
 }

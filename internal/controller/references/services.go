@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -24,7 +25,7 @@ type endpoint struct {
 }
 
 // checkService finds a selector that would match no pod, and target ports that would match no container port.
-func (e edit) checkService(ref objects.Ref) (broken []objects.BrokenReference) {
+func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 	old, _ := e.before.byRef[ref].(*corev1.Service)
 	next, _ := e.after.byRef[ref].(*corev1.Service)
 	if !hasSelector(old) || !hasSelector(next) || !e.changes(ref) && len(selected(old, e.changedOwners, e.podsBefore)) == 0 {
@@ -42,15 +43,39 @@ func (e edit) checkService(ref objects.Ref) (broken []objects.BrokenReference) {
 		return []objects.BrokenReference{{From: ref, To: was[0].owner, Message: fmt.Sprintf(
 			"the selector %s of %s would match no pod, and no longer those of %s", labels.Set(next.Spec.Selector), ref, was[0].owner)}}
 	}
+	return e.checkPorts(ref, was, now)
+}
+
+// checkPorts finds the target ports of a Service that would match no container port. was and now are its pods before and after.
+func (e edit) checkPorts(ref objects.Ref, was, now []endpoint) (broken []objects.BrokenReference) {
+	old, _ := e.before.byRef[ref].(*corev1.Service)
+	next, _ := e.after.byRef[ref].(*corev1.Service)
 	for _, port := range next.Spec.Ports {
 		earlier, existed := earlierPort(old, port)
 		i := slices.IndexFunc(was, func(p endpoint) bool { return existed && declares(p.pod, earlier) })
 		if i >= 0 && !slices.ContainsFunc(now, func(p endpoint) bool { return mayServe(p.pod, port) }) {
-			broken = append(broken, objects.BrokenReference{From: ref, To: was[i].owner, Message: fmt.Sprintf(
+			// A number needs no containerPort, which authors let go stale. It is surely wrong only if the program cannot have moved.
+			mayWork := targetOf(port).Type == intstr.Int &&
+				(targetOf(port) == targetOf(earlier) || slices.ContainsFunc(slices.Concat(was, now), e.reconfigures))
+			broken = append(broken, objects.BrokenReference{From: ref, To: was[i].owner, IsWarning: mayWork, Message: fmt.Sprintf(
 				"the targetPort %s of %s would match no container port of %s", new(targetOf(port)), ref, was[i].owner)})
 		}
 	}
 	return broken
+}
+
+// reconfigures reports whether the edit changes the template of a pod, its sidecars, or a ConfigMap that it uses.
+func (e edit) reconfigures(p endpoint) bool {
+	old, equal := e.before.byRef[p.owner], apiequality.Semantic.DeepEqual
+	if old == nil || !equal(apis.TemplateOf(old), apis.TemplateOf(e.after.byRef[p.owner])) ||
+		!equal(e.podsBefore(p.owner)[0].Spec, e.podsAfter(p.owner)[0].Spec) {
+		return true
+	}
+	return slices.ContainsFunc(objects.ReferencesOf(p.pod), func(ref objects.Ref) bool {
+		was, _ := e.before.byRef[ref].(*corev1.ConfigMap)
+		now, _ := e.after.byRef[ref].(*corev1.ConfigMap)
+		return now != nil && (was == nil || !equal(was.Data, now.Data) || !equal(was.BinaryData, now.BinaryData))
+	})
 }
 
 func hasSelector(s *corev1.Service) bool {
@@ -134,6 +159,17 @@ func (e edit) checkIngress(ref objects.Ref) (broken []objects.BrokenReference) {
 			path.name, ref.NamespacedName, service, path.backend.Name, port)})
 	}
 	return broken
+}
+
+// checkRemovedBackends warns of the paths that name a Service which the edit removes.
+func (e edit) checkRemovedBackends(ref objects.Ref) (warnings []objects.BrokenReference) {
+	for _, path := range pathsOf(e.after.byRef[ref]) {
+		if service := serviceOf(ref, path.backend); e.removed[service] {
+			warnings = append(warnings, objects.BrokenReference{From: ref, To: service, IsWarning: true, Message: fmt.Sprintf(
+				"the Service %q is deleted, but %s of Ingress %s still names it", service.Name, path.name, ref.NamespacedName)})
+		}
+	}
+	return warnings
 }
 
 // pathsOf returns the paths that lead to a Service. A malformed Ingress, which an earlier release may have stored, has none.

@@ -127,9 +127,12 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 	}
 	var errs []error
 	for _, broken := range a.CheckReferences(append(before, storedOnlyOf(a.dir.files)...), append(after, storedOnlyOf(kept)...)) {
-		if a.Undo { // it takes only one application
+		switch {
+		case broken.IsWarning:
+			plan.Warnings = append(plan.Warnings, broken.Message)
+		case a.Undo: // it takes only one application
 			plan.Warnings = append(plan.Warnings, "the agent applies this undo only when the other application follows: "+broken.Message)
-		} else {
+		default:
 			errs = append(errs, errors.New(broken.Message))
 		}
 	}
@@ -351,11 +354,14 @@ func (a *applier) assignFiles(plan *Plan) {
 		}
 	}
 	// Volumes are written first, so that no claim gets an empty directory before its volume arrives.
-	hasVolume := func(in *Manifest) bool {
-		return slices.ContainsFunc(in.refs, func(r Ref) bool { return r.Kind == apis.KindPersistentVolume })
+	// Services follow, because the agent accepts an undeclared targetPort only if the edit of the template is still to come.
+	rank := func(in *Manifest) int {
+		return slices.IndexFunc([]string{apis.KindPersistentVolume, apis.KindService, ""}, func(kind string) bool {
+			return kind == "" || slices.ContainsFunc(in.refs, func(r Ref) bool { return r.Kind == kind })
+		})
 	}
-	volumes := filter(changed, hasVolume)
-	for _, in := range append(volumes, slices.DeleteFunc(changed, hasVolume)...) {
+	slices.SortStableFunc(changed, func(a, b *Manifest) int { return cmp.Compare(rank(a), rank(b)) })
+	for _, in := range changed {
 		e := edit{after: in.Data}
 		if i := slices.IndexFunc(left, func(f *Manifest) bool { return a.mayOverwrite(in, f) }); i >= 0 {
 			e.path, e.before = left[i].name, left[i].Data
