@@ -132,3 +132,39 @@ func TestReturnRunsThePostUpgradeHookThatNeverCompleted(t *testing.T) {
 		require.NotContains(c, c.deliver("2"), "post", "it has completed now")
 	})
 }
+
+func TestFailedHookDoesNotRunAgainAtARestart(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.deliver("1")
+		c.setVersion("2")
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "bad")
+		require.Equal(c, "backup bad", c.applyFor(5*time.Minute))
+		c.restart()
+		require.Empty(c, c.applyFor(5*time.Minute), "the post-upgrade hook that waits too has not changed")
+	})
+}
+
+func TestVersionThatWasTakenBackNeedsItsHooksAfterAHotfix(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.deliver("1")
+		c.deliver("2")
+		c.deliver("1")
+		c.web.Spec.Template.Labels = map[string]string{"hotfix": "1"}
+		c.deliver("1")
+		c.web.Spec.Template.Labels = nil
+		require.Equal(c, "backup migrate2 -web-0 +web-0=2 post2", c.deliver("2"))
+	})
+}
+
+func TestBackupWaitsForTheMigrationOfAnEarlierRelease(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.deliver("1")
+		c.setVersion("2")
+		require.Equal(c, "backup", c.applyFor(65*time.Second))
+		c.setVersion("1")
+		c.applyFor(time.Second)
+		c.setVersion("2")
+		require.Equal(c, "migrate2", c.applyFor(90*time.Second), "a backup that ran beside it would have finished")
+		require.Equal(c, "backup migrate2 -web-0 +web-0=2 post2", c.deliver("2"))
+	})
+}

@@ -23,6 +23,9 @@ func TestPostUpgradeHookDoesNotRunForAFailingRelease(t *testing.T) {
 		require.Equal(c, "ReleaseFailed shop/deployment/web", c.problems(), "the waiting hook is no problem")
 		c.reboot()
 		require.NotContains(c, c.applyFor(5*time.Minute), "post")
+		c.web.Spec.Replicas = new(int32(0))
+		require.NotContains(c, c.applyFor(5*time.Minute), "post", "scaling to zero repairs nothing")
+		c.web.Spec.Replicas = new(int32(1))
 		require.NotContains(c, c.deliver("1"), "post", "nor does it run for the undo")
 	})
 }

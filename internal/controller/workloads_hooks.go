@@ -111,7 +111,10 @@ func (w *workloads) pendingRollout(c *chart) apps.Key {
 	}
 	for _, p := range c.all {
 		switch {
-		case p.isHook(), p.key.Kind == "Job", p.key.Kind == "CronJob", p.Paused:
+		case p.isHook(), p.key.Kind == "Job", p.key.Kind == "CronJob":
+		case p.State.Rollout.History.Failure != nil: // stopping or pausing a failed release does not repair it
+			return p.key
+		case p.Paused:
 		case p.Status.Reason == apps.ReasonStopped && !slices.ContainsFunc(p.Pods, isInterrupted):
 		case apps.RolloutPhase(p.key.Kind, &p.Status) != apps.RolloutComplete:
 			return p.key
@@ -150,7 +153,7 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 	if h, isHook := p.asHook(); isHook && h.job != nil {
 		out.IsHook, out.Restarts = true, w.restartsOf(c)
 		if before, _ := h.when(isUpgrade); before {
-			out.Waiting = w.waitingFor(p, c)
+			out.Waiting, out.Pending = w.waitingFor(p, c), w.finishingHook(c)
 		} else if c.followsRollout(h) {
 			out.Rollout = w.pendingRollout(c)
 		}
@@ -167,6 +170,16 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 		}
 	}
 	return out
+}
+
+// finishingHook returns a pre-upgrade hook that still runs for an earlier release, if any. A backup must not run beside it.
+func (w *workloads) finishingHook(c *chart) apps.Key {
+	for _, h := range c.hooks {
+		if state := w.states[h.plan.key]; h.job != nil && h.PreUpgrade && state.IsFinishingHook(h.job) {
+			return h.plan.key
+		}
+	}
+	return apps.Key{}
 }
 
 // waitingFor returns the value of [workload.Hooks.Waiting]. It covers the hook's own values, because they may be the fix.
@@ -230,12 +243,19 @@ func (pl *planner) decideHookDependents(in workload.Input) (out []podmanager.Eff
 	return out
 }
 
-// hooksLast orders the hooks after the workloads whose versions and progress they need to know.
+// hooksLast orders the decisions on a chart. A post-upgrade hook needs the progress of the workloads, and a hook that precedes others
+// needs the versions of all that wait for it.
 func (w *workloads) hooksLast(a, b apps.Key) int {
-	isLast := func(key apps.Key) bool {
-		return w.charts != nil && key.Kind == "Job" && w.plans[key] != nil && w.plans[key].isHook()
+	rank := func(key apps.Key) int {
+		switch p := w.plans[key]; {
+		case w.charts == nil || p == nil || key.Kind != "Job" || !p.isHook():
+			return 0
+		case !p.isPreHookJob():
+			return 1
+		}
+		return 2
 	}
-	return pod.CompareBool(isLast(a), isLast(b))
+	return cmp.Compare(rank(a), rank(b))
 }
 
 // AwaitsHook implements [release.Workloads].

@@ -43,7 +43,9 @@ type Application struct {
 	// HookRelease is the number of the upgrade for which hooks run. It is 0 for an install, and for a return to earlier versions.
 	HookRelease int `json:"hookRelease,omitempty"`
 	// Returned means that the current versions were reached by a return, so their hooks are skipped.
-	Returned bool `json:"returned,omitempty"`
+	// StillDue then names the post-upgrade hooks that run nevertheless.
+	Returned bool     `json:"returned,omitempty"`
+	StillDue []string `json:"stillDue,omitempty"`
 	// Upgrades tells a return which post-upgrade hooks it must still run. It is empty for a manifest that never had such a hook.
 	Upgrades []Upgrade `json:"upgrades,omitempty"`
 

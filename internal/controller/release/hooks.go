@@ -32,14 +32,11 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 		}
 	}
 	for _, o := range set.UpgradeHooks {
-		app, ref := s.apps[pod.Origin(o)], objects.RefOf(o)
-		old := inForce[ref]
+		old := inForce[objects.RefOf(o)]
 		if old == nil && isPodHook(o) {
 			old = inForce[jobRefOf(o)]
 		}
-		isDue := app.HookRelease > 0 && (app.HookRelease == app.latest().Number || !app.hasPassed())
-		isStillDue := app.Returned && s.releaseFor(o) > 0
-		if isDue || isStillDue || old != nil && apis.IsUpgradeHook(old.GetAnnotations()) {
+		if s.isDue(o) || old != nil && apis.IsUpgradeHook(old.GetAnnotations()) {
 			put(&set, o)
 		}
 	}
@@ -55,6 +52,12 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 		}
 	}
 	return set
+}
+
+// isDue reports whether a hook that is only for upgrades must come into force.
+func (s *Stage) isDue(o objects.Object) bool {
+	app := s.apps[pod.Origin(o)]
+	return s.releaseFor(o) > 0 && (app.Returned || app.HookRelease == app.latest().Number || !app.hasPassed())
 }
 
 // releaseFor returns the number of the upgrade for which a hook must run, or 0.

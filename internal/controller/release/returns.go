@@ -52,16 +52,19 @@ func (a *Application) chooseHooks(before, workloads []string, wasReleased bool) 
 	replaced, gained := a.newestOf(before, after), a.newestOf(after, before)
 	isInstalled, goesForward := wasReleased || len(a.Passed) > 0, replaced >= 0 && gained > replaced
 	stillInstalls := a.HookRelease == 0 && !a.Returned && gained < 0 // the release only removes something from the install
-	a.HookRelease, a.Returned = 0, false
+	a.HookRelease, a.Returned, a.StillDue = 0, false, nil
 	switch {
 	case isInstalled && (!a.hasPassed() || goesForward):
 		if sets.New(a.Passed...).HasAll(workloads...) {
-			a.forgetPassed(before, after)
+			// Forward again, or back with a down migration: the data may suit none of these versions until the hooks have run.
+			a.forgetPassed(before, after, len(a.Passed), func(v string) bool { return slices.Contains(before, v) && slices.Contains(after, v) })
 		}
 		a.HookRelease = a.latest().Number
 		a.recordUpgrade(before, after)
 	case isInstalled && !stillInstalls:
 		a.Returned = true
+		// The versions that are taken back need their hooks again, whatever is released in between.
+		a.forgetPassed(before, after, replaced, func(v string) bool { return slices.Contains(after, v) })
 		a.recordReturn(before, after)
 	default:
 		a.recordUpgrade(before, after)
@@ -81,17 +84,17 @@ func (a *Application) newestOf(versions, others []string) int {
 	return newest
 }
 
-// forgetPassed handles an upgrade to known workloads: forward again after a return, or back with a down migration. The versions that
-// it brings back must pass their hooks again, and so must all later versions, because the data may no longer suit them.
-func (a *Application) forgetPassed(before, after []string) {
-	oldest := slices.IndexFunc(a.Passed, func(v string) bool { return slices.Contains(after, v) && !slices.Contains(before, v) })
-	if oldest < 0 {
-		return
+// forgetPassed removes versions from Passed, except those that stay. It begins at the oldest version that the release brings back, and
+// ends at the position last.
+func (a *Application) forgetPassed(before, after []string, last int, stays func(version string) bool) {
+	first := slices.IndexFunc(a.Passed, func(v string) bool { return slices.Contains(after, v) && !slices.Contains(before, v) })
+	var kept []string
+	for i, v := range a.Passed {
+		if first < 0 || i < first || i > last || stays(v) {
+			kept = append(kept, v)
+		}
 	}
-	unchanged := slices.DeleteFunc(slices.Clone(a.Passed[oldest:]), func(v string) bool {
-		return !slices.Contains(before, v) || !slices.Contains(after, v)
-	})
-	a.Passed = slices.Concat(a.Passed[:oldest], unchanged)
+	a.Passed = kept
 }
 
 // recordUpgrade adds the latest release to Upgrades. At an install, no post-upgrade hook is due.
@@ -113,9 +116,12 @@ func (a *Application) recordUpgrade(before, after []string) {
 
 // recordReturn notes the skipped hooks in the history.
 func (a *Application) recordReturn(before, after []string) {
-	// A new number gives a failed hook another run. A release that only removes something must not repeat a running hook.
-	if upgrade := a.upgradeTo(after); upgrade != nil && upgrade != a.upgradeTo(before) {
-		upgrade.Release = a.latest().Number
+	if upgrade := a.upgradeTo(after); upgrade != nil {
+		a.StillDue = slices.Clone(upgrade.Unfinished)
+		// A new number gives a failed hook another run. A release that only removes something must not repeat a running hook.
+		if upgrade != a.upgradeTo(before) {
+			upgrade.Release = a.latest().Number
+		}
 	}
 	var skipped []string
 	for _, hook := range a.hooks {
@@ -146,7 +152,7 @@ func (a *Application) releaseFor(hook string) int {
 	if !a.Returned {
 		return a.HookRelease
 	}
-	if upgrade := a.upgradeTo(a.versionsAndBuilds()); upgrade != nil && slices.Contains(upgrade.Unfinished, hook) {
+	if upgrade := a.upgradeTo(a.versionsAndBuilds()); upgrade != nil && slices.Contains(a.StillDue, hook) {
 		return upgrade.Release
 	}
 	return 0

@@ -99,11 +99,9 @@ func decideSkippedHook(in Input, object *batchv1.Job) Decision {
 		out.State.Runs = map[string]Run{object.Name: j.run}
 	}
 	out.Status = j.status()
-	switch result := j.run.Result; {
-	case started && result == nil:
-		out.Status.Reason, out.Status.Message = apps.ReasonSuperseded, "the hook's release has been taken back, but its running pod may finish"
-	case !started || !result.Complete || !run.hasTemplate(&object.Spec.Template):
-		out.Status.Reason, out.Status.Message = apps.ReasonSuperseded, "the hook is skipped, because its release returns to earlier versions"
+	out.Status.Reason, out.Status.Message = apps.ReasonSuperseded, "the hook is skipped, because its release brings no new version"
+	if started && j.run.Result == nil {
+		out.Status.Message = "the hook's release has been taken back, but its running pod may finish"
 	}
 	return out
 }
@@ -149,6 +147,12 @@ func (s *State) HookResult(object *batchv1.Job) (passed bool, failure string) {
 	default:
 		return false, run.Result.Reason
 	}
+}
+
+// IsFinishingHook reports whether a hook runs for an earlier release, and will then run again for the declared release.
+func (s *State) IsFinishingHook(object *batchv1.Job) bool {
+	run, started := s.Runs[object.Name]
+	return started && run.Result == nil && run.hasTemplate(&object.Spec.Template) && !run.isFor(object)
 }
 
 // isFor reports whether a run is the one that a Job declares. An install hook that has succeeded never runs again.
