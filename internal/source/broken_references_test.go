@@ -2,6 +2,7 @@ package source
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -162,7 +163,7 @@ func TestTargetPortFollowsTheTemplateOfAnotherFile(t *testing.T) {
 
 func BenchmarkFilesThatLoseASecretKey(b *testing.B) {
 	for _, files := range []int{125, 500} {
-		b.Run(fmt.Sprint(files), func(b *testing.B) {
+		b.Run(strconv.Itoa(files), func(b *testing.B) {
 			h := checkingStore(newLastGoodStore(objects.FileSource, nil))
 			for b.Loop() {
 				b.StopTimer()

@@ -131,7 +131,7 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 		case broken.IsWarning:
 			plan.Warnings = append(plan.Warnings, broken.Message)
 		case a.Undo: // it takes only one application
-			plan.Warnings = append(plan.Warnings, "the agent applies this undo only when the other application follows: "+broken.Message)
+			plan.Warnings = append(plan.Warnings, "the agent applies this undo only when another file repairs or allows this: "+broken.Message)
 		default:
 			errs = append(errs, errors.New(broken.Message))
 		}
