@@ -9,7 +9,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -104,12 +103,9 @@ func claimTemplatesOnlyIn(a, b *appsv1.StatefulSet) (names []string) {
 }
 
 func mountsVolume(spec *corev1.PodSpec, name string) bool {
-	for c := range podutil.ContainerIter(spec, podutil.AllContainers) {
-		if slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == name }) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slices.Concat(spec.InitContainers, spec.Containers), func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == name })
+	})
 }
 
 // isSingleReplicaClaim reports whether the set has at most one replica and v refers to the claim that a claim template with v's
