@@ -17,6 +17,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -320,26 +321,21 @@ func ctr(t *testing.T, c *testenv.Containerd, args ...string) string {
 	return string(out)
 }
 
+// containerStatus returns the status of an init container or a regular container.
+func containerStatus(p *corev1.Pod, name string) (_ corev1.ContainerStatus, found bool) {
+	return podutil.GetContainerStatus(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), name)
+}
+
 // containerID returns the runtime's ID of a container.
 func containerID(p *corev1.Pod, name string) string {
-	for _, list := range [][]corev1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses} {
-		for _, s := range list {
-			if s.Name == name {
-				_, id, _ := strings.Cut(s.ContainerID, "://")
-				return id
-			}
-		}
-	}
-	return ""
+	s, _ := containerStatus(p, name)
+	_, id, _ := strings.Cut(s.ContainerID, "://")
+	return id
 }
 
 func restarts(p *corev1.Pod, name string) int32 {
-	for _, list := range [][]corev1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses} {
-		for _, s := range list {
-			if s.Name == name {
-				return s.RestartCount
-			}
-		}
+	if s, found := containerStatus(p, name); found {
+		return s.RestartCount
 	}
 	return -1
 }

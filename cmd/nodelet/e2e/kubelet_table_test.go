@@ -115,22 +115,13 @@ func (r *tableRun) awaitsEdit() bool {
 				continue
 			}
 			running := pods[p.Name]
-			status := containerStatus(&running, c.Name)
+			status, _ := containerStatus(&running, c.Name)
 			if len(r.output(&running, status)) == 0 && status.State.Terminated == nil {
 				return false
 			}
 		}
 	}
 	return true
-}
-
-func containerStatus(p *corev1.Pod, name string) corev1.ContainerStatus {
-	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		if s.Name == name {
-			return s
-		}
-	}
-	return corev1.ContainerStatus{}
 }
 
 // output returns the lines in the log of a container's latest instance.
@@ -154,7 +145,8 @@ func (r *tableRun) results() map[string]string {
 		for _, c := range p.containers() {
 			result := "rejected"
 			if accepted {
-				result = r.resultOf(&running, containerStatus(&running, c.Name))
+				status, _ := containerStatus(&running, c.Name)
+				result = r.resultOf(&running, status)
 			}
 			results[p.Name+"/"+c.Name] = result
 		}
