@@ -19,6 +19,9 @@ const SkippedHookCopy = "Helm hook: the regular object of the same name is used 
 
 // addHookCopies adds the ConfigMap and Secret hooks whose name no regular object has. It runs after all other objects were added.
 func (p *parsedManifest) addHookCopies(origin string, hooks []candidate, seen map[id]int) {
+	if len(hooks) == 0 {
+		return
+	}
 	regular := p.named()
 	for _, c := range hooks {
 		if regular.Has(c.id) {

@@ -114,7 +114,7 @@ func (a *Application) recordUpgrade(before, after []string) {
 	a.Upgrades = append(a.Upgrades[max(0, len(a.Upgrades)+1-releasesMax):], upgrade)
 }
 
-// recordReturn notes the skipped hooks in the history.
+// recordReturn selects the post-upgrade hooks that are still due, and names the other hooks in the history as skipped.
 func (a *Application) recordReturn(before, after []string) {
 	if upgrade := a.upgradeTo(after); upgrade != nil {
 		a.StillDue = slices.Clone(upgrade.Unfinished)

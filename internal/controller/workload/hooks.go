@@ -92,9 +92,11 @@ func (d *Decision) describeHook(hooks Hooks) {
 func decideSkippedHook(in Input, object *batchv1.Job) Decision {
 	out := Decision{State: in.State}
 	run, started := in.State.Runs[object.Name]
+	if started {
+		object = jobOfRun(object, run)
+	}
 	j := newJob(&in, &out, object, run)
 	if started {
-		j = newJob(&in, &out, jobOfRun(object, run), run)
 		j.decideWithoutNewPods()
 		out.State.Runs = map[string]Run{object.Name: j.run}
 	}
