@@ -29,7 +29,7 @@ type Configuration struct {
 	StaticPodPath string `json:"staticPodPath,omitempty"`
 	// StaticPodURL is an http:// or https:// URL to fetch manifests from. Empty disables this source.
 	StaticPodURL string `json:"staticPodURL,omitempty"`
-	// StaticPodURLHeader holds the HTTP headers for requests to StaticPodURL.
+	// StaticPodURLHeader holds the HTTP headers for requests to StaticPodURL. A value may also be a single string.
 	StaticPodURLHeader map[string][]string `json:"staticPodURLHeader,omitempty" live:"true"`
 	// FileCheckFrequency is the interval between full scans of staticPodPath, which find the changes that inotify
 	// misses. It must be positive.
@@ -290,13 +290,13 @@ type Configuration struct {
 	Logging Logging `json:"logging,omitzero"`
 	// Tracing configures OpenTelemetry tracing; unset disables it.
 	Tracing *Tracing `json:"tracing,omitempty"`
-	// NotificationURL is an http:// or https:// URL that gets a POST when the list of problems changes. Empty sends nothing.
+	// NotificationURL is an http:// or https:// URL that gets a POST when a problem begins or ends. Empty sends nothing.
 	NotificationURL string `json:"notificationURL,omitempty" live:"true"`
-	// NotificationURLHeader holds the HTTP headers for requests to NotificationURL.
+	// NotificationURLHeader holds the HTTP headers for requests to NotificationURL. A value may also be a single string.
 	NotificationURLHeader map[string][]string `json:"notificationURLHeader,omitempty" live:"true"`
 	// HeartbeatURL is an http:// or https:// URL that gets a POST with the list of problems every five minutes. Empty sends nothing.
 	HeartbeatURL string `json:"heartbeatURL,omitempty" live:"true"`
-	// HeartbeatURLHeader holds the HTTP headers for requests to HeartbeatURL.
+	// HeartbeatURLHeader holds the HTTP headers for requests to HeartbeatURL. A value may also be a single string.
 	HeartbeatURLHeader map[string][]string `json:"heartbeatURLHeader,omitempty" live:"true"`
 	// MetricsBindAddress is a loopback host:port that also serves the metrics; empty serves them only on
 	// the socket.

@@ -232,8 +232,13 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 		return out
 	case s.kind == kindList && n.Kind == yaml3.SequenceNode:
 		return d.items(n, s, path)
+	case s.isHeader && n.Kind == yaml3.ScalarNode:
+		if only := d.value(n, s.item, nil, path); only != nil {
+			return &value{origin: out.origin, isList: true, list: []*value{only}}
+		}
+		return nil
 	case n.Kind == yaml3.ScalarNode:
-		scalar, reason := decodeScalar(n, s.kind)
+		scalar, reason := decodeScalar(n, s)
 		if reason != "" {
 			d.errorf(n, "%s: %s", path, reason)
 			return nil

@@ -160,7 +160,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 		"config.yaml": head + `staticPodPth: /a
 logging: {formt: json, verbosity: "3", format: [text]}
 clusterDNS: 10.0.0.1
-staticPodURLHeader: {Authorization: Bearer x}
+staticPodURLHeader: {Authorization: 1234}
 nodeName: 7
 serializeImagePulls: yes
 maxPods: 3000000000
@@ -189,7 +189,7 @@ config.yaml:4:11: unknown field "logging.formt" (did you mean logging.format?)
 config.yaml:4:35: logging.verbosity: must be a whole number; remove the quotes
 config.yaml:4:48: logging.format: a string is expected here
 config.yaml:5:13: clusterDNS: "10.0.0.1" is not a list
-config.yaml:6:37: staticPodURLHeader.Authorization: "Bearer x" is not a list
+config.yaml:6:37: staticPodURLHeader.Authorization: the value is not a string; put it in quotes
 config.yaml:7:11: nodeName: 7 is not a string; put it in quotes: "7"
 config.yaml:8:22: serializeImagePulls: "yes" is not true or false
 config.yaml:9:10: maxPods: 3000000000 is too large
@@ -207,6 +207,28 @@ config.d/b.yaml:4:1: unknown field "zzz"
 config.d/c.yaml:1:13: unknown apiVersion "config.nodelet.dev/v2" of NodeletConfiguration; it must have apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration
 environment NODELET_V: "much" is not a whole number
 flag --v: "-" is not a whole number`, shorten(err.Error(), dir))
+}
+
+func TestHeaderMayBeASingleString(t *testing.T) {
+	c, err := load(t, head+"notificationURLHeader: {Authorization: Bearer x, X-Tags: [a, b]}\n")
+	require.NoError(t, err)
+	require.Equal(t, map[string][]string{"Authorization": {"Bearer x"}, "X-Tags": {"a", "b"}}, c.NotificationURLHeader)
+}
+
+func TestErrorsQuoteNoToken(t *testing.T) {
+	for _, setting := range []string{"staticPodURL", "notificationURL", "heartbeatURL"} {
+		for _, rest := range []string{
+			": 8642", ": [https://h/8642]", ": h/8642", ": https://h/%zz8642", ":https://h/8642", ": {https://h/8642}", ": !x https://h/8642",
+			"Header: Bearer 8642", "Header:\n  Authorization:Bearer 8642", "Header:\n  - Authorization: Bearer 8642", "Header: {A: 8642}",
+			"Header: {A: [8642]}", "Header: {A: [[8642]]}", "Header: {A: {Bearer: 8642}}", "Header: {A: *8642}", "Header: {A: &8642 b}",
+			"Header:\n  A: Bearer: 8642", "Header: {A: \"8642}",
+		} {
+			_, err := load(t, head+setting+rest+"\n")
+			require.Error(t, err, rest)
+			_, reason, _ := strings.Cut(err.Error(), "config.yaml") // the temporary directory has digits too
+			require.NotContains(t, reason, "8642", rest)
+		}
+	}
 }
 
 // Input that is not a single YAML mapping gets a specific error.

@@ -9,9 +9,14 @@ import (
 	yaml3 "go.yaml.in/yaml/v3"
 )
 
-// decodeScalar decodes a YAML scalar as the given kind, or returns why it is invalid.
-func decodeScalar(n *yaml3.Node, k kind) (value any, reason string) {
+// decodeScalar decodes a YAML scalar for a schema, or returns why it is invalid.
+func decodeScalar(n *yaml3.Node, s *schema) (value any, reason string) {
+	k := s.kind
 	switch {
+	case s.isSecret && k != kindString:
+		return nil, k.description() + " is expected here"
+	case s.isSecret && n.Tag != "!!str":
+		return nil, "the value is not a string; put it in quotes"
 	case n.Tag == "!!str":
 		return decodeString(n.Value, k)
 	case k == kindString:

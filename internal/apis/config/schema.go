@@ -52,6 +52,8 @@ type schema struct {
 	fields map[string]*schema
 	item   *schema // of a list or mapping
 	live   bool    // applies without a restart
+	// isSecret means that the value may be a token, which no error may quote. isHeader marks the values of one HTTP header.
+	isSecret, isHeader bool
 }
 
 func (s *schema) add(name string, field *schema) {
@@ -80,7 +82,15 @@ func (s *schema) at(path string) *schema {
 
 // configSchema returns the schema of a NodeletConfiguration without apiVersion and kind.
 func configSchema() *schema {
-	return schemaOf(reflect.TypeFor[Configuration]())
+	root := schemaOf(reflect.TypeFor[Configuration]())
+	for _, s := range new(Configuration).urlSettings() {
+		headers := root.fields[s.field+headerSuffix]
+		for _, secret := range []*schema{root.fields[s.field], headers, headers.item, headers.item.item} {
+			secret.isSecret = true
+		}
+		headers.item.isHeader = true
+	}
+	return root
 }
 
 // schemaOf derives a schema from a type's JSON tags.

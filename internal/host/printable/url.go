@@ -60,5 +60,8 @@ func HTTPError(err error) error {
 	if strings.Contains(err.Error(), "parse Location header") { // net/http quotes the header in an untyped error
 		return errors.New("the server redirects to an invalid URL")
 	}
+	if strings.Contains(err.Error(), "invalid header field name") { // a misplaced colon makes a token part of the name
+		return errors.New("the name of a configured header is invalid")
+	}
 	return err
 }
