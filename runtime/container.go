@@ -191,6 +191,13 @@ func (c *Client) ProcessExited(ctx context.Context, id string) bool {
 	return err != nil || !inContainer(pid, id)
 }
 
+// ContainerPID returns the host's PID of a container's main process. It returns 0 if the container is not running, or if its process is
+// not visible, as in a virtual machine or in gVisor.
+func (c *Client) ContainerPID(ctx context.Context, id string) (int, error) {
+	pid, err := visiblePID(ctx, c.cri, id)
+	return pid, wrapError(err, "", "inspect container %s", id)
+}
+
 // ReopenContainerLog makes the runtime reopen a running container's log file, creating it if needed. It may have done
 // so even if it returns an error.
 func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {

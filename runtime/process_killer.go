@@ -82,15 +82,20 @@ func (k *processKiller) signalContainer(ctx context.Context, id, name string, wa
 func containerPID(ctx context.Context, cri statusClient, id string) int {
 	statusCtx, done := context.WithTimeout(ctx, livenessTimeout)
 	defer done()
-	response, err := cri.ContainerStatus(statusCtx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
-	if err != nil {
-		return 0 // the container is gone or the runtime is unavailable
-	}
-	pid, err := pidOf(response.GetInfo())
-	if err != nil || !inContainer(pid, id) {
-		return 0
-	}
+	pid, _ := visiblePID(statusCtx, cri, id) // the container is gone or the runtime is unavailable
 	return pid
+}
+
+// visiblePID is containerPID for callers that need to know whether the runtime has answered.
+func visiblePID(ctx context.Context, cri statusClient, id string) (int, error) {
+	response, err := cri.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
+	if err != nil {
+		return 0, err
+	}
+	if pid, err := pidOf(response.GetInfo()); err == nil && inContainer(pid, id) {
+		return pid, nil
+	}
+	return 0, nil
 }
 
 // pidOf reads the PID from a verbose container status. The format is not part of CRI, but containerd and CRI-O share
