@@ -46,6 +46,8 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 		if run.Result == nil && j.run.Result != nil {
 			if out.State.LastFailure = ""; j.run.hasFailed() {
 				out.State.LastFailure = j.run.Result.Reason
+			} else {
+				out.State.Missed.recordSuccess(in.Now)
 			}
 			out.wakeAt(in.Now) // once the result is stored, history is pruned and a run that Forbid held back begins
 		}
@@ -113,13 +115,16 @@ func (c *cronJob) dueTime() time.Time {
 
 // startDueRun starts the run that is due. If several were missed, only the most recent one starts.
 func (c *cronJob) startDueRun() {
-	at := c.dueTime()
+	at, wasDue := c.dueTime(), c.watchSchedule()
 	if at.IsZero() || c.suspended() || c.out.State.JobTemplate == nil {
 		return
 	}
 	if limit := c.object.Spec.StartingDeadlineSeconds; limit != nil && c.in.Now.Wall.Sub(at) > time.Duration(*limit)*time.Second {
 		c.out.recordEvent(corev1.EventTypeWarning, "MissSchedule", "Missed scheduled time to start a job: "+at.UTC().Format(time.RFC1123Z))
 		c.out.State.Scheduled = at
+		if wasDue {
+			c.recordDropped(at)
+		}
 		return
 	}
 	// As in Kubernetes, the name contains the scheduled minute, so that each time starts at most one Job.
@@ -127,8 +132,11 @@ func (c *cronJob) startDueRun() {
 	if _, found := c.out.State.Runs[name]; found {
 		return
 	}
-	if c.object.Spec.ConcurrencyPolicy == batchv1.ForbidConcurrent && len(c.out.State.activeRuns()) > 0 {
-		return // starts when the active run has finished
+	if policy := c.object.Spec.ConcurrencyPolicy; policy != batchv1.AllowConcurrent && len(c.out.State.activeRuns()) > 0 {
+		c.out.State.Missed.Overlapped = true
+		if policy == batchv1.ForbidConcurrent {
+			return // starts when the active run has finished
+		}
 	}
 	c.out.State.StartRun(c.object, name, c.in.Now)
 	c.out.State.Scheduled = at

@@ -152,6 +152,25 @@ func TestCronJobMissed(t *testing.T) {
 	}
 }
 
+func TestCronJobRecordsOnlyDroppedRunsThatWereDue(t *testing.T) {
+	late := func(s *batchv1.CronJobSpec) { s.StartingDeadlineSeconds = new(int64(120)) }
+	suspended := func(s *batchv1.CronJobSpec) { s.Suspend = new(true) }
+	for name, c := range map[string]struct {
+		before      *batchv1.CronJob
+		wantDropped bool
+	}{
+		"unchanged": {cronJob("0 */4 * * *", late), true},
+		"edited":    {cronJob("0 0 1 7 *", late), false},
+		"resumed":   {cronJob("0 */4 * * *", late, suspended), false},
+	} {
+		w := newFakeNode(t, c.before)
+		w.run(10)
+		w.now, w.workload = w.now+4*time.Hour+10*time.Minute, cronJob("0 */4 * * *", late)
+		require.Contains(t, w.run(10), "MissSchedule", name)
+		require.Equal(t, c.wantDropped, !w.state.Missed.Dropped.IsZero(), name)
+	}
+}
+
 func TestCronJobConcurrency(t *testing.T) {
 	for policy, want := range map[batchv1.ConcurrencyPolicy]string{
 		batchv1.AllowConcurrent:   lines("  60  backup-29538721-0 starts with a:1", " 120  backup-29538722-0 starts with a:1", " 150  backup-29538721-0 Succeeded"),

@@ -24,6 +24,8 @@ type State struct {
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// LastFailure is why the run of a CronJob that finished last has failed, or "". It outlasts the history limits.
 	LastFailure string `json:"lastFailure,omitempty"`
+	// Missed records the runs of a CronJob that have not taken place.
+	Missed MissedRuns `json:"missed,omitzero"`
 	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
 	// Followed has the builds that replace the tags of the template. FollowsTags is stored, because pods start before their
