@@ -43,7 +43,8 @@ KIND/NAME selects the application that has this workload.`,
 		case out.structured():
 			return out.print(cmd.OutOrStdout(), list)
 		}
-		return printTableToWidth(cmd.OutOrStdout(), historyRows(list.Items), "nodelet rollout history -o yaml")
+		rows := historyRows(list.Items, widthOf(cmd.OutOrStdout()) > 0)
+		return printTableToWidth(cmd.OutOrStdout(), rows, "nodelet rollout history -o yaml")
 	}
 	return cmd
 }
@@ -74,8 +75,9 @@ func historiesOf(cmd *cobra.Command, q target.Query) (agentapi.HistoryList, erro
 	return list, nil
 }
 
-// historyRows returns a row for each release, and further rows for its details.
-func historyRows(all []apps.History) []string {
+// historyRows returns a row for each release, and further rows for its details. A terminal truncates a long row, so there
+// each clause of a failure gets its own row.
+func historyRows(all []apps.History, isTerminal bool) []string {
 	if len(all) == 0 {
 		return []string{"there are no releases"}
 	}
@@ -84,7 +86,7 @@ func historyRows(all []apps.History) []string {
 		name := printable.Line(h.Name)
 		for _, r := range h.Releases {
 			cells := fmt.Sprintf("%s\t%d\t%s\t%s\t", name, r.Number, r.Time.Local().Format(time.DateTime), r.Result)
-			for _, detail := range releaseDetails(r) {
+			for _, detail := range releaseDetails(r, isTerminal) {
 				rows, cells = append(rows, cells+printable.Line(detail)), "\t\t\t\t"
 			}
 		}
@@ -95,7 +97,7 @@ func historyRows(all []apps.History) []string {
 	return rows
 }
 
-func releaseDetails(r apps.Release) (details []string) {
+func releaseDetails(r apps.Release, splitsCause bool) (details []string) {
 	add := func(label string, names []string) {
 		if len(names) > 0 {
 			details = append(details, label+" "+strings.Join(names, ", "))
@@ -106,8 +108,11 @@ func releaseDetails(r apps.Release) (details []string) {
 	add("added", r.Added)
 	add("removed", r.Removed)
 	add("skipped the hooks", r.SkippedHooks)
-	if r.Cause != "" {
-		details = append(details, r.Cause)
+	switch {
+	case r.Cause == "":
+		return details
+	case splitsCause:
+		return append(details, strings.SplitAfter(r.Cause, "; ")...)
 	}
-	return details
+	return append(details, r.Cause)
 }

@@ -87,7 +87,11 @@ the problems that need a person, if there are any; see nodelet help monitoring.`
 		case out.structured():
 			return out.print(cmd.OutOrStdout(), s.document())
 		}
-		return s.print(cmd.OutOrStdout(), podTable{now: time.Now(), wide: out.format == outputWide, width: widthOf(cmd.OutOrStdout())})
+		err = s.print(cmd.OutOrStdout(), podTable{now: time.Now(), wide: out.format == outputWide, width: widthOf(cmd.OutOrStdout())})
+		if q.Kind != "" {
+			printIgnoredProblems(cmd.OutOrStdout(), s.Objects)
+		}
+		return err
 	}
 	return cmd
 }

@@ -3,13 +3,18 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // runProblems implements status --problems.
@@ -42,5 +47,33 @@ func printActiveProblems(w io.Writer, list []agentapi.Problem, now time.Time) {
 				printWrapped(w, "         ", printable.Line(line))
 			}
 		}
+	}
+}
+
+// printIgnoredProblems prints a paragraph about the selected objects whose annotation turns off some kinds of problems.
+func printIgnoredProblems(w io.Writer, selected target.Objects) {
+	var lines []string
+	add := func(object apps.Key, kinds []string) {
+		if len(kinds) > 0 {
+			lines = append(lines, fmt.Sprintf("%s ignores these problems: %s\n", object, strings.Join(kinds, ", ")))
+		}
+	}
+	addAnnotated := func(o objects.Object) {
+		kinds, _ := agentapi.IgnoredProblems(o.GetAnnotations())
+		add(objects.RefOf(o), kinds)
+	}
+	if selected.Service != nil {
+		addAnnotated(selected.Service)
+	}
+	for i := range selected.Workloads {
+		add(target.KeyOf(&selected.Workloads[i]), selected.Workloads[i].IgnoredProblems)
+	}
+	for i := range selected.Pods {
+		if _, owned := apps.OwnerOf(&selected.Pods[i]); !owned && !pod.FromCluster(&selected.Pods[i]) {
+			addAnnotated(&selected.Pods[i])
+		}
+	}
+	if len(lines) > 0 {
+		fmt.Fprint(w, "\n", strings.Join(lines, ""))
 	}
 }

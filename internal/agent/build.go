@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"time"
@@ -51,6 +53,9 @@ type hostOverrides struct {
 	statsSource     pressure.StatsSource
 	sources         []podSource
 	checkPath       func(pod.RequiredPath) error
+	listeners       func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
+	// httpTransport carries notifications and heartbeats.
+	httpTransport http.RoundTripper
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
 	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead
@@ -188,7 +193,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.tags.Load()
 	view.FollowedTags, r.Images.Followed = a.tags.States, a.tags.Followed
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
-	a.monitor = newMonitor(view, a.store)
+	a.monitor = newMonitor(view, r, overrides)
 	a.reloader = &reloader{
 		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: overrides.sources,
 		events: a.events, metrics: r.Metrics, view: view,

@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,6 +40,8 @@ type testAgent struct {
 	allocatable    corev1.ResourceList          // overrides the host's resources
 	statsSource    pressure.StatsSource         // nil unless the test simulates node pressure
 	checkPath      func(pod.RequiredPath) error // nil for the real check
+	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
+	httpTransport  http.RoundTripper
 
 	clock *node.Clock
 	a     *Agent
@@ -73,7 +77,7 @@ func (s *testAgent) start() {
 	}
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
-		checkPath: s.checkPath,
+		checkPath: s.checkPath, listeners: s.listeners, httpTransport: s.httpTransport,
 		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {

@@ -2,64 +2,117 @@ package agent
 
 import (
 	"context"
+	"net/http"
+	"net/netip"
+	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/listeners"
 	"nodelet.dev/nodelet/internal/agent/notify"
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// monitorPeriod is how often the problems are listed without a request.
-const monitorPeriod = 10 * time.Second
+const (
+	// monitorPeriod is how often the problems are listed without a request.
+	monitorPeriod = 10 * time.Second
+	// listenersTimeout limits one check of all Services, so that a runtime which hangs does not delay the message about it.
+	listenersTimeout = 3 * time.Second
+	// firstMessageDelayMax is how long the first message waits for the problems of the previous agent to show again.
+	firstMessageDelayMax = time.Minute
+)
 
 // storedProblems lets the next agent announce the end of a problem, and not its beginning once more.
 const storedProblems store.Value[[]agentapi.Problem] = "problems"
 
 // monitor keeps the list of problems current, and passes it to the senders. It does not use the sync loop.
 type monitor struct {
-	view    *introspection.View
-	store   *store.Store
-	senders []*notify.Sender
+	view      *introspection.View
+	store     *store.Store
+	listeners *listeners.Checker
+	senders   []*notify.Sender
 }
 
-func newMonitor(view *introspection.View, db *store.Store) *monitor {
-	announced, err := storedProblems.Load(db)
+func newMonitor(view *introspection.View, c *components, overrides hostOverrides) *monitor {
+	confirmed, err := storedProblems.Load(c.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the list of problems")
 	}
-	view.ContinueProblems(announced)
-	newSender := func(setting string, period time.Duration, receiver func() notify.Receiver) *notify.Sender {
-		return &notify.Sender{
-			Setting: setting, Node: view.NodeInfo.Name, Period: period, Receiver: receiver, Problems: view.AnnouncedProblems,
-			Changed: view.Current.Notify(make(chan struct{}, 1)),
-		}
+	view.ContinueProblems(confirmed)
+	notifications := newSender(view, "notificationURL", overrides.httpTransport, func() notify.Receiver {
+		settings := view.Current.Load()
+		return notify.Receiver{URL: settings.NotificationURL, Header: settings.NotificationURLHeader}
+	})
+	notifications.Problems = func() []problems.Notice { // if this problem arrived, it would be over
+		isOwnFailure := func(n problems.Notice) bool { return n.Confirmed.Kind == agentapi.ProblemNotificationsFailing }
+		return slices.DeleteFunc(view.Notices(), isOwnFailure)
 	}
-	return &monitor{view: view, store: db.Async(), senders: []*notify.Sender{
-		newSender("notificationURL", 0, func() notify.Receiver {
-			c := view.Current.Load()
-			return notify.Receiver{URL: c.NotificationURL, Header: c.NotificationURLHeader}
-		}),
-		newSender("heartbeatURL", notify.HeartbeatPeriod, func() notify.Receiver {
-			c := view.Current.Load()
-			return notify.Receiver{URL: c.HeartbeatURL, Header: c.HeartbeatURLHeader}
-		}),
-	}}
+	view.Notifications = notifications.Delivery
+	heartbeats := newSender(view, "heartbeatURL", overrides.httpTransport, func() notify.Receiver {
+		settings := view.Current.Load()
+		return notify.Receiver{URL: settings.HeartbeatURL, Header: settings.HeartbeatURLHeader}
+	})
+	heartbeats.Period = notify.HeartbeatPeriod
+
+	checker := &listeners.Checker{Services: c.Services.States, RunningContainers: c.runningContainers, Listeners: c.listenersOf}
+	if overrides.listeners != nil {
+		checker.Listeners = overrides.listeners
+	}
+	return &monitor{view: view, store: c.Store.Async(), listeners: checker, senders: []*notify.Sender{notifications, heartbeats}}
 }
 
-// run waits for one period first, so that the first message has the problems that the agent finds when it starts.
+func newSender(view *introspection.View, setting string, transport http.RoundTripper, receiver func() notify.Receiver) *notify.Sender {
+	return &notify.Sender{
+		Setting: setting, Node: view.NodeInfo.Name, Receiver: receiver, Problems: view.Notices, Transport: transport,
+		Changed: view.Current.Notify(make(chan struct{}, 1)),
+	}
+}
+
+// runningContainers is [listeners.Checker.RunningContainers].
+func (c *components) runningContainers(uid types.UID) (ids []string) {
+	report, _ := c.Pods.Get(uid)
+	for _, container := range report.Observed.Containers {
+		if container.State == pod.StateRunning && container.Kind != pod.KindEphemeral {
+			ids = append(ids, container.ID)
+		}
+	}
+	return ids
+}
+
+// listenersOf is [listeners.Checker.Listeners].
+func (c *components) listenersOf(ctx context.Context, containerID string) ([]netip.AddrPort, error) {
+	pid, err := c.Client.ContainerPID(ctx, containerID)
+	switch {
+	case err != nil:
+		return nil, err
+	case pid == 0:
+		return nil, listeners.ErrHidden
+	}
+	return hostnet.TCPListeners(pid)
+}
+
+// run updates the problems in each period. Its first signal makes the senders send. That signal waits until the stored problems have
+// been measured again, because the pods of a crash loop look healthy for a moment after a reboot.
 func (m *monitor) run(ctx context.Context) error {
-	saved := m.view.AnnouncedProblems()
+	saved, isStarting := m.view.Notices(), true
 	for host.Sleep(ctx, monitorPeriod) {
+		m.checkListeners(ctx)
 		m.view.Problems()
-		if list := m.view.AnnouncedProblems(); !problems.Same(list, saved) {
-			if saved = list; storedProblems.Save(m.store, list) != nil {
-				saved = nil
-			}
+		notices := m.view.Notices()
+		if !slices.EqualFunc(saved, notices, isSameConfirmed) && m.save(notices) {
+			saved = notices
+		}
+		isStarting = isStarting && m.view.Uptime() < firstMessageDelayMax && slices.ContainsFunc(notices, problems.Notice.IsChanging)
+		if isStarting {
+			continue
 		}
 		for _, s := range m.senders {
 			host.Notify(s.Changed)
@@ -68,10 +121,29 @@ func (m *monitor) run(ctx context.Context) error {
 	return nil
 }
 
+func (m *monitor) checkListeners(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, listenersTimeout)
+	defer cancel()
+	m.view.SetClosedServices(m.listeners.Check(ctx))
+}
+
+// isSameConfirmed ignores the cause, so that a crash loop writes nothing to the disk.
+func isSameConfirmed(a, b problems.Notice) bool {
+	return problems.KeyOf(&a.Confirmed) == problems.KeyOf(&b.Confirmed) && !problems.IsNews(&a.Confirmed, &b.Confirmed)
+}
+
+func (m *monitor) save(notices []problems.Notice) (ok bool) {
+	var confirmed []agentapi.Problem
+	for _, n := range notices {
+		confirmed = append(confirmed, n.Confirmed)
+	}
+	return storedProblems.Save(m.store, confirmed) == nil
+}
+
 // failures returns a warning for each URL that does not take messages.
 func (m *monitor) failures() (warnings []string) {
 	for _, s := range m.senders {
-		if failure := s.Failure(); failure != "" {
+		if failure := s.Delivery().Failure; failure != "" {
 			warnings = append(warnings, failure)
 		}
 	}

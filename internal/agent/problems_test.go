@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,10 +32,22 @@ func problemNames(list []agentapi.Problem) string {
 
 func (s *testAgent) problems() string { return problemNames(s.a.Status(s.Context()).ActiveProblems) }
 
-// announcements returns each list that a receiver would get within a time, beginning with the present one.
+// cause returns the cause of the only problem of a kind.
+func (s *testAgent) cause(kind string) string {
+	s.Helper()
+	list := slices.DeleteFunc(s.a.Problems(), func(p agentapi.Problem) bool { return p.Kind != kind })
+	require.Len(s, list, 1, s.problems())
+	return list[0].Cause
+}
+
+// announcements returns each list that a receiver would get within a time, beginning with the present list.
 func (s *testAgent) announcements(within time.Duration) (lists []string) {
 	for range within / monitorPeriod {
-		lists = append(lists, problemNames(s.a.AnnouncedProblems()))
+		var confirmed []agentapi.Problem
+		for _, n := range s.a.Notices() {
+			confirmed = append(confirmed, n.Confirmed)
+		}
+		lists = append(lists, problemNames(confirmed))
 		s.advance(monitorPeriod)
 	}
 	return slices.Compact(lists)
@@ -78,24 +91,32 @@ func TestOrdinaryEventsAreNoProblems(t *testing.T) {
 }
 
 func TestUpdateThatWaitsIsAProblem(t *testing.T) {
-	for name, edit := range map[string]func(r *rolloutFixture){
-		"image":  func(r *rolloutFixture) { r.mainContainer().Image = "typo:1" },
-		"object": func(r *rolloutFixture) { r.setEnvFrom("absent") },
-		"room": func(r *rolloutFixture) {
+	for awaited, edit := range map[string]func(r *rolloutFixture){
+		"image typo:1":          func(r *rolloutFixture) { r.mainContainer().Image = "typo:1" },
+		"ConfigMap shop/absent": func(r *rolloutFixture) { r.setEnvFrom("absent") },
+		"Secret shop/absent": func(r *rolloutFixture) {
+			secret := corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "absent"}}
+			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: secret}}
+			r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}
+		},
+		"room on the node": func(r *rolloutFixture) {
 			r.mainContainer().Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5000")}
 		},
 	} {
 		for _, maxUnavailable := range []int32{0, 1} {
-			t.Run(name, func(t *testing.T) {
+			t.Run(awaited, func(t *testing.T) {
 				withRollouts(t, 1, func(r *rolloutFixture) {
 					r.cri.SetImage(fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")})
 					r.setMaxUnavailable(maxUnavailable)
 					r.apply()
 					good := r.web.DeepCopy()
 					edit(r)
-					r.applyFor(9 * time.Minute)
+					r.applyFor(4*time.Minute + 30*time.Second)
 					require.Empty(r, r.problems())
-					require.Equal(r, []string{"", "UpdateWaiting shop/deployment/web"}, r.announcements(30*time.Minute))
+					require.Equal(r, []string{"", "UpdateWaiting shop/deployment/web"}, r.announcements(90*time.Second))
+					require.Regexp(r, `^the application is serving \(1 of 1 pods are ready\); its update waits for `+awaited+` \(\w+\)$`,
+						r.cause(agentapi.ProblemUpdateWaiting))
+					require.Len(r, r.announcements(30*time.Minute), 1)
 					r.web = good
 					r.apply()
 					require.Empty(r, r.problems())
@@ -103,6 +124,19 @@ func TestUpdateThatWaitsIsAProblem(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestBarePodThatServesIsNotUnavailableWhileItsUpdateWaits(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.cri.SetImage(fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")})
+		for _, image := range []string{"app:1", "typo:1"} {
+			r.set.Pods = []*corev1.Pod{editedPod(newPod("bare"), func(p *corev1.Pod) {
+				p.Spec.Containers[0].Image, p.Spec.Containers[0].Env = image, []corev1.EnvVar{{Name: "IMAGE", Value: image}}
+			})}
+			r.applyFor(10 * time.Minute)
+		}
+		require.Equal(r, "UpdateWaiting shop/pod/bare", r.problems())
+	})
 }
 
 func TestSidecarUpdateThatWaitsIsAProblem(t *testing.T) {
@@ -114,6 +148,7 @@ func TestSidecarUpdateThatWaitsIsAProblem(t *testing.T) {
 			r.applyFor(time.Minute)
 		}
 		require.Equal(r, []string{"", "UpdateWaiting sidecarset/logs"}, r.announcements(30*time.Minute))
+		require.Equal(r, "its update waits for image typo:1", r.cause(agentapi.ProblemUpdateWaiting))
 	})
 }
 
@@ -132,7 +167,11 @@ func TestFailedJobsAreProblems(t *testing.T) {
 		run("good")
 		require.Empty(c, c.problems())
 		c.release("2", "bad")
-		require.Equal(c, []string{"ReleaseFailed shop/job/migrate"}, c.announcements(30*time.Minute))
+		require.Equal(c, []string{"", "ReleaseFailed shop/job/migrate"}, c.announcements(30*time.Minute))
+		require.Equal(c, "the previous version is serving (1 of 1 pods are ready); release 3 (image task:1) has failed: "+
+			"the Helm hook shop/job/migrate has ended with BackoffLimitExceeded; "+
+			"the change is not applied until you correct the release, or retry with `nodelet restart`", c.cause(agentapi.ProblemReleaseFailed))
+		require.Equal(c, c.cause(agentapi.ProblemReleaseFailed), c.rollout("web").Message)
 	})
 }
 
@@ -159,6 +198,7 @@ func TestStartupProbeAllowsASlowStart(t *testing.T) {
 		})}
 		r.applyFor(14 * time.Minute)
 		require.Equal(r, []string{"", "Unavailable shop/pod/slow"}, r.announcements(30*time.Minute))
+		require.Regexp(r, `^the application is down .*; startup probe has (not passed yet|failed) \(exec\)$`, r.cause(agentapi.ProblemUnavailable))
 	})
 }
 
@@ -167,8 +207,52 @@ func TestSlowHookIsAProblem(t *testing.T) {
 		c.setHook("migrate", "pre-install", 0, "m")
 		apis.TemplateOf(c.set.Workloads[0]).Spec.Containers[0].Image = "app:1" // it never ends
 		c.apply()
-		require.Equal(c, []string{"", "UpdateWaiting shop/deployment/web"}, c.announcements(11*time.Minute))
+		require.Equal(c, []string{""}, c.announcements(9*time.Minute))
+		require.Equal(c, []string{"", "UpdateWaiting shop/deployment/web"}, c.announcements(2*time.Minute))
 	})
+}
+
+func TestHookThatCannotStartNamesItsImageAfterFiveMinutes(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.cri.SetImage(fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")})
+		c.release("1", "m1")
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m2")
+		apis.TemplateOf(c.set.Workloads[0]).Spec.Containers[0].Image = "typo:1"
+		c.mainContainer().Image = "typo:1"
+		c.applyFor(6 * time.Minute)
+		require.Contains(c, c.cause(agentapi.ProblemUpdateWaiting), "the Helm hook shop/job/migrate, which waits for image typo:1 (")
+	})
+}
+
+func TestHookThatWaitsForARolloutIsNoProblem(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.setHook("after", "post-upgrade", 0, "a")
+		c.apply()
+		c.mainContainer().Image = "app:bad"
+		c.applyFor(30 * time.Minute)
+		require.Equal(c, "ReleaseFailed shop/deployment/web", c.problems())
+	})
+}
+
+func TestUnavailableNamesTheFailingProbe(t *testing.T) {
+	probe := &corev1.Probe{
+		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"sh", "-c", "echo hunter2; false"}}},
+		PeriodSeconds: 10, FailureThreshold: 3, TimeoutSeconds: 1, SuccessThreshold: 1,
+	}
+	for want, edit := range map[string]func(c *corev1.Container){
+		"readiness probe is not passing (exec)": func(c *corev1.Container) { c.ReadinessProbe = probe },
+		"liveness probe has failed (exec)":      func(c *corev1.Container) { c.LivenessProbe = probe },
+	} {
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			edit(r.mainContainer())
+			r.applyFor(20 * time.Minute)
+			for r.problems() == "" {
+				r.advance(monitorPeriod)
+			}
+			require.Regexp(r, `^the application is down \(0 of 1 pods are ready\); pod web-0 is \w+; `+regexp.QuoteMeta(want)+"$",
+				r.cause(agentapi.ProblemUnavailable))
+		})
+	}
 }
 
 func TestUnavailablePodsAreProblems(t *testing.T) {

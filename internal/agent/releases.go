@@ -22,6 +22,9 @@ func (l *syncLoop) loadReleases(lastGood map[string]map[string][]objects.Object)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the history of releases")
 	}
+	for origin, app := range applications {
+		l.view.SetReleases(origin, app.Releases)
+	}
 	l.releases = release.NewStage(l.controllers, applications, lastGood)
 	l.view.SetRemovedOrigins(l.releases.RemovedOrigins())
 }
@@ -71,8 +74,10 @@ func (l *syncLoop) applyReleases(sets ...objects.Set) {
 	for origin, app := range unsaved {
 		var err error
 		if app == nil {
+			l.view.SetReleases(origin, nil)
 			err = db.SaveEntries(kind, nil, []string{origin})
 		} else {
+			l.view.SetReleases(origin, app.Releases)
 			err = db.PutEntry(kind, origin, app)
 		}
 		if err != nil {
@@ -97,5 +102,7 @@ func (a api) Releases(ctx context.Context) (agentapi.HistoryList, error) {
 	if err != nil {
 		return agentapi.HistoryList{}, err
 	}
-	return <-list, nil
+	histories := <-list
+	a.DescribeLatestFailures(histories.Items)
+	return histories, nil
 }

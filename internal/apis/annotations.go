@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -69,8 +70,8 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	return append(all, validateEnvVars(p)...)
 }
 
-// ignoredAnnotations reports the annotations for revisions and hooks that have no effect. They are no errors, because earlier
-// releases accepted them.
+// ignoredAnnotations reports the annotations for revisions, hooks and problems that have no effect. They are no errors, because
+// earlier versions of nodelet accepted them.
 func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	warn := func(parent *field.Path, annotations map[string]string, key, why string) {
 		if _, given := annotations[key]; given {
@@ -87,6 +88,9 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	if why := whyTagsAreNotFollowed(object); ok && why != "" {
 		warn(nil, workload.GetAnnotations(), apps.FollowTagsAnnotation, why)
 	}
+	if why := whyProblemsAreNotIgnored(object); ok && why != "" {
+		warn(nil, workload.GetAnnotations(), agentapi.IgnoreProblemsAnnotation, why)
+	}
 	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
 		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")
 	}
@@ -95,7 +99,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
 	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
-	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation} {
+	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, agentapi.IgnoreProblemsAnnotation} {
 		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")
 	}
 	own := workload.GetAnnotations()
@@ -120,6 +124,27 @@ func whyTagsAreNotFollowed(object runtime.Object) string {
 	}
 	if _, err := apps.ParseFollowSchedule(value); err != nil {
 		return fmt.Sprintf(": %q is not a cron schedule, such as \"0 3 * * *\": %v", value, err)
+	}
+	return ""
+}
+
+// whyProblemsAreNotIgnored completes the warning about an [agentapi.IgnoreProblemsAnnotation] that has no effect, or returns "".
+func whyProblemsAreNotIgnored(object runtime.Object) string {
+	o, ok := object.(metav1.Object)
+	if !ok || o.GetAnnotations()[agentapi.IgnoreProblemsAnnotation] == "" {
+		return ""
+	}
+	kinds, unknown := agentapi.IgnoredProblems(o.GetAnnotations())
+	_, isService := object.(*corev1.Service)
+	switch kind := KindOf(object); {
+	case kind == KindSidecarSet:
+		return "" // it gets the warning about any unknown annotation
+	case kind != KindPod && !isService && TemplateOf(object) == nil:
+		return " on a " + kind + "; move it to a workload, a Pod or a Service"
+	case len(unknown) > 0:
+		return fmt.Sprintf(" for %.40q; the kinds are %s", unknown[0], strings.Join(agentapi.IgnorableProblemKinds(), ", "))
+	case !isService && slices.Contains(kinds, agentapi.ProblemNotListening):
+		return " for " + agentapi.ProblemNotListening + ", which is a problem of a Service; annotate the Service"
 	}
 	return ""
 }

@@ -49,7 +49,8 @@ type podActivity struct {
 	pulling    map[string]time.Time // start times of pulls, by container and image
 	calls      map[*plan.Action]time.Time
 
-	failures map[string]*containerFailures // by container
+	failures    map[string]*containerFailures // by container
+	memoryKills map[string][]memoryKill       // by container, oldest first
 }
 
 // New returns a Tracker. The tracer may be nil.
@@ -64,7 +65,7 @@ func (t *Tracker) TrackPod(uid types.UID, phase corev1.PodPhase) {
 	t.pods[uid] = &podActivity{
 		start: time.Now(), reachedRunning: phase != corev1.PodPending, startupDone: phase != corev1.PodPending,
 		background: map[string]time.Time{}, pulling: map[string]time.Time{}, calls: map[*plan.Action]time.Time{},
-		failures: map[string]*containerFailures{},
+		failures: map[string]*containerFailures{}, memoryKills: map[string][]memoryKill{},
 	}
 }
 
@@ -104,6 +105,7 @@ func (t *Tracker) RecordChanges(before, r podsync.Report) {
 		t.metrics.Resized(was.Since.Since(t.now()), r.Record.Phase == pod.PhaseSyncing)
 	}
 	t.recordExits(before.Record, r)
+	t.recordMemoryKills(r)
 	t.recordWaitingReasons(before.Waits, r)
 }
 

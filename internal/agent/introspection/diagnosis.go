@@ -37,18 +37,8 @@ func (v *View) withDiagnoses(ctx context.Context, list *corev1.PodList) *corev1.
 	deadline := time.Now().Add(logWait)
 	runtimeProblem := sync.OnceValue(func() string { return v.runtimeProblem(ctx) })
 	for i := range list.Items {
-		p, diagnoses := &list.Items[i], map[string]status.Diagnosis{}
-		if report, found := v.Cache.Get(p.UID); found {
-			for _, s := range pod.Statuses(p) {
-				diagnosis, logPath := v.diagnose(&report, s.Name)
-				if logPath != "" {
-					diagnosis.LastLine = v.lastLine(logPath, deadline)
-				}
-				if diagnosis != (status.Diagnosis{}) {
-					diagnoses[s.Name] = diagnosis
-				}
-			}
-		}
+		p := &list.Items[i]
+		diagnoses := v.diagnosesOf(p, func(path string) string { return v.lastLine(path, deadline) })
 		if name := v.Volumes.FullMemoryVolume(p); name != "" {
 			diagnoses[""] = status.Diagnosis{FullVolume: name}
 		}
@@ -58,6 +48,25 @@ func (v *View) withDiagnoses(ctx context.Context, list *corev1.PodList) *corev1.
 		}
 	}
 	return list
+}
+
+// diagnosesOf returns the diagnoses of a pod's containers. lastLine reads a log.
+func (v *View) diagnosesOf(p *corev1.Pod, lastLine func(path string) string) map[string]status.Diagnosis {
+	diagnoses := map[string]status.Diagnosis{}
+	report, found := v.Cache.Get(p.UID)
+	if !found {
+		return diagnoses
+	}
+	for _, s := range pod.Statuses(p) {
+		diagnosis, logPath := v.diagnose(&report, s.Name)
+		if logPath != "" {
+			diagnosis.LastLine = lastLine(logPath)
+		}
+		if diagnosis != (status.Diagnosis{}) {
+			diagnoses[s.Name] = diagnosis
+		}
+	}
+	return diagnoses
 }
 
 // runtimeProblem returns a message if the runtime refuses calls, which is then why no pod gets any further. Calls that hang are

@@ -5,37 +5,52 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// ContinueProblems takes the problems that the previous agent has announced.
-func (v *View) ContinueProblems(announced []agentapi.Problem) {
+// ContinueProblems takes the problems that the previous agent has confirmed.
+func (v *View) ContinueProblems(confirmed []agentapi.Problem) {
 	v.problemsMu.Lock()
 	defer v.problemsMu.Unlock()
-	v.tracker = problems.NewTracker(announced, time.Now())
+	v.tracker = problems.NewTracker(confirmed, time.Now())
 }
 
 // SetRemovedOrigins publishes the files that were in force and are gone.
 func (v *View) SetRemovedOrigins(origins []string) { v.removedOrigins.Store(&origins) }
 
+// SetClosedServices publishes the Services that refuse every connection.
+func (v *View) SetClosedServices(closed []problems.ClosedService) { v.closedServices.Store(&closed) }
+
 // Problems returns the things that need a person. It calls neither the runtime nor the sync loop.
 func (v *View) Problems() []agentapi.Problem {
 	snapshot := v.Snapshot()
 	s := &problems.State{
-		Status: snapshot.Status, Pods: v.PodList(snapshot).Items, Outdated: map[types.UID][]string{}, Downloading: len(v.Images.Progress()) > 0,
-		RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(), Pressures: v.pressureStates(),
-		Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err, ConfigProblem: v.reload.Load().Problem,
+		Status: snapshot.Status, Now: v.Now().Wall, Pods: v.PodList(snapshot).Items, ReleaseAt: v.releases.numberAt,
+		MemoryKills: map[types.UID]map[string][]time.Duration{}, Outdated: map[types.UID][]string{}, Downloading: len(v.Images.Progress()) > 0,
+		ClosedServices: *v.closedServices.Load(), RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(),
+		Pressures: v.pressureStates(), Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err,
+		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(),
 	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})
 	}
+	for i := range s.Pods {
+		if p := &s.Pods[i]; !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) {
+			status.SetDiagnoses(p, v.diagnosesOf(p, func(string) string { return "" }))
+		}
+	}
 	for _, r := range snapshot.Pods.Started {
 		if names := v.outdatedContainers(r); len(names) > 0 {
 			s.Outdated[r.Pod.UID] = names
+		}
+		if kills := v.Activity.MemoryKills(r.Pod); kills != nil {
+			s.MemoryKills[r.Pod.UID] = kills
 		}
 	}
 	found := problems.Find(s)
@@ -44,11 +59,11 @@ func (v *View) Problems() []agentapi.Problem {
 	return v.tracker.Update(found, time.Now())
 }
 
-// AnnouncedProblems returns the list for notifications, as of the last call of Problems.
-func (v *View) AnnouncedProblems() []agentapi.Problem {
+// Notices returns the problems for notifications, as of the last call of Problems.
+func (v *View) Notices() []problems.Notice {
 	v.problemsMu.Lock()
 	defer v.problemsMu.Unlock()
-	return v.tracker.Announced()
+	return v.tracker.Notices()
 }
 
 func (v *View) outdatedContainers(r *podsync.Report) (names []string) {

@@ -25,6 +25,7 @@ import (
 
 // RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
 func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
+	snapshot = v.withFailuresDescribed(snapshot)
 	pods := v.withDiagnoses(ctx, v.PodList(snapshot)).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}

@@ -12,7 +12,7 @@ import (
 // SidecarSets implements server.Agent.
 func (v *View) SidecarSets() []agentapi.SidecarSetState {
 	out := []agentapi.SidecarSetState{}
-	for _, s := range v.Snapshot().SidecarSets {
+	for _, s := range v.withFailuresDescribed(v.Snapshot()).SidecarSets {
 		raw, err := json.Marshal(s.Object())
 		if err != nil {
 			klog.ErrorS(err, "Cannot encode a SidecarSet", "sidecarSet", s.Set.Name)

@@ -52,15 +52,18 @@ type ViewOptions struct {
 type View struct {
 	*Health
 	ViewOptions
-	// FollowedTags must be set before the first request.
-	FollowedTags func() []agentapi.FollowedTag
+	// FollowedTags and Notifications must be set before the first request.
+	FollowedTags  func() []agentapi.FollowedTag
+	Notifications func() problems.Delivery
 
 	reload    atomic.Pointer[ReloadResult]
 	suspended atomic.Pointer[string]
 	pressures atomic.Pointer[[]eviction.Pressure]
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 
+	releases       releaseTimes
 	removedOrigins atomic.Pointer[[]string]
+	closedServices atomic.Pointer[[]problems.ClosedService]
 	problemsMu     sync.Mutex // guards tracker
 	tracker        *problems.Tracker
 
@@ -82,7 +85,9 @@ type ReloadResult struct {
 // NewView returns a View.
 func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o, tracker: problems.NewTracker(nil, time.Time{})}
+	v.releases.byOrigin = map[string][]releaseTime{}
 	v.SetRemovedOrigins(nil)
+	v.SetClosedServices(nil)
 	v.reload.Store(&ReloadResult{})
 	v.suspended.Store(new(string))
 	v.pressures.Store(&[]eviction.Pressure{})
@@ -121,7 +126,7 @@ func (v *View) Pressures() []eviction.Pressure { return *v.pressures.Load() }
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
-	snapshot, reload, nodeInfo := v.Snapshot(), v.reload.Load(), v.NodeInfoWithDevices()
+	snapshot, reload, nodeInfo := v.withFailuresDescribed(v.Snapshot()), v.reload.Load(), v.NodeInfoWithDevices()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.NodeInfo.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.SuspensionReason(),
@@ -129,8 +134,9 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 		Sources: v.sourceStates(snapshot), Pressures: v.pressureStates(), ActiveProblems: v.Problems(),
 	}
 	for _, w := range snapshot.Workloads {
+		ignored, _ := agentapi.IgnoredProblems(w.Object.GetAnnotations())
 		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
-			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status,
+			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status, IgnoredProblems: ignored,
 			Source: w.Source, Origin: pod.Origin(w.Object), Images: pod.Images(&apis.TemplateOf(w.Object).Spec),
 		})
 	}

@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -13,58 +17,124 @@ import (
 const (
 	problemsMax   = 20
 	fieldBytesMax = 300
+	causeBytesMax = 650
 	textBytesMax  = 1900
 )
 
 // Message is the body of a request.
 type Message struct {
 	Node string `json:"node"`
-	// Problems has the most urgent ones, and Total counts all.
+	// Problems has the most urgent problems, and Total counts all.
 	Problems []agentapi.Problem `json:"problems"`
 	Total    int                `json:"total"`
-	// Text says the same for people.
+	// Text says the same for people, beginning with what has changed.
 	Text string `json:"text"`
 }
 
-// NewMessage returns the message for a list of problems.
-func NewMessage(node string, problems []agentapi.Problem) Message {
-	m := Message{Node: inert(node), Problems: []agentapi.Problem{}, Total: len(problems)}
-	var present, over []agentapi.Problem
-	for _, p := range problems {
-		if p.Object, p.Cause, p.Remedy, p.Detail = inert(p.Object), inert(p.Cause), inert(p.Remedy), ""; p.SeemsOver {
-			over = append(over, p)
-		} else {
-			present = append(present, p)
-		}
+func newMessage(node string, n news, now time.Time) Message {
+	all := slices.Concat(n.changed, n.unchanged)
+	slices.SortFunc(all, problems.CompareUrgency)
+	m := Message{Node: inert(node, fieldBytesMax), Problems: []agentapi.Problem{}, Total: len(all)}
+	for _, p := range all[:min(len(all), problemsMax)] {
+		m.Problems = append(m.Problems, withInertText(p))
 	}
-	m.Problems = append(m.Problems, slices.Concat(present, over)[:min(m.Total, problemsMax)]...)
-	switch {
-	case len(present) > 0:
-		m.Text = fmt.Sprintf("%s has %s", m.Node, printable.Count(len(present), "problem"))
-	case len(over) > 0:
-		m.Text = m.Node + " seems to have recovered"
-	default:
+	if m.Total == 0 {
 		m.Text = m.Node + " has no problems"
+		return m
 	}
-	listed := 0
-	for _, p := range m.Problems {
-		line := fmt.Sprintf("\n- %s: %s. Next: %s.", p.Object, p.Cause, p.Remedy)
-		if p.SeemsOver {
-			line = fmt.Sprintf("\n- %s: %s seems to be over.", p.Object, p.Kind)
-		}
-		if len(m.Text)+len(line) <= textBytesMax {
-			m.Text, listed = m.Text+line, listed+1
+
+	t := text{content: m.Node + headline(n, all)}
+	for _, p := range n.changed {
+		if !t.add(fullLine(p)) {
+			t.addOrCount(shortLine(p, now))
 		}
 	}
-	if listed < m.Total {
-		m.Text += fmt.Sprintf("\n- and %d more; see nodelet status --problems", m.Total-listed)
+	// A drain hides the problems of all workloads, but solves none.
+	isDrained := slices.ContainsFunc(all, func(p agentapi.Problem) bool { return p.Kind == agentapi.ProblemDrained && !p.SeemsOver })
+	for _, p := range n.ended {
+		if !isDrained {
+			t.addOrCount(fmt.Sprintf("- %s: %s is over.", inert(p.Object, fieldBytesMax), p.Kind))
+		}
+	}
+	if len(n.unchanged) > 0 && len(n.changed)+len(n.ended) > 0 {
+		t.add("Reported earlier:")
+	}
+	for _, p := range n.unchanged {
+		t.addOrCount(shortLine(p, now))
+	}
+	if m.Text = t.content; t.omitted > 0 {
+		m.Text += fmt.Sprintf("\n- and %d more; see nodelet status --problems", t.omitted)
 	}
 	return m
 }
 
+// headline follows the node's name in the first line. A phone may show nothing else, so it names the most urgent change.
+func headline(n news, all []agentapi.Problem) string {
+	present := slices.DeleteFunc(slices.Clone(all), func(p agentapi.Problem) bool { return p.SeemsOver })
+	count := printable.Count(len(present), "problem")
+	switch {
+	case len(present) == 0:
+		return " seems to have recovered"
+	case len(n.changed) > 0 && n.changed[0].Down:
+		return ": " + inert(n.changed[0].Object, fieldBytesMax) + " is down"
+	case n.isFirst:
+		return " has " + count
+	case len(n.changed) > 0 && !n.changed[0].SeemsOver:
+		return ": " + inert(n.changed[0].Object, fieldBytesMax) + " has a problem"
+	case len(n.changed)+len(n.ended) > 0:
+		return " has " + count + " left"
+	}
+	return " still has " + count + "; see nodelet status --problems"
+}
+
+func fullLine(p agentapi.Problem) string {
+	if p = withInertText(p); p.SeemsOver {
+		return fmt.Sprintf("- %s: %s seems to be over.", p.Object, p.Kind)
+	}
+	return fmt.Sprintf("- %s: %s. Next: %s.", p.Object, p.Cause, p.Remedy)
+}
+
+func shortLine(p agentapi.Problem, now time.Time) string {
+	if p.SeemsOver {
+		return fullLine(p)
+	}
+	line := fmt.Sprintf("- %s: %s, for %s", inert(p.Object, fieldBytesMax), p.Kind, duration.HumanDuration(max(0, now.Sub(p.Since))))
+	if p.Down {
+		return line + "; it is down."
+	}
+	return line + "."
+}
+
+// text collects lines up to textBytesMax.
+type text struct {
+	content string
+	omitted int
+}
+
+func (t *text) add(line string) (fits bool) {
+	if fits = len(t.content)+len(line) < textBytesMax; fits {
+		t.content += "\n" + line
+	}
+	return fits
+}
+
+func (t *text) addOrCount(line string) {
+	if !t.add(line) {
+		t.omitted++
+	}
+}
+
+func withInertText(p agentapi.Problem) agentapi.Problem {
+	p.Object, p.Cause, p.Remedy = inert(p.Object, fieldBytesMax), inert(p.Cause, causeBytesMax), inert(p.Remedy, fieldBytesMax)
+	p.Detail = ""
+	return p
+}
+
 // inert returns a short line that no chat reads as a mention or a link, such as @all or <!channel>. Anybody who can add a file
-// chooses its name.
-func inert(text string) string {
-	text = strings.NewReplacer("@", "(at)", "<", "(", ">", ")", "[", "(", "]", ")", "&", "+").Replace(printable.Line(text))
-	return strings.ToValidUTF8(text[:min(len(text), fieldBytesMax)], "")
+// chooses its name. The line has no character that grows when it is encoded as JSON.
+func inert(line string, bytesMax int) string {
+	line = strings.NewReplacer(
+		"@", "(at)", "<", "(", ">", ")", "[", "(", "]", ")", "&", "+", `"`, "'", `\`, "/",
+	).Replace(printable.Line(line))
+	return strings.ToValidUTF8(line[:min(len(line), bytesMax)], "")
 }

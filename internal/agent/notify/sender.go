@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -14,9 +15,9 @@ import (
 	"time"
 
 	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -25,6 +26,8 @@ import (
 const (
 	// HeartbeatPeriod is the interval of heartbeats.
 	HeartbeatPeriod = 5 * time.Minute
+	// reminderPeriod is how long a receiver goes without a message while problems remain.
+	reminderPeriod = 24 * time.Hour
 	// minInterval separates two requests. It is also the first delay after a failure, which doubles up to retryDelayMax.
 	minInterval    = 30 * time.Second
 	retryDelayMax  = 5 * time.Minute
@@ -42,33 +45,31 @@ type Receiver struct {
 type Sender struct {
 	// Setting is the name of the URL in the configuration.
 	Setting, Node string
-	// Period, if set, is the interval of messages, whatever they say. Otherwise a message is sent when the list has changed.
+	// Period, if set, is the interval of messages, whatever they say. Otherwise a message is sent when there is news.
 	Period time.Duration
 	// Receiver and Problems return the current values, and Changed signals that either may have changed.
 	Receiver func() Receiver
-	Problems func() []agentapi.Problem
+	Problems func() []problems.Notice
 	Changed  chan struct{}
 	// Transport may be nil.
 	Transport http.RoundTripper
 
-	failure atomic.Pointer[string]
+	delivery atomic.Pointer[problems.Delivery]
 }
 
-// Failure returns why the last request has failed, or "".
-func (s *Sender) Failure() string {
-	if failure := s.failure.Load(); failure != nil {
-		return *failure
-	}
-	return ""
+// Delivery returns whether the last requests have failed.
+func (s *Sender) Delivery() problems.Delivery {
+	return ptr.Deref(s.delivery.Load(), problems.Delivery{})
 }
 
 // Run sends until ctx is done. The first signal of Changed starts it.
 func (s *Sender) Run(ctx context.Context) error {
 	var (
 		to       Receiver
-		sent     []agentapi.Problem
-		isDue    bool      // whether or not the list has changed
-		earliest time.Time // of the next request
+		known    reported
+		isDue    bool      // whether or not there is news
+		sentAt   time.Time // of the last request
+		delay    time.Duration
 		failures int
 		timer    <-chan time.Time
 	)
@@ -80,39 +81,59 @@ func (s *Sender) Run(ctx context.Context) error {
 		case <-timer:
 		}
 		if next := s.Receiver(); !reflect.DeepEqual(next, to) {
-			to, isDue, failures, earliest = next, true, 0, time.Time{}
-			s.failure.Store(nil)
+			to, known, isDue, failures, delay = next, nil, true, 0, 0
+			s.delivery.Store(nil)
 		}
-		list := s.Problems()
-		if timer = nil; to.URL == "" || !isDue && problems.Same(list, sent) {
+		if timer = nil; to.URL == "" {
 			continue
 		}
-		if !time.Now().Before(earliest) {
-			retryAfter, err := s.post(ctx, to, NewMessage(s.Node, list))
+		n := known.compare(s.Problems())
+		wait := delay - time.Since(sentAt)
+		if !isDue && !n.isDue {
+			if len(n.unchanged)+len(n.changed) == 0 {
+				continue
+			}
+			wait = reminderPeriod - time.Since(sentAt)
+		}
+		if wait <= 0 {
+			retryAfter, err := s.post(ctx, to, newMessage(s.Node, n, time.Now()))
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // the agent is stopping, which is no failure of the receiver
 			}
-			delay := max(minInterval, s.Period)
-			if sent, isDue, failures = list, err != nil || s.Period > 0, s.count(to, failures, err); err != nil {
+			sentAt, isDue, failures, delay = time.Now(), err != nil || s.Period > 0, s.count(to, failures, err), max(minInterval, s.Period)
+			if err != nil {
 				delay = max(retryAfter, backoff.Delay(failures, minInterval, retryDelayMax))
+			} else if s.Period == 0 { // each heartbeat is complete in itself
+				known = n.after
 			}
-			earliest = time.Now().Add(delay)
+			wait = delay
 		}
-		timer = time.After(time.Until(earliest))
+		timer = time.After(wait)
 	}
 }
 
-// count returns the number of failures in a row, and reports the first.
+// count returns the number of failures in a row, and logs the first failure.
 func (s *Sender) count(to Receiver, failures int, err error) int {
 	if err == nil {
-		s.failure.Store(nil)
+		s.delivery.Store(nil)
 		return 0
 	}
-	s.failure.Store(new(fmt.Sprintf("cannot send to %s (%s): %v; retrying", s.Setting, printable.Host(to.URL), err)))
+	next := problems.Delivery{Failure: fmt.Sprintf("cannot send to %s (%s): %v; retrying", s.Setting, printable.Host(to.URL), err)}
+	if status, answered := errors.AsType[statusError](err); answered && status/100 == 4 {
+		next.Refusals = s.Delivery().Refusals + 1
+	}
+	s.delivery.Store(&next)
 	if failures == 0 {
 		klog.ErrorS(err, "Cannot send the list of problems; retrying", "setting", s.Setting, "receiver", printable.Host(to.URL))
 	}
 	return failures + 1
+}
+
+// statusError is an HTTP status other than 2xx.
+type statusError int
+
+func (code statusError) Error() string {
+	return fmt.Sprintf("the server answered %d %s", int(code), http.StatusText(int(code)))
 }
 
 // post sends one request. Its errors have neither the URL nor anything that the receiver has written.
@@ -139,7 +160,7 @@ func (s *Sender) post(ctx context.Context, to Receiver, m Message) (retryAfter t
 	}
 	_ = response.Body.Close() // the status is the whole answer
 	if code := response.StatusCode; code/100 != 2 {
-		return parseRetryAfter(response.Header.Get("Retry-After")), fmt.Errorf("the server answered %d %s", code, http.StatusText(code))
+		return parseRetryAfter(response.Header.Get("Retry-After")), statusError(code)
 	}
 	return 0, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
@@ -70,11 +71,7 @@ func withSender(t *testing.T, period time.Duration, test func(t *testing.T, r *r
 		r.Sender = &Sender{
 			Setting: "notificationURL", Period: period, Changed: make(chan struct{}), Transport: r,
 			Receiver: func() Receiver { r.mu.Lock(); defer r.mu.Unlock(); return r.to },
-			Problems: func() []agentapi.Problem {
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				return append([]agentapi.Problem{}, r.list...)
-			},
+			Problems: func() []problems.Notice { r.mu.Lock(); defer r.mu.Unlock(); return confirmed(r.list...) },
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -103,11 +100,11 @@ func TestSendsOnlyTheCurrentListAfterAnOutage(t *testing.T) {
 		withSender(t, 0, func(t *testing.T, r *receiver) {
 			t.Helper()
 			require.Equal(t, "0:0 30:0 90:0 210:0 450:0 750:0", r.after(800*time.Second, func() { r.to.URL, r.status = secretURL, status }))
-			require.Contains(t, r.Failure(), "(https://chat.example)")
-			require.NotContains(t, r.Failure(), "TOKEN")
+			require.Contains(t, r.Delivery().Failure, "(https://chat.example)")
+			require.NotContains(t, r.Delivery().Failure, "TOKEN")
 			require.Empty(t, r.after(time.Second, r.add))
 			require.Equal(t, "1050:2", r.after(time.Hour, func() { r.add(); r.status = http.StatusNoContent }))
-			require.Empty(t, r.Failure())
+			require.Empty(t, r.Delivery().Failure)
 		})
 	}
 }
@@ -130,25 +127,30 @@ func TestHeartbeatKeepsItsPeriod(t *testing.T) {
 	})
 }
 
-func TestMessageIsShortAndMentionsNobody(t *testing.T) {
-	list := make([]agentapi.Problem, 500)
-	for i := range list {
-		long := strings.Repeat(`"é`, 1000)
-		list[i] = agentapi.Problem{Object: "/m/@everyone <!channel> \x1b[31m.yaml", Cause: long, Remedy: long, Detail: "password"}
-	}
-	m := NewMessage("edge", list)
-	body, err := json.Marshal(m)
-	require.NoError(t, err)
-	require.Less(t, len(body), 32<<10)
-	require.Less(t, len(m.Text), 2000)
-	require.NotRegexp(t, `@|u003c|u001b|password`, string(body))
-	require.Regexp(t, `^edge has 500 problems\n(- .*\n)+- and \d+ more`, m.Text)
+func TestRepeatsTheListOnceADayWhileProblemsRemain(t *testing.T) {
+	withSender(t, 0, func(t *testing.T, r *receiver) {
+		t.Helper()
+		require.Equal(t, "0:0", r.after(50*time.Hour, func() { r.to.URL = secretURL }))
+		require.Equal(t, "180000:1 266400:1 352800:1", r.after(50*time.Hour, r.add))
+		require.Equal(t, "360000:0", r.after(50*time.Hour, func() { r.list = nil }))
+	})
 }
 
-func TestMessageListsEndedProblemsLast(t *testing.T) {
-	m := NewMessage("edge", []agentapi.Problem{
-		{Kind: agentapi.ProblemUnavailable, Object: "pod/a", Cause: "it is down", Remedy: "mend it", SeemsOver: true},
-		{Kind: agentapi.ProblemJobFailed, Object: "job/b", Cause: "it has failed", Remedy: "see its log"},
+func TestCountsRefusalsInARow(t *testing.T) {
+	withSender(t, 0, func(t *testing.T, r *receiver) {
+		t.Helper()
+		r.after(100*time.Second, func() { r.to.URL, r.status = secretURL, http.StatusForbidden })
+		require.Equal(t, 3, r.Delivery().Refusals)
+		r.after(2*time.Minute, func() { r.status = http.StatusBadGateway })
+		require.Zero(t, r.Delivery().Refusals)
+		require.Contains(t, r.Delivery().Failure, "502 Bad Gateway")
 	})
-	require.Equal(t, "edge has 1 problem\n- job/b: it has failed. Next: see its log.\n- pod/a: Unavailable seems to be over.", m.Text)
+}
+
+func TestFailureQuotesNoHeader(t *testing.T) {
+	for _, header := range []http.Header{{"Authorization Bearer TOKEN": {"x"}}, {"Authorization": {"Bearer\nTOKEN"}}} {
+		_, err := new(Sender).post(t.Context(), Receiver{"http://127.0.0.1:1/TOKEN", header}, Message{})
+		require.ErrorContains(t, err, "header")
+		require.NotContains(t, err.Error(), "TOKEN")
+	}
 }

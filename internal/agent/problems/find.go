@@ -4,6 +4,7 @@ package problems
 
 import (
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -19,23 +20,39 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// How long a condition must last to be a problem. The others are one at once.
+// How long a condition must last to be a problem. Every other condition is a problem at once.
 const (
-	runtimeGrace     = 30 * time.Second
-	unavailableGrace = 5 * time.Minute
-	outdatedGrace    = 5 * time.Minute
-	waitingGrace     = 10 * time.Minute
-	unreadableGrace  = 15 * time.Minute
+	runtimeGrace      = 30 * time.Second
+	unavailableGrace  = 5 * time.Minute
+	notListeningGrace = 5 * time.Minute
+	outdatedGrace     = 5 * time.Minute
+	waitingGrace      = 5 * time.Minute
+	hookGrace         = 10 * time.Minute
+	stuckJobGrace     = 10 * time.Minute
+	unreadableGrace   = 15 * time.Minute
+	unreachableGrace  = 15 * time.Minute
+	// onlyIfListed is the grace period of a condition that prolongs a problem, but never begins a problem.
+	onlyIfListed time.Duration = math.MaxInt64
 )
+
+// refusalsMax is the number of notifications in a row that a receiver must refuse to raise a problem.
+const refusalsMax = 3
 
 // State is what the agent has published.
 type State struct {
 	controller.Status
+	Now  time.Time
 	Pods []corev1.Pod
+	// ReleaseAt returns the number of the release of an origin that was the latest at a time, or 0 if that is not known.
+	ReleaseAt func(origin string, at time.Time) int
+	// MemoryKills says how long ago each container of each pod was killed for its memory, oldest kill first.
+	MemoryKills map[types.UID]map[string][]time.Duration
 	// Outdated names the running containers of each pod that would get other variables or subPath files if they restarted.
 	Outdated map[types.UID][]string
-	// Downloading means that some image is being downloaded. On a slow link, all others may wait for that one.
+	// Downloading means that some image is being downloaded. On a slow link, all other images may wait for that download.
 	Downloading bool
+	// ClosedServices are the Services whose ready pods do not listen on a target port.
+	ClosedServices []ClosedService
 
 	Sources []Source
 	// RemovedOrigins are the files that were in force and are gone.
@@ -47,6 +64,16 @@ type State struct {
 	RuntimeErr error
 	// ConfigProblem is why the last reload of the configuration has failed.
 	ConfigProblem string
+	// Notifications is the state of the requests to notificationURL.
+	Notifications Delivery
+}
+
+// Delivery is the state of the requests to a receiver. It is zero if the last request has succeeded.
+type Delivery struct {
+	// Failure is why the last request has failed.
+	Failure string
+	// Refusals counts the last requests in a row that the receiver has answered with a 4xx status.
+	Refusals int
 }
 
 // Source is a source with its current messages.
@@ -59,16 +86,21 @@ type Source struct {
 type Finding struct {
 	agentapi.Problem
 	Grace time.Duration
+	// IsPassing means that the state is expected to change soon, as during a retry. A message about it would be outdated at once.
+	IsPassing bool
 }
 
 type findings []Finding
 
-func (f *findings) add(grace time.Duration, p agentapi.Problem) { *f = append(*f, Finding{p, grace}) }
+func (f *findings) add(grace time.Duration, p agentapi.Problem) {
+	*f = append(*f, Finding{Problem: p, Grace: grace})
+}
 
 // Find returns the conditions that hold in a state.
 func Find(s *State) []Finding {
 	var f findings
 	f.addNode(s)
+	f.addNotifications(s.Notifications)
 	for _, source := range s.Sources {
 		for _, p := range source.Problems {
 			f.addSource(s, source, p)
@@ -81,9 +113,46 @@ func Find(s *State) []Finding {
 	}
 	f.addTags(s.FollowedTags)
 	if s.Initialized && !s.Drained {
-		f.addWorkloads(s)
+		f.addWorkloads(newInventory(s))
+		f.addClosedServices(s.ClosedServices)
 	}
-	return f
+	ignored := ignoredKinds(s)
+	return slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
+}
+
+// ignoredKinds returns the kinds of problems that [agentapi.IgnoreProblemsAnnotation] turns off, by object.
+func ignoredKinds(s *State) map[string][]string {
+	out := map[string][]string{}
+	add := func(o objects.Object) {
+		if kinds, _ := agentapi.IgnoredProblems(o.GetAnnotations()); len(kinds) > 0 {
+			out[objects.RefOf(o).String()] = kinds
+		}
+	}
+	for i := range s.Workloads {
+		add(s.Workloads[i].Object)
+	}
+	for i := range s.Pods {
+		add(&s.Pods[i])
+	}
+	for _, closed := range s.ClosedServices {
+		add(closed.Service)
+	}
+	return out
+}
+
+func (f *findings) addNotifications(d Delivery) {
+	p := agentapi.Problem{
+		Kind: agentapi.ProblemNotificationsFailing, Object: "notificationURL", Detail: d.Failure,
+		Remedy: "check the receiver, the URL and its headers; nodelet status shows the error",
+	}
+	switch {
+	case d.Refusals >= refusalsMax:
+		p.Cause = "its receiver refuses every request, so no notification arrives"
+		f.add(0, p)
+	case d.Failure != "":
+		p.Cause = "its receiver is unreachable or fails, so no notification arrives"
+		f.add(unreachableGrace, p)
+	}
 }
 
 func (f *findings) addNode(s *State) {
@@ -108,10 +177,14 @@ func (f *findings) addNode(s *State) {
 	for _, p := range s.Pressures {
 		conditions, details = append(conditions, p.Condition), append(details, p.Message)
 	}
+	commands := "nodelet top and nodelet images"
+	if slices.Contains(conditions, string(corev1.NodeDiskPressure)) {
+		commands = "nodelet top, nodelet images and nodelet claims"
+	}
 	if len(conditions) > 0 {
 		f.add(0, agentapi.Problem{
 			Kind: agentapi.ProblemPressure, Object: "node", Cause: "it has " + strings.Join(conditions, " and ") + ", so pods may be evicted",
-			Remedy: "free the resource; see nodelet top and nodelet images", Detail: strings.Join(details, "; "),
+			Remedy: "free the resource; see " + commands, Detail: strings.Join(details, "; "),
 		})
 	}
 }

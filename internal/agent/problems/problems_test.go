@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
 // The problems of workloads and pods are tested with the whole agent.
@@ -47,6 +49,8 @@ func TestFind(t *testing.T) {
 		"two failed checks":    {tag(true), "TagCheckFailed sidecarset/mesh 0s"},
 		"pressure":             {State{Pressures: []agentapi.PressureState{{Condition: "DiskPressure"}}}, "Pressure node 0s"},
 		"configuration":        {State{ConfigProblem: "unknown field TOKEN"}, "InvalidConfig node 0s"},
+		"receiver fails":       {State{Notifications: Delivery{Failure: "TOKEN", Refusals: 2}}, "NotificationsFailing notificationURL 15m0s"},
+		"receiver refuses":     {State{Notifications: Delivery{Failure: "TOKEN", Refusals: 3}}, "NotificationsFailing notificationURL 0s"},
 		"runtime":              {State{RuntimeErr: errors.New("refused")}, "RuntimeDown node 30s"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -62,43 +66,89 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
-	var f findings
-	f.addFailedRelease("deployment/web", &apps.RevisionFailure{
-		Pod: "web-0", Cause: `exited 3 times, last with code 128 (StartError: command "hunter2": not found)`, Log: []string{"hunter2"},
-	}, false)
-	require.Equal(t, "its release has failed: pod web-0 exited 3 times, last with code 128 (StartError)", f[0].Cause)
+func TestRemedyForDiskPressureNamesClaims(t *testing.T) {
+	require.Contains(t, Find(&State{Pressures: []agentapi.PressureState{{Condition: "DiskPressure"}}})[0].Remedy, "nodelet claims")
 }
 
-// A timeline has a character for every 30 seconds: x while a condition holds, or while it is listed.
+func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
+	failure := &apps.RevisionFailure{
+		Pod: "web-0", Cause: `exited 3 times, last with code 128 (StartError: command "hunter2": not found)`, Log: []string{"hunter2"},
+	}
+	failed := newFailedRevision(apps.ParseKey("deployment/web"), failure, &revision.History{}, nil, 1)
+	failed.image = "web@sha256:" + strings.Repeat("a", 64)
+	var f findings
+	f.addFailedRelease(failed)
+	require.Equal(t, "the application is down (0 of 1 pods are ready); its release (image web@sha256:aaaaaaaaaaaa) has failed: "+
+		"pod web-0 exited 3 times, last with code 128 (StartError)", f[0].Cause)
+	require.Contains(t, failed.description(), `command "hunter2": not found`)
+}
+
+func TestAwaitedQuotesOnlyNames(t *testing.T) {
+	for message, want := range map[string]string{
+		`hunter2: denied (image "r.test/shop:1")`:                                        "image r.test/shop:1",
+		"key pass.word of Secret shop/db does not exist; the container starts (env[0])":  "key pass.word of Secret shop/db",
+		"env[0] refers to ConfigMap shop/web, which does not exist":                      "ConfigMap shop/web",
+		`PersistentVolumeClaim shop/data not found; the pod starts (volume "data")`:      "PersistentVolumeClaim shop/data",
+		`cannot set up volume "a": host path /srv/a must be a directory, but is hunter2`: "host path /srv/a",
+		"hunter2": "something that its pods need",
+	} {
+		require.Equal(t, want, awaited("", message))
+	}
+}
+
+// A timeline has a character for every 30 seconds. The condition is absent (.), holds (x), holds with an outage (D), holds with the
+// outage of a retry (r), or holds for a later release (2).
 func TestTracker(t *testing.T) {
-	problem := agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Detail: "private"}
+	problem := agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Detail: "private", Release: 1}
 	for name, tt := range map[string]struct {
-		wasAnnounced              bool
-		holds, current, announced string
+		grace                      time.Duration
+		wasConfirmed               bool
+		measured, listed, confirms string
 	}{
-		"too short":           {false, "xxxx..........xxxx", "..................", ".................."},
-		"lasts":               {false, "xxxxxx...........", "....xx...........", "....xxxxxxxxxxx.."},
-		"crash loop":          {false, "xxx....xxx....x", ".........x....x", ".........xxxxxx"},
-		"comes back":          {false, "xxxxx......xxxxx", "....x......xxxxx", "....xxxxxxxxxxxx"},
-		"outlasts a restart":  {true, ".xxx", ".xxx", "xxxx"},
-		"ends with a restart": {true, "...........", "...........", "xxxxxxxxxx."},
+		"too short":             {2 * time.Minute, false, "xxxx..........xxxx", "..................", ".................."},
+		"lasts":                 {2 * time.Minute, false, "xxxxxx...........", "....xx...........", "....xxxxxxxxxxx.."},
+		"crash loop":            {2 * time.Minute, false, "DDD....DDD....D", ".........D....D", ".........DDDDDD"},
+		"comes back":            {2 * time.Minute, false, "xxxxx......xxxxx", "....x......xxxxx", "....xxxxxxxxxxxx"},
+		"outlasts a restart":    {2 * time.Minute, true, ".xxx", ".xxx", "xxxx"},
+		"ends with a restart":   {2 * time.Minute, true, "...........", "...........", "xxxxxxxxxx."},
+		"shorter than a minute": {0, false, "xx...........", "xx...........", "............."},
+		"a minute":              {0, false, "xxx", "xxx", "..x"},
+		"goes down and returns": {0, true, "xDDxDDDxxxxxxxxxxx", "xDDxDDDxxxxxxxxxxx", "xxxxxxDDDDDDDDDDxx"},
+		"waits for a restart":   {0, false, "xxDxx", "xxDxx", "...xx"},
+		"retry":                 {0, true, "xrrrrxrrrrrrrrrrr", "xDDDDxDDDDDDDDDDD", "xxxxxxxxxxxxxxxxD"},
+		"later release":         {0, true, "xx.2222", "xx.2222", "xxxxx22"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now := time.Unix(1000, 0)
-			tracker := NewTracker(map[bool][]agentapi.Problem{true: {problem}}[tt.wasAnnounced], now)
-			var current, announced []byte
-			for _, c := range tt.holds {
-				found := map[rune][]Finding{'x': {{problem, 2 * time.Minute}, {problem, 0}}}[c]
-				current = append(current, ".x"[len(tracker.Update(found, now))])
-				announced = append(announced, ".x"[len(tracker.Announced())])
-				for _, p := range tracker.Announced() {
-					require.Empty(t, p.Detail)
-					require.Equal(t, c == '.', p.SeemsOver)
+			symbol := func(list ...agentapi.Problem) string {
+				switch {
+				case len(list) == 0:
+					return "."
+				case list[0].Down:
+					return "D"
 				}
+				return map[int]string{1: "x", 2: "2"}[list[0].Release]
+			}
+			now := time.Unix(1000, 0)
+			tracker := NewTracker(map[bool][]agentapi.Problem{true: {problem}}[tt.wasConfirmed], now)
+			var listed, confirmed strings.Builder
+			for _, c := range tt.measured {
+				f := Finding{Problem: problem, Grace: tt.grace, IsPassing: c == 'r'}
+				f.Down, f.Release = c == 'D' || c == 'r', cmp.Or(map[rune]int{'2': 2}[c], 1)
+				found := []Finding{f, {Problem: problem}}
+				if c == '.' {
+					found = nil
+				}
+				listed.WriteString(symbol(tracker.Update(found, now)...))
+				var states []agentapi.Problem
+				for _, n := range tracker.Notices() {
+					require.Empty(t, n.Confirmed.Detail+n.Latest.Detail)
+					require.Equal(t, c == '.', n.Latest.SeemsOver)
+					states = append(states, n.Confirmed)
+				}
+				confirmed.WriteString(symbol(states...))
 				now = now.Add(30 * time.Second)
 			}
-			require.Equal(t, []string{tt.current, tt.announced}, []string{string(current), string(announced)})
+			require.Equal(t, []string{tt.listed, tt.confirms}, []string{listed.String(), confirmed.String()})
 		})
 	}
 }

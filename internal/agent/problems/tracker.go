@@ -6,86 +6,164 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
-// endDelay is how long a condition must be absent to have ended. Until then its periods add up, because a crashing pod is ready
-// between its crashes.
-const endDelay = 5 * time.Minute
+const (
+	// badNewsDelay is how long a new problem or an outage must last before a notification reports it.
+	badNewsDelay = time.Minute
+	// passingDelay replaces badNewsDelay for a state that is expected to pass.
+	passingDelay = 5 * time.Minute
+	// goodNewsDelay is how long a problem or an outage must be absent to have ended. Until then the periods of a problem add up,
+	// because a crashing pod is ready between its crashes.
+	goodNewsDelay = 5 * time.Minute
+)
 
-type key struct{ kind, object string }
+// Key identifies a problem.
+type Key struct{ Kind, Object string }
 
-func keyOf(p *agentapi.Problem) key { return key{p.Kind, p.Object} }
+// KeyOf returns the key of a problem.
+func KeyOf(p *agentapi.Problem) Key { return Key{p.Kind, p.Object} }
 
+// Notice is a problem that has lasted long enough for a notification. Neither of its versions has a Detail.
+type Notice struct {
+	// Confirmed is the last state of the problem that has lasted long enough to be worth a message.
+	Confirmed agentapi.Problem
+	// Latest is the state that was measured last. It has SeemsOver if the problem was absent.
+	Latest agentapi.Problem
+}
+
+// IsChanging reports whether the latest state of a problem is not confirmed yet.
+func (n Notice) IsChanging() bool { return IsNews(&n.Confirmed, &n.Latest) }
+
+// IsNews reports whether two states of one problem differ in a way that deserves a message. Another cause alone does not, because
+// the cause changes with each crash.
+func IsNews(before, after *agentapi.Problem) bool {
+	return before.SeemsOver != after.SeemsOver || before.Down != after.Down || isLaterRelease(before, after)
+}
+
+// isLaterRelease is false for a problem without a release, as stored by nodelet 0.1.0.
+func isLaterRelease(before, after *agentapi.Problem) bool {
+	return before.Release != 0 && after.Release > before.Release
+}
+
+// entry is the history of one condition.
 type entry struct {
-	// since and seenAt are the first and the last time of the condition.
-	since, seenAt time.Time
-	// holds means that the last update had the condition, and lasted is the sum of such periods.
+	// latest is the condition as it was last seen, at seenAt. holds means that the last update has seen it.
+	latest agentapi.Problem
+	seenAt time.Time
 	holds  bool
-	lasted time.Duration
-	// announced is the problem as it was last listed, or nil if it never was.
-	announced *agentapi.Problem
+	// lasted is the sum of the periods in which the condition has held. downFor is the part of it since the object last served.
+	lasted, downFor time.Duration
+	// downAt is when the object was last seen down.
+	downAt time.Time
+	// isListed means that the condition has outlasted its grace period. It is then a problem whenever it returns.
+	isListed bool
+	// confirmed is [Notice.Confirmed], or nil while the problem is too young for a notification.
+	confirmed *agentapi.Problem
 }
 
 // Tracker remembers since when conditions hold.
-type Tracker struct{ entries map[key]*entry }
+type Tracker struct{ entries map[Key]*entry }
 
-// NewTracker returns a Tracker that continues the announced problems of the previous agent.
-func NewTracker(announced []agentapi.Problem, now time.Time) *Tracker {
-	t := &Tracker{entries: map[key]*entry{}}
-	for _, p := range announced {
-		t.entries[keyOf(&p)] = &entry{since: p.Since, seenAt: now, announced: &p}
+// NewTracker returns a Tracker that continues the confirmed problems of the previous agent.
+func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
+	t := &Tracker{entries: map[Key]*entry{}}
+	for _, p := range confirmed {
+		p.SeemsOver = false
+		t.entries[KeyOf(&p)] = &entry{latest: p, seenAt: now, downAt: now, isListed: true, confirmed: &p}
 	}
 	return t
 }
 
-// Update takes the conditions that hold now, and returns the problems. Of those with one kind and object, the first counts.
+// Update takes the conditions that hold now, and returns the problems. Of the conditions with one kind and object, the first counts.
 func (t *Tracker) Update(found []Finding, now time.Time) (current []agentapi.Problem) {
-	seen := map[key]bool{}
+	seen := map[Key]bool{}
 	for _, f := range found {
-		k := keyOf(&f.Problem)
+		k := KeyOf(&f.Problem)
 		if seen[k] {
 			continue
 		}
-		e := cmp.Or(t.entries[k], &entry{since: now})
-		if e.holds {
-			e.lasted += now.Sub(e.seenAt)
+		e := cmp.Or(t.entries[k], &entry{latest: agentapi.Problem{Since: now.Truncate(time.Second)}})
+		t.entries[k], seen[k] = e, true
+		e.observe(f, now)
+		if e.isListed = e.isListed || e.lasted >= f.Grace; e.isListed {
+			current = append(current, e.latest)
 		}
-		t.entries[k], seen[k], e.seenAt = e, true, now
-		if e.announced != nil || e.lasted >= f.Grace {
-			f.Since = e.since.Truncate(time.Second)
-			current, e.announced = append(current, f.Problem), &f.Problem
+		if e.confirms(f, now) {
+			e.confirmed = new(e.latest)
 		}
 	}
 	for k, e := range t.entries {
-		if e.holds = seen[k]; now.Sub(e.seenAt) >= endDelay {
+		if e.holds = seen[k]; now.Sub(e.seenAt) >= goodNewsDelay {
 			delete(t.entries, k)
 		}
 	}
-	return sorted(current)
+	slices.SortFunc(current, CompareUrgency)
+	return current
 }
 
-// Announced returns the problems for notifications, without their details. It includes those that have ended only recently, so
-// that one that comes and goes is a single message.
-func (t *Tracker) Announced() (out []agentapi.Problem) {
-	for _, e := range t.entries {
-		if e.announced != nil {
-			p := *e.announced
-			p.Detail, p.SeemsOver = "", !e.holds
-			out = append(out, p)
-		}
+// observe adds the time since the previous update.
+func (e *entry) observe(f Finding, now time.Time) {
+	switch elapsed := now.Sub(e.seenAt); {
+	case e.confirmed != nil && isLaterRelease(&e.latest, &f.Problem): // its failure is a new problem
+		e.lasted, e.downFor = 0, 0
+	case e.holds && e.latest.Down:
+		e.lasted, e.downFor = e.lasted+elapsed, e.downFor+elapsed
+	case e.holds:
+		e.lasted += elapsed
+	case f.IsPassing: // the outages of several retries do not add up
+		e.downFor = 0
 	}
-	return sorted(out)
+	if f.Down {
+		e.downAt = now
+	} else {
+		e.downFor = 0
+	}
+	f.Since = e.latest.Since
+	e.latest, e.seenAt = f.Problem, now
 }
 
-// Same reports whether two sorted lists have the same kinds of problems for the same objects.
-func Same(a, b []agentapi.Problem) bool {
-	return slices.EqualFunc(a, b, func(x, y agentapi.Problem) bool { return keyOf(&x) == keyOf(&y) })
+// confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed during
+// a short outage, such as that of a retry, because its message would be outdated within seconds.
+func (e *entry) confirms(f Finding, now time.Time) bool {
+	delay := badNewsDelay
+	if f.IsPassing {
+		delay = passingDelay
+	}
+	outageHasLasted := e.downFor >= delay
+	switch {
+	case e.confirmed == nil || isLaterRelease(e.confirmed, &f.Problem):
+		return e.lasted >= max(f.Grace, delay) && (!f.Down || outageHasLasted)
+	case f.Down == e.confirmed.Down:
+		return true
+	case f.Down:
+		return outageHasLasted
+	}
+	return now.Sub(e.downAt) >= goodNewsDelay
 }
 
-func sorted(list []agentapi.Problem) []agentapi.Problem {
+// Notices returns the problems for notifications, the most urgent first. It includes the problems that have ended only recently, so
+// that a problem which comes and goes is a single message.
+func (t *Tracker) Notices() (out []Notice) {
+	for _, e := range t.entries {
+		if e.confirmed == nil {
+			continue
+		}
+		n := Notice{Confirmed: *e.confirmed, Latest: e.latest}
+		n.Confirmed.Detail, n.Latest.Detail = "", ""
+		n.Latest.SeemsOver, n.Latest.Down = !e.holds, e.holds && e.latest.Down
+		out = append(out, n)
+	}
+	slices.SortFunc(out, func(a, b Notice) int { return CompareUrgency(a.Confirmed, b.Confirmed) })
+	return out
+}
+
+// CompareUrgency orders problems: outages come first, and problems that seem to be over come last.
+func CompareUrgency(a, b agentapi.Problem) int {
 	kinds := agentapi.ProblemKinds()
-	slices.SortFunc(list, func(a, b agentapi.Problem) int {
-		return cmp.Or(cmp.Compare(slices.Index(kinds, a.Kind), slices.Index(kinds, b.Kind)), cmp.Compare(a.Object, b.Object))
-	})
-	return list
+	return cmp.Or(
+		pod.CompareBool(a.SeemsOver, b.SeemsOver), pod.CompareBool(b.Down, a.Down),
+		cmp.Compare(slices.Index(kinds, a.Kind), slices.Index(kinds, b.Kind)), cmp.Compare(a.Object, b.Object),
+	)
 }

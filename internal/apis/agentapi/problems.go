@@ -1,16 +1,25 @@
 package agentapi
 
-import "time"
+import (
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+)
 
 // Problem is something that needs a person. There is at most one of each kind for an object.
 type Problem struct {
 	Kind string `json:"kind"`
-	// Object is a name that commands accept, such as shop/deployment/web, or else a path, "url" or "node".
+	// Object is a name that commands accept, such as shop/deployment/web, or else a path, "url", "node" or "notificationURL".
 	Object string `json:"object"`
-	// Cause and Remedy consist of nodelet's own words and the names of objects, so they may leave the machine.
+	// Cause and Remedy consist of nodelet's own words and the names of objects and images, so they may leave the machine.
 	Cause  string    `json:"cause"`
 	Remedy string    `json:"remedy"`
 	Since  time.Time `json:"since"`
+	// Down means that the object answers no request: a workload has no ready pod, or a Service refuses every connection.
+	Down bool `json:"down,omitempty"`
+	// Release is the number of the release that has the problem, or 0 if the problem does not belong to a release.
+	Release int `json:"release,omitempty"`
 	// Detail may quote a manifest, the runtime or a registry.
 	Detail string `json:"detail,omitempty"`
 	// SeemsOver is set only in a notification, for a problem that has been absent for less than five minutes.
@@ -19,27 +28,55 @@ type Problem struct {
 
 // The kinds of problems.
 const (
-	ProblemReleaseFailed    = "ReleaseFailed"
-	ProblemUpdateWaiting    = "UpdateWaiting"
-	ProblemInvalidManifest  = "InvalidManifest"
-	ProblemInvalidConfig    = "InvalidConfig"
-	ProblemSourceUnreadable = "SourceUnreadable"
-	ProblemManifestMoved    = "ManifestMoved"
-	ProblemTagCheckFailed   = "TagCheckFailed"
-	ProblemJobFailed        = "JobFailed"
-	ProblemUnavailable      = "Unavailable"
-	ProblemOutdatedValues   = "OutdatedValues"
-	ProblemPressure         = "Pressure"
-	ProblemDrained          = "Drained"
-	ProblemRuntimeDown      = "RuntimeDown"
-	ProblemSecretsExposed   = "SecretsExposed"
+	ProblemReleaseFailed        = "ReleaseFailed"
+	ProblemUpdateWaiting        = "UpdateWaiting"
+	ProblemInvalidManifest      = "InvalidManifest"
+	ProblemInvalidConfig        = "InvalidConfig"
+	ProblemSourceUnreadable     = "SourceUnreadable"
+	ProblemManifestMoved        = "ManifestMoved"
+	ProblemTagCheckFailed       = "TagCheckFailed"
+	ProblemJobFailed            = "JobFailed"
+	ProblemJobMissed            = "JobMissed"
+	ProblemUnavailable          = "Unavailable"
+	ProblemNotListening         = "NotListening"
+	ProblemOutOfMemory          = "OutOfMemory"
+	ProblemOutdatedValues       = "OutdatedValues"
+	ProblemPressure             = "Pressure"
+	ProblemDrained              = "Drained"
+	ProblemRuntimeDown          = "RuntimeDown"
+	ProblemSecretsExposed       = "SecretsExposed"
+	ProblemNotificationsFailing = "NotificationsFailing"
 )
 
 // ProblemKinds returns all kinds of problems, the most urgent first.
 func ProblemKinds() []string {
 	return []string{
-		ProblemRuntimeDown, ProblemDrained, ProblemUnavailable, ProblemReleaseFailed, ProblemPressure, ProblemInvalidManifest,
-		ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed,
-		ProblemOutdatedValues, ProblemSecretsExposed,
+		ProblemRuntimeDown, ProblemDrained, ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemPressure,
+		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
+		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemSecretsExposed,
 	}
+}
+
+// IgnoreProblemsAnnotation lists the kinds of problems that a workload, a bare Pod or a Service does not raise, separated by commas.
+const IgnoreProblemsAnnotation = "nodelet.dev/ignore-problems"
+
+// IgnorableProblemKinds returns the kinds of problems that a workload, a Pod or a Service can have.
+func IgnorableProblemKinds() []string {
+	return []string{
+		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
+		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues,
+	}
+}
+
+// IgnoredProblems returns the kinds that an object's [IgnoreProblemsAnnotation] lists, and the entries that are no such kind.
+func IgnoredProblems(annotations map[string]string) (kinds, unknown []string) {
+	isSeparator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+	for entry := range strings.FieldsFuncSeq(annotations[IgnoreProblemsAnnotation], isSeparator) {
+		if !slices.Contains(IgnorableProblemKinds(), entry) {
+			unknown = append(unknown, entry)
+		} else if !slices.Contains(kinds, entry) {
+			kinds = append(kinds, entry)
+		}
+	}
+	return kinds, unknown
 }

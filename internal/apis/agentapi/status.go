@@ -134,6 +134,8 @@ type WorkloadState struct {
 	Origin    string      `json:"origin"`           // the manifest's path or URL
 	Images    []string    `json:"images,omitempty"` // those that the manifest declares
 	Status    apps.Status `json:"status"`
+	// IgnoredProblems are the kinds of problems that the workload's annotation turns off.
+	IgnoredProblems []string `json:"ignoredProblems,omitempty"`
 }
 
 // PrepullState is the state of an image that is pulled before a pod needs it.

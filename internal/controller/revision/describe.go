@@ -89,11 +89,13 @@ func (h *History) Report(restart string) Report {
 	if len(f.Changes) > 0 {
 		r.Message += "; changed: " + strings.Join(f.Changes, ", ")
 	}
-	r.Message += "; " + h.outcome(restart)
+	r.Message += "; " + h.WhatHappensNext(restart)
 	return r
 }
 
-func (h *History) outcome(restart string) string {
+// WhatHappensNext says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet
+// does not go back. restart is the command that retries the revision, or "".
+func (h *History) WhatHappensNext(restart string) string {
 	switch {
 	case h.Failure.Waiting:
 		return "pods start from the last good revision, and the update is retried automatically"
@@ -113,8 +115,8 @@ func (h *History) outcome(restart string) string {
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
 	}
-	return "not rolled back, because it may have migrated data; to go back anyway, revert the manifests or set " +
-		apps.OnFailureAnnotation + ": Rollback"
+	return "not rolled back, because it may have migrated data; go back only if the previous version can read that data: " +
+		"revert the manifests, or set " + apps.OnFailureAnnotation + ": Rollback"
 }
 
 func (h *History) nextTry(restart string) string {
@@ -146,6 +148,11 @@ func (h *History) HasStopped() bool {
 // KeepsFailedPods reports whether regular pods are held at the desired revision, which has failed.
 func (h *History) KeepsFailedPods() bool {
 	return h.HasStopped() && h.State == Held && h.Hold != holdForSurge
+}
+
+// IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
+func (h *History) IsRetrying() bool {
+	return h.State == Retry || h.State == Restored && h.Release.Retries > 0 && h.Turn.AvailableSince.IsZero()
 }
 
 // DeadlineRuns reports whether a revision will fail unless it becomes available in time.

@@ -224,5 +224,8 @@ func (d *decider) hotFailure(p *PodState) *revision.Failure {
 
 // ReportOf explains why the pods of a group do not run the latest revision of a set.
 func ReportOf(set *kruise.SidecarSet, group revision.History) revision.Report {
-	return group.Report("nodelet restart sidecarset/" + set.Name)
+	return group.Report(RestartCommand(set))
 }
+
+// RestartCommand returns the command that retries the failed revision of a set.
+func RestartCommand(set *kruise.SidecarSet) string { return "nodelet restart sidecarset/" + set.Name }

@@ -22,6 +22,10 @@ type Progress struct {
 	Pod types.NamespacedName
 	// Failure is set while the newest revision has failed.
 	Failure *apps.RevisionFailure
+	// FailedGroup is the key of the group in which the revision has failed, and History is the history of that group. They are
+	// zero if Failure belongs to a workload that has gone back to running without the set.
+	FailedGroup string
+	History     *revision.History
 }
 
 // stateStopped blocks a rollout, because a stopped pod cannot become ready with the new revision.
@@ -92,7 +96,7 @@ func (d *decider) failedProgress() Progress {
 			State:   stateOf(report),
 			Message: fmt.Sprintf("%s; %d of %d pods ready", report.Message, status.ReadyPods, status.MatchedPods),
 			Pod:     types.NamespacedName{Namespace: NamespaceOfGroup(key), Name: report.Pod},
-			Failure: report.Failure,
+			Failure: report.Failure, FailedGroup: key, History: new(d.out.Groups[key]),
 		}
 	}
 	return Progress{}

@@ -242,9 +242,13 @@ func (r *Rollout) ActionFor(p *corev1.Pod) revision.Action {
 
 // report explains why the pods do not run the declared revision.
 func (r *reconciler) report() revision.Report {
-	restart := ""
-	if CannotRestart(r.in.Workload) == "" {
-		restart = "nodelet restart " + apps.KeyOf(r.in.Workload).String()
+	return r.rollout.History.Report(RestartCommand(r.in.Workload))
+}
+
+// RestartCommand returns the command that retries the failed revision of a workload, or "" if the workload cannot be restarted.
+func RestartCommand(o apps.Object) string {
+	if CannotRestart(o) != "" {
+		return ""
 	}
-	return r.rollout.History.Report(restart)
+	return "nodelet restart " + apps.KeyOf(o).String()
 }

@@ -65,23 +65,44 @@ func OutOfMemoryMessage(p *corev1.Pod, container string) string {
 // unreadyMessage names the probe or readiness gate that keeps a pod from being ready, or returns "".
 func unreadyMessage(p *corev1.Pod) string {
 	for _, s := range pod.Statuses(p) {
-		var text string
-		switch spec, _ := pod.Find(&p.Spec, s.Name); {
-		case spec == nil || s.Ready || s.State.Running == nil:
-			continue
-		case spec.StartupProbe != nil && !ptr.Deref(s.Started, false):
-			text = "startup probe has not passed yet" + probeSummary(spec.StartupProbe)
-		case spec.ReadinessProbe != nil:
-			text = "readiness probe is not passing" + probeSummary(spec.ReadinessProbe)
-		default:
-			continue
+		if text := pendingProbe(p, &s); text != "" {
+			if failure := diagnosisOf(p, s.Name).ProbeFailure; failure != "" {
+				text += ": " + failure
+			}
+			return containerMessage(p, s.Name, text)
 		}
-		if failure := diagnosisOf(p, s.Name).ProbeFailure; failure != "" {
-			text += ": " + failure
-		}
-		return containerMessage(p, s.Name, text)
 	}
 	return unmetGateMessage(p)
+}
+
+// pendingProbe names the probe that a running container has to pass in order to become ready, or returns "".
+func pendingProbe(p *corev1.Pod, s *corev1.ContainerStatus) string {
+	switch spec, _ := pod.Find(&p.Spec, s.Name); {
+	case spec == nil || s.Ready || s.State.Running == nil:
+	case spec.StartupProbe != nil && !ptr.Deref(s.Started, false):
+		return "startup probe has not passed yet" + probeSummary(spec.StartupProbe)
+	case spec.ReadinessProbe != nil:
+		return "readiness probe is not passing" + probeSummary(spec.ReadinessProbe)
+	}
+	return ""
+}
+
+// FailingProbe names the probe that has stopped a container of a pod or keeps it from being ready, or returns "". Unlike [Row.Why], it
+// quotes no output of the container.
+func FailingProbe(p *corev1.Pod) string {
+	for _, s := range pod.Statuses(p) {
+		text := pendingProbe(p, &s)
+		if spec, _ := pod.Find(&p.Spec, s.Name); spec != nil && !s.Ready {
+			kind, _, _ := strings.Cut(diagnosisOf(p, s.Name).StoppedFor, " ")
+			if probe := map[string]*corev1.Probe{"startup": spec.StartupProbe, "liveness": spec.LivenessProbe}[kind]; probe != nil {
+				text = kind + " probe has failed" + probeSummary(probe)
+			}
+		}
+		if text != "" {
+			return containerMessage(p, s.Name, text)
+		}
+	}
+	return ""
 }
 
 // probeErrorMessage names a probe that cannot run. As with the kubelet, that changes nothing, so the pod may look healthy.

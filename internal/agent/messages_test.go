@@ -1,0 +1,246 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/agent/notify"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// inbox receives notifications and heartbeats. It refuses every request to the host "gone".
+type inbox struct {
+	mu    sync.Mutex
+	texts map[string][]string // by host
+}
+
+func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
+	var m notify.Message
+	if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.texts[r.Host] = append(b.texts[r.Host], m.Text)
+	if r.Host == "gone" {
+		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+var clockTime = regexp.MustCompile(`\d\d:\d\d:\d\d`)
+
+// take returns the texts that a host has received since the last call, without clock times. The first retry is due at about the time of
+// the first message, so a crash in a retry is worded like the crashes before it.
+func (b *inbox) take(host string) (texts []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, text := range b.texts[host] {
+		text = strings.Replace(text, "exited in a retry, with", "exited 3 times, last with", 1)
+		texts = append(texts, clockTime.ReplaceAllString(text, "TIME"))
+	}
+	delete(b.texts, host)
+	return texts
+}
+
+// openInbox restarts the agent with notifications to the host "chat", and installs web.
+func (r *rolloutFixture) openInbox() *inbox {
+	b := &inbox{texts: map[string][]string{}}
+	r.httpTransport, r.cfg.NotificationURL = b, "http://chat/TOKEN"
+	r.restart()
+	r.applyFor(time.Minute)
+	require.Equal(r, []string{"edge has no problems"}, b.take("chat"))
+	return b
+}
+
+// crashAfter returns a program that runs for some time, and then exits with a code.
+func crashAfter(d time.Duration, code int) fakecri.Program {
+	return func(_ context.Context, p *fakecri.Process) int { p.Sleep(d); return code }
+}
+
+func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:worse": crashAfter(time.Second, 7)}, func(r *rolloutFixture) {
+		r.setMaxUnavailable(1)
+		chat := r.openInbox()
+		message := func(release, image, code string) string {
+			return "edge: shop/deployment/web has a problem\n" +
+				"- shop/deployment/web: the previous version is serving (1 of 1 pods are ready); " +
+				"release " + release + " (image " + image + ") has failed: container main of pod web-0 exited 3 times, last with code " + code +
+				" (Error); pods start from the last good revision instead of the manifests; the next try comes at TIME UTC. " +
+				"Next: correct or revert the release; nodelet status shop/deployment/web shows the log."
+		}
+
+		r.mainContainer().Image = "app:bad"
+		r.applyFor(time.Minute)
+		require.Equal(r, "ReleaseFailed shop/deployment/web", r.problems())
+		require.Empty(r, chat.take("chat"), "the problem has not lasted a minute")
+		r.advance(30 * time.Minute)
+		require.Equal(r, []string{message("2", "app:bad", "1")}, chat.take("chat"), "through both retries")
+
+		r.mainContainer().Image = "app:worse"
+		r.applyFor(30 * time.Minute)
+		require.Equal(r, []string{message("3", "app:worse", "7")}, chat.take("chat"))
+
+		r.mainContainer().Image = "app:2"
+		r.applyFor(4 * time.Minute)
+		require.Empty(r, chat.take("chat"))
+		r.advance(30 * time.Minute)
+		require.Equal(r, []string{"edge has no problems"}, chat.take("chat"))
+	})
+}
+
+func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(45*time.Second, 1)}, func(r *rolloutFixture) {
+		r.setMaxUnavailable(1)
+		r.mainContainer().ReadinessProbe = &corev1.Probe{
+			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 46,
+		}
+		chat := r.openInbox()
+		r.advance(time.Minute)
+		r.mainContainer().Image = "app:slow"
+		r.applyFor(time.Hour)
+		require.Contains(r, r.rollout("web").Message, "no retry is left")
+		texts := chat.take("chat")
+		require.Len(r, texts, 1)
+		require.Contains(r, texts[0], "the previous version is serving")
+	})
+}
+
+func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:migrates": crashAfter(12*time.Second, 1)}, func(r *rolloutFixture) {
+		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+			HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()},
+		}}}
+		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{
+			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 15,
+		}
+		chat := r.openInbox()
+		r.mainContainer().Image = "app:migrates"
+		r.applyFor(4 * time.Minute)
+
+		const description = "the application is down (0 of 1 pods are ready); release 2 (image app:migrates) has failed: " +
+			"container main of pod web-0 exited 3 times, last with code 1 (Error); not rolled back, because it may have migrated data; " +
+			"go back only if the previous version can read that data: revert the manifests, or set nodelet.dev/on-failure: Rollback"
+		require.Equal(r, []string{"edge: shop/deployment/web is down\n- shop/deployment/web: " + description +
+			". Next: correct the release; nodelet status shop/deployment/web shows the log."}, chat.take("chat"))
+
+		const withChanges = description + "; changed: image app:migrates (was app:1)"
+		require.Equal(r, withChanges, r.a.Status(r.Context()).Workloads[0].Status.Message)
+		require.Equal(r, withChanges, r.rollout("web").Message)
+		histories, err := r.a.Releases(r.Context())
+		require.NoError(r, err)
+		require.Equal(r, apps.Outcome{Result: apps.RolloutFailed, Cause: "shop/deployment/web: " + withChanges}, histories.Items[0].Releases[1].Outcome)
+	})
+}
+
+func TestFailedSidecarSetSaysWhatIsServing(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		for _, image := range []string{"side:1", "app:bad"} {
+			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", coldUpgradeSpec(image))}
+			r.applyFor(20 * time.Minute)
+		}
+		cause := r.cause(agentapi.ProblemReleaseFailed)
+		require.Regexp(r, `^the previous version is serving \(1 of 1 pods are ready\); release 2 \(image app:bad\) has failed: .*no retry is left`, cause)
+		require.True(r, strings.HasPrefix(r.sidecarSetState("logs").Rollout.Message, cause))
+	})
+}
+
+// headlines returns the first line of each text.
+func headlines(texts []string) (lines []string) {
+	for _, text := range texts {
+		line, _, _ := strings.Cut(text, "\n")
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func TestMessagesWhenARolledBackApplicationGoesDownAndReturns(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		chat := r.openInbox()
+		r.mainContainer().Image = "app:bad"
+		r.setMaxUnavailable(1)
+		r.applyFor(30 * time.Minute)
+		require.Len(r, chat.take("chat"), 1)
+
+		r.cri.Inject(fakecri.Fault{RPC: "CreateContainer", Times: 14, Err: status.Error(codes.Unknown, "no space left on device")})
+		r.crash("web-0")
+		r.advance(30 * time.Second)
+		require.Equal(r, []string{"edge: shop/deployment/web is down"}, headlines(chat.take("chat")))
+		r.advance(30 * time.Minute)
+		texts := chat.take("chat")
+		require.Contains(r, texts[len(texts)-1], "shop/deployment/web: the previous version is serving")
+	})
+}
+
+func TestMessagesOfARebootDuringACrashLoop(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:flaky": crashAfter(12*time.Second, 1)}, func(r *rolloutFixture) {
+		r.mainContainer().Image = "app:flaky"
+		chat := r.openInbox()
+		const outage = "edge: shop/deployment/web is down\n- shop/deployment/web: the application is down (0 of 1 pods are ready); " +
+			"pod web-0 is CrashLoopBackOff. Next: see nodelet status shop/deployment/web and nodelet logs shop/deployment/web."
+		r.advance(time.Hour)
+		require.Equal(r, []string{outage}, chat.take("chat"))
+
+		r.reboot()
+		r.advance(time.Hour)
+		require.Equal(r, []string{outage}, chat.take("chat"), "the agent's first message, and no good news")
+	})
+}
+
+func TestDayWithoutAFaultSendsNoMessage(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.put(&batchv1.CronJob{ObjectMeta: metaOf("backup"), Spec: batchv1.CronJobSpec{
+			Schedule: "0 */6 * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, StartingDeadlineSeconds: new(int64(60)),
+			JobTemplate: batchv1.JobTemplateSpec{Spec: c.taskSpec("ok")},
+		}})
+		chat := c.openInbox()
+		c.release("1", "m1")
+		c.release("2", "m2")
+		c.crash("web-0")
+		c.advance(26 * time.Hour)
+		require.Empty(c, chat.take("chat"))
+		require.Empty(c, c.problems())
+	})
+}
+
+func TestHeartbeatReportsRefusedNotifications(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		receivers := r.openInbox()
+		r.reloadWith(func(c *config.Configuration) {
+			c.NotificationURL, c.HeartbeatURL = "http://gone/TOKEN", "http://monitor/TOKEN"
+		})
+		r.advance(time.Minute)
+		require.Empty(r, r.problems(), "two refusals")
+		r.advance(5 * time.Minute)
+		require.Equal(r, "NotificationsFailing notificationURL", r.problems())
+		require.Contains(r, r.a.Status(r.Context()).Warnings[0], "404 Not Found")
+		require.Equal(r, []string{"edge has no problems", "edge has 1 problem\n- notificationURL: its receiver refuses every request, " +
+			"so no notification arrives. Next: check the receiver, the URL and its headers; nodelet status shows the error."}, receivers.take("monitor"))
+		require.NotContains(r, strings.Join(receivers.take("gone"), ""), "notificationURL")
+
+		r.reloadWith(func(c *config.Configuration) { c.NotificationURL = "http://chat/TOKEN" })
+		r.advance(10 * time.Minute)
+		require.Equal(r, []string{"edge has no problems"}, receivers.take("chat"))
+		require.Empty(r, r.problems())
+	})
+}

@@ -1,0 +1,61 @@
+package notify
+
+import (
+	"slices"
+
+	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+)
+
+// reported is what a receiver was last told about each problem. It is nil until the receiver has accepted a message.
+type reported map[problems.Key]report
+
+type report struct {
+	agentapi.Problem
+	// wasUnconfirmed means that a message about something else has reported this state before it was confirmed.
+	wasUnconfirmed bool
+	// isUnsteady means that such a state had to be corrected. From then on only confirmed states are reported, because two crash loops
+	// would otherwise take turns in causing messages, each with good news about the other.
+	isUnsteady bool
+}
+
+// news is the content of a message, as compared with what the receiver already knows.
+type news struct {
+	changed, unchanged, ended []agentapi.Problem
+	// isFirst means that the receiver knows nothing, so all problems count as changed.
+	isFirst bool
+	// isDue means that some change is confirmed, and so deserves a message.
+	isDue bool
+	// after is what the receiver knows once it has accepted the message.
+	after reported
+}
+
+// compare returns the news for the current problems.
+func (before reported) compare(notices []problems.Notice) news {
+	out := news{isFirst: before == nil, after: reported{}}
+	for _, n := range notices {
+		key := problems.KeyOf(&n.Confirmed)
+		old, known := before[key]
+		next := report{Problem: n.Latest, wasUnconfirmed: n.IsChanging(), isUnsteady: old.isUnsteady}
+		if old.isUnsteady {
+			next.Problem, next.wasUnconfirmed = n.Confirmed, false
+		}
+		if known && !problems.IsNews(&old.Problem, &next.Problem) {
+			out.unchanged = append(out.unchanged, next.Problem)
+		} else {
+			out.changed = append(out.changed, next.Problem)
+			out.isDue = out.isDue || !known || !next.wasUnconfirmed
+			next.isUnsteady = old.isUnsteady || old.wasUnconfirmed
+		}
+		out.after[key] = next
+	}
+	for key, old := range before {
+		if _, remains := out.after[key]; !remains {
+			out.ended, out.isDue = append(out.ended, old.Problem), true
+		}
+	}
+	for _, list := range [][]agentapi.Problem{out.changed, out.unchanged, out.ended} {
+		slices.SortFunc(list, problems.CompareUrgency)
+	}
+	return out
+}

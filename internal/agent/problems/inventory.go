@@ -1,0 +1,116 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// inventory is a State whose pods are grouped by workload.
+type inventory struct {
+	*State
+	podsOf map[apps.Key][]*corev1.Pod
+	// barePods are the local pods that no workload owns.
+	barePods []*corev1.Pod
+}
+
+func newInventory(s *State) *inventory {
+	in := &inventory{State: s, podsOf: map[apps.Key][]*corev1.Pod{}}
+	for i := range s.Pods {
+		p := &s.Pods[i]
+		if owner, owned := apps.OwnerOf(p); owned {
+			in.podsOf[owner] = append(in.podsOf[owner], p)
+		} else if !pod.FromCluster(p) {
+			in.barePods = append(in.barePods, p)
+		}
+	}
+	return in
+}
+
+// applicationOf returns the workloads of the file that has a workload.
+func (in *inventory) applicationOf(w *workload.Progress) (all []*workload.Progress) {
+	for i := range in.Workloads {
+		if other := &in.Workloads[i]; pod.Origin(other.Object) == pod.Origin(w.Object) {
+			all = append(all, other)
+		}
+	}
+	return all
+}
+
+// releaseOf returns the number of the release that has brought the current revision of a workload, or the current run of a Job.
+// It returns 0 for a CronJob, whose runs do not belong to a release.
+func (in *inventory) releaseOf(w *workload.Progress) int {
+	since := w.State.Rollout.History.Since
+	if w.Key.Kind == "Job" {
+		since = w.State.Runs[w.Key.Name].Started
+	}
+	if since.IsZero() {
+		return 0
+	}
+	return in.ReleaseAt(pod.Origin(w.Object), since.Wall)
+}
+
+func runsToCompletion(w *workload.Progress) bool {
+	return w.Key.Kind == "Job" || w.Key.Kind == "CronJob"
+}
+
+// isIdle reports whether the user has stopped, paused or suspended a workload, or has taken back the release of a hook.
+func isIdle(w *workload.Progress) bool {
+	deployment, isDeployment := w.Object.(*appsv1.Deployment)
+	return isDeployment && deployment.Spec.Paused || w.Status.Reason == apps.ReasonScaledDown || w.Status.Reason == apps.ReasonSuspended ||
+		w.Status.Reason == apps.ReasonSuperseded || len(w.OwnedPods) > 0 && stoppedPods(w) == len(w.OwnedPods)
+}
+
+func stoppedPods(w *workload.Progress) (n int) {
+	for _, p := range w.OwnedPods {
+		if p.Stopped {
+			n++
+		}
+	}
+	return n
+}
+
+// readiness is how many of the desired pods are ready. It is measured on the pods, whatever their controller intends.
+type readiness struct{ ready, desired int }
+
+func readinessOf(pods []*corev1.Pod, desired int) readiness {
+	return readiness{min(len(readyPods(pods)), desired), desired}
+}
+
+func readyPods(pods []*corev1.Pod) []*corev1.Pod {
+	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !podutil.IsPodReady(p) || p.DeletionTimestamp != nil })
+}
+
+func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 }
+
+// What a customer notices. The description of a workload's problem begins with one of these.
+const (
+	applicationIsDown    = "the application is down"
+	applicationIsServing = "the application is serving"
+	previousIsServing    = "the previous version is serving"
+	failedIsServing      = "the new version is serving for now"
+)
+
+// describe returns the beginning of a problem's description, or "" if no pod is desired. serving applies unless no pod is ready.
+func (r readiness) describe(serving string) string {
+	switch {
+	case r.desired == 0:
+		return ""
+	case r.isDown():
+		serving = applicationIsDown
+	}
+	return fmt.Sprintf("%s (%d of %d pods are ready)", serving, r.ready, r.desired)
+}
+
+// sentence joins the clauses that are not empty.
+func sentence(clauses ...string) string {
+	return strings.Join(slices.DeleteFunc(clauses, func(clause string) bool { return clause == "" }), "; ")
+}

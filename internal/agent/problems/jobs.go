@@ -1,0 +1,77 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+// successInterval is how long a CronJob whose runs overlap may go without a success. It allows a daily run an hour of delay.
+const successInterval = 25 * time.Hour
+
+// hasFailed reports whether a workload is a Job whose own run has failed.
+func hasFailed(w *workload.Progress) bool {
+	return w.Key.Kind == "Job" && w.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(w.Key.Kind, &w.Status) == apps.RolloutFailed
+}
+
+func jobRemedy(name string, pods []*corev1.Pod) string {
+	if len(pods) == 0 {
+		return "see nodelet status " + name
+	}
+	return "see nodelet logs " + name
+}
+
+// addJob adds the problems of a Job or a CronJob. The failure of a hook counts as a failed release instead.
+func (f *findings) addJob(s subject, w *workload.Progress) {
+	failed := agentapi.Problem{Kind: agentapi.ProblemJobFailed, Object: s.name, Remedy: jobRemedy(s.name, s.pods), Release: s.release}
+	switch stuck := s.stuckPod(s.pods); {
+	case w.State.LastFailure != "":
+		failed.Cause = fmt.Sprintf("its last run has failed (%s)", w.State.LastFailure)
+		f.add(0, failed)
+	case hasFailed(w) && !apis.IsHook(w.Object.GetAnnotations()):
+		failed.Cause = fmt.Sprintf("it has failed (%s)", w.Status.Reason)
+		f.add(0, failed)
+	case stuck != nil:
+		row := status.RowOf(stuck)
+		failed.Cause = "its pod cannot start, and waits for " + awaited(row.Status, row.Why)
+		failed.Remedy, failed.Detail = "see nodelet status "+s.name, row.Why
+		f.add(stuckJobGrace, failed)
+	}
+	f.addMissedRuns(s, w.State.Missed)
+}
+
+// stuckPod returns a pod of a Job that cannot start, or nil. Such a Job never fails, and may keep its CronJob from running again.
+func (in *inventory) stuckPod(pods []*corev1.Pod) *corev1.Pod {
+	isRunning := func(c corev1.ContainerStatus) bool { return c.State.Running != nil }
+	for _, p := range pods {
+		if p.Status.Phase == corev1.PodPending && !slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning) && !in.Downloading {
+			return p
+		}
+	}
+	return nil
+}
+
+func (f *findings) addMissedRuns(s subject, missed workload.MissedRuns) {
+	p := agentapi.Problem{Kind: agentapi.ProblemJobMissed, Object: s.name}
+	switch {
+	case missed.Overlapped && s.Now.Sub(missed.Since) >= successInterval:
+		p.Cause = "no run has succeeded since " + formatTime(missed.Since) + ", and a run was still active when the next run was due"
+		p.Remedy = "see nodelet logs " + s.name + "; activeDeadlineSeconds ends a run that hangs"
+	case !missed.Dropped.IsZero():
+		p.Cause = "its run of " + formatTime(missed.Dropped) + " was dropped, because it could not start within startingDeadlineSeconds"
+		p.Remedy = "run nodelet create job --from " + s.name
+	default:
+		return
+	}
+	f.add(0, p)
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

@@ -1,0 +1,214 @@
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/controller/sidecarset"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// failedRelease describes the failure of a release in a workload, a SidecarSet or a hook. The problem, the status and the history
+// of releases all use its wording.
+type failedRelease struct {
+	object apps.Key
+	// effect is what a customer notices, and isDown means that the effect is an outage.
+	effect string
+	isDown bool
+	// isPassing is [Finding.IsPassing].
+	isPassing bool
+	// number is 0 if the history no longer has the release.
+	number int
+	image  string
+	// cause may end with a message of the runtime, which follows a colon and may quote a command.
+	cause string
+	// next says what happens next, and changes what distinguishes the release from the last good revision.
+	next    string
+	changes []string
+	remedy  string
+}
+
+// DescribeFailedReleases returns a description for each workload, SidecarSet and hook whose release has failed, and for each workload
+// that waits for such a hook. Only the fields Status, Pods and ReleaseAt of the state are needed.
+func DescribeFailedReleases(s *State) map[apps.Key]string {
+	in, out := newInventory(s), map[apps.Key]string{}
+	for i := range in.Workloads {
+		w := &in.Workloads[i]
+		failed := in.failureOf(w)
+		if failed == nil {
+			continue
+		}
+		out[w.Key] = failed.description()
+		if w.Key.Kind != "Job" {
+			continue
+		}
+		for _, other := range in.applicationOf(w) {
+			if other.Status.Reason == apps.ReasonHookFailed {
+				out[other.Key] = out[w.Key]
+			}
+		}
+	}
+	for _, set := range in.SidecarSets {
+		if failed := in.failureOfSidecarSet(set); failed != nil {
+			out[failed.object] = failed.description()
+		}
+	}
+	return out
+}
+
+// description returns the full text, which stays on the machine.
+func (r *failedRelease) description() string {
+	text := r.describeWith(r.cause)
+	if len(r.changes) > 0 {
+		text += "; changed: " + strings.Join(r.changes, ", ")
+	}
+	return text
+}
+
+func (r *failedRelease) describeWith(cause string) string {
+	release := "its release"
+	if r.number > 0 {
+		release = fmt.Sprintf("release %d", r.number)
+	}
+	return sentence(r.effect, fmt.Sprintf("%s (image %s) has failed: %s", release, shortImage(r.image), cause), r.next)
+}
+
+func (f *findings) addFailedRelease(r *failedRelease) {
+	cause, _, _ := strings.Cut(r.cause, ": ")
+	cause += strings.Repeat(")", max(0, strings.Count(cause, "(")-strings.Count(cause, ")")))
+	*f = append(*f, Finding{IsPassing: r.isPassing, Problem: agentapi.Problem{
+		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(cause), Remedy: r.remedy,
+		Down: r.isDown, Release: r.number,
+	}})
+}
+
+// failureOf returns the failure of a workload's revision or of a hook, or nil.
+func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
+	spec := &apis.TemplateOf(w.Object).Spec
+	var out *failedRelease
+	switch failure := w.Status.Failure; {
+	case failure != nil:
+		history := &w.State.Rollout.History
+		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], w.Status.Replicas)
+		out.image = imageOf(slices.Concat(spec.Containers, spec.InitContainers), failure.Container)
+		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
+	case hasFailed(w) && apis.IsHook(w.Object.GetAnnotations()):
+		out = in.newFailedHook(w)
+		out.image = spec.Containers[0].Image
+	default:
+		return nil
+	}
+	out.number = in.releaseOf(w)
+	return out
+}
+
+// failureOfSidecarSet returns the failure of a set's newest revision, or nil.
+func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedRelease {
+	progress := set.Progress
+	if progress.Failure == nil {
+		return nil
+	}
+	matched := sets.New[types.NamespacedName]()
+	for _, p := range set.Pods {
+		matched.Insert(p.Key)
+	}
+	var pods []*corev1.Pod
+	for i := range in.Pods {
+		p := &in.Pods[i]
+		if matched.Has(pod.KeyOf(p)) && (progress.FailedGroup == "" || progress.FailedGroup == sidecarset.GroupOf(p)) {
+			pods = append(pods, p)
+		}
+	}
+	regular := slices.DeleteFunc(slices.Clone(pods), pod.IsSurge)
+	out := newFailedRevision(objects.RefOf(set.Set), progress.Failure, cmp.Or(progress.History, &revision.History{}), pods, len(regular))
+	var containers []corev1.Container
+	for _, c := range slices.Concat(set.Set.Spec.Containers, set.Set.Spec.InitContainers) {
+		containers = append(containers, c.Container)
+	}
+	out.image = imageOf(containers, progress.Failure.Container)
+	since := in.Now
+	if out.next = "the pod's workload runs without the set"; progress.History != nil {
+		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
+	}
+	out.number = in.ReleaseAt(pod.Origin(set.Set), since)
+	return out
+}
+
+func newFailedRevision(object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, desired int) *failedRelease {
+	measured, serving := readinessOf(pods, desired), failedIsServing
+	if slices.ContainsFunc(readyPods(pods), func(p *corev1.Pod) bool { return !slices.Contains(h.Unproven, p.Name) }) {
+		serving = previousIsServing
+	}
+	// A retry restarts the pods. A failed version that is ready again either crashes soon, or ends the failure.
+	isPassing := measured.isDown() && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
+	advice := "correct or revert the release"
+	if h.KeepsFailedPods() { // the previous version may be unable to read the data
+		advice = "correct the release"
+	}
+	return &failedRelease{
+		object: object, effect: measured.describe(serving), isDown: measured.isDown(), isPassing: isPassing,
+		cause: f.Summary(), changes: f.Changes, remedy: advice + "; nodelet status " + object.String() + " shows the log",
+	}
+}
+
+// newFailedHook describes a failed hook by the state of the other workloads of its file.
+func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
+	name := hook.Key.String()
+	out := &failedRelease{
+		object: hook.Key, cause: "the Helm hook " + name + " has ended with " + hook.Status.Reason, next: "nothing is rolled back",
+		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run nodelet restart " +
+			apps.ApplicationOf(pod.Origin(hook.Object)),
+	}
+	var all, down readiness
+	serving := applicationIsServing
+	for _, w := range in.applicationOf(hook) {
+		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
+			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `nodelet restart`"
+		}
+		if runsToCompletion(w) || isIdle(w) {
+			continue
+		}
+		// A workload without pods is new in this release. The others can serve without it.
+		r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
+		if all = (readiness{all.ready + r.ready, all.desired + r.desired}); r.isDown() && len(in.podsOf[w.Key]) > 0 {
+			down = r
+		}
+	}
+	measured := cmp.Or(down, all)
+	out.effect, out.isDown = measured.describe(serving), measured.isDown()
+	return out
+}
+
+// imageOf returns the image of the container that has failed, or else the image of the first container.
+func imageOf(containers []corev1.Container, failed string) string {
+	if len(containers) == 0 {
+		return "unknown"
+	}
+	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == failed })
+	if i < 0 { // the slots of a hot upgrade have a suffix
+		i = slices.IndexFunc(containers, func(c corev1.Container) bool { return strings.HasPrefix(failed, c.Name+"-") })
+	}
+	return containers[max(0, i)].Image
+}
+
+// shortImage shortens the digest in the name of an image.
+func shortImage(image string) string {
+	const digestBytes = len("sha256:") + 12
+	if name, digest, found := strings.Cut(image, "@"); found {
+		return fmt.Sprintf("%s@%.*s", name, digestBytes, digest)
+	}
+	return image
+}

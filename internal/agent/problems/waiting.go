@@ -1,0 +1,75 @@
+package problems
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+// missingName matches the image or the object in nodelet's messages about a pod that cannot start. The rest of such a message may quote
+// a registry, and so stays on the machine.
+var missingName = regexp.MustCompile(`image "[^"\s]+"|PriorityClass "[^"\s]+"|host path /[^\s:,]*|` +
+	`(?:key [\w.-]+ of )?(?:ConfigMap|Secret|PersistentVolumeClaim) [\w.-]+/[\w.-]*\w`)
+
+// awaited names what a pod waits for, given the reason and the message of its status.
+func awaited(reason, message string) string {
+	what := strings.ReplaceAll(missingName.FindString(message), `"`, "")
+	switch {
+	case what != "":
+		what = shortImage(what)
+	case strings.HasPrefix(reason, "OutOf"):
+		what = "room on the node"
+	default:
+		what = "something that its pods need"
+	}
+	if reason == "" {
+		return what
+	}
+	return what + " (" + reason + ")"
+}
+
+func (f *findings) addWaiting(s subject, grace time.Duration, what, detail string) {
+	f.add(grace, agentapi.Problem{
+		Kind: agentapi.ProblemUpdateWaiting, Object: s.name, Cause: sentence(s.describe(applicationIsServing), "its update waits for "+what),
+		Remedy: "see nodelet status " + s.name, Detail: detail, Down: s.isDown(), Release: s.release,
+	})
+}
+
+// addWaitForHook gives a hook that runs more time than a hook that cannot start, as when it needs the same missing image.
+func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
+	for _, hook := range s.applicationOf(w) {
+		if stuck := s.stuckPod(s.podsOf[hook.Key]); stuck != nil && hook.Key.Kind == "Job" && apis.IsHook(hook.Object.GetAnnotations()) {
+			row := status.RowOf(stuck)
+			f.addWaiting(s, waitingGrace, "the Helm hook "+hook.Key.String()+", which waits for "+awaited(row.Status, row.Why), row.Why)
+			return
+		}
+	}
+	f.addWaiting(s, hookGrace, "a Helm hook", w.Status.Message)
+}
+
+// addBlockedUpdate looks for a pod whose update is postponed or, if isUpdating, for a new pod that cannot start.
+func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
+	if s.Downloading {
+		return
+	}
+	for _, p := range s.pods {
+		row := status.RowOf(p)
+		cannotStart := agentapi.StateOf(p) == agentapi.PodCannotStart || p.Status.Phase == corev1.PodPending && p.Status.Reason != ""
+		i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == pod.ConditionUpdatePending })
+		switch {
+		case i >= 0:
+			f.addWaiting(s, waitingGrace, awaited(p.Status.Conditions[i].Reason, p.Status.Conditions[i].Message), row.Why)
+		case isUpdating && cannotStart:
+			f.addWaiting(s, waitingGrace, awaited(row.Status, row.Why), row.Why)
+		}
+	}
+}
