@@ -74,24 +74,26 @@ func startNtfy(t *testing.T, program string) string {
 	return url
 }
 
+type ntfyMessage struct{ Title, Message string }
+
 // ntfyMessages returns the messages of the guide's topic, or nil if the server does not answer.
-func ntfyMessages(url string) []string {
+func ntfyMessages(url string) []ntfyMessage {
 	response, err := http.Get(url + "/shop-alerts/json?poll=1")
 	if err != nil {
 		return nil
 	}
 	defer func() { _ = response.Body.Close() }()
-	messages := []string{}
+	messages := []ntfyMessage{}
 	for decoder := json.NewDecoder(response.Body); ; {
-		var event struct{ Message string }
+		var event ntfyMessage
 		if decoder.Decode(&event) != nil {
 			return messages
 		}
-		messages = append(messages, event.Message)
+		messages = append(messages, event)
 	}
 }
 
-// TestInteropNtfy follows the guides for git and ntfy. It takes seven minutes, because the end of a problem is sent after five.
+// TestInteropNtfy follows the guides for git and ntfy. It takes eight minutes, because a problem is sent after one minute, and its end after five.
 func TestInteropNtfy(t *testing.T) {
 	needs.Isolation(t)
 	clients := os.Getenv("E2E_CLIENTS")
@@ -101,7 +103,7 @@ func TestInteropNtfy(t *testing.T) {
 	t.Parallel()
 	needs.Program(t, "git", "git")
 	url := startNtfy(t, filepath.Join(clients, "ntfy"))
-	next := func(count int, within time.Duration) string {
+	next := func(count int, within time.Duration) ntfyMessage {
 		testenv.Poll(within, 6*time.Second, func() bool { return len(ntfyMessages(url)) >= count }) // ntfy limits the rate of requests
 		messages := ntfyMessages(url)
 		require.Len(t, messages, count)
@@ -110,13 +112,16 @@ func TestInteropNtfy(t *testing.T) {
 	setUp, deliver := gitDelivery(t)
 	n := startDeliveryNode(t, "git", setUp, deliver, 3)
 	n.reconfigure(guideSettings(t, "https://ntfy.example.com", url))
-	require.Regexp(t, `^\S+ has no problems$`, next(1, time.Minute))
+	first := next(1, time.Minute)
+	require.Regexp(t, `^\S+ has no problems$`, first.Message)
+	require.Equal(t, "nodelet on "+strings.Fields(first.Message)[0], first.Title)
 
 	n.receive(deliveredRelease{0, "good", "shop.yaml"})
 	n.output("rollout", "status", "shop")
 	n.receive(deliveredRelease{1, "crash", "shop.yaml"})
 	n.eventually("the release has failed", func() bool { return regexp.MustCompile(`web:(RolledBack|Progress)`).MatchString(n.state()) })
-	require.Regexp(t, `^\S+ has 1 problem\n- deployment/web: its release has failed: .* exited 3 times.*\. Next: .*\.$`, next(2, time.Minute))
+	require.Regexp(t, `^\S+: deployment/web has a problem\n- deployment/web: the previous version is serving .*; release 2 \(image \S+\) has failed: .* exited .*\. Next: .*\.$`,
+		next(2, 3*time.Minute).Message)
 	n.receive(deliveredRelease{2, "good", "shop.yaml"})
-	require.Regexp(t, `^\S+ has no problems$`, next(3, 7*time.Minute))
+	require.Regexp(t, `^\S+ has no problems$`, next(3, 7*time.Minute).Message)
 }
