@@ -263,8 +263,8 @@ func (r *webFixture) program(ctx context.Context, p *fakecri.Process) int {
 	return 0
 }
 
-func (r *webFixture) created(uid, name string, attempt uint32) *runtimeapi.ContainerConfig {
-	for _, c := range slices.Backward(r.calls("CreateContainer", "")) {
+func (s *testAgent) created(uid, name string, attempt uint32) *runtimeapi.ContainerConfig {
+	for _, c := range slices.Backward(s.calls("CreateContainer", "")) {
 		if c.UID == uid && c.Container == name && c.Attempt == attempt {
 			return c.Request.(*runtimeapi.CreateContainerRequest).GetConfig()
 		}

@@ -36,7 +36,13 @@ func ConfigHashesFor(
 	watched := pod.RestartsOnChange(injected)
 	for _, sidecarName := range LongRunningNames(revision.Set) {
 		if name := ServingName(trial, sidecarName); slices.Contains(watched, name) {
-			out[sidecarName] = hashConfig(injected, name)
+			hash, running := hashConfig(injected, name), current[setName].Revision
+			// The hashes of nodelet 0.1.0 do not cover mounted ConfigMaps. A pod keeps such a hash, so that an upgrade starts no rollout.
+			earlier := pod.WithoutMountedFiles(hash)
+			if earlier != "" && running.Name == revision.Revision && running.ConfigHashes[sidecarName] == earlier {
+				hash = earlier
+			}
+			out[sidecarName] = hash
 		}
 	}
 	return out

@@ -8,9 +8,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// RestartOnChangeAnnotation restarts containers in place when a ConfigMap or Secret changes that they consume through
-// environment variables or subPath mounts, which are never updated. Its value is "true" for all long-running
-// containers, "false", or a comma-separated list of names.
+// RestartOnChangeAnnotation restarts containers in place when a value changes that they read from a ConfigMap, or that they read from
+// a Secret through an environment variable or a subPath mount. A Secret that is mounted as a directory restarts nothing, because a
+// renewed certificate must not restart a database. The annotation's value is "true" for all long-running containers, "false", or a
+// comma-separated list of names.
 const RestartOnChangeAnnotation = "nodelet.dev/restart-on-change"
 
 // ParseRestartOnChange parses the value of RestartOnChangeAnnotation.
@@ -75,4 +76,25 @@ func RolloutConfigHash(p *corev1.Pod, container string) (hash string, listed boo
 		}
 	}
 	return "", false
+}
+
+// A container's configuration hash has a second part if the container restarts on changes and mounts a ConfigMap as a directory.
+// nodelet 0.1.0 wrote only the first part. [SameHash] ignores a part that one of two hashes lacks, so an upgrade restarts nothing.
+
+// WithMountedFiles adds the hash of a container's mounted ConfigMap files to its configuration hash.
+func WithMountedFiles(configHash, filesHash string) string {
+	return configHash + partSeparator + filesHash
+}
+
+// WithoutMountedFiles returns a configuration hash as nodelet 0.1.0 would have written it.
+func WithoutMountedFiles(configHash string) string {
+	first, _, _ := strings.Cut(configHash, partSeparator)
+	return first
+}
+
+// RestartsOnMountedFiles reports whether the configuration hash of a container covers its mounted ConfigMap directories. The hash does
+// not if a rollout has assigned a hash without them, because the container would then restart before a rollout has reached its pod.
+func RestartsOnMountedFiles(p *corev1.Pod, container string) bool {
+	assigned, listed := RolloutConfigHash(p, container)
+	return slices.Contains(RestartsOnChange(p), container) && (!listed || assigned != WithoutMountedFiles(assigned))
 }

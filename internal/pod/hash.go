@@ -28,8 +28,8 @@ func ContainerHash(c *corev1.Container) string {
 	return hashOf(fields)
 }
 
-// downwardAPISeparator separates the container spec's hash from that of its downward API values.
-const downwardAPISeparator = "+"
+// partSeparator separates the two parts of a hash, such as the hash of a container's spec and the hash of its downward API values.
+const partSeparator = "+"
 
 // ContainerSpecHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
 // it extends ContainerHash with the [StartupDownwardAPIValues]: the labels and resources that a container reads from the downward
@@ -39,7 +39,7 @@ func ContainerSpecHash(p *corev1.Pod, c *corev1.Container) string {
 		return ContainerHash(c)
 	}
 	if values := StartupDownwardAPIValues(p, c); len(values) > 0 {
-		return ContainerHash(c) + downwardAPISeparator + hashOf(values)
+		return ContainerHash(c) + partSeparator + hashOf(values)
 	}
 	return ContainerHash(c)
 }
@@ -64,7 +64,7 @@ func WholeContainerHash(c *corev1.Container) string {
 // HashCoversDownwardAPI reports whether the container's hash covers the downward API values read at startup. Older agents
 // omitted them.
 func (c Container) HashCoversDownwardAPI() bool {
-	return strings.Contains(c.Hash, downwardAPISeparator)
+	return strings.Contains(c.Hash, partSeparator)
 }
 
 // hashedSpec is the hashed form of an injected container, including its probes but not its image.
@@ -119,8 +119,8 @@ func SpecHash(user *corev1.Pod) string {
 
 // SameHash reports whether two hashes match. Each part must be equal, absent, or of different hash versions.
 func SameHash(a, b string) bool {
-	a, valuesA, _ := strings.Cut(a, downwardAPISeparator)
-	b, valuesB, _ := strings.Cut(b, downwardAPISeparator)
+	a, valuesA, _ := strings.Cut(a, partSeparator)
+	b, valuesB, _ := strings.Cut(b, partSeparator)
 	return samePart(a, b) && samePart(valuesA, valuesB)
 }
 

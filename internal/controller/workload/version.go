@@ -22,10 +22,10 @@ type version struct {
 // declare finds the declared version. An edit leaves the failed builds of followed tags behind.
 func (r *reconciler) declare() {
 	state, history := &r.out.State, r.rollout.History
-	r.declared = r.in.declaredRevision(state.withFollowedBuilds(r.spec))
+	r.declared = r.declaredRevision(state.withFollowedBuilds(r.spec))
 	if len(state.Followed.Failed) > 0 && history.IsEditedBy(r.desired()) {
 		state.Followed = state.Followed.WithoutFailed(tags.KnownOf(history))
-		r.declared = r.in.declaredRevision(state.withFollowedBuilds(r.spec))
+		r.declared = r.declaredRevision(state.withFollowedBuilds(r.spec))
 	}
 }
 
@@ -44,8 +44,25 @@ func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplat
 	return t
 }
 
-// declaredRevision returns the revision that the manifest and the latest restart request ask for.
-func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) version {
+// declaredRevision returns the revision that the manifest and the latest restart request ask for. A revision of nodelet 0.1.0 does not
+// cover mounted ConfigMaps. It stays the declared revision until its template or a value is edited, so an upgrade starts no rollout.
+func (r *reconciler) declaredRevision(spec *corev1.PodTemplateSpec) version {
+	declared := r.in.revisionFor(spec, r.in.ConfigHash)
+	desired := r.rollout.History.Desired
+	isEdited := desired.Template != "" && desired.Values.ValuesHash != r.in.Values.ValuesHash
+	if isEdited || declared.id == r.rollout.Declared || declared.spec.Annotations[pod.ConfigHashAnnotation] == "" {
+		return declared
+	}
+	earlier := r.in.revisionFor(spec, func(p *corev1.Pod, container string) string {
+		return pod.WithoutMountedFiles(r.in.ConfigHash(p, container))
+	})
+	if apps.WithoutLabels(earlier.id) == apps.WithoutLabels(r.rollout.Declared) {
+		return earlier
+	}
+	return declared
+}
+
+func (in *Input) revisionFor(spec *corev1.PodTemplateSpec, configHash pod.ConfigHashFunc) version {
 	p := in.template(in.Workload, spec).pod(0)
 	token := in.State.Restart
 	if at := spec.Annotations[restartedAt]; at != "" && token == "" {
@@ -54,7 +71,7 @@ func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	if token != "" {
 		p.Annotations[pod.RestartAnnotation] = token + " *"
 	}
-	if configHashes := pod.FormatConfigHashes(p, in.ConfigHash); configHashes != "" {
+	if configHashes := pod.FormatConfigHashes(p, configHash); configHashes != "" {
 		p.Annotations[pod.ConfigHashAnnotation] = configHashes
 	}
 	return in.version(templateFrom(p))

@@ -24,6 +24,9 @@ type Key []byte
 // UnkeyedPrefix prefixes the unkeyed hashes of containers that older releases created.
 const UnkeyedPrefix = "v1-"
 
+// filesPrefix is the version of the hash of mounted ConfigMaps. That hash needs no key, because it covers no Secret.
+const filesPrefix = "v1-"
+
 // version returns the hash prefix, which changes with the key. Hashes with different prefixes are not compared, so that
 // a new key or format restarts no container (INV-21).
 func (k Key) version() string { return "v2" + hex.EncodeToString(k.sum(nil)[:4]) + "-" }
@@ -35,22 +38,41 @@ func (k Key) sum(text []byte) []byte {
 }
 
 // StartupHash hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
-// mounts of a regular init container. It returns "" if there is none or a required object is missing. previous is the
-// hash to compare with, if any, and selects the format.
+// mounts of a regular init container. For a container that restarts on changes, it also covers the ConfigMaps that are mounted as
+// directories. It returns "" if there is no such data or a required object is missing. previous is the hash to compare with, if any, and
+// selects the format.
 func (k Key) StartupHash(p *corev1.Pod, container *corev1.Container, objects Objects, previous string) string {
-	c := collector{pod: p, objects: ForContainer(p, container.Name, objects), used: map[string][]byte{}}
-	c.env(container)
+	objects = ForContainer(p, container.Name, objects)
+	once := collector{pod: p, objects: objects, used: map[string][]byte{}}
+	mounted := collector{pod: p, objects: objects, used: map[string][]byte{}}
+	restartsOnFiles := pod.RestartsOnMountedFiles(p, container.Name)
+	once.env(container)
 	for i := range container.VolumeMounts {
-		if m := &container.VolumeMounts[i]; m.SubPath != "" {
-			c.volume(m.Name, filepath.Clean(m.SubPath))
-		} else if m.SubPathExpr != "" || pod.KindOf(&p.Spec, container.Name) == pod.KindInit {
-			c.volume(m.Name, "") // the file depends on variables, or the container reads the volume only once
+		switch m := &container.VolumeMounts[i]; {
+		case m.SubPath != "":
+			once.volume(m.Name, filepath.Clean(m.SubPath))
+		case m.SubPathExpr != "" || pod.KindOf(&p.Spec, container.Name) == pod.KindInit:
+			once.volume(m.Name, "") // the file depends on variables, or the container reads the volume only once
+		case restartsOnFiles:
+			mounted.volume(m.Name, "")
 		}
 	}
-	if c.missing || len(c.used) == 0 {
+	if once.missing || mounted.incomplete {
 		return ""
 	}
-	text, err := json.Marshal(c.used) // sorts the keys
+	hash := k.hashData(once.used, previous)
+	if maps.DeleteFunc(mounted.used, func(path string, _ []byte) bool { return strings.HasPrefix(path, KindSecret) }); len(mounted.used) > 0 {
+		hash = pod.WithMountedFiles(hash, filesPrefix+shortHex(digest(mounted.used)))
+	}
+	return hash
+}
+
+// hashData returns "" for no data.
+func (k Key) hashData(used map[string][]byte, previous string) string {
+	if len(used) == 0 {
+		return ""
+	}
+	text, err := json.Marshal(used) // sorts the keys
 	if err != nil {
 		panic("cannot encode bytes: " + err.Error()) // unreachable
 	}
