@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/overview"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -17,47 +21,121 @@ func applicationsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "applications",
 		Aliases: []string{"apps"},
-		Short:   "List the applications that were applied with --name",
-		Long: `List the applications that were applied with --name. PREVIOUS shows whether
-nodelet rollout undo has a manifest to restore. The agent need not be running.`,
+		Short:   "List the applications with their releases, pods and problems",
+		Long: `List the applications: each file of the manifest directory, and the agent's URL. IMAGES are those
+of the manifest. PREVIOUS shows whether nodelet rollout undo has a manifest to restore.
+Without the agent, the list has no releases, pods or memory.
+-o json and -o yaml list only the applications that were applied with --name, unless --all is given.`,
 		Example: `  sudo nodelet applications
-  sudo nodelet applications -o json`,
+  sudo nodelet applications --all -o json`,
 		Args: noArgs,
 	}
 	addDirFlags(cmd)
 	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
+	all := cmd.Flags().Bool("all", false, "with -o, list every application and its state")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var files []manifests.Application
 		readOnly := manifestFlags{dryRun: true}
-		return readOnly.withDir(cmd, func(dir *manifests.Dir) error {
-			all := slices.DeleteFunc(dir.Applications(), func(app manifests.Application) bool {
-				return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
-			})
-			if out.structured() {
-				return out.print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": all})
-			}
-			return printApplications(cmd, all)
-		})
+		if err := readOnly.withDir(cmd, func(dir *manifests.Dir) error { files = dir.Applications(); return nil }); err != nil {
+			return err
+		}
+		isExcluded := func(app manifests.Application) bool {
+			return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
+		}
+		if out.structured() && !*all {
+			files = slices.DeleteFunc(files, func(app manifests.Application) bool { return !app.IsNamed || isExcluded(app) })
+			return out.print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": files})
+		}
+		list := overview.Applications(files, readAgent(cmd))
+		list = slices.DeleteFunc(list, func(app overview.Application) bool { return isExcluded(app.Application) })
+		if out.structured() {
+			return out.print(cmd.OutOrStdout(), map[string][]overview.Application{"items": list})
+		}
+		return printApplications(cmd, list)
 	}
 	return cmd
 }
 
-func printApplications(cmd *cobra.Command, all []manifests.Application) error {
-	rows := []string{"NAME\tNAMESPACES\tOBJECTS\tUPDATED\tPREVIOUS"}
-	if len(all) == 0 {
-		rows = []string{"there are no applications; nodelet apply --name installs one"}
+// readAgent returns what the agent knows about the applications. It returns nil if the agent does not answer.
+func readAgent(cmd *cobra.Command) *overview.Agent {
+	ctx, c := cmd.Context(), clientFor(cmd)
+	var agent overview.Agent
+	histories, err := c.Releases(ctx) // first, because it makes the agent read a manifest that was just written
+	if err == nil {
+		agent.Status, err = c.Status(ctx)
 	}
-	for _, app := range all {
-		previous := "no"
-		if app.HasPrevious {
-			previous = "yes"
+	if err == nil {
+		agent.Pods, err = c.Pods(ctx)
+	}
+	if err != nil {
+		if !client.IsUnavailable(err) {
+			printWarnings(cmd, []string{"the list has no releases, pods or memory: " + err.Error()})
 		}
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%s\t%s", printable.Line(app.Name),
-			cmp.Or(strings.Join(app.Namespaces, ","), "<none>"), app.Objects, app.Updated.Format(time.DateTime), previous))
+		return nil
+	}
+	agent.Histories = histories.Items
+	agent.Usage, _ = c.Usage(ctx) // without the runtime, the memory is unknown
+	return &agent
+}
+
+// printApplications prints a line for each application. Scripts may read its first three columns and its last column.
+func printApplications(cmd *cobra.Command, all []overview.Application) error {
+	rows := []string{"NAME\tNAMESPACES\tOBJECTS\tRELEASE\tREADY\tMEMORY\tPROBLEM\tIMAGES\tUPDATED\tPREVIOUS"}
+	if len(all) == 0 {
+		rows = []string{"there are no applications; nodelet apply installs one"}
+	}
+	table := podTable{width: widthOf(cmd.OutOrStdout())}
+	for _, app := range all {
+		cells := applicationCells(&app, table)
+		for i := range cells {
+			cells[i] = cmp.Or(printable.Line(cells[i]), "-")
+		}
+		rows = append(rows, strings.Join(cells, "\t"))
 		if app.Problem != "" {
 			printWarnings(cmd, []string{app.Problem})
 		}
 	}
 	_, err := fmt.Fprint(cmd.OutOrStdout(), formatTable(rows))
 	return err
+}
+
+// applicationCells leaves a cell empty if its value is unknown or does not apply.
+func applicationCells(app *overview.Application, table podTable) []string {
+	var objects, release, ready, memory, updated string
+	var problems, images []string
+	if app.Objects > 0 {
+		objects = strconv.Itoa(app.Objects)
+	}
+	if app.Release > 0 {
+		release = strconv.Itoa(app.Release)
+	}
+	if app.DesiredPods > 0 {
+		ready = fmt.Sprintf("%d/%d", app.ReadyPods, app.DesiredPods)
+	}
+	if app.MemoryBytes > 0 {
+		memory = fmt.Sprintf("%dMi", (app.MemoryBytes+1<<20-1)>>20)
+	}
+	for _, p := range app.ActiveProblems {
+		if !slices.Contains(problems, p.Kind) {
+			problems = append(problems, p.Kind)
+		}
+	}
+	if len(problems) == 0 && app.Problem != "" { // the agent is not running
+		problems = []string{agentapi.ProblemInvalidManifest}
+	}
+	for _, image := range app.Images {
+		images = append(images, table.imageName(image))
+	}
+	if !app.Updated.IsZero() {
+		updated = app.Updated.Local().Format(time.DateTime)
+	}
+	previous := "no"
+	if app.HasPrevious {
+		previous = "yes"
+	}
+	return []string{
+		app.Name, cmp.Or(strings.Join(app.Namespaces, ","), "<none>"), objects, release, ready, memory,
+		strings.Join(problems, ","), strings.Join(images, ","), updated, previous,
+	}
 }

@@ -104,7 +104,9 @@ func completeDeletable(cmd *cobra.Command, args []string, prefix string) ([]stri
 func completeApplications(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		for _, app := range tryOpenDir(cmd).Applications() {
-			names = append(names, printable.Line(app.Name))
+			if app.IsNamed {
+				names = append(names, printable.Line(app.Name))
+			}
 		}
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp

@@ -33,7 +33,7 @@ func eventsCommand() *cobra.Command {
 	var f eventFlags
 	cmd := &cobra.Command{
 		Use:   "events [TARGET]",
-		Short: "Show the events of the node, a pod or a workload",
+		Short: "Show the events of the node, a pod, a workload or an application",
 		Long: `Show up to 1000 events of the last hour, oldest first. Those of a workload or a Service include
 its pods. Events survive agent restarts, and are also written to the journal.`,
 		Example: `  nodelet events
@@ -44,7 +44,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "stream new events until interrupted")
 	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")
 	f.out = addOutput(cmd)
-	f.SidecarSets = true
+	f.SidecarSets, f.Applications = true, true
 	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !slices.Contains([]string{"", corev1.EventTypeNormal, corev1.EventTypeWarning}, f.types) {

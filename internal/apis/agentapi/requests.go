@@ -35,6 +35,19 @@ type LogRequest struct {
 	FollowRestarts bool
 }
 
+// KindApplication is the kind by which a request names all objects of a file.
+const KindApplication = "Application"
+
+// LogHistoryRequest selects the kept and the current logs of a pod, a workload or an application.
+type LogHistoryRequest struct {
+	// Kind is Pod, the kind of a workload, KindApplication, or "" for whatever has the name.
+	Kind, Name string
+	// Namespace may be empty. That means the default namespace for a pod or for a workload with a kind, and otherwise all namespaces.
+	Namespace string
+	// Options apply to each log. An empty Container selects all containers.
+	Options corev1.PodLogOptions
+}
+
 // LogStream writes a log to w until the log ends or ctx is done. It calls flush whenever it has caught up.
 type LogStream func(ctx context.Context, w io.Writer, flush func() error) error
 

@@ -11,8 +11,13 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -31,7 +36,7 @@ func previousPath(path string) string {
 // failedMark begins a previous manifest that an undo has replaced because it failed. Any later release is better than that.
 const failedMark = "# This release has failed.\n"
 
-// Application is a manifest that was applied with a name.
+// Application is a file in the manifest directory.
 type Application struct {
 	Name        string    `json:"name"`
 	Path        string    `json:"path"`
@@ -41,18 +46,22 @@ type Application struct {
 	HasPrevious bool      `json:"hasPrevious"`
 	// Problem is the first error in the file.
 	Problem string `json:"problem,omitempty"`
+
+	// IsNamed means that the file was applied with a name.
+	IsNamed bool `json:"-"`
+	// Refs are the file's objects, and Images the images of their regular containers.
+	Refs   []Ref    `json:"-"`
+	Images []string `json:"-"`
 }
 
-// Applications lists the installed applications.
+// Applications lists the files that have objects or errors.
 func (d *Dir) Applications() []Application {
 	all := []Application{}
 	for _, f := range d.files {
-		name, ok := appOf(f.name)
-		if !ok {
-			continue
-		}
+		_, isNamed := appOf(f.name)
 		app := Application{
-			Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.existingPaths[previousPath(f.name)],
+			Name: apps.ApplicationOf(f.name), Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs),
+			HasPrevious: d.existingPaths[previousPath(f.name)], IsNamed: isNamed, Refs: f.refs, Images: f.images(),
 		}
 		if info, err := os.Stat(f.name); err == nil {
 			app.Updated = info.ModTime().Truncate(time.Second)
@@ -60,14 +69,38 @@ func (d *Dir) Applications() []Application {
 		if broken := f.Errors(); len(broken) > 0 {
 			app.Problem = broken[0].Message
 		}
-		all = append(all, app)
+		if isNamed || app.Objects > 0 || app.Problem != "" {
+			all = append(all, app)
+		}
 	}
 	return all
+}
+
+// images returns the distinct images of the regular containers of a file's workloads, Pods and SidecarSets, in their order.
+func (m *Manifest) images() []string {
+	var all corev1.PodSpec
+	for _, ref := range m.refs {
+		switch o := m.reconciled[ref].(type) {
+		case nil:
+		case *corev1.Pod:
+			all.Containers = append(all.Containers, o.Spec.Containers...)
+		case *kruise.SidecarSet:
+			all.Containers = append(all.Containers, apis.SidecarSetAsPod(o).Spec.Containers...)
+		default:
+			if t := apis.TemplateOf(o); t != nil {
+				all.Containers = append(all.Containers, t.Spec.Containers...)
+			}
+		}
+	}
+	return pod.Images(&all)
 }
 
 // Previous loads the manifest that an application had before the last apply that changed it.
 func (d *Dir) Previous(app string) (*Manifest, error) {
 	path := d.appPath(app)
+	if file := d.fileFromGit(app); file != "" && !d.existingPaths[path] { // a previous manifest may remain from before the move to git
+		return nil, undoInGitError(app, file)
+	}
 	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
 		return nil, fmt.Errorf("the application %q is not installed with apply --name; revert its file instead, or see nodelet applications", app)
 	}

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // MatchesEventObject reports whether the object of an event is the target or one of its pods. Events outlive their objects, so
@@ -20,12 +21,24 @@ func (t *Target) MatchesEventObject(o corev1.ObjectReference) bool {
 		return inScope
 	case o.Kind == t.Kind && o.Name == t.Name && (inScope || o.Namespace == ""):
 		return true
+	case t.IsApplication() && t.matchesApplication(o):
+		return true
 	case o.Kind != apis.KindPod:
 		return false
 	case key == t.ambiguousPodKey || hasName(t.Pods, key):
 		return true
 	}
 	return t.IsWorkload() && inScope && !hasName(t.allPods, key) && t.matchesPodNamePattern(o.Name)
+}
+
+// matchesApplication reports whether the object of an event is a workload of the application, a pod that such a workload has had, or
+// a deleted pod that had the application's name.
+func (t *Target) matchesApplication(o corev1.ObjectReference) bool {
+	hadItsName := o.Kind == apis.KindPod && o.Name == t.Name && (t.Namespace == "" || o.Namespace == t.Namespace)
+	return hadItsName || slices.ContainsFunc(t.Workloads, func(w agentapi.WorkloadState) bool {
+		workload := Target{Query: Query{Kind: w.Kind, Namespace: w.Namespace, Name: w.Name}, allPods: t.allPods}
+		return workload.MatchesEventObject(o)
+	})
 }
 
 // matchesPodNamePattern reports whether a name has the form that the workload gives to its pods.
@@ -40,7 +53,7 @@ func (t *Target) matchesPodNamePattern(name string) bool {
 
 // IsStaleFor reports whether an event is about a pod created after the target was resolved, which the query might select.
 func (t *Target) IsStaleFor(o corev1.ObjectReference) bool {
-	selectsPods := t.Selector != nil || t.IsWorkload() || t.IsSidecarSet() || t.Kind == apis.KindService
+	selectsPods := t.Selector != nil || t.IsWorkload() || t.IsApplication() || t.IsSidecarSet() || t.Kind == apis.KindService
 	return selectsPods && o.Kind == apis.KindPod && !slices.ContainsFunc(t.allPods, func(p corev1.Pod) bool { return p.UID == o.UID })
 }
 

@@ -15,13 +15,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 const (
 	kindNode = "Node"
 	// kindApplication is the kind of a query that has been resolved to an application. No argument can name it.
-	kindApplication = "Application"
+	kindApplication = agentapi.KindApplication
 )
 
 // Options are the flags that select objects.

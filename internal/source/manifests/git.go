@@ -1,0 +1,48 @@
+package manifests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
+)
+
+// fileFromGit returns the path of an application's file within the git clone that has the manifest directory, or "". A repository
+// without a remote, such as the repository of etckeeper, delivers nothing and does not count.
+func (d *Dir) fileFromGit(app string) string {
+	i := slices.IndexFunc(d.files, func(f *Manifest) bool { return apps.ApplicationOf(f.name) == app })
+	dir, err := filepath.EvalSymlinks(d.path)
+	if i < 0 || err != nil {
+		return ""
+	}
+	for file := filepath.Base(d.files[i].name); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, ".git", "refs", "remotes")); err == nil {
+			return file
+		}
+		file = filepath.Join(filepath.Base(dir), file)
+	}
+	return ""
+}
+
+func undoInGitError(app, file string) error {
+	return fmt.Errorf(`the application %q comes from git, so the next fetch would overwrite an undo. Go back in your own clone instead:
+  git log --oneline -- %s
+  git revert COMMIT
+  git push`, app, shellQuote(printable.Line(file)))
+}
+
+// shellQuote quotes a path, unless the shell would read it as it is.
+func shellQuote(path string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-/", r)
+	}
+	if strings.ContainsFunc(path, isSpecial) {
+		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+	}
+	return path
+}
