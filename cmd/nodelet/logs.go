@@ -23,11 +23,11 @@ import (
 type logFlags struct {
 	targetFlags
 
-	printer                      logs.Printer
-	follow, previous, timestamps bool
-	tail, limitBytes             int64
-	since                        time.Duration
-	sinceTime                    string
+	printer                               logs.Printer
+	follow, previous, history, timestamps bool
+	tail, limitBytes                      int64
+	since                                 time.Duration
+	sinceTime                             string
 }
 
 func logsCommand() *cobra.Command {
@@ -37,10 +37,12 @@ func logsCommand() *cobra.Command {
 		Short: "Show the logs of a pod, or of all pods of a workload",
 		Long: `Show container logs, including rotated files. --follow continues across rotations and restarts.
 For a workload, a Service or a selector, it also follows pods that start later. The kind of a
-workload can be left out if nothing else has its name.`,
+workload can be left out if nothing else has its name.
+--history also shows the kept logs of earlier containers and pods, even after they were deleted.`,
 		Example: `  nodelet logs web --previous
   nodelet logs shop/web -c app -f --tail 20
   nodelet logs deploy/web -f
+  nodelet logs shop --history --since 24h
   nodelet logs -l app=web --all-containers --since 10m`,
 		Args: targetArgs(1),
 	}
@@ -49,6 +51,7 @@ workload can be left out if nothing else has its name.`,
 	flags.BoolVar(&f.printer.AllContainers, "all-containers", false, "show the logs of all containers")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "stream new lines")
 	flags.BoolVarP(&f.previous, "previous", "p", false, "show the log from before the last restart")
+	flags.BoolVar(&f.history, "history", false, "show the kept and current logs of all containers, oldest first")
 	flags.Int64Var(&f.tail, "tail", -1, "number of recent lines to show; -1 for all")
 	flags.DurationVar(&f.since, "since", 0, "show only lines newer than a duration, such as 5m")
 	flags.StringVar(&f.sinceTime, "since-time", "", "show only lines after a time (RFC 3339)")
@@ -73,6 +76,9 @@ workload can be left out if nothing else has its name.`,
 		}
 		if err != nil {
 			return &exitError{exitUsage, err}
+		}
+		if f.history {
+			return f.printHistory(cmd, q)
 		}
 		err = f.run(cmd, q)
 		if f.follow && cmd.Context().Err() != nil {

@@ -58,6 +58,11 @@ func (a api) EventsSince(revision uint64) (changed []corev1.Event, newest uint64
 // Logs implements server.Agent.
 func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.logs.Logs(q) }
 
+// LogHistory implements server.Agent.
+func (a api) LogHistory(q agentapi.LogHistoryRequest) (agentapi.LogStream, error) {
+	return a.logs.History(q)
+}
+
 // Services implements server.Agent.
 func (a api) Services() agentapi.ServiceList {
 	return a.services.List()

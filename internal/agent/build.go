@@ -187,7 +187,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
 		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDeadContainers: r.RemoveDeadContainers,
 		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
-		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
+		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
 	})
 	a.tags = a.newTagWatcher()
 	a.tags.Load()

@@ -115,14 +115,14 @@ func newComponents(ctx context.Context, d commonDeps, overrides hostOverrides) *
 	c.PodDNS = poddns.New(c.Client, c.Services, d.Pods, d.Network)
 	c.PLEG = pleg.NewEvented(c.Client, pleg.Options{Observe: d.Metrics.Relist})
 	c.Prober = workerdeps.NewProber(ctx, c.Client, d.Version, d.Events, c.ProbeMetrics, c.Activity)
+	c.Logs = logs.New(d.StartupConfig.PodLogsDir, d.Pods, c.Volumes, overrides.noInotify)
+	c.Logs.NodeName, c.Logs.Config = d.NodeInfo.Name, d.Current
 	c.containerGC = &gc.Collector{
 		Runtime: c.Client, HasWorker: d.Pods.Has, Reports: d.Pods.Started,
-		PodLogsDir: d.StartupConfig.PodLogsDir, LinksDir: logLinksDir(d.StartupConfig),
+		PodLogsDir: d.StartupConfig.PodLogsDir, LinksDir: logLinksDir(d.StartupConfig), RemoveLog: c.Logs.RemoveLog,
 		OnError: func(err error) { d.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	c.Images = images.New(sources, c.Client, d.Pods, d.Metrics, c.Activity, c.RemoveDeadContainers)
-	c.Logs = logs.New(d.StartupConfig.PodLogsDir, d.Pods, c.Volumes, overrides.noInotify)
-	c.Logs.NodeName = d.NodeInfo.Name
 	return c
 }
 

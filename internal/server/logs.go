@@ -28,21 +28,47 @@ func containerLogs(a Streams) http.HandlerFunc {
 			writeError(w, err)
 			return
 		}
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		flush := http.NewResponseController(w).Flush
-		if q.Options.Follow {
-			if err := flush(); err != nil { // send the headers now, because the first line may take long
-				return
-			}
+		sendLog(w, r, stream, q.Options.Follow)
+	}
+}
+
+// logHistory serves /logHistory. It takes the parameters of /containerLogs, except follow and previous.
+func logHistory(a Agent) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		q, err := logRequest(r)
+		if err == nil && (q.Options.Follow || q.Options.Previous) {
+			err = agentapi.NewStatusError(http.StatusBadRequest, "invalid query: the history supports neither follow nor previous")
 		}
-		err = stream(r.Context(), w, flush)
-		if err == nil || r.Context().Err() != nil {
+		var stream agentapi.LogStream
+		if query := r.URL.Query(); err == nil {
+			q.Options.Container = query.Get("container")
+			stream, err = a.LogHistory(agentapi.LogHistoryRequest{
+				Kind: query.Get("kind"), Namespace: query.Get("namespace"), Name: query.Get("name"), Options: q.Options,
+			})
+		}
+		if err != nil {
+			writeError(w, err)
 			return
 		}
-		// The status code has been sent, so only aborting the connection can signal that the log is truncated.
-		klog.V(2).InfoS("Cannot send a log", "pod", q.Namespace+"/"+q.Pod, "container", q.Container, "err", err)
-		panic(http.ErrAbortHandler)
+		sendLog(w, r, stream, false)
 	}
+}
+
+func sendLog(w http.ResponseWriter, r *http.Request, stream agentapi.LogStream, follows bool) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	flush := http.NewResponseController(w).Flush
+	if follows {
+		if err := flush(); err != nil { // send the headers now, because the first line may take long
+			return
+		}
+	}
+	err := stream(r.Context(), w, flush)
+	if err == nil || r.Context().Err() != nil {
+		return
+	}
+	// The status code has been sent, so only aborting the connection can signal that the log is truncated.
+	klog.V(2).InfoS("Cannot send a log", "path", r.URL.Path, "err", err)
+	panic(http.ErrAbortHandler)
 }
 
 // writeError writes an error response, with the code of an agentapi.StatusError or else 500.

@@ -112,6 +112,7 @@ func Handler(a Agent) http.Handler {
 	mux.HandleFunc("GET /livez", livenessHandler(a))
 	mux.HandleFunc("GET /readyz", readinessHandler(a))
 	mux.HandleFunc("GET /events", listEvents(a))
+	mux.HandleFunc("GET /logHistory", logHistory(a))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Status(r.Context())) })
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })

@@ -21,6 +21,8 @@ type Agent interface {
 	Status(ctx context.Context) agentapi.Status
 	SidecarSets() []agentapi.SidecarSetState
 	Services() agentapi.ServiceList
+	// LogHistory returns the kept and the current logs. Only the socket serves kept logs, because no RBAC rule covers a deleted pod.
+	LogHistory(q agentapi.LogHistoryRequest) (agentapi.LogStream, error)
 	Inspection() Inspection
 	Debug() Debug
 }

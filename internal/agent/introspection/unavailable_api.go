@@ -23,6 +23,11 @@ func (a unavailableAPI) Logs(agentapi.LogRequest) (agentapi.LogStream, error) {
 	return nil, a.unavailable()
 }
 
+// LogHistory implements server.Agent.
+func (a unavailableAPI) LogHistory(agentapi.LogHistoryRequest) (agentapi.LogStream, error) {
+	return nil, a.unavailable()
+}
+
 // EnableKubeAPI implements server.Agent.
 func (a unavailableAPI) EnableKubeAPI(string, bool) (*clientcmdv1.Config, error) {
 	return nil, a.unavailable()

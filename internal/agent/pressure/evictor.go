@@ -67,6 +67,8 @@ type Options struct {
 	RemoveRollbackImage func(ctx context.Context) (removed bool, err error)
 	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
 	ReclaimLogs func(dir string) (removed bool, err error)
+	// ReclaimKeptLogs removes the kept logs of removed containers from the file system of a directory.
+	ReclaimKeptLogs func(dir string) (removed bool, err error)
 	// Disk is nil when tests fake the node's stats.
 	Disk *DiskRecovery
 }

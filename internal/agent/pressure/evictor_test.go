@@ -132,6 +132,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 			Now:                  n.now,
 			RemoveDeadContainers: func(context.Context) error { return nil },
 			IsDownloading:        func() bool { return false },
+			ReclaimKeptLogs:      func(string) (bool, error) { return false, nil },
 			CancelDownloads:      func(context.Context) {},
 			RemoveRollbackImage:  func(context.Context) (bool, error) { return false, nil },
 			PurgeImages: func(context.Context) error {
@@ -226,10 +227,10 @@ func TestStoredEvictionIsDeletedBeforeResume(t *testing.T) {
 	})
 }
 
-func TestImagesGoBeforePods(t *testing.T) {
+func TestKeptLogsAndImagesGoBeforePods(t *testing.T) {
 	for enough, want := range map[int]string{
-		1: "unused", 2: "unused, downloads", 3: "unused, downloads, old1", 4: "unused, downloads, old1, old2",
-		5: "unused, downloads, old1, old2, evict large",
+		1: "logs", 2: "logs, unused", 3: "logs, unused, downloads", 4: "logs, unused, downloads, old1", 5: "logs, unused, downloads, old1, old2",
+		6: "logs, unused, downloads, old1, old2, evict large",
 	} {
 		withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 			t.Helper()
@@ -242,14 +243,21 @@ func TestImagesGoBeforePods(t *testing.T) {
 			}
 			n.disk = 0
 			e.ReclaimLogs = func(string) (bool, error) { return false, nil }
-			e.PurgeImages = func(context.Context) error { free("unused"); return nil }
-			e.IsDownloading = func() bool { return steps == 1 } // it begins after the first measurement
-			e.CancelDownloads = func(context.Context) { free("downloads") }
-			e.RemoveRollbackImage = func(context.Context) (bool, error) {
-				if steps == 4 {
+			e.ReclaimKeptLogs = func(string) (bool, error) {
+				if steps > 0 {
 					return false, nil
 				}
-				free(fmt.Sprint("old", steps-1))
+				free("logs")
+				return true, nil
+			}
+			e.PurgeImages = func(context.Context) error { free("unused"); return nil }
+			e.IsDownloading = func() bool { return steps == 2 } // it begins after the first measurement
+			e.CancelDownloads = func(context.Context) { free("downloads") }
+			e.RemoveRollbackImage = func(context.Context) (bool, error) {
+				if steps == 5 {
+					return false, nil
+				}
+				free(fmt.Sprint("old", steps-2))
 				return true, nil
 			}
 			require.NoError(t, e.synchronize(t.Context()))

@@ -88,13 +88,19 @@ func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool,
 	return slices.Contains(v.Met, t), m, err
 }
 
-// reclaim frees, in order, dead containers, unused images and running downloads, the emptyDirs of evicted pods, large logs of
-// exited containers, and the images for rollbacks. It reports whether that was enough, and the latest measurement.
+// reclaim frees, in order, the kept logs, dead containers, unused images and running downloads, the emptyDirs of evicted pods, large
+// logs of exited containers, and the images for rollbacks. It reports whether that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
+	if e.reclaimKeptLogs(t.Signal, separateImageFS) {
+		if stillMet, newest, err := e.thresholdMet(ctx, t); !stillMet || err != nil {
+			return !stillMet, newest, err
+		}
+	}
 	imagesHelp := imagesRelieve(t.Signal, separateImageFS)
 	if imagesHelp {
 		e.reclaimUnusedImages(ctx, t)
+		e.reclaimKeptLogs(t.Signal, separateImageFS) // the logs of the dead containers have just been kept
 	}
 	if err := e.reclaimEmptyDirs(ctx, t, separateImageFS); err != nil {
 		return false, newest, err
@@ -139,6 +145,18 @@ func (e *Evictor) removeRollbackImage(ctx context.Context) bool {
 	removed, err := e.RemoveRollbackImage(ctx)
 	if err != nil {
 		klog.InfoS("Cannot remove an image that is kept for a rollback", "err", err)
+	}
+	return removed
+}
+
+// reclaimKeptLogs removes the kept logs if that relieves a signal, and reports whether there were any.
+func (e *Evictor) reclaimKeptLogs(s eviction.Signal, separateImageFS bool) bool {
+	if ofImages := s == eviction.ImageFS || s == eviction.ImageFSInodes; !s.IsDiskPressure() || ofImages && separateImageFS {
+		return false
+	}
+	removed, err := e.ReclaimKeptLogs(e.Config.Load().RootDirectory)
+	if err != nil {
+		klog.InfoS("Cannot remove the kept logs", "err", err)
 	}
 	return removed
 }

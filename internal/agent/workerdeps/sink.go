@@ -40,6 +40,7 @@ func (s Sink) Publish(r podworkers.Report) {
 	}
 	published := r
 	published.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
+	s.Logs.Observe(r)
 	before := s.Pods.Put(published)
 	s.Activity.RecordChanges(before, r)
 	s.Services.PodChanged(before, r)

@@ -55,6 +55,11 @@ type Configuration struct {
 	ContainerLogMaxWorkers int32 `json:"containerLogMaxWorkers,omitempty" live:"true"`
 	// ContainerLogMonitorInterval is how often container log sizes are checked. The minimum is 1s.
 	ContainerLogMonitorInterval metav1.Duration `json:"containerLogMonitorInterval,omitzero" live:"true"`
+	// KeptLogsMaxAge is how long the log of a local pod's container is kept after the container was removed. 0 keeps no logs.
+	KeptLogsMaxAge metav1.Duration `json:"keptLogsMaxAge,omitzero" live:"true"`
+	// KeptLogsMaxSize limits the total size of the kept logs, as a quantity. Unset, it is 200M, or 2 % of the file system of PodLogsDir if
+	// that is less. 0 keeps no logs.
+	KeptLogsMaxSize string `json:"keptLogsMaxSize,omitempty" live:"true"`
 	// ResolvConf is the absolute path of the resolver configuration that pods inherit. With "", they inherit no DNS
 	// settings from the host.
 	ResolvConf *string `json:"resolvConf,omitempty"`
@@ -383,6 +388,7 @@ func Default() Configuration {
 		PodLogsDir:               "/var/log/pods",
 		ContainerLogMaxSize:      "10Mi",
 		ContainerLogMaxFiles:     5,
+		KeptLogsMaxAge:           metav1.Duration{Duration: 7 * 24 * time.Hour},
 		ContainerLogMaxWorkers:   1,
 		ResolvConf:               &resolvConf,
 		ClusterDomain:            "cluster.local",

@@ -215,6 +215,24 @@ func TestHeaderMayBeASingleString(t *testing.T) {
 	require.Equal(t, map[string][]string{"Authorization": {"Bearer x"}, "X-Tags": {"a", "b"}}, c.NotificationURLHeader)
 }
 
+func TestLimitsOfKeptLogs(t *testing.T) {
+	for settings, want := range map[string][2]int64{
+		"":                     {20_000_000, 200_000_000},
+		"keptLogsMaxSize: 1Gi": {1 << 30, 1 << 30},
+		"keptLogsMaxSize: 0":   {0, 0},
+		"keptLogsMaxAge: 0":    {0, 0},
+		"keptLogsMaxAge: 0s":   {0, 0},
+	} {
+		c, err := load(t, head+settings+"\n")
+		require.NoError(t, err)
+		require.Equal(t, want, [2]int64{c.KeptLogsMaxBytes(1e9), c.KeptLogsMaxBytes(1e12)}, settings)
+	}
+	for _, settings := range []string{"keptLogsMaxSize: -1M", "keptLogsMaxSize: 200 MB", "keptLogsMaxAge: -1h", "keptLogsMaxAge: 7d", "keptLogsMaxAge: 7"} {
+		_, err := load(t, head+settings+"\n")
+		require.ErrorContains(t, err, "keptLogsMax", settings)
+	}
+}
+
 func TestErrorsQuoteNoToken(t *testing.T) {
 	for _, setting := range []string{"staticPodURL", "notificationURL", "heartbeatURL"} {
 		for _, rest := range []string{

@@ -17,7 +17,7 @@ func decodeScalar(n *yaml3.Node, s *schema) (value any, reason string) {
 		return nil, k.description() + " is expected here"
 	case s.isSecret && n.Tag != "!!str":
 		return nil, "the value is not a string; put it in quotes"
-	case n.Tag == "!!str":
+	case n.Tag == "!!str", s.zeroTurnsOff && n.Value == "0":
 		return decodeString(n.Value, k)
 	case k == kindString:
 		return nil, fmt.Sprintf("%s is not a string; put it in quotes: %q", n.Value, n.Value)

@@ -54,6 +54,8 @@ type schema struct {
 	live   bool    // applies without a restart
 	// isSecret means that the value may be a token, which no error may quote. isHeader marks the values of one HTTP header.
 	isSecret, isHeader bool
+	// zeroTurnsOff marks a duration or a size that may be written as a plain 0.
+	zeroTurnsOff bool
 }
 
 func (s *schema) add(name string, field *schema) {
@@ -90,6 +92,7 @@ func configSchema() *schema {
 		}
 		headers.item.isHeader = true
 	}
+	root.fields["keptLogsMaxAge"].zeroTurnsOff, root.fields["keptLogsMaxSize"].zeroTurnsOff = true, true
 	return root
 }
 

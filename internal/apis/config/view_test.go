@@ -52,6 +52,7 @@ containerLogMaxSize: 10Mi # default
 containerLogMaxFiles: 5 # default
 containerLogMaxWorkers: 1 # default
 containerLogMonitorInterval: 10s # default
+keptLogsMaxAge: 168h0m0s # default
 resolvConf: /etc/resolv.conf # default
 clusterDNS: # c.yaml:4
   - 10.0.0.1 # c.yaml:4
@@ -184,6 +185,7 @@ func TestReloadAppliesOnlyLiveFields(t *testing.T) {
 	after.MetricsBindAddress, after.EnableProfilingHandler, after.EnableStateDump = "127.0.0.1:1", true, true
 	after.NotificationURL, after.NotificationURLHeader = "https://ak/TOKEN", map[string][]string{"Al": {"TOKEN"}}
 	after.HeartbeatURL, after.HeartbeatURLHeader = "https://am/TOKEN", map[string][]string{"An": {"TOKEN"}}
+	after.KeptLogsMaxAge.Duration, after.KeptLogsMaxSize = time.Hour, "1M"
 
 	all, err := config.Changes(before, after)
 	require.NoError(t, err)

@@ -39,6 +39,8 @@ type Collector struct {
 	// PodLogsDir holds the logs, LinksDir the links to them; empty for none.
 	PodLogsDir string
 	LinksDir   string
+	// RemoveLog takes the log of a container's attempt out of its directory. If nil, the log is deleted.
+	RemoveLog func(uid types.UID, container, dir string, attempt uint32) error
 	// OnError receives the error of a failed collection.
 	OnError func(error)
 }

@@ -49,11 +49,18 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 		}
 		for container, index := range logs {
 			for _, n := range LogVictims(index.Attempts(), present[container]) {
-				failed = append(failed, logfile.Remove(index[n], n))
+				failed = append(failed, c.removeLog(uid, container, index[n], n))
 			}
 		}
 	}
 	return errors.Join(failed...)
+}
+
+func (c *Collector) removeLog(uid types.UID, container, dir string, attempt uint32) error {
+	if c.RemoveLog == nil {
+		return logfile.Remove(dir, attempt)
+	}
+	return c.RemoveLog(uid, container, dir, attempt)
 }
 
 // hasFewAttempts reports whether no container of a pod has run often enough to have more than keepLogs logs.

@@ -78,7 +78,10 @@ func New(o Options) *Housekeeper {
 // RunOnce starts one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
 func (h *Housekeeper) RunOnce(ctx context.Context, known KnownPods) {
 	h.recordReadiness(time.Now())
-	h.logsLane.Run(0, h.Logs.RetryRemovals)
+	h.logsLane.Run(0, func() {
+		h.Logs.RetryRemovals()
+		h.Logs.PruneKept()
+	})
 	h.SweepClaims(ctx, 0)
 	h.podsLane.Run(0, func() {
 		if err := h.Store.RemoveOldCorruptFiles(time.Now()); err != nil {

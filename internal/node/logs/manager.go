@@ -8,12 +8,15 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/logs/kept"
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
@@ -25,6 +28,8 @@ import (
 type Manager struct {
 	// NodeName is part of the names of mirror pods. It must be set before first use.
 	NodeName string
+	// Config has the limits of the kept logs. Without it, logs are removed as by the kubelet. It must be set before first use.
+	Config *config.Current
 
 	// dir is the directory of all logs.
 	dir     string
@@ -38,11 +43,19 @@ type Manager struct {
 	initialDirs map[types.UID][]string
 	// pendingRemoval are the pods that are gone and whose logs could not be removed.
 	pendingRemoval map[types.UID]types.NamespacedName
+	// histories has an entry for each pod that has a worker.
+	histories map[types.UID]*podHistory
+	// prunedTo are the limits that were last applied to the kept logs, at prunedAt. A new kept log resets that time.
+	prunedTo kept.Limits
+	prunedAt time.Time
 }
 
 // New returns a Manager for the logs in dir. poll replaces inotify with polling, for tests in virtual time.
 func New(dir string, pods *cache.Cache, volumeManager *volumes.Manager, poll bool) *Manager {
-	m := &Manager{dir: dir, pods: pods, volumes: volumeManager, watch: host.WatchDir, pendingRemoval: map[types.UID]types.NamespacedName{}}
+	m := &Manager{
+		dir: dir, pods: pods, volumes: volumeManager, watch: host.WatchDir,
+		pendingRemoval: map[types.UID]types.NamespacedName{}, histories: map[types.UID]*podHistory{},
+	}
 	if poll {
 		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }
 	}
@@ -110,15 +123,17 @@ func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	return pod.LastBytes(text, pod.MessageLogBytes)
 }
 
-// Remove removes a deleted pod's logs. After a failure, RetryRemovals tries again.
+// Remove removes a deleted pod's log directories, after it has kept the logs that the settings allow. After a failure, RetryRemovals
+// tries again.
 func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	dirs, err := m.podDirs(uid, key)
+	m.keepAll(uid, dirs)
 	for _, dir := range dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil {
+	if delete(m.histories, uid); err == nil {
 		delete(m.pendingRemoval, uid)
 		delete(m.initialDirs, uid)
 		return

@@ -22,10 +22,27 @@ import (
 // Logs opens the log of a container. The caller closes it. A refusal has only the agent's message, which names the
 // pod and the container.
 func (c *Client) Logs(ctx context.Context, r agentapi.LogRequest) (io.ReadCloser, error) {
-	o, query := &r.Options, url.Values{}
-	for name, set := range map[string]bool{
-		"follow": o.Follow, agentapi.RestartsParameter: r.FollowRestarts, "previous": o.Previous, "timestamps": o.Timestamps,
-	} {
+	query := logQuery(&r.Options)
+	if r.FollowRestarts {
+		query.Set(agentapi.RestartsParameter, "true")
+	}
+	path := "/containerLogs/" + pathOf(types.NamespacedName{Namespace: r.Namespace, Name: r.Pod}) + "/" + url.PathEscape(r.Container)
+	return c.open(ctx, request{method: http.MethodGet, path: path + "?" + query.Encode()})
+}
+
+// LogHistory opens the kept and the current logs of a pod, a workload or an application. The caller closes the result.
+func (c *Client) LogHistory(ctx context.Context, r agentapi.LogHistoryRequest) (io.ReadCloser, error) {
+	query := logQuery(&r.Options)
+	for name, value := range map[string]string{"kind": r.Kind, "namespace": r.Namespace, "name": r.Name, "container": r.Options.Container} {
+		query.Set(name, value)
+	}
+	body, err := c.open(ctx, request{method: http.MethodGet, path: "/logHistory?" + query.Encode(), action: "show the logs"})
+	return body, orOlderAgent(err)
+}
+
+func logQuery(o *corev1.PodLogOptions) url.Values {
+	query := url.Values{}
+	for name, set := range map[string]bool{"follow": o.Follow, "previous": o.Previous, "timestamps": o.Timestamps} {
 		if set {
 			query.Set(name, "true")
 		}
@@ -38,8 +55,7 @@ func (c *Client) Logs(ctx context.Context, r agentapi.LogRequest) (io.ReadCloser
 	if o.SinceTime != nil {
 		query.Set("sinceTime", o.SinceTime.Format(time.RFC3339Nano))
 	}
-	path := "/containerLogs/" + pathOf(types.NamespacedName{Namespace: r.Namespace, Name: r.Pod}) + "/" + url.PathEscape(r.Container)
-	return c.open(ctx, request{method: http.MethodGet, path: path + "?" + query.Encode()})
+	return query
 }
 
 // EventFilter selects events. An empty field matches all.

@@ -113,6 +113,17 @@ func (o *Output) write(p []byte) error {
 	return nil
 }
 
+// EndLine ends the last line if the container has left it unterminated, so that other text can follow.
+func (o *Output) EndLine() error {
+	if o.midLine {
+		if err := o.w.WriteByte('\n'); err != nil {
+			return fmt.Errorf("cannot send the log: %w", err)
+		}
+	}
+	o.midLine = false
+	return o.Flush()
+}
+
 // Flush sends the buffered output.
 func (o *Output) Flush() error {
 	err := o.w.Flush()

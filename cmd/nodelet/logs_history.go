@@ -1,0 +1,42 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+)
+
+// printHistory implements logs --history.
+func (f *logFlags) printHistory(cmd *cobra.Command, q target.Query) error {
+	switch {
+	case f.follow || f.previous || f.printer.Prefix:
+		return usageError(cmd, "--history cannot be combined with --follow, --previous or --prefix")
+	case !q.IsPod() && !q.IsWorkload():
+		return usageError(cmd, "--history needs the name of a pod, a workload or an application")
+	}
+	c := clientFor(cmd)
+	// A name means the same as without --history. If it names nothing now, the agent looks for it in the kept logs.
+	if t, err := c.Resolve(cmd.Context(), q); err == nil {
+		q = t.Query
+	} else if !isTargetNotFound(err) {
+		return err
+	} else if q.KindOmitted {
+		q.Kind = ""
+	}
+	request := agentapi.LogHistoryRequest{Kind: q.Kind, Namespace: q.Namespace, Name: q.Name, Options: f.printer.Request.Options}
+	request.Options.Container = f.printer.Container
+	body, err := c.LogHistory(cmd.Context(), request)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(cmd.OutOrStdout(), body)
+	if err = errors.Join(err, body.Close()); err != nil {
+		return fmt.Errorf("cannot read the logs: %w", err)
+	}
+	return nil
+}
