@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -149,6 +150,20 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		histories, err := r.a.Releases(r.Context())
 		require.NoError(r, err)
 		require.Equal(r, apps.Outcome{Result: apps.RolloutFailed, Cause: "shop/deployment/web: " + withChanges}, histories.Items[0].Releases[1].Outcome)
+	})
+}
+
+func TestPreviousVersionIsNotServingIfItsServiceHasMovedOn(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		for _, release := range []struct{ image, label string }{{"app:1", "web"}, {"app:bad", "shop"}} {
+			r.mainContainer().Image, r.web.Spec.Template.Labels = release.image, map[string]string{"app": release.label}
+			r.set.Objects = []objects.Object{&corev1.Service{ObjectMeta: metaOf("front"), Spec: corev1.ServiceSpec{
+				Selector: r.web.Spec.Template.Labels, Ports: []corev1.ServicePort{{Port: 80}},
+			}}}
+			r.applyFor(3 * time.Minute)
+		}
+		require.Regexp(r, `^the application is down \(shop/service/front selects none of its ready pods\); release 2 `, r.cause(agentapi.ProblemReleaseFailed))
+		require.True(r, r.a.Problems()[0].Down)
 	})
 }
 

@@ -68,7 +68,9 @@ func TestBrokenMountedConfigMapIsRolledBack(t *testing.T) {
 	for name, strategy := range map[string]func(r *rolloutFixture){
 		"surge":    func(*rolloutFixture) {},
 		"in place": func(r *rolloutFixture) { r.setMaxUnavailable(1) },
-		"recreate": func(r *rolloutFixture) { r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType} },
+		"recreate": func(r *rolloutFixture) {
+			r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMountedFiles(t, 1, func(r *rolloutFixture) {

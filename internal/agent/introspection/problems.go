@@ -35,7 +35,7 @@ func (v *View) Problems() []agentapi.Problem {
 		MemoryKills: map[types.UID]map[string][]time.Duration{}, Outdated: map[types.UID][]string{}, Downloading: len(v.Images.Progress()) > 0,
 		ClosedServices: *v.closedServices.Load(), RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(),
 		Pressures: v.pressureStates(), Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err,
-		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(),
+		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(), Services: v.LocalServices,
 	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})

@@ -60,7 +60,7 @@ func (v *View) failedReleases(s *Snapshot) map[apps.Key]string {
 		return nil
 	}
 	return problems.DescribeFailedReleases(&problems.State{
-		Status: s.Status, Now: v.Now().Wall, Pods: v.PodList(s).Items, ReleaseAt: v.releases.numberAt,
+		Status: s.Status, Now: v.Now().Wall, Pods: v.PodList(s).Items, ReleaseAt: v.releases.numberAt, Services: v.LocalServices,
 	})
 }
 

@@ -44,6 +44,8 @@ type ViewOptions struct {
 	Images        *images.Manager
 	Activity      *activity.Tracker
 	Volumes       *volumes.Manager
+	// LocalServices returns the Services of the local manifests.
+	LocalServices func() []*corev1.Service
 	// ConfigHash hashes the values that a container would get now, in the format of its previous hash.
 	ConfigHash func(p *corev1.Pod, container, previousHash string) string
 }

@@ -51,6 +51,8 @@ type State struct {
 	Outdated map[types.UID][]string
 	// Downloading means that some image is being downloaded. On a slow link, all other images may wait for that download.
 	Downloading bool
+	// Services returns the Services of the local manifests.
+	Services func() []*corev1.Service
 	// ClosedServices are the Services whose ready pods do not listen on a target port.
 	ClosedServices []ClosedService
 

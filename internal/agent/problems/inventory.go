@@ -7,9 +7,12 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -79,17 +82,42 @@ func stoppedPods(w *workload.Progress) (n int) {
 }
 
 // readiness is how many of the desired pods are ready. It is measured on the pods, whatever their controller intends.
-type readiness struct{ ready, desired int }
+type readiness struct {
+	ready, desired int
+	// strandedService names a Service that reaches none of the ready pods, because it selects only the pods of a newer template.
+	strandedService string
+}
 
 func readinessOf(pods []*corev1.Pod, desired int) readiness {
-	return readiness{min(len(readyPods(pods)), desired), desired}
+	return readiness{ready: min(len(readyPods(pods)), desired), desired: desired}
+}
+
+// readinessOfWorkload also looks at the Services of an unfinished rollout. A rollback does not restore a Service, so the previous pods
+// are ready but unreachable if the release has changed their labels together with the Service's selector.
+func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
+	r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
+	if r.ready == 0 || w.Status.Reason == apps.ReasonAvailable {
+		return r
+	}
+	for _, service := range in.Services() {
+		selector := labels.ValidatedSetSelector(service.Spec.Selector)
+		isEndpoint := func(p corev1.Pod) bool {
+			return p.Namespace == service.Namespace && podutil.IsPodReady(&p) && selector.Matches(labels.Set(p.Labels))
+		}
+		selectsTemplate := service.Namespace == w.Key.Namespace && selector.Matches(labels.Set(apis.TemplateOf(w.Object).Labels))
+		if selectsTemplate && !slices.ContainsFunc(in.Pods, isEndpoint) {
+			r.strandedService = objects.RefOf(service).String()
+			break
+		}
+	}
+	return r
 }
 
 func readyPods(pods []*corev1.Pod) []*corev1.Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !podutil.IsPodReady(p) || p.DeletionTimestamp != nil })
 }
 
-func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 }
+func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 || r.strandedService != "" }
 
 // What a customer notices. The description of a workload's problem begins with one of these.
 const (
@@ -104,6 +132,8 @@ func (r readiness) describe(serving string) string {
 	switch {
 	case r.desired == 0:
 		return ""
+	case r.strandedService != "":
+		return fmt.Sprintf("%s (%s selects none of its ready pods)", applicationIsDown, r.strandedService)
 	case r.isDown():
 		serving = applicationIsDown
 	}

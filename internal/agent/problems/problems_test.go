@@ -74,7 +74,7 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 	failure := &apps.RevisionFailure{
 		Pod: "web-0", Cause: `exited 3 times, last with code 128 (StartError: command "hunter2": not found)`, Log: []string{"hunter2"},
 	}
-	failed := newFailedRevision(apps.ParseKey("deployment/web"), failure, &revision.History{}, nil, 1)
+	failed := newFailedRevision(apps.ParseKey("deployment/web"), failure, &revision.History{}, nil, readiness{desired: 1})
 	failed.image = "web@sha256:" + strings.Repeat("a", 64)
 	var f findings
 	f.addFailedRelease(failed)

@@ -42,7 +42,7 @@ type failedRelease struct {
 }
 
 // DescribeFailedReleases returns a description for each workload, SidecarSet and hook whose release has failed, and for each workload
-// that waits for such a hook. Only the fields Status, Pods and ReleaseAt of the state are needed.
+// that waits for such a hook. Only the fields Status, Now, Pods, ReleaseAt and Services of the state are needed.
 func DescribeFailedReleases(s *State) map[apps.Key]string {
 	in, out := newInventory(s), map[apps.Key]string{}
 	for i := range in.Workloads {
@@ -102,7 +102,7 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	switch failure := w.Status.Failure; {
 	case failure != nil:
 		history := &w.State.Rollout.History
-		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], w.Status.Replicas)
+		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
 		out.image = imageOf(slices.Concat(spec.Containers, spec.InitContainers), failure.Container)
 		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
 	case hasFailed(w) && apis.IsHook(w.Object.GetAnnotations()):
@@ -133,7 +133,8 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 		}
 	}
 	regular := slices.DeleteFunc(slices.Clone(pods), pod.IsSurge)
-	out := newFailedRevision(objects.RefOf(set.Set), progress.Failure, cmp.Or(progress.History, &revision.History{}), pods, len(regular))
+	history := cmp.Or(progress.History, &revision.History{})
+	out := newFailedRevision(objects.RefOf(set.Set), progress.Failure, history, pods, readinessOf(pods, len(regular)))
 	var containers []corev1.Container
 	for _, c := range slices.Concat(set.Set.Spec.Containers, set.Set.Spec.InitContainers) {
 		containers = append(containers, c.Container)
@@ -147,13 +148,13 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	return out
 }
 
-func newFailedRevision(object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, desired int) *failedRelease {
-	measured, serving := readinessOf(pods, desired), failedIsServing
+func newFailedRevision(object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, measured readiness) *failedRelease {
+	serving := failedIsServing
 	if slices.ContainsFunc(readyPods(pods), func(p *corev1.Pod) bool { return !slices.Contains(h.Unproven, p.Name) }) {
 		serving = previousIsServing
 	}
 	// A retry restarts the pods. A failed version that is ready again either crashes soon, or ends the failure.
-	isPassing := measured.isDown() && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
+	isPassing := measured.ready == 0 && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
 	advice := "correct or revert the release"
 	if h.KeepsFailedPods() { // the previous version may be unable to read the data
 		advice = "correct the release"
@@ -183,7 +184,8 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 		}
 		// A workload without pods is new in this release. The others can serve without it.
 		r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
-		if all = (readiness{all.ready + r.ready, all.desired + r.desired}); r.isDown() && len(in.podsOf[w.Key]) > 0 {
+		all.ready, all.desired = all.ready+r.ready, all.desired+r.desired
+		if r.isDown() && len(in.podsOf[w.Key]) > 0 {
 			down = r
 		}
 	}

@@ -71,7 +71,7 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	st, history := &w.Status, &w.State.Rollout.History
 	s := subject{inventory: in, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w)}
-	s.readiness = readinessOf(s.pods, st.Replicas)
+	s.readiness = in.readinessOfWorkload(w)
 	switch failed := in.failureOf(w); {
 	case failed != nil:
 		f.addFailedRelease(failed)
@@ -91,7 +91,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addOutdated(s)
 	}
 	// An update takes down some pods by design, and a first install has none while it waits for a hook.
-	if isShort := s.isDown() || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; isShort && len(s.pods) > 0 {
+	if isShort := s.ready == 0 || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; isShort && len(s.pods) > 0 {
 		if len(history.Good) > 0 { // ReleaseFailed reports a later release that fails too, which it cannot for a first install
 			s.release = 0
 		}
