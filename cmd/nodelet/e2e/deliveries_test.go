@@ -33,17 +33,40 @@ var deliveries = []struct{ name, setUp, deliver string }{
 	{"apply", ``, `cat new/* | $NODELET apply --name shop -f - $FLAGS || grep -q imaeg new/*`},
 }
 
-// gitDelivery returns the scripts for the recipe of the guide, as it is printed. Each release is a force-push, and meets a stale lock.
+// gitSteps are the commands of the delivery guide, as printed.
+type gitSteps struct {
+	rename, clone string
+	cronLine      string
+}
+
+// readGitSteps returns the steps for a repository and a manifest directory.
+func readGitSteps(t *testing.T, repository, manifests string) gitSteps {
+	t.Helper()
+	page := editedFile(t, "../help/delivery.md", "sudo ", "", "/etc/nodelet/manifests", manifests, "https://git.example.com/site.git", repository)
+	scripts := fencedBlocks(page, "sh")
+	require.Len(t, scripts, 2)
+	return gitSteps{rename: scripts[0], clone: scripts[1], cronLine: fencedBlocks(page, "text")[0]}
+}
+
+// cronCommand returns the command of a line in /etc/cron.d.
+func cronCommand(t *testing.T, line string) string {
+	t.Helper()
+	_, command, found := strings.Cut(line, " root ")
+	require.True(t, found, line)
+	require.NotContains(t, command, "%", "cron reads that as a newline")
+	return command
+}
+
+// gitDelivery returns the scripts for the recipe of the guide. Each release is a force-push, and meets a stale lock and a partial
+// download.
 func gitDelivery(t *testing.T) (setUp, deliver string) {
 	t.Helper()
-	page := strings.NewReplacer("sudo ", "", "/etc/nodelet/manifests", "$M", "https://git.example.com/site.git", "repo").
-		Replace(editedFile(t, "../help/delivery.md"))
-	_, cron, _ := strings.Cut(fencedBlocks(page, "text")[0], " root ")
-	require.NotContains(t, cron, "%", "cron reads that as a newline")
+	steps := readGitSteps(t, "repo", "$M")
 	return `git init -q -b stable repo; git -C repo commit -q --allow-empty -m init; chmod 755 $M; touch $M/README
-` + fencedBlocks(page, "sh")[0] + `test "$(stat -c %a $M)" = 700; test -e $M/README`,
-		`rm -f repo/*; cp new/* repo; git -C repo add -A; git -C repo commit -q --amend -m release; touch $M/.git/index.lock
-` + cron
+` + steps.clone + `test "$(stat -c %a $M)" = 700; test -e $M/README`,
+		`rm -f repo/*; cp new/* repo; git -C repo add -A; git -C repo commit -q --amend -m release
+touch $M/.git/index.lock $M/.git/objects/pack/tmp_pack_x7Qa2c
+` + cronCommand(t, steps.cronLine) + `test ! -e $M/.git/objects/pack/tmp_pack_x7Qa2c`
 }
 
 // deliveredRelease has the Deployments web and witness, and a migration. kind is what is wrong with it, if anything.
@@ -198,4 +221,29 @@ func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 			require.Equal(t, want, n.state(), "%s after %+v", n.name, release)
 		}
 	}
+}
+
+// An application that was applied by name moves to git without a problem after any step, and without a restart.
+func TestGitStepsRaiseNoProblem(t *testing.T) {
+	needs.Program(t, "git", "git")
+	t.Parallel()
+	n := startDeliveryNode(t, "git", `git init -q -b stable repo; chmod 755 $M`, "", 1)
+	release := deliveredRelease{0, "good", "shop.yaml"}
+	manifest := release.manifest() + "---\n{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: secret}}\n"
+	require.NoError(t, os.WriteFile(filepath.Join(n.dir, "repo", release.file), []byte(manifest), 0o600))
+	n.shell(`git -C repo add -A; git -C repo commit -q -m release; $NODELET apply --name shop -f repo/shop.yaml $FLAGS`)
+	const available = "web-0=app:0 web:Available witness-0=app:0 witness:Available"
+	n.awaitState(available, release)
+	before := n.awaitReady("web-0")
+
+	steps := readGitSteps(t, "repo", "$M")
+	for line := range strings.Lines(steps.rename + steps.clone + cronCommand(t, steps.cronLine)) {
+		n.shell(line)
+		time.Sleep(500 * time.Millisecond) // the agent reads the directory 150 ms after a change
+		n.output("status", "--problems")   // exits with 1 if there is a problem
+		require.Equal(t, available, n.state(), line)
+	}
+	after := n.awaitReady("web-0")
+	require.Equal(t, containerID(&before, "c"), containerID(&after, "c"))
+	n.shell(`git -C $M ls-files --error-unmatch shop.yaml; test "$(ls $M)" = shop.yaml`)
 }
