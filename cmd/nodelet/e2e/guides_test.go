@@ -35,8 +35,20 @@ var guidesTestedElsewhere = map[string]string{
 	"performance":   "make bench",
 }
 
-// readerNode returns a started node on one containerd version, with Debian's programs under the names of the official images.
-func readerNode(t *testing.T) *tutorialNode {
+// continuedExamples names the sections that continue the opening example of a guide.
+var continuedExamples = map[string][]string{"sidecars": {"Canary rollouts"}}
+
+// guideSection returns the text below a heading of a page, up to the next heading of that level.
+func guideSection(t *testing.T, page, heading string) string {
+	t.Helper()
+	_, rest, found := strings.Cut(page, "\n## "+heading+"\n")
+	require.True(t, found, "no section %q", heading)
+	section, _, _ := strings.Cut(rest, "\n## ")
+	return section
+}
+
+// readerRuntime returns one containerd version, with Debian's programs under the names of the official images.
+func readerRuntime(t *testing.T) *testenv.Containerd {
 	t.Helper()
 	c := testenv.ForTest(t, testenv.Flavors(t)[0]) // two nodes would compete for the ports of the examples
 	nginx, err := testenv.OfficialNginx(t.Context())
@@ -48,16 +60,36 @@ func readerNode(t *testing.T) *tutorialNode {
 	images := map[string]v1.Image{}
 	for name, image := range map[string]v1.Image{
 		"nginx:1.27": nginx, "nginx:1.28": newer, "postgres:17": postgres, "busybox:1.36": busybox(t, "1.36"), "busybox:1.37": busybox(t, "1.37"),
+		"busybox:1.37-musl": busybox(t, "1.37-musl"),
 	} {
 		images["docker.io/library/"+name] = image
 	}
 	require.NoError(t, c.Import(t.Context(), images))
+	return c
+}
+
+// readerNode returns a started node on a readerRuntime.
+func readerNode(t *testing.T) *tutorialNode {
+	t.Helper()
+	return startReader(t, newNode(t, binary(t), readerRuntime(t).Endpoint()))
+}
+
+// startReader starts a node's agent, and gives its reader the examples and an empty working directory.
+func startReader(t *testing.T, n *node) *tutorialNode {
+	t.Helper()
 	examples, err := filepath.Abs(filepath.Join(repoRoot, "testdata", "examples"))
 	require.NoError(t, err)
-	n := &tutorialNode{node: newNode(t, binary(t), c.Endpoint()), examples: examples, workDir: t.TempDir(), ids: transcriptIDs{}}
 	n.start()
 	n.eventually("the agent responds", func() bool { return n.pods() != nil })
-	return n
+	return &tutorialNode{node: n, examples: examples, workDir: t.TempDir(), ids: transcriptIDs{}}
+}
+
+// followAll runs the console blocks of a text.
+func (n *tutorialNode) followAll(text string) {
+	n.t.Helper()
+	for _, step := range tutorialSteps(n.t, text) {
+		n.follow(step)
+	}
 }
 
 func TestRealOwnApplication(t *testing.T) {
@@ -110,7 +142,7 @@ func (n *tutorialNode) writeManifests(page string) {
 	}
 }
 
-// TestRealGuideExamples runs what each guide shows before its first heading.
+// TestRealGuideExamples runs what each guide shows before its first heading, and its continuedExamples.
 func TestRealGuideExamples(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
@@ -121,15 +153,18 @@ func TestRealGuideExamples(t *testing.T) {
 	require.NoError(t, err)
 	n := readerNode(t)
 	for _, file := range files {
-		if guidesTestedElsewhere[strings.TrimSuffix(filepath.Base(file), ".md")] != "" {
+		topic := strings.TrimSuffix(filepath.Base(file), ".md")
+		if guidesTestedElsewhere[topic] != "" {
 			continue
 		}
 		t.Log(file)
-		opening, _, _ := strings.Cut(editedFile(t, file), "\n## ")
+		page := editedFile(t, file)
+		opening, _, _ := strings.Cut(page, "\n## ")
 		n.workDir = t.TempDir()
 		n.writeManifests(opening)
-		for _, step := range tutorialSteps(t, opening) {
-			n.follow(step)
+		n.followAll(opening)
+		for _, heading := range continuedExamples[topic] {
+			n.followAll(guideSection(t, page, heading))
 		}
 		n.reset()
 	}

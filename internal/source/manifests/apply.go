@@ -282,7 +282,8 @@ func (a *applier) checkReplace(f *Manifest) error {
 	case !a.isApp(f) && !a.hasSuccessor(f):
 		return fmt.Errorf("it has %s, but also %s, which may be another application; delete one or the other first", shared, formatRefs(missing))
 	case !a.Prune:
-		return fmt.Errorf("it also has %s, which the input lacks; --prune deletes what is missing", formatRefs(missing))
+		return fmt.Errorf("it also has %s, which the input lacks; add what is missing to the input, because --prune would delete it",
+			formatRefs(missing))
 	}
 	return nil
 }
