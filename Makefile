@@ -47,6 +47,8 @@ HELM_VERSION       := 4.2.0
 CLIENTS            := ntfy=2.21.0 k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
 # Debian builds Prometheus without Kubernetes discovery.
 APPLICATIONS       := traefik=3.7.1 prometheus=2.34.0
+CADDY_VERSION      := 2.11.2
+CADDY_BINARY       := $(TOOLS)/caddy-$(CADDY_VERSION)/bin/caddy
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
@@ -59,6 +61,8 @@ PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools age curl rsync xz-utils
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry
 PROMETHEUS_DIR := $(BIN)/prometheus
+# Pebble is the ACME server that issues the certificates of the HTTPS guide.
+PEBBLE_DIR     := $(BIN)/pebble
 # Installing podman would enable services and add a CNI network, so only its dependencies are installed.
 PODMAN_DIR      := $(BIN)/podman
 PODMAN_PACKAGES := conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4
@@ -291,11 +295,13 @@ test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test
 test-interop: PACKAGES += dbus-daemon python3-dbus python3-gi tmux
 test-interop: $(PROMETHEUS_DIR)/usr/bin/prometheus $(FIREWALLS_DIR)/usr/sbin/ufw $(TOOLS)/clients/bin/ntfy
 test-interop: $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik $(TOOLS)/openkruise/manager
-test-interop: deps containerd controlplane ## test with Prometheus, ntfy, k9s, Helm charts, firewalls, OpenKruise and CoreDNS, as root
+test-interop: $(CADDY_BINARY) $(PEBBLE_DIR)/usr/bin/pebble
+test-interop: deps containerd controlplane ## test with Prometheus, ntfy, k9s, Caddy, Helm charts, firewalls, OpenKruise and CoreDNS, as root
 	@grep -rqE '^func TestInterop($(RUN))' cmd internal || { echo "no test matches RUN=$(RUN)"; exit 1; }
 	testdata/conformance/build.sh $(TOOLS)/dns coredns
 	@go list -deps ./cmd/nodelet > /dev/null
 	E2E_CLIENTS=$(TOOLS)/clients/bin E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
+		E2E_CADDY=$(CADDY_BINARY) E2E_PEBBLE=$(PEBBLE_DIR)/usr/bin \
 		$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./cmd/nodelet/e2e -prometheus -firewalls $(FIREWALLS_DIR)
 	$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./internal/network/dns -coredns $(TOOLS)/dns/coredns
 
@@ -381,6 +387,9 @@ deps: ## install the Debian packages that are missing
 $(PROMETHEUS_DIR)/usr/bin/prometheus:
 	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
 
+$(PEBBLE_DIR)/usr/bin/pebble:
+	@echo "==> unpacking Pebble"; $(call unpack,pebble,$(PEBBLE_DIR))
+
 $(FIREWALLS_DIR)/usr/sbin/ufw:
 	@for p in $(FIREWALLS); do echo "==> unpacking $$p"; $(call unpack,$${p},$(FIREWALLS_DIR)); done
 
@@ -418,6 +427,10 @@ $(TOOLS)/clients/bin/ntfy:
 $(TOOLS)/applications/bin/traefik:
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): traefik, prometheus"; exit 1; }
 	micromamba create -q -y -p $(TOOLS)/applications -c conda-forge $(APPLICATIONS)
+
+$(CADDY_BINARY):
+	@command -v micromamba > /dev/null || { echo "install micromamba, or put caddy into $(@D)"; exit 1; }
+	micromamba create -q -y -p $(TOOLS)/caddy-$(CADDY_VERSION) -c conda-forge caddy=$(CADDY_VERSION)
 
 # $(call download,MODULE@VERSION) is the module's directory.
 download = "$$(go -C / mod download -json $(1) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"

@@ -27,7 +27,9 @@ type guideGroup struct {
 func guideGroups() []guideGroup {
 	return []guideGroup{
 		{"Get started", []string{"installation", "application", "tutorial"}},
-		{"Run applications", []string{"pods", "workloads", "services", "storage", "container-images", "sidecars", "ingress", "devices"}},
+		{"Run applications", []string{
+			"pods", "workloads", "services", "https", "storage", "container-images", "sidecars", "ingress", "devices",
+		}},
 		{"Release new versions", []string{"applying", "helm", "updates", "rollbacks", "delivery"}},
 		{"Operate a machine", []string{
 			"troubleshooting", "monitoring", "recipes", "kubectl", "maintenance", "upgrading", "resources", "security", "configuration",

@@ -59,6 +59,7 @@ func TestRealExamples(t *testing.T) {
 		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "proxies")))     // see TestRealProxyExamples
 		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "tutorial")))    // see TestRealTutorial
 		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "application"))) // see TestRealOwnApplication
+		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "https")))       // see TestInteropHTTPSGuide
 		n.start()
 		var status agentapi.Status
 		n.eventually("the examples are read", func() bool {

@@ -29,6 +29,7 @@ var guidesTestedElsewhere = map[string]string{
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
 	"ingress":       "TestInteropTraefikChart",
+	"https":         "TestInteropHTTPSGuide",
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",
 	"csi":           "make test-conformance SPECS=storage",

@@ -107,6 +107,8 @@ type tutorialNode struct {
 
 	examples, workDir string
 	ids               transcriptIDs
+	// functions are shell definitions that precede each command. They can replace curl.
+	functions string
 }
 
 // follow runs one step. Queries are repeated until they match, because the test does not pause as a reader does.
@@ -145,7 +147,7 @@ func (n *tutorialNode) runLine(line string) (string, int) {
 	).Replace(line)
 	ctx, cancel := context.WithTimeout(n.t.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+line)
+	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+n.functions+line)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = n.workDir, n.command().Env, time.Minute
 	cmd.Env = append(cmd.Env, "BIN="+n.bin, "RUN_DIR="+filepath.Join(n.dir, "run"), "EXAMPLES="+n.examples,
 		"NODELET_CONFIG="+n.config(), "NODELET_STATIC_POD_PATH="+n.manifests, "NODELET_ROOT_DIR="+filepath.Join(n.dir, "root"),

@@ -26,6 +26,26 @@ func OfficialNginx(ctx context.Context) (v1.Image, error) {
 		file("etc/nginx/nginx.conf", 0o644, conf), file("usr/share/nginx/html/index.html", 0o644, "<title>Welcome to nginx!</title>\n"))
 }
 
+// OfficialCaddy builds an image of a Caddy binary with the command line and data directory of docker.io/library/caddy. It trusts
+// only the given PEM certificates.
+func OfficialCaddy(ctx context.Context, program, trusted string) (v1.Image, error) {
+	image, err := ImageWithPrograms(ctx, "caddy", program)
+	if err != nil {
+		return nil, err
+	}
+	layer, err := buildLayer([]entry{file("etc/ssl/certs/ca-certificates.crt", 0o644, trusted)})
+	if err == nil {
+		image, err = mutate.AppendLayers(image, layer)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return mutate.Config(image, v1.Config{
+		Cmd: []string{"caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"},
+		Env: []string{"PATH=/usr/local/bin:/bin", "XDG_CONFIG_HOME=/config", "XDG_DATA_HOME=/data"},
+	})
+}
+
 // postgresEntrypoint does what the guides need of the official one: it creates the database as root, and serves it as postgres.
 const postgresEntrypoint = `#!/bin/sh -e
 : "${POSTGRES_PASSWORD:?}"
