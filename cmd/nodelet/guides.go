@@ -32,8 +32,8 @@ func guideGroups() []guideGroup {
 		}},
 		{"Release new versions", []string{"applying", "helm", "updates", "rollbacks", "delivery"}},
 		{"Operate a machine", []string{
-			"troubleshooting", "monitoring", "recipes", "kubectl", "maintenance", "upgrading", "resources", "security", "configuration",
-			"performance",
+			"troubleshooting", "monitoring", "backup", "recipes", "kubectl", "maintenance", "upgrading", "resources", "security",
+			"configuration", "performance",
 		}},
 		{"Join a cluster", []string{"clusters", "csi"}},
 	}

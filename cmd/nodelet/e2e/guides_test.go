@@ -26,6 +26,7 @@ var guidesTestedElsewhere = map[string]string{
 	"installation":  "make test-vm",
 	"configuration": "make test-vm",
 	"recipes":       "TestRealRecipes",
+	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow and TestInteropMoveToNewMachine",
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
 	"ingress":       "TestInteropTraefikChart",
@@ -106,6 +107,7 @@ func TestRealOwnApplication(t *testing.T) {
 	}
 }
 
+// TestRealRecipes runs the recipes, and then the nightly backup, which continues the same application.
 func TestRealRecipes(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
@@ -117,7 +119,9 @@ func TestRealRecipes(t *testing.T) {
 	n := readerNode(t)
 	page := editedFile(t, "../help/recipes.md", "/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
 		"$ kubectl", "$ "+filepath.Join(tools, "kubectl"),
-		"/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"), "secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n")
+		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n")
+	backup := editedFile(t, "../help/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
+	page += guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
 	require.NoError(t, err)
 	for name, text := range map[string]string{
@@ -128,9 +132,7 @@ func TestRealRecipes(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
 	n.writeManifests(page)
-	for _, step := range tutorialSteps(t, page) {
-		n.follow(step)
-	}
+	n.followAll(page)
 }
 
 // writeManifests writes the manifests of a page to the working directory. The first line of each names its file.

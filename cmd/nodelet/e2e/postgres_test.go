@@ -105,13 +105,11 @@ func (d *database) awaitReleased() {
 	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(marker); return os.IsNotExist(err) })
 }
 
-// guideSnippet returns the first code block of one language in a section of the storage guide, with the paths of this node.
+// guideSnippet returns the first code block of one language in a section of the storage or backup guide, with the paths of this node.
 func (d *database) guideSnippet(section, language string) string {
 	d.t.Helper()
-	text, err := os.ReadFile("../help/storage.md")
-	require.NoError(d.t, err)
-	_, rest, _ := strings.Cut(string(text), "\n## "+section+"\n")
-	blocks := fencedBlocks(rest, language)
+	pages := editedFile(d.t, "../help/storage.md") + editedFile(d.t, "../help/backup.md")
+	blocks := fencedBlocks(guideSection(d.t, pages, section), language)
 	require.NotEmpty(d.t, blocks, section)
 	return strings.NewReplacer(
 		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir, "-U postgres", "-h /out -U app",
@@ -235,7 +233,7 @@ func (d *database) loseState() {
 }
 
 func (d *database) dump() {
-	d.runGuideSnippet("Scheduled backups")
+	d.runGuideSnippet("Dump a database from the host")
 	file := filepath.Join(d.dir, "db.sql")
 	text, err := os.ReadFile(file)
 	require.NoError(d.t, err)
@@ -247,12 +245,12 @@ func (d *database) dump() {
 
 func (d *database) backUpAndRestore() {
 	saved := d.rows
-	d.runGuideSnippet("Back up")
+	d.runGuideSnippet("Back up a claim")
 	d.requireAllRows("a backup")
 	info, err := os.Stat(filepath.Join(d.dir, "db.tgz"))
 	require.NoError(d.t, err)
 	require.Equal(d.t, os.FileMode(0o600), info.Mode())
-	d.runGuideSnippet("Restore")
+	d.runGuideSnippet("Restore a claim")
 	d.rows = saved
 	d.requireAllRows("a restore")
 	d.runGuideSnippet("Delete")
@@ -261,7 +259,7 @@ func (d *database) backUpAndRestore() {
 	d.remove("db")
 	d.awaitGone("db-0")
 	require.NoError(d.t, os.RemoveAll(d.claims))
-	d.runGuideSnippet("Restore on a new machine")
+	d.runGuideSnippet("Restore a claim before its application")
 	archive := filepath.Join(d.claims, "default", "db.tgz")
 	require.NoError(d.t, os.Rename(filepath.Join(d.dir, "db.tgz"), archive))
 	d.awaitReleased()
