@@ -102,9 +102,51 @@ func TestRealOwnApplication(t *testing.T) {
 	}
 	n, page := readerNode(t), editedFile(t, "../help/application.md")
 	requireManifestsShown(t, page, filepath.Join(n.examples, "application"))
-	for _, step := range tutorialSteps(t, page) {
-		n.follow(step)
+	start, rest, _ := strings.Cut(page, "\n## Update it\n")
+	n.followAll(start)
+
+	daily := dailyCommands(page)
+	rows := []struct{ compose, output string }{
+		{"up -d", "deployment/web successfully rolled out"},
+		{"ls", `(?m)^shop .*nginx:1\.27`},
+		{"ps", `db-0 +1/1 +Running`},
+		{"stats", `db-0`},
+		{"logs", "ready to accept connections"},
+		{"exec db psql", `shop +\| postgres`},
+		{"run --rm", "db:5432 - accepting connections"},
+		{"cp db:FILE .", `^$`},
+		{"cp FILE db:", `^$`},
 	}
+	require.Len(t, daily, len(rows)+2, "down and down -v run last")
+	for _, row := range rows {
+		require.Regexp(t, row.output, n.mustRun(daily[row.compose]), row.compose)
+	}
+	n.mustRun("nodelet exec db-0 -- cmp /tmp/pg_hba.conf /var/lib/postgresql/data/pg_hba.conf")
+
+	require.Contains(t, rest, "$ sudo "+daily["down"]+"\n")
+	n.followAll(rest)
+	n.awaitGone("db-0")
+	n.mustRun(daily["down -v"])
+	require.NoDirExists(t, filepath.Join(n.dir, "root", "claims", "default", "data-db-0"))
+}
+
+// dailyCommands maps each Compose command in the table of a page to the first nodelet command of its row.
+func dailyCommands(page string) map[string]string {
+	_, table, _ := strings.Cut(page, "\n### Daily commands\n")
+	commands := map[string]string{}
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\|.*?`(nodelet .+?)`").FindAllStringSubmatch(table, -1) {
+		commands[row[1]] = row[2]
+	}
+	return commands
+}
+
+// mustRun runs a command line that must succeed, and returns its output.
+func (n *tutorialNode) mustRun(line string) string {
+	n.t.Helper()
+	require.NotEmpty(n.t, line)
+	out, code := n.runLine(line)
+	require.Zero(n.t, code, "%s: %s", line, out)
+	return out
 }
 
 // TestRealRecipes runs the recipes, and then the nightly backup, which continues the same application.
@@ -176,7 +218,6 @@ func TestRealGuideExamples(t *testing.T) {
 // reset deletes what an example has installed.
 func (n *tutorialNode) reset() {
 	n.t.Helper()
-	out, code := n.runLine(fmt.Sprintf(`for f in %q/*.yaml; do [ ! -e "$f" ] || nodelet delete --force -f "$f" || exit; done`, n.manifests))
-	require.Zero(n.t, code, out)
+	n.mustRun(fmt.Sprintf(`for f in %q/*.yaml; do [ ! -e "$f" ] || nodelet delete --force -f "$f" || exit; done`, n.manifests))
 	n.eventually("no pod is left", func() bool { pods := n.pods(); return pods != nil && len(pods) == 0 })
 }
