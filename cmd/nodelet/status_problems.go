@@ -59,7 +59,7 @@ func printIgnoredProblems(w io.Writer, selected target.Objects) {
 		}
 	}
 	addAnnotated := func(o objects.Object) {
-		kinds, _ := agentapi.IgnoredProblems(o.GetAnnotations())
+		kinds, _ := apps.IgnoredProblems(o.GetAnnotations())
 		add(objects.RefOf(o), kinds)
 	}
 	if selected.Service != nil {

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -89,7 +88,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 		warn(nil, workload.GetAnnotations(), apps.FollowTagsAnnotation, why)
 	}
 	if why := whyProblemsAreNotIgnored(object); ok && why != "" {
-		warn(nil, workload.GetAnnotations(), agentapi.IgnoreProblemsAnnotation, why)
+		warn(nil, workload.GetAnnotations(), apps.IgnoreProblemsAnnotation, why)
 	}
 	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
 		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")
@@ -99,7 +98,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
 	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
-	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, agentapi.IgnoreProblemsAnnotation} {
+	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation} {
 		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")
 	}
 	own := workload.GetAnnotations()
@@ -128,13 +127,13 @@ func whyTagsAreNotFollowed(object runtime.Object) string {
 	return ""
 }
 
-// whyProblemsAreNotIgnored completes the warning about an [agentapi.IgnoreProblemsAnnotation] that has no effect, or returns "".
+// whyProblemsAreNotIgnored completes the warning about an [apps.IgnoreProblemsAnnotation] that has no effect, or returns "".
 func whyProblemsAreNotIgnored(object runtime.Object) string {
 	o, ok := object.(metav1.Object)
-	if !ok || o.GetAnnotations()[agentapi.IgnoreProblemsAnnotation] == "" {
+	if !ok || o.GetAnnotations()[apps.IgnoreProblemsAnnotation] == "" {
 		return ""
 	}
-	kinds, unknown := agentapi.IgnoredProblems(o.GetAnnotations())
+	kinds, unknown := apps.IgnoredProblems(o.GetAnnotations())
 	_, isService := object.(*corev1.Service)
 	switch kind := KindOf(object); {
 	case kind == KindSidecarSet:
@@ -142,9 +141,9 @@ func whyProblemsAreNotIgnored(object runtime.Object) string {
 	case kind != KindPod && !isService && TemplateOf(object) == nil:
 		return " on a " + kind + "; move it to a workload, a Pod or a Service"
 	case len(unknown) > 0:
-		return fmt.Sprintf(" for %.40q; the kinds are %s", unknown[0], strings.Join(agentapi.IgnorableProblemKinds(), ", "))
-	case !isService && slices.Contains(kinds, agentapi.ProblemNotListening):
-		return " for " + agentapi.ProblemNotListening + ", which is a problem of a Service; annotate the Service"
+		return fmt.Sprintf(" for %.40q; the kinds are %s", unknown[0], strings.Join(apps.IgnorableProblemKinds(), ", "))
+	case !isService && slices.Contains(kinds, apps.ProblemNotListening):
+		return " for " + apps.ProblemNotListening + ", which is a problem of a Service; annotate the Service"
 	}
 	return ""
 }

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
@@ -136,7 +137,7 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 		Sources: v.sourceStates(snapshot), Pressures: v.pressureStates(), ActiveProblems: v.Problems(),
 	}
 	for _, w := range snapshot.Workloads {
-		ignored, _ := agentapi.IgnoredProblems(w.Object.GetAnnotations())
+		ignored, _ := apps.IgnoredProblems(w.Object.GetAnnotations())
 		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
 			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status, IgnoredProblems: ignored,
 			Source: w.Source, Origin: pod.Origin(w.Object), Images: pod.Images(&apis.TemplateOf(w.Object).Spec),

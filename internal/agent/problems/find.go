@@ -122,11 +122,11 @@ func Find(s *State) []Finding {
 	return slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
 }
 
-// ignoredKinds returns the kinds of problems that [agentapi.IgnoreProblemsAnnotation] turns off, by object.
+// ignoredKinds returns the kinds of problems that [apps.IgnoreProblemsAnnotation] turns off, by object.
 func ignoredKinds(s *State) map[string][]string {
 	out := map[string][]string{}
 	add := func(o objects.Object) {
-		if kinds, _ := agentapi.IgnoredProblems(o.GetAnnotations()); len(kinds) > 0 {
+		if kinds, _ := apps.IgnoredProblems(o.GetAnnotations()); len(kinds) > 0 {
 			out[objects.RefOf(o).String()] = kinds
 		}
 	}

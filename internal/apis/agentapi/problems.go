@@ -1,10 +1,9 @@
 package agentapi
 
 import (
-	"slices"
-	"strings"
 	"time"
-	"unicode"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // Problem is something that needs a person. There is at most one of each kind for an object.
@@ -28,19 +27,19 @@ type Problem struct {
 
 // The kinds of problems.
 const (
-	ProblemReleaseFailed        = "ReleaseFailed"
-	ProblemUpdateWaiting        = "UpdateWaiting"
+	ProblemReleaseFailed        = apps.ProblemReleaseFailed
+	ProblemUpdateWaiting        = apps.ProblemUpdateWaiting
 	ProblemInvalidManifest      = "InvalidManifest"
 	ProblemInvalidConfig        = "InvalidConfig"
 	ProblemSourceUnreadable     = "SourceUnreadable"
 	ProblemManifestMoved        = "ManifestMoved"
-	ProblemTagCheckFailed       = "TagCheckFailed"
-	ProblemJobFailed            = "JobFailed"
-	ProblemJobMissed            = "JobMissed"
-	ProblemUnavailable          = "Unavailable"
-	ProblemNotListening         = "NotListening"
-	ProblemOutOfMemory          = "OutOfMemory"
-	ProblemOutdatedValues       = "OutdatedValues"
+	ProblemTagCheckFailed       = apps.ProblemTagCheckFailed
+	ProblemJobFailed            = apps.ProblemJobFailed
+	ProblemJobMissed            = apps.ProblemJobMissed
+	ProblemUnavailable          = apps.ProblemUnavailable
+	ProblemNotListening         = apps.ProblemNotListening
+	ProblemOutOfMemory          = apps.ProblemOutOfMemory
+	ProblemOutdatedValues       = apps.ProblemOutdatedValues
 	ProblemPressure             = "Pressure"
 	ProblemDrained              = "Drained"
 	ProblemRuntimeDown          = "RuntimeDown"
@@ -55,28 +54,4 @@ func ProblemKinds() []string {
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
 		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemSecretsExposed,
 	}
-}
-
-// IgnoreProblemsAnnotation lists the kinds of problems that a workload, a bare Pod or a Service does not raise, separated by commas.
-const IgnoreProblemsAnnotation = "nodelet.dev/ignore-problems"
-
-// IgnorableProblemKinds returns the kinds of problems that a workload, a Pod or a Service can have.
-func IgnorableProblemKinds() []string {
-	return []string{
-		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
-		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues,
-	}
-}
-
-// IgnoredProblems returns the kinds that an object's [IgnoreProblemsAnnotation] lists, and the entries that are no such kind.
-func IgnoredProblems(annotations map[string]string) (kinds, unknown []string) {
-	isSeparator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
-	for entry := range strings.FieldsFuncSeq(annotations[IgnoreProblemsAnnotation], isSeparator) {
-		if !slices.Contains(IgnorableProblemKinds(), entry) {
-			unknown = append(unknown, entry)
-		} else if !slices.Contains(kinds, entry) {
-			kinds = append(kinds, entry)
-		}
-	}
-	return kinds, unknown
 }
