@@ -16,8 +16,10 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/agent/notify"
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -107,6 +109,89 @@ func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
 	})
 }
 
+func TestFixThatIsNeverReadyBringsNoGoodNews(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		chat := r.openInbox()
+		r.mainContainer().Image = "app:bad"
+		r.applyFor(30 * time.Minute)
+		require.Len(r, chat.take("chat"), 1)
+
+		r.mainContainer().Image = "app:2"
+		r.mainContainer().ReadinessProbe = &corev1.Probe{
+			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 9999,
+		}
+		r.applyFor(time.Hour)
+		texts := strings.Join(chat.take("chat"), "\n")
+		require.Contains(r, texts, "release 3 (image app:2) has failed")
+		require.NotRegexp(r, "no problems|recovered|ReleaseFailed (is|seems to be) over", texts)
+	})
+}
+
+func TestReleaseThatIsReadyInItsRetriesIsOneMessage(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(100*time.Second, 1)}, func(r *rolloutFixture) {
+		r.setMaxUnavailable(1)
+		chat := r.openInbox()
+		r.mainContainer().Image = "app:slow"
+		r.applyFor(time.Hour)
+		require.Equal(r, []string{"edge: shop/deployment/web has a problem"}, headlines(chat.take("chat")))
+	})
+}
+
+func TestDrainEndsNoProblem(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		chat := r.openInbox()
+		r.mainContainer().Image = "app:bad"
+		r.applyFor(30 * time.Minute)
+		require.Len(r, chat.take("chat"), 1)
+
+		require.NoError(r, r.a.Drain(r.Context()))
+		r.restart()
+		r.advance(time.Hour)
+		require.NoError(r, r.a.Undrain(r.Context()))
+		r.advance(time.Hour)
+		texts := strings.Join(chat.take("chat"), "\n")
+		require.Contains(r, texts, "node: Drained is over")
+		require.NotRegexp(r, "no problems|recovered|ReleaseFailed (is|seems to be) over", texts)
+	})
+}
+
+func TestRebootAfterARecoveryReportsNoOutage(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.mainContainer().ReadinessProbe = &corev1.Probe{
+			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 30,
+		}
+		r.mainContainer().Image = "app:bad"
+		chat := r.openInbox()
+		r.advance(time.Hour)
+		require.NotEmpty(r, chat.take("chat"))
+		r.mainContainer().Image = "app:2"
+		r.applyFor(2 * time.Minute)
+
+		r.reboot()
+		r.advance(time.Hour)
+		require.Equal(r, []string{"edge seems to have recovered", "edge has no problems"}, headlines(chat.take("chat")))
+	})
+}
+
+func TestSlowStartsRaiseNoProblem(t *testing.T) {
+	probe := corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:init": crashAfter(7*time.Minute, 0)}, func(r *rolloutFixture) {
+		ordered := &appsv1.StatefulSet{ObjectMeta: metaOf("ordered"), Spec: appsv1.StatefulSetSpec{
+			Replicas: new(int32(4)), Selector: r.web.Spec.Selector, Template: *r.web.Spec.Template.DeepCopy(),
+		}}
+		ordered.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: probe, InitialDelaySeconds: 130}
+		r.set.Workloads = append(r.set.Workloads, apis.DefaultWorkload(ordered))
+		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:init"}}
+		r.mainContainer().StartupProbe = &corev1.Probe{ProbeHandler: probe, PeriodSeconds: 10, FailureThreshold: 60}
+		chat := r.openInbox()
+		r.advance(5*time.Minute + 50*time.Second)
+		require.False(r, podutil.IsPodReady(r.getPod("ordered-3")) || podutil.IsPodReady(r.getPod("web-0")))
+		r.advance(30 * time.Minute)
+		require.True(r, podutil.IsPodReady(r.getPod("ordered-3")) && podutil.IsPodReady(r.getPod("web-0")))
+		require.Empty(r, chat.take("chat"))
+	})
+}
+
 func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(45*time.Second, 1)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
@@ -150,6 +235,10 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		histories, err := r.a.Releases(r.Context())
 		require.NoError(r, err)
 		require.Equal(r, apps.Outcome{Result: apps.RolloutFailed, Cause: "shop/deployment/web: " + withChanges}, histories.Items[0].Releases[1].Outcome)
+
+		r.advance(30 * time.Minute)
+		require.Equal(r, "ReleaseFailed shop/deployment/web, Unavailable shop/deployment/web", r.problems())
+		require.Empty(r, chat.take("chat"), "both problems are one outage")
 	})
 }
 
@@ -212,7 +301,8 @@ func TestMessagesOfARebootDuringACrashLoop(t *testing.T) {
 		r.mainContainer().Image = "app:flaky"
 		chat := r.openInbox()
 		const outage = "edge: shop/deployment/web is down\n- shop/deployment/web: the application is down (0 of 1 pods are ready); " +
-			"pod web-0 is CrashLoopBackOff. Next: see nodelet status shop/deployment/web and nodelet logs shop/deployment/web."
+			"pod web-0 is CrashLoopBackOff; container main last exited with code 1 (Error). " +
+			"Next: see nodelet status shop/deployment/web and nodelet logs shop/deployment/web."
 		r.advance(time.Hour)
 		require.Equal(r, []string{outage}, chat.take("chat"))
 

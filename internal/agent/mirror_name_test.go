@@ -95,8 +95,8 @@ func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
 	require.Equal(t, "web\nweb-edge\n", text.String())
 
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "web.yaml")))
-	m.eventually("the pod and its logs are removed", func() string {
-		left, _ := filepath.Glob(filepath.Join(m.cfg.PodLogsDir, "*"))
+	m.eventually("the pod and its log directory are removed", func() string {
+		left, _ := filepath.Glob(filepath.Join(m.cfg.PodLogsDir, "*_*"))
 		return strings.Join(left, " ") + m.clusterMismatch(0)
 	})
 	m.stop()

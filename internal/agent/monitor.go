@@ -26,8 +26,10 @@ const (
 	monitorPeriod = 10 * time.Second
 	// listenersTimeout limits one check of all Services, so that a runtime which hangs does not delay the message about it.
 	listenersTimeout = 3 * time.Second
-	// firstMessageDelayMax is how long the first message waits for the problems of the previous agent to show again.
-	firstMessageDelayMax = time.Minute
+	// remeasureTime is how long the first message waits for a problem of the previous agent to show again.
+	remeasureTime = time.Minute
+	// podStartTime is how long the pods may take to start after a reboot, before they confirm an outage that the previous agent saw.
+	podStartTime = time.Minute
 )
 
 // storedProblems lets the next agent announce the end of a problem, and not its beginning once more.
@@ -99,8 +101,7 @@ func (c *components) listenersOf(ctx context.Context, containerID string) ([]net
 	return hostnet.TCPListeners(pid)
 }
 
-// run updates the problems in each period. Its first signal makes the senders send. That signal waits until the stored problems have
-// been measured again, because the pods of a crash loop look healthy for a moment after a reboot.
+// run updates the problems in each period. Its first signal makes the senders send.
 func (m *monitor) run(ctx context.Context) error {
 	saved, isStarting := m.view.Notices(), true
 	for host.Sleep(ctx, monitorPeriod) {
@@ -110,7 +111,7 @@ func (m *monitor) run(ctx context.Context) error {
 		if !slices.EqualFunc(saved, notices, isSameConfirmed) && m.save(notices) {
 			saved = notices
 		}
-		isStarting = isStarting && m.view.Uptime() < firstMessageDelayMax && slices.ContainsFunc(notices, problems.Notice.IsChanging)
+		isStarting = isStarting && slices.ContainsFunc(notices, m.delaysFirstMessage)
 		if isStarting {
 			continue
 		}
@@ -119,6 +120,16 @@ func (m *monitor) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// delaysFirstMessage reports whether a stored problem has yet to be measured again. After a reboot, a healthy application is down for
+// a moment, and a crash loop looks healthy for a moment.
+func (m *monitor) delaysFirstMessage(n problems.Notice) bool {
+	measuredFor := m.view.Uptime()
+	if n.Confirmed.Down {
+		measuredFor -= podStartTime
+	}
+	return measuredFor < 0 || measuredFor < remeasureTime && (n.IsChanging() || n.IsUndecided)
 }
 
 func (m *monitor) checkListeners(ctx context.Context) {

@@ -49,12 +49,8 @@ func newMessage(node string, n news, now time.Time) Message {
 			t.addOrCount(shortLine(p, now))
 		}
 	}
-	// A drain hides the problems of all workloads, but solves none.
-	isDrained := slices.ContainsFunc(all, func(p agentapi.Problem) bool { return p.Kind == agentapi.ProblemDrained && !p.SeemsOver })
 	for _, p := range n.ended {
-		if !isDrained {
-			t.addOrCount(fmt.Sprintf("- %s: %s is over.", inert(p.Object, fieldBytesMax), p.Kind))
-		}
+		t.addOrCount(fmt.Sprintf("- %s: %s is over.", inert(p.Object, fieldBytesMax), p.Kind))
 	}
 	if len(n.unchanged) > 0 && len(n.changed)+len(n.ended) > 0 {
 		t.add("Reported earlier:")
@@ -72,6 +68,10 @@ func newMessage(node string, n news, now time.Time) Message {
 func headline(n news, all []agentapi.Problem) string {
 	present := slices.DeleteFunc(slices.Clone(all), func(p agentapi.Problem) bool { return p.SeemsOver })
 	count := printable.Count(len(present), "problem")
+	outage := ""
+	if len(present) > 0 && present[0].Down {
+		outage = ", and " + inert(present[0].Object, fieldBytesMax) + " is still down"
+	}
 	switch {
 	case len(present) == 0:
 		return " seems to have recovered"
@@ -82,9 +82,9 @@ func headline(n news, all []agentapi.Problem) string {
 	case len(n.changed) > 0 && !n.changed[0].SeemsOver:
 		return ": " + inert(n.changed[0].Object, fieldBytesMax) + " has a problem"
 	case len(n.changed)+len(n.ended) > 0:
-		return " has " + count + " left"
+		return " has " + count + " left" + outage
 	}
-	return " still has " + count + "; see nodelet status --problems"
+	return " still has " + count + outage + "; see nodelet status --problems"
 }
 
 func fullLine(p agentapi.Problem) string {

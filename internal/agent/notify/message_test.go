@@ -53,22 +53,30 @@ func TestTextBeginsWithWhatHasChanged(t *testing.T) {
 - node: it is full. Next: free it.
 Reported earlier:
 - job/b: JobFailed, for 3h.`, c.text(confirmed(backup, disk, outage)...))
-	require.Equal(t, `edge has 2 problems left
+	require.Equal(t, `edge has 2 problems left, and pod/a is still down
 - node: Pressure is over.
 Reported earlier:
 - pod/a: ReleaseFailed, for 3h; it is down.
 - job/b: JobFailed, for 3h.`, c.text(confirmed(backup, outage)...))
-	require.Equal(t, `edge still has 2 problems; see nodelet status --problems
+	require.Equal(t, `edge still has 2 problems, and pod/a is still down; see nodelet status --problems
 - pod/a: ReleaseFailed, for 3h; it is down.
 - job/b: JobFailed, for 3h.`, newMessage("edge", c.known.compare(confirmed(backup, outage)), began.Add(3*time.Hour)).Text)
 	require.Equal(t, "edge has no problems", c.text())
 }
 
-func TestDrainEndsNoProblem(t *testing.T) {
+func TestProblemsThatEndTogetherShareAMessage(t *testing.T) {
 	var c conversation
-	drained := agentapi.Problem{Kind: agentapi.ProblemDrained, Object: "node", Since: began}
-	c.text(confirmed(drained, backup)...)
-	require.NotContains(t, c.text(confirmed(drained)...), "job/b")
+	c.text(confirmed(outage, disk, backup)...)
+	require.Empty(t, c.text(seemsOver(disk), confirmed(backup)[0]))
+	require.Equal(t, "edge has 1 problem left\n- pod/a: ReleaseFailed is over.\n- node: Pressure is over.\nReported earlier:\n"+
+		"- job/b: JobFailed, for 3h.", c.text(confirmed(backup)...))
+}
+
+func TestFirstMentionOfAProblemIsNotItsEnd(t *testing.T) {
+	var c conversation
+	c.text(confirmed(backup)...)
+	require.Empty(t, c.text(confirmed(backup)[0], seemsOver(outage)))
+	require.Contains(t, c.text(confirmed(outage, backup)...), "edge: pod/a is down\n")
 }
 
 func TestReturnOfAProblemThatSeemedOverIsSent(t *testing.T) {

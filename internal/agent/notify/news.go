@@ -33,14 +33,19 @@ type news struct {
 // compare returns the news for the current problems.
 func (before reported) compare(notices []problems.Notice) news {
 	out := news{isFirst: before == nil, after: reported{}}
+	mayEndSoon := false
 	for _, n := range notices {
 		key := problems.KeyOf(&n.Confirmed)
 		old, known := before[key]
+		if !known && !out.isFirst && n.Latest.SeemsOver { // its first mention must not be its end
+			continue
+		}
 		next := report{Problem: n.Latest, wasUnconfirmed: n.IsChanging(), isUnsteady: old.isUnsteady}
 		if old.isUnsteady {
 			next.Problem, next.wasUnconfirmed = n.Confirmed, false
 		}
-		if known && !problems.IsNews(&old.Problem, &next.Problem) {
+		mayEndSoon = mayEndSoon || n.Latest.SeemsOver
+		if known && !problems.IsNews(&old.Problem, &next.Problem) || !known && before.repeatsOutage(&next.Problem) {
 			out.unchanged = append(out.unchanged, next.Problem)
 		} else {
 			out.changed = append(out.changed, next.Problem)
@@ -51,11 +56,17 @@ func (before reported) compare(notices []problems.Notice) news {
 	}
 	for key, old := range before {
 		if _, remains := out.after[key]; !remains {
-			out.ended, out.isDue = append(out.ended, old.Problem), true
+			// Problems with a common cause end within minutes of each other, and so share one message.
+			out.ended, out.isDue = append(out.ended, old.Problem), out.isDue || !mayEndSoon
 		}
 	}
 	for _, list := range [][]agentapi.Problem{out.changed, out.unchanged, out.ended} {
 		slices.SortFunc(list, problems.CompareUrgency)
 	}
 	return out
+}
+
+// repeatsOutage reports whether a new problem only says that an object is down, which the receiver knows from its failed release.
+func (before reported) repeatsOutage(p *agentapi.Problem) bool {
+	return p.Kind == agentapi.ProblemUnavailable && before[problems.Key{Kind: agentapi.ProblemReleaseFailed, Object: p.Object}].Down
 }

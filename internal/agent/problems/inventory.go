@@ -117,6 +117,12 @@ func readyPods(pods []*corev1.Pod) []*corev1.Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !podutil.IsPodReady(p) || p.DeletionTimestamp != nil })
 }
 
+// isInitializing reports whether an init container runs, and the regular containers have not started.
+func isInitializing(p *corev1.Pod) bool {
+	isRunning := func(c corev1.ContainerStatus) bool { return c.State.Running != nil }
+	return p.Status.Phase == corev1.PodPending && slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning)
+}
+
 func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 || r.strandedService != "" }
 
 // What a customer notices. The description of a workload's problem begins with one of these.

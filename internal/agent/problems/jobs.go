@@ -2,7 +2,6 @@ package problems
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -50,9 +49,8 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 
 // stuckPod returns a pod of a Job that cannot start, or nil. Such a Job never fails, and may keep its CronJob from running again.
 func (in *inventory) stuckPod(pods []*corev1.Pod) *corev1.Pod {
-	isRunning := func(c corev1.ContainerStatus) bool { return c.State.Running != nil }
 	for _, p := range pods {
-		if p.Status.Phase == corev1.PodPending && !slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning) && !in.Downloading {
+		if p.Status.Phase == corev1.PodPending && !isInitializing(p) && !in.Downloading {
 			return p
 		}
 	}

@@ -97,7 +97,7 @@ func TestAwaitedQuotesOnlyNames(t *testing.T) {
 }
 
 // A timeline has a character for every 30 seconds. The condition is absent (.), holds (x), holds with an outage (D), holds with the
-// outage of a retry (r), or holds for a later release (2).
+// outage of a retry (r), holds for a later release (2), or is absent but undecided (?).
 func TestTracker(t *testing.T) {
 	problem := agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Detail: "private", Release: 1}
 	for name, tt := range map[string]struct {
@@ -116,6 +116,7 @@ func TestTracker(t *testing.T) {
 		"goes down and returns": {0, true, "xDDxDDDxxxxxxxxxxx", "xDDxDDDxxxxxxxxxxx", "xxxxxxDDDDDDDDDDxx"},
 		"waits for a restart":   {0, false, "xxDxx", "xxDxx", "...xx"},
 		"retry":                 {0, true, "xrrrrxrrrrrrrrrrr", "xDDDDxDDDDDDDDDDD", "xxxxxxxxxxxxxxxxD"},
+		"undecided":             {0, true, "x????????????...........", "x.......................", "xxxxxxxxxxxxxxxxxxxxxx.."},
 		"later release":         {0, true, "xx.2222", "xx.2222", "xxxxx22"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,10 +136,11 @@ func TestTracker(t *testing.T) {
 				f := Finding{Problem: problem, Grace: tt.grace, IsPassing: c == 'r'}
 				f.Down, f.Release = c == 'D' || c == 'r', cmp.Or(map[rune]int{'2': 2}[c], 1)
 				found := []Finding{f, {Problem: problem}}
-				if c == '.' {
+				if c == '.' || c == '?' {
 					found = nil
 				}
-				listed.WriteString(symbol(tracker.Update(found, now)...))
+				whyUndecided := func(Key) string { return map[rune]string{'?': "the node is drained"}[c] }
+				listed.WriteString(symbol(tracker.Update(found, whyUndecided, now)...))
 				var states []agentapi.Problem
 				for _, n := range tracker.Notices() {
 					require.Empty(t, n.Confirmed.Detail+n.Latest.Detail)

@@ -56,8 +56,11 @@ func DescribeFailedReleases(s *State) map[apps.Key]string {
 			continue
 		}
 		for _, other := range in.applicationOf(w) {
-			if other.Status.Reason == apps.ReasonHookFailed {
-				out[other.Key] = out[w.Key]
+			if other.Status.Reason != apps.ReasonHookFailed {
+				continue
+			}
+			if out[other.Key] = out[w.Key]; strings.HasSuffix(other.Status.Message, workload.PostInstallAdvice) {
+				out[other.Key] += workload.PostInstallAdvice
 			}
 		}
 	}

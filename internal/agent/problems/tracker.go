@@ -31,6 +31,8 @@ type Notice struct {
 	Confirmed agentapi.Problem
 	// Latest is the state that was measured last. It has SeemsOver if the problem was absent.
 	Latest agentapi.Problem
+	// IsUndecided means that the problem is absent, but not known to be over. Latest then says why.
+	IsUndecided bool
 }
 
 // IsChanging reports whether the latest state of a problem is not confirmed yet.
@@ -53,6 +55,8 @@ type entry struct {
 	latest agentapi.Problem
 	seenAt time.Time
 	holds  bool
+	// whyUndecided is set if the condition has not been measured since it last held. See [State.WhyUndecided].
+	whyUndecided string
 	// lasted is the sum of the periods in which the condition has held. downFor is the part of it since the object last served.
 	lasted, downFor time.Duration
 	// downAt is when the object was last seen down.
@@ -71,13 +75,14 @@ func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
 	t := &Tracker{entries: map[Key]*entry{}}
 	for _, p := range confirmed {
 		p.SeemsOver = false
-		t.entries[KeyOf(&p)] = &entry{latest: p, seenAt: now, downAt: now, isListed: true, confirmed: &p}
+		t.entries[KeyOf(&p)] = &entry{latest: p, seenAt: now, holds: true, downAt: now, isListed: true, confirmed: &p}
 	}
 	return t
 }
 
 // Update takes the conditions that hold now, and returns the problems. Of the conditions with one kind and object, the first counts.
-func (t *Tracker) Update(found []Finding, now time.Time) (current []agentapi.Problem) {
+// whyUndecided is [State.WhyUndecided].
+func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now time.Time) (current []agentapi.Problem) {
 	seen := map[Key]bool{}
 	for _, f := range found {
 		k := KeyOf(&f.Problem)
@@ -95,7 +100,10 @@ func (t *Tracker) Update(found []Finding, now time.Time) (current []agentapi.Pro
 		}
 	}
 	for k, e := range t.entries {
-		if e.holds = seen[k]; now.Sub(e.seenAt) >= goodNewsDelay {
+		if !seen[k] {
+			e.observeAbsence(whyUndecided(k), now)
+		}
+		if now.Sub(e.seenAt) >= goodNewsDelay {
 			delete(t.entries, k)
 		}
 	}
@@ -121,8 +129,20 @@ func (e *entry) observe(f Finding, now time.Time) {
 		e.downFor = 0
 	}
 	f.Since = e.latest.Since
-	e.latest, e.seenAt = f.Problem, now
+	e.latest, e.seenAt, e.holds, e.whyUndecided = f.Problem, now, true, ""
 }
+
+// observeAbsence postpones the end of a condition that is undecided. A condition that already seemed over does not return by that.
+func (e *entry) observeAbsence(whyUndecided string, now time.Time) {
+	if whyUndecided != "" {
+		e.seenAt = now
+	}
+	if e.isPresent() {
+		e.holds, e.whyUndecided = false, whyUndecided
+	}
+}
+
+func (e *entry) isPresent() bool { return e.holds || e.whyUndecided != "" }
 
 // confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed during
 // a short outage, such as that of a retry, because its message would be outdated within seconds.
@@ -150,9 +170,10 @@ func (t *Tracker) Notices() (out []Notice) {
 		if e.confirmed == nil {
 			continue
 		}
-		n := Notice{Confirmed: *e.confirmed, Latest: e.latest}
+		n := Notice{Confirmed: *e.confirmed, Latest: e.latest, IsUndecided: e.whyUndecided != ""}
 		n.Confirmed.Detail, n.Latest.Detail = "", ""
-		n.Latest.SeemsOver, n.Latest.Down = !e.holds, e.holds && e.latest.Down
+		n.Latest.SeemsOver, n.Latest.Down = !e.isPresent(), e.isPresent() && e.latest.Down
+		n.Latest.Cause = cmp.Or(e.whyUndecided, e.latest.Cause)
 		out = append(out, n)
 	}
 	slices.SortFunc(out, func(a, b Notice) int { return CompareUrgency(a.Confirmed, b.Confirmed) })

@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -116,23 +117,41 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if s.Downloading && p.Status.Phase == corev1.PodPending {
 		return // a first start
 	}
-	row := status.RowOf(p)
-	why := status.FailingProbe(p)
-	if why == "" && p.Status.Phase == corev1.PodPending && missingName.MatchString(row.Why) {
-		why = "it waits for " + awaited("", row.Why)
+	grace := max(unavailableGrace, startupBudget(p))
+	if !s.isDown() && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
+		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
-	*f = append(*f, Finding{Grace: max(unavailableGrace, startupBudget(p)), IsPassing: isRetrying, Problem: agentapi.Problem{
+	row := status.RowOf(p)
+	*f = append(*f, Finding{Grace: grace, IsPassing: isRetrying, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), why),
+		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row.Why)),
 		Remedy: "see nodelet status " + s.name + " and nodelet logs " + s.name, Detail: row.Why,
 	}})
 }
 
-// startupBudget returns the longest time that a startup probe allows a running container which has not passed it yet.
+// whyUnready names the failing probe, what a pod waits for, or the last exit code. It quotes nothing of the pod's message.
+func whyUnready(p *corev1.Pod, message string) string {
+	if probe := status.FailingProbe(p); probe != "" {
+		return probe
+	}
+	if p.Status.Phase == corev1.PodPending && missingName.MatchString(message) {
+		return "it waits for " + awaited("", message)
+	}
+	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		if last := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); last != nil && !c.Ready && c.State.Running == nil {
+			return fmt.Sprintf("container %s last exited with code %d (%s)", c.Name, last.ExitCode, last.Reason)
+		}
+	}
+	return ""
+}
+
+// startupBudget returns the longest time that a startup probe allows a container which has not passed it yet. That time also covers
+// the init containers that run before the container.
 func startupBudget(p *corev1.Pod) (longest time.Duration) {
-	for _, c := range p.Spec.Containers {
-		st, _ := podutil.GetContainerStatus(p.Status.ContainerStatuses, c.Name)
-		if probe := c.StartupProbe; probe != nil && st.State.Running != nil && !ptr.Deref(st.Started, false) {
+	statuses := slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
+	for c := range pod.Containers(&p.Spec) {
+		st, _ := podutil.GetContainerStatus(statuses, c.Name)
+		if probe := c.StartupProbe; probe != nil && (st.State.Running != nil || isInitializing(p)) && !ptr.Deref(st.Started, false) {
 			seconds := int64(probe.InitialDelaySeconds) + int64(probe.PeriodSeconds)*int64(probe.FailureThreshold)
 			longest = max(longest, time.Duration(min(seconds, math.MaxInt32))*time.Second)
 		}

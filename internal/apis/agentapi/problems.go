@@ -50,7 +50,7 @@ const (
 // ProblemKinds returns all kinds of problems, the most urgent first.
 func ProblemKinds() []string {
 	return []string{
-		ProblemRuntimeDown, ProblemDrained, ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemPressure,
+		ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening, ProblemPressure,
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
 		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemSecretsExposed,
 	}

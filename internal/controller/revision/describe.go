@@ -160,8 +160,17 @@ func (h *History) DeadlineRuns() bool { return !h.Turn.StartingSince.IsZero() }
 
 // IsInDoubt reports whether there is a good revision, and the desired one has not worked yet or has crashed in its trial.
 func (h *History) IsInDoubt() bool {
-	crashed := slices.ContainsFunc(slices.Collect(maps.Values(h.Turn.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
-	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.Candidate != nil && crashed)
+	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.Candidate != nil && h.hasCrashed())
+}
+
+// IsUndecided reports whether the desired revision gives no reason yet to call an earlier failure over: it waits, no pod has been
+// available with it, or it has crashed in this trial or before this retry.
+func (h *History) IsUndecided() bool {
+	return h.Failure != nil || h.State == Retry || h.State == Trial && (h.Candidate == nil || h.hasCrashed())
+}
+
+func (h *History) hasCrashed() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(h.Turn.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
 }
 
 // lacksValues reports whether the ConfigMaps of the last good revision may have changed before nodelet could store them.

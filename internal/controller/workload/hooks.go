@@ -24,6 +24,9 @@ const (
 	slowHook = time.Minute
 )
 
+// PostInstallAdvice ends the message of a workload whose pre-install hook may be waiting for that workload.
+const PostInstallAdvice = "; if the hook needs this workload, such as a database, change its pre-install to post-install"
+
 // Hooks is what a decision needs to know of the Helm hooks in the workload's manifest.
 type Hooks struct {
 	// Pending is the first hook that precedes the workload and has not succeeded, if any. Failure is why it has failed, or "".
@@ -83,7 +86,7 @@ func (d *Decision) describeHook(hooks Hooks) {
 			"), so the change is not applied; to retry, correct the release or run `nodelet restart` on a workload that waits"
 	}
 	if hooks.MayNeedWorkload {
-		d.Status.Message += "; if the hook needs this workload, such as a database, change its pre-install to post-install"
+		d.Status.Message += PostInstallAdvice
 	}
 }
 
