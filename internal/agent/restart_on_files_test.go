@@ -5,12 +5,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -26,16 +28,20 @@ func withMountedFiles(t *testing.T, replicas int32, test func(r *rolloutFixture)
 	t.Helper()
 	unshare.Require(t)
 	var fixture *rolloutFixture
-	reader := func(ctx context.Context, p *fakecri.Process) int {
+	read := func(p *fakecri.Process) string {
 		var value []byte
 		for _, m := range fixture.created(p.UID, p.Name, p.Attempt).GetMounts() {
 			if m.GetContainerPath() == "/conf" {
 				value, _ = os.ReadFile(filepath.Join(m.GetHostPath(), "VALUE"))
 			}
 		}
-		return fixture.program(string(value))(ctx, p)
+		return string(value)
 	}
-	withRolloutsOf(t, replicas, map[string]fakecri.Program{"reader:1": reader}, func(r *rolloutFixture) {
+	programs := map[string]fakecri.Program{
+		"reader:1": func(ctx context.Context, p *fakecri.Process) int { return fixture.program(read(p))(ctx, p) },
+		"render:1": func(_ context.Context, p *fakecri.Process) int { return strings.Count(read(p), "bad") },
+	}
+	withRolloutsOf(t, replicas, programs, func(r *rolloutFixture) {
 		fixture = r
 		template := &r.web.Spec.Template
 		template.Labels, template.Annotations = map[string]string{"app": "web"}, map[string]string{pod.RestartOnChangeAnnotation: "true"}
@@ -87,6 +93,33 @@ func TestBrokenMountedConfigMapIsRolledBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEditOfAConfigMapThatAnInitContainerMountsReplacesThePod(t *testing.T) {
+	withMountedFiles(t, 1, func(r *rolloutFixture) {
+		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "render", Image: "render:1", VolumeMounts: r.mainContainer().VolumeMounts}}
+		r.mainContainer().Image, r.mainContainer().VolumeMounts = "app:1", nil
+		r.setMaxUnavailable(1)
+		r.applyFor(15 * time.Minute)
+		first := r.getPod("web-0").UID
+
+		r.setConfig("conf", "bad")
+		r.applyFor(30 * time.Minute)
+		require.Equal(r, apps.ReasonRolledBack, r.rollout("web").Reason)
+		require.True(r, podutil.IsPodReady(r.getPod("web-0")))
+
+		r.setConfig("conf", "b")
+		r.applyFor(15 * time.Minute)
+		require.Equal(r, apps.ReasonAvailable, r.rollout("web").Reason)
+		second := r.getPod("web-0").UID
+		require.NotEqual(r, first, second)
+
+		r.set.Objects[1] = &corev1.Secret{ObjectMeta: metaOf("conf"), Data: map[string][]byte{"tls.crt": []byte("renewed")}}
+		require.Empty(r, r.applyFor(time.Minute), "a mounted Secret restarts nothing")
+		r.restart()
+		require.Empty(r, r.applyFor(time.Minute))
+		require.Equal(r, second, r.getPod("web-0").UID)
+	})
 }
 
 func TestMountedConfigMapRestartsOnlyWithTheAnnotation(t *testing.T) {

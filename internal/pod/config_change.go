@@ -68,6 +68,30 @@ func FormatConfigHashes(p *corev1.Pod, configHash ConfigHashFunc) string {
 	return strings.Join(list, ",")
 }
 
+// InitFilesAnnotation has the hash of the ConfigMaps that the init containers of a workload's pod mount. Only a new pod runs its init
+// containers again, so a change of this annotation replaces the pod.
+const InitFilesAnnotation = "nodelet.dev/init-files-revision"
+
+// InitFilesHash returns the value for InitFilesAnnotation, or "" unless RestartOnChangeAnnotation is "true". An init container often
+// renders the configuration of the other containers from a mounted template.
+func InitFilesHash(p *corev1.Pod, configHash ConfigHashFunc) string {
+	if p.Annotations[RestartOnChangeAnnotation] != "true" {
+		return ""
+	}
+	reader := corev1.Container{Name: "init-files"} // as a regular container, its hash has a part for mounted ConfigMaps alone
+	for _, c := range p.Spec.InitContainers {
+		for _, m := range c.VolumeMounts {
+			if KindOf(&p.Spec, c.Name) == KindInit {
+				reader.VolumeMounts = append(reader.VolumeMounts, corev1.VolumeMount{Name: m.Name})
+			}
+		}
+	}
+	withReader := *p
+	withReader.Spec.InitContainers, withReader.Spec.Containers = nil, []corev1.Container{reader}
+	_, files, _ := strings.Cut(configHash(&withReader, reader.Name), partSeparator)
+	return files
+}
+
 // RolloutConfigHash returns the hash that ConfigHashAnnotation lists for a container.
 func RolloutConfigHash(p *corev1.Pod, container string) (hash string, listed bool) {
 	for item := range strings.SplitSeq(p.Annotations[ConfigHashAnnotation], ",") {

@@ -79,11 +79,11 @@ func TemplateChanged(before, after *corev1.Pod) bool {
 	return !apiequality.Semantic.DeepEqual(before.Spec, after.Spec) || !slices.Equal(effectiveLabels(before), effectiveLabels(after))
 }
 
-// userAnnotations omits nodelet's own annotations, which can change on a running pod.
+// userAnnotations omits nodelet's own annotations, which can change on a running pod. [pod.InitFilesAnnotation] cannot.
 func userAnnotations(p *corev1.Pod) map[string]string {
 	out := Merge(p.Annotations, nil)
 	maps.DeleteFunc(out, func(key, _ string) bool {
-		return strings.HasPrefix(key, "nodelet.dev/") || key == pod.SourceAnnotation || key == pod.OriginAnnotation
+		return strings.HasPrefix(key, "nodelet.dev/") && key != pod.InitFilesAnnotation || key == pod.SourceAnnotation || key == pod.OriginAnnotation
 	})
 	return out
 }

@@ -74,6 +74,9 @@ func (in *Input) revisionFor(spec *corev1.PodTemplateSpec, configHash pod.Config
 	if configHashes := pod.FormatConfigHashes(p, configHash); configHashes != "" {
 		p.Annotations[pod.ConfigHashAnnotation] = configHashes
 	}
+	if hash := pod.InitFilesHash(p, configHash); hash != "" {
+		p.Annotations[pod.InitFilesAnnotation] = hash
+	}
 	return in.version(templateFrom(p))
 }
 
