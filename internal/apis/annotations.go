@@ -2,6 +2,7 @@ package apis
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -69,7 +71,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	return append(all, validateEnvVars(p)...)
 }
 
-// ignoredAnnotations reports the annotations for revisions, hooks and problems that have no effect. They are no errors, because
+// ignoredAnnotations reports the annotations that are misplaced, misspelled, or otherwise have no effect. They are no errors, because
 // earlier versions of nodelet accepted them.
 func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	warn := func(parent *field.Path, annotations map[string]string, key, why string) {
@@ -81,6 +83,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	const reserved = ": only nodelet sets it; remove it from the manifest"
 	if p, ok := object.(*corev1.Pod); ok {
 		warn(nil, p.Annotations, pod.PinsAnnotation, reserved)
+		out = append(out, misspelledAnnotations(nil, p.Annotations)...)
 	}
 	template := TemplateOf(object)
 	workload, ok := object.(metav1.Object)
@@ -98,12 +101,44 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
 	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
-	for _, key := range []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation} {
+	own := workload.GetAnnotations()
+	for _, key := range workloadAnnotations() {
 		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")
 	}
-	own := workload.GetAnnotations()
+	for _, key := range podAnnotations() {
+		if _, isInTemplate := template.Annotations[key]; !isInTemplate {
+			warn(nil, own, key, " on a workload; move it to "+path.Child("metadata", "annotations").String())
+		}
+	}
+	out = slices.Concat(out, misspelledAnnotations(nil, own), misspelledAnnotations(path, template.Annotations))
 	if value := own[apps.OnFailureAnnotation]; value != apps.OnFailureHold && value != apps.OnFailureRollback {
 		warn(nil, own, apps.OnFailureAnnotation, fmt.Sprintf(": %q is neither Hold nor Rollback, so a failure may be rolled back", value))
+	}
+	return out
+}
+
+// workloadAnnotations are the annotations that a user sets on a workload itself.
+func workloadAnnotations() []string {
+	return []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation}
+}
+
+// podAnnotations are the annotations that a user sets on a Pod or in a template.
+func podAnnotations() []string {
+	return []string{
+		pod.RestartOnChangeAnnotation, AnnotationPullFallback, pod.UpdateOrderAnnotation, pod.KeepEmptyDirsAnnotation, pod.InPlaceGraceAnnotation,
+	}
+}
+
+// misspelledAnnotations reports the keys that differ from an annotation of nodelet by one or two characters.
+func misspelledAnnotations(parent *field.Path, annotations map[string]string) (out []IgnoredField) {
+	const distanceMax = 2
+	for _, key := range slices.Sorted(maps.Keys(annotations)) {
+		for _, known := range slices.Concat(workloadAnnotations(), podAnnotations()) {
+			if key != known && strings.HasPrefix(key, "nodelet") && spelling.Distance(key, known) <= distanceMax {
+				at := parent.Child("metadata", "annotations").Key(key).String()
+				out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect; did you mean " + known + "?"})
+			}
+		}
 	}
 	return out
 }
