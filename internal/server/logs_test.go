@@ -41,6 +41,20 @@ func TestContainerLogs(t *testing.T) {
 	require.Equal(t, agentapi.LogRequest{Namespace: "shop", Pod: "web", Container: "app", Options: corev1.PodLogOptions{Container: "app"}}, a.logRequest)
 }
 
+func TestLogHistory(t *testing.T) {
+	a := &fakeAgent{log: staticLog("hello\n")}
+	code, _, body := get(t, a, "/logHistory?kind=Deployment&namespace=shop&name=web&container=app&timestamps=true")
+	require.Equal(t, http.StatusOK, code)
+	require.Equal(t, "hello\n", body)
+	require.Equal(t, agentapi.LogHistoryRequest{
+		Kind: "Deployment", Namespace: "shop", Name: "web", Options: corev1.PodLogOptions{Container: "app", Timestamps: true},
+	}, a.historyRequest)
+
+	code, _, body = get(t, a, "/logHistory?name=web&follow=true")
+	require.Equal(t, http.StatusBadRequest, code)
+	require.Contains(t, body, "neither follow nor previous")
+}
+
 func TestContainerLogsRefused(t *testing.T) {
 	for query, want := range map[string]struct {
 		code int

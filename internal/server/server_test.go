@@ -41,11 +41,12 @@ type fakeAgent struct {
 	checks []server.Check
 	debug  server.Debug
 
-	logRequest    agentapi.LogRequest
-	log           agentapi.LogStream
-	err           error
-	streamRequest agentapi.StreamRequest
-	runtime       *url.URL
+	logRequest     agentapi.LogRequest
+	log            agentapi.LogStream
+	err            error
+	historyRequest agentapi.LogHistoryRequest
+	streamRequest  agentapi.StreamRequest
+	runtime        *url.URL
 
 	restarted []string
 	calls     []string
@@ -138,6 +139,11 @@ func (*fakeAgent) Status(context.Context) agentapi.Status {
 
 func (a *fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	a.logRequest = q
+	return a.log, a.err
+}
+
+func (a *fakeAgent) LogHistory(q agentapi.LogHistoryRequest) (agentapi.LogStream, error) {
+	a.historyRequest = q
 	return a.log, a.err
 }
 

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/node/logs/kept"
@@ -75,13 +77,14 @@ func (m *Manager) currentLogs(r *podsync.Report) (logs []kept.Log) {
 	return logs
 }
 
-// selectLogs returns the logs that a request names. A name without a kind is that of a pod, or else of an application, or else of
-// a workload, as for the current logs.
+// selectLogs returns the logs that a request names. A name without a kind belongs to nothing that exists now. It then selects
+// the pods and the application of that name, or else the workload.
 func selectLogs(all []kept.Log, q agentapi.LogHistoryRequest) ([]kept.Log, error) {
 	inAnyNamespace := func(l *kept.Log) bool { return q.Namespace == "" || l.Workload.Namespace == q.Namespace }
 	inNamespace := func(l *kept.Log) bool { return l.Workload.Namespace == cmp.Or(q.Namespace, metav1.NamespaceDefault) }
 	isPod := func(l *kept.Log) bool { return inNamespace(l) && l.Pod == q.Name }
-	isApplication := func(l *kept.Log) bool { return inAnyNamespace(l) && l.Application == q.Name }
+	workloads := workloadsOf(all, q.Name) // their earlier logs count even if the file had another name
+	isApplication := func(l *kept.Log) bool { return inAnyNamespace(l) && workloads.Has(l.Workload) }
 	meanings := []func(*kept.Log) bool{func(l *kept.Log) bool {
 		return inNamespace(l) && (l.Workload.Kind == q.Kind && l.Workload.Name == q.Name || q.Kind == "Job" && l.Job == q.Name)
 	}}
@@ -91,7 +94,10 @@ func selectLogs(all []kept.Log, q agentapi.LogHistoryRequest) ([]kept.Log, error
 	case agentapi.KindApplication:
 		meanings[0] = isApplication
 	case "":
-		meanings = []func(*kept.Log) bool{isPod, isApplication, func(l *kept.Log) bool { return inAnyNamespace(l) && l.Workload.Name == q.Name }}
+		meanings = []func(*kept.Log) bool{
+			func(l *kept.Log) bool { return isPod(l) || isApplication(l) },
+			func(l *kept.Log) bool { return inAnyNamespace(l) && l.Workload.Name == q.Name },
+		}
 	}
 	for _, matches := range meanings {
 		if selected := slices.DeleteFunc(slices.Clone(all), func(l kept.Log) bool { return !matches(&l) }); len(selected) > 0 {
@@ -100,6 +106,17 @@ func selectLogs(all []kept.Log, q agentapi.LogHistoryRequest) ([]kept.Log, error
 	}
 	return nil, agentapi.NewStatusError(http.StatusBadRequest, "no current or kept log belongs to %s",
 		strings.TrimSpace(fmt.Sprintf("%s %q", strings.ToLower(q.Kind), q.Name)))
+}
+
+// workloadsOf returns the workloads that have written a log as part of an application.
+func workloadsOf(all []kept.Log, application string) sets.Set[apps.Key] {
+	workloads := sets.New[apps.Key]()
+	for i := range all {
+		if all[i].Application == application {
+			workloads.Insert(all[i].Workload)
+		}
+	}
+	return workloads
 }
 
 func selectContainer(logs []kept.Log, q agentapi.LogHistoryRequest) ([]kept.Log, error) {

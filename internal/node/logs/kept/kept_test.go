@@ -27,7 +27,8 @@ func TestNoisyWorkloadDisplacesOnlyItsOwnLogs(t *testing.T) {
 		"much too much": {Limits{24 * time.Hour, 30}, []entry{all[2], all[3], all[0]}},
 		"expired":       {Limits{5 * time.Hour, 105}, all[:1]},
 		"off":           {Limits{}, all},
-		"no size":       {Limits{MaxAge: 24 * time.Hour}, []entry{all[2], all[3], all[0], all[4], all[1]}},
+		"no size":       {Limits{MaxAge: 24 * time.Hour}, all},
+		"cannot fit":    {Limits{24 * time.Hour, 35}, all[2:4]},
 	} {
 		require.Equal(t, tt.want, tt.limits.excess(append([]entry{}, all...), at(5)), name)
 	}

@@ -43,14 +43,14 @@ func parseEntry(name string) (e entry, ok bool) {
 	return e, e.name() == name
 }
 
-// excess returns the logs to remove: first the expired logs, and then the oldest log of the workload that uses the most space, until
-// the others fit. A noisy workload thus displaces only its own logs.
+// excess returns the logs to remove: first the logs that have expired or could never fit, and then the oldest log of the workload
+// that uses the most space, until the others fit. A noisy workload thus displaces only its own logs.
 func (l Limits) excess(all []entry, now time.Time) (excess []entry) {
 	slices.SortFunc(all, func(a, b entry) int { return a.keptAt.Compare(b.keptAt) })
 	logsOf, bytesOf := map[string][]entry{}, map[string]int64{}
 	var total int64
 	for _, e := range all {
-		if now.Sub(e.keptAt) >= l.MaxAge {
+		if now.Sub(e.keptAt) >= l.MaxAge || e.bytes > l.MaxBytes {
 			excess = append(excess, e)
 			continue
 		}
