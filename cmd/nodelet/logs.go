@@ -174,7 +174,9 @@ func printCauses(w io.Writer, pods []*corev1.Pod) {
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
 	t, err := c.Resolve(ctx, q)
-	if err != nil {
+	if isTargetNotFound(err) && (q.IsPod() || q.IsWorkload()) {
+		return fmt.Errorf("%w\nIf it was deleted, --history may still show its logs", err)
+	} else if err != nil {
 		return err
 	}
 	pods, noPods := t.CurrentPods()

@@ -16,7 +16,7 @@ func (f *logFlags) printHistory(cmd *cobra.Command, q target.Query) error {
 	switch {
 	case f.follow || f.previous || f.printer.Prefix:
 		return usageError(cmd, "--history cannot be combined with --follow, --previous or --prefix")
-	case !q.IsPod() && !q.IsWorkload():
+	case !q.IsPod() && !q.IsWorkload() && !q.IsSidecarSet():
 		return usageError(cmd, "--history needs the name of a pod, a workload or an application")
 	}
 	c := clientFor(cmd)
@@ -27,6 +27,9 @@ func (f *logFlags) printHistory(cmd *cobra.Command, q target.Query) error {
 		return err
 	} else if q.KindOmitted {
 		q.Kind = ""
+	}
+	if q.IsSidecarSet() {
+		return usageError(cmd, "the logs of a sidecar belong to its pod: name the pod or its workload, and the sidecar with --container")
 	}
 	request := agentapi.LogHistoryRequest{Kind: q.Kind, Namespace: q.Namespace, Name: q.Name, Options: f.printer.Request.Options}
 	request.Options.Container = f.printer.Container

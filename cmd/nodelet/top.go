@@ -43,7 +43,7 @@ Memory is the working set. The node's percentages refer to its capacity.`,
 	flags.StringVar(&f.sortBy, "sort-by", "", "sort by cpu or memory, largest first")
 	mustRegisterCompletion(cmd, "sort-by", cobra.FixedCompletions([]string{top.ByCPU, top.ByMemory}, cobra.ShellCompDirectiveNoFileComp))
 	f.out = addOutput(cmd)
-	f.Applications = true
+	f.SidecarSets, f.Applications = true, true
 	f.addForList(cmd)
 	cmd.ValidArgsFunction = f.completeWithKinds
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

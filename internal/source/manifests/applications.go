@@ -106,7 +106,8 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 	}
 	data, err := readlimit.File(previousPath(path), source.BytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("the application %q has no previous manifest; to remove it, use nodelet delete --name %s", app, app)
+		return nil, fmt.Errorf("the application %q has no previous manifest; to remove it, use nodelet delete --name %[1]s. "+
+			"If a ConfigMap or Secret in another file has changed it, undo that application instead", app)
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot read the previous manifest of the application %q: %w", app, err)
 	}

@@ -24,8 +24,12 @@ func (c *Client) Resolve(ctx context.Context, q target.Query) (target.Target, er
 	if _, noPod := target.FindPod(in.Pods, q.Key()); noPod != nil && q.IsPod() && q.MayBeApplication() {
 		st, _ := c.Status(ctx) // without it, the name is not found
 		in.Workloads = st.Workloads
+		in.SidecarSets, _ = c.SidecarSets(ctx)
 	}
 	t, err := q.Resolve(in)
+	if err == nil && t.IsSidecarSet() && !q.IsSidecarSet() { // the name was that of its application, so its rollout is missing
+		return c.Resolve(ctx, t.Query)
+	}
 	if err != nil && len(in.Pods) == 0 {
 		if st, statusErr := c.Status(ctx); statusErr == nil && st.Problem != "" {
 			return t, fmt.Errorf("the agent is not managing pods: %s", st.Problem)

@@ -15,7 +15,7 @@ import (
 // neither has to exist. A pod name without a namespace matches in all namespaces.
 func (t *Target) MatchesEventObject(o corev1.ObjectReference) bool {
 	key := types.NamespacedName{Namespace: o.Namespace, Name: o.Name}
-	inScope := o.Namespace == t.Key().Namespace || t.Namespace == "" && (t.Kind == "" || t.IsPod())
+	inScope := t.coversNamespace(o.Namespace)
 	switch {
 	case t.Kind == "" && t.Selector == nil:
 		return inScope
@@ -29,6 +29,10 @@ func (t *Target) MatchesEventObject(o corev1.ObjectReference) bool {
 		return true
 	}
 	return t.IsWorkload() && inScope && !hasName(t.allPods, key) && t.matchesPodNamePattern(o.Name)
+}
+
+func (t *Target) coversNamespace(namespace string) bool {
+	return namespace == t.Key().Namespace || t.Namespace == "" && (t.Kind == "" || t.IsPod())
 }
 
 // matchesApplication reports whether the object of an event is a workload of the application, a pod that such a workload has had, or

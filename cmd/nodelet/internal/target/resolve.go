@@ -76,6 +76,12 @@ func (q Query) resolveOtherMeaning(in Objects) (_ Target, found bool) {
 		if t, err := app.Resolve(in); err == nil {
 			return t, true
 		}
+		// An application without pods of its own stands for its SidecarSet.
+		sets := filter(in.SidecarSets, func(s *agentapi.SidecarSetState) bool { return q.IsInApplication(s.Origin, "") })
+		if len(sets) == 1 && q.sidecarSets {
+			t, err := Query{Kind: apis.KindSidecarSet, Namespace: q.Namespace, Name: sets[0].Name, sidecarSets: true}.Resolve(in)
+			return t, err == nil
+		}
 	}
 	named := filter(in.Workloads, func(w *agentapi.WorkloadState) bool {
 		return w.Name == q.Name && (q.Namespace == "" || w.Namespace == q.Namespace)
