@@ -97,6 +97,7 @@ linters:
           list-mode: lax
           files:
             - "**/cmd/nodelet/internal/markdown/*.go"
+            - "**/cmd/nodelet/internal/overview/*.go"
             - "**/cmd/nodelet/internal/top/*.go"
             - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"
@@ -197,7 +198,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|overview|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

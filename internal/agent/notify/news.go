@@ -19,6 +19,14 @@ type report struct {
 	isUnsteady bool
 }
 
+// followedBy returns what the next message says about a problem.
+func (r *report) followedBy(n problems.Notice) report {
+	if r.isUnsteady {
+		return report{Problem: n.Confirmed, isUnsteady: true}
+	}
+	return report{Problem: n.Latest, wasUnconfirmed: n.IsChanging()}
+}
+
 // news is the content of a message, as compared with what the receiver already knows.
 type news struct {
 	changed, unchanged, ended []agentapi.Problem
@@ -40,12 +48,9 @@ func (before reported) compare(notices []problems.Notice) news {
 		if !known && !out.isFirst && n.Latest.SeemsOver { // its first mention must not be its end
 			continue
 		}
-		next := report{Problem: n.Latest, wasUnconfirmed: n.IsChanging(), isUnsteady: old.isUnsteady}
-		if old.isUnsteady {
-			next.Problem, next.wasUnconfirmed = n.Confirmed, false
-		}
+		next := old.followedBy(n)
 		mayEndSoon = mayEndSoon || n.Latest.SeemsOver
-		if known && !problems.IsNews(&old.Problem, &next.Problem) || !known && before.repeatsOutage(&next.Problem) {
+		if before.covers(&next.Problem) {
 			out.unchanged = append(out.unchanged, next.Problem)
 		} else {
 			out.changed = append(out.changed, next.Problem)
@@ -66,7 +71,11 @@ func (before reported) compare(notices []problems.Notice) news {
 	return out
 }
 
-// repeatsOutage reports whether a new problem only says that an object is down, which the receiver knows from its failed release.
-func (before reported) repeatsOutage(p *agentapi.Problem) bool {
+// covers reports whether a state tells the receiver nothing new. A failed release that is down already says that its workload is
+// unavailable.
+func (before reported) covers(p *agentapi.Problem) bool {
+	if old, known := before[problems.KeyOf(p)]; known {
+		return !problems.IsNews(&old.Problem, p)
+	}
 	return p.Kind == agentapi.ProblemUnavailable && before[problems.Key{Kind: agentapi.ProblemReleaseFailed, Object: p.Object}].Down
 }

@@ -151,7 +151,9 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	return out
 }
 
-func newFailedRevision(object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, measured readiness) *failedRelease {
+func newFailedRevision(
+	object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, measured readiness,
+) *failedRelease {
 	serving := failedIsServing
 	if slices.ContainsFunc(readyPods(pods), func(p *corev1.Pod) bool { return !slices.Contains(h.Unproven, p.Name) }) {
 		serving = previousIsServing

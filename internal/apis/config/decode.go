@@ -222,14 +222,7 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 	case s.kind == kindObject && n.Kind == yaml3.MappingNode:
 		return d.object(n, s, upstream, path)
 	case s.kind == kindMapping && n.Kind == yaml3.MappingNode:
-		out.fields = map[string]*value{}
-		d.forEachField(n, path, func(key, n *yaml3.Node) {
-			if v := d.value(n, s.item, nil, join(path, key.Value)); v != nil {
-				v.origin = d.origin(key)
-				out.fields[key.Value] = v
-			}
-		})
-		return out
+		return d.mapping(n, s, path)
 	case s.kind == kindList && n.Kind == yaml3.SequenceNode:
 		return d.items(n, s, path)
 	case s.isHeader && n.Kind == yaml3.ScalarNode:
@@ -248,6 +241,17 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 	}
 	d.errorf(n, "%s: %s is expected here", path, s.kind.description())
 	return nil
+}
+
+func (d *decoder) mapping(n *yaml3.Node, s *schema, path string) *value {
+	out := &value{origin: d.origin(n), fields: map[string]*value{}}
+	d.forEachField(n, path, func(key, n *yaml3.Node) {
+		if v := d.value(n, s.item, nil, join(path, key.Value)); v != nil {
+			v.origin = d.origin(key)
+			out.fields[key.Value] = v
+		}
+	})
+	return out
 }
 
 func (d *decoder) items(n *yaml3.Node, s *schema, path string) *value {

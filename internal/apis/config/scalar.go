@@ -23,6 +23,12 @@ func decodeScalar(n *yaml3.Node, s *schema) (value any, reason string) {
 		return nil, fmt.Sprintf("%s is not a string; put it in quotes: %q", n.Value, n.Value)
 	case k == kindDuration && n.Tag == "!!int":
 		return nil, fmt.Sprintf("%s has no unit; a duration is expected, such as %ss", n.Value, n.Value)
+	}
+	return decodeNumberOrBool(n, k)
+}
+
+func decodeNumberOrBool(n *yaml3.Node, k kind) (value any, reason string) {
+	switch {
 	case k == kindInt && n.Tag == "!!int":
 		var number int64
 		if err := n.Decode(&number); err != nil || number < math.MinInt32 || number > math.MaxInt32 {
