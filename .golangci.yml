@@ -97,7 +97,6 @@ linters:
           list-mode: lax
           files:
             - "**/cmd/nodelet/internal/markdown/*.go"
-            - "**/cmd/nodelet/internal/overview/*.go"
             - "**/cmd/nodelet/internal/top/*.go"
             - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"
@@ -198,7 +197,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|overview|top))/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

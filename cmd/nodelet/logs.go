@@ -174,10 +174,8 @@ func printCauses(w io.Writer, pods []*corev1.Pod) {
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
 	t, err := c.Resolve(ctx, q)
-	if isTargetNotFound(err) && (q.IsPod() || q.IsWorkload()) {
-		return fmt.Errorf("%w\nIf it was deleted, --history may still show its logs", err)
-	} else if err != nil {
-		return err
+	if err != nil {
+		return withHistoryHint(q, err)
 	}
 	pods, noPods := t.CurrentPods()
 	p.Open, p.Stdout, p.Stderr = c.Logs, cmd.OutOrStdout(), cmd.ErrOrStderr()

@@ -43,3 +43,11 @@ func (f *logFlags) printHistory(cmd *cobra.Command, q target.Query) error {
 	}
 	return nil
 }
+
+// withHistoryHint mentions --history in the error for a target that does not exist.
+func withHistoryHint(q target.Query, err error) error {
+	if isTargetNotFound(err) && (q.IsPod() || q.IsWorkload()) {
+		return fmt.Errorf("%w\nIf it was deleted, --history may still show its logs", err)
+	}
+	return err
+}

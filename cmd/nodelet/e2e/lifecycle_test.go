@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/node/logs/kept"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
@@ -150,16 +151,17 @@ func TestRealSmokeLifecycle(t *testing.T) {
 			require.Equal(t, []string{"main-ended", "helper-ended", "prepare", "helper", "main2"}, ran[len(ran)-5:],
 				"INV-4, INV-9: the old pod terminates first, and its sidecar last")
 		})
-		t.Run("a deleted manifest leaves nothing", func(t *testing.T) {
+		t.Run("a deleted manifest leaves only its kept logs", func(t *testing.T) {
 			n.remove("worker")
 			n.remove("job")
 			n.awaitGone("worker")
 			n.awaitGone("job")
-			for _, dir := range []string{"root/pods", "logs"} {
-				left, err := os.ReadDir(filepath.Join(n.dir, dir))
-				require.NoError(t, err)
-				require.Empty(t, left, dir)
-			}
+			pods, err := os.ReadDir(filepath.Join(n.dir, "root/pods"))
+			require.NoError(t, err)
+			require.Empty(t, pods)
+			logs, err := filepath.Glob(filepath.Join(n.dir, "logs", "*"))
+			require.NoError(t, err)
+			require.Equal(t, []string{filepath.Join(n.dir, "logs", kept.Dir)}, logs)
 			left := strings.TrimSpace(ctr(t, c, "containers", "ls"))
 			require.NotContains(t, left, "\n", "ctr lists no container")
 		})

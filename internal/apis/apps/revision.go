@@ -83,7 +83,8 @@ func TemplateChanged(before, after *corev1.Pod) bool {
 func userAnnotations(p *corev1.Pod) map[string]string {
 	out := Merge(p.Annotations, nil)
 	maps.DeleteFunc(out, func(key, _ string) bool {
-		return strings.HasPrefix(key, "nodelet.dev/") && key != pod.InitFilesAnnotation || key == pod.SourceAnnotation || key == pod.OriginAnnotation
+		isOwn := strings.HasPrefix(key, "nodelet.dev/") && key != pod.InitFilesAnnotation
+		return isOwn || key == pod.SourceAnnotation || key == pod.OriginAnnotation
 	})
 	return out
 }
