@@ -60,7 +60,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 		r.statusSince = time.Now()
 	}
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
-		r.latest = diagnostics{}
+		r.latest = diagnostics{container: r.latest.container, log: r.latest.log}
 		return
 	}
 	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
@@ -117,6 +117,8 @@ func (r *watchedRollout) failure(outcome string) error {
 	text := describeOutcome(r.state, outcome)
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
+	} else if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {
+		text += r.latest.log // the agent stores the log a moment after it has published the failure
 	}
 	return errors.New(text)
 }
