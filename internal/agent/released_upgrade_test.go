@@ -81,6 +81,8 @@ func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
 func TestUpgradeKeepsAnnouncedProblems(t *testing.T) {
 	withUpgradedMachine(t, "dc70f841", "problems", func(s *testAgent, _ objects.Set) {
 		require.Equal(s, []string{
+			"ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, Unavailable shop/deployment/down, JobFailed shop/job/job",
+			// dc70f841 did not store which problems are outages. They come first once they are measured.
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, JobFailed shop/job/job",
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, JobFailed shop/job/job",
 		}, s.announcements(15*time.Minute))
