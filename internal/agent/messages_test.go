@@ -78,6 +78,11 @@ func crashAfter(d time.Duration, code int) fakecri.Program {
 	return func(_ context.Context, p *fakecri.Process) int { p.Sleep(d); return code }
 }
 
+// readyAfter returns a probe that passes, but is first run after some seconds.
+func readyAfter(seconds int32) *corev1.Probe {
+	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: seconds}
+}
+
 func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:worse": crashAfter(time.Second, 7)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
@@ -117,9 +122,7 @@ func TestFixThatIsNeverReadyBringsNoGoodNews(t *testing.T) {
 		require.Len(r, chat.take("chat"), 1)
 
 		r.mainContainer().Image = "app:2"
-		r.mainContainer().ReadinessProbe = &corev1.Probe{
-			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 9999,
-		}
+		r.mainContainer().ReadinessProbe = readyAfter(9999)
 		r.applyFor(time.Hour)
 		texts := strings.Join(chat.take("chat"), "\n")
 		require.Contains(r, texts, "release 3 (image app:2) has failed")
@@ -157,9 +160,7 @@ func TestDrainEndsNoProblem(t *testing.T) {
 
 func TestRebootAfterARecoveryReportsNoOutage(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
-		r.mainContainer().ReadinessProbe = &corev1.Probe{
-			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 30,
-		}
+		r.mainContainer().ReadinessProbe = readyAfter(30)
 		r.mainContainer().Image = "app:bad"
 		chat := r.openInbox()
 		r.advance(time.Hour)
@@ -179,7 +180,7 @@ func TestSlowStartsRaiseNoProblem(t *testing.T) {
 		ordered := &appsv1.StatefulSet{ObjectMeta: metaOf("ordered"), Spec: appsv1.StatefulSetSpec{
 			Replicas: new(int32(4)), Selector: r.web.Spec.Selector, Template: *r.web.Spec.Template.DeepCopy(),
 		}}
-		ordered.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: probe, InitialDelaySeconds: 130}
+		ordered.Spec.Template.Spec.Containers[0].ReadinessProbe = readyAfter(130)
 		r.set.Workloads = append(r.set.Workloads, apis.DefaultWorkload(ordered))
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:init"}}
 		r.mainContainer().StartupProbe = &corev1.Probe{ProbeHandler: probe, PeriodSeconds: 10, FailureThreshold: 60}
@@ -195,9 +196,7 @@ func TestSlowStartsRaiseNoProblem(t *testing.T) {
 func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(45*time.Second, 1)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
-		r.mainContainer().ReadinessProbe = &corev1.Probe{
-			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 46,
-		}
+		r.mainContainer().ReadinessProbe = readyAfter(46)
 		chat := r.openInbox()
 		r.advance(time.Minute)
 		r.mainContainer().Image = "app:slow"
@@ -216,9 +215,7 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 			HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()},
 		}}}
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{
-			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: 15,
-		}
+		r.mainContainer().ReadinessProbe = readyAfter(15)
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:migrates"
 		r.applyFor(4 * time.Minute)
