@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -95,22 +94,13 @@ func (f *manifestFlags) validate(cmd *cobra.Command) error {
 
 // kustomizeError shows the pipeline that replaces -k. It repeats the other flags, since omitting --dry-run or -n does harm.
 func kustomizeError(cmd *cobra.Command, dir string) error {
-	words := []string{"kubectl kustomize", shellQuote(dir), "|", cmd.CommandPath(), "-f -"}
+	words := []string{"kubectl kustomize", printable.ShellWord(dir), "|", cmd.CommandPath(), "-f -"}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if !slices.Contains([]string{"kustomize", "filename", "recursive"}, f.Name) && f.Value.String() != "" {
-			words = append(words, "--"+f.Name+"="+shellQuote(f.Value.String()))
+			words = append(words, "--"+f.Name+"="+printable.ShellWord(f.Value.String()))
 		}
 	})
 	return &exitError{exitUsage, fmt.Errorf("kustomize is not built in; run:\n  %s", strings.Join(words, " "))}
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-func shellQuote(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // load reads all manifests of -f and returns the errors of all of them.

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
@@ -51,7 +52,7 @@ func checkMissingDash(cmd *cobra.Command, args []string) error {
 	}
 	words, seen := make([]string, len(args)), map[string]bool{}
 	for i, arg := range args {
-		words[i] = shellQuote(arg)
+		words[i] = printable.ShellWord(arg)
 	}
 	for i := range args {
 		err := cmd.Flags().ParseAll(args[:i+1], func(f *pflag.Flag, _ string) error {

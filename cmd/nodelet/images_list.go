@@ -119,8 +119,8 @@ func shortID(id string, wide bool) string {
 
 func usedBy(list []local.User, wide bool) string {
 	pods := imageUsers(list)
-	if !wide && len(pods) > maxUsersShown {
-		return fmt.Sprintf("%s and %d more", strings.Join(pods[:maxUsersShown], ", "), len(pods)-maxUsersShown)
+	if !wide {
+		return orNone(printable.List(pods, ", ", maxUsersShown))
 	}
 	return orNone(strings.Join(pods, ", "))
 }

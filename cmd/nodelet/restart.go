@@ -83,7 +83,7 @@ func restartPods(cmd *cobra.Command, f *lifecycleFlags, t target.Target, contain
 // restartApplication restarts the workloads of an application one after another, and then its bare Pods. It skips those that run
 // to completion.
 func restartApplication(cmd *cobra.Command, f *lifecycleFlags, t target.Target) error {
-	t.Workloads = slices.DeleteFunc(t.Workloads, func(w agentapi.WorkloadState) bool { return w.Kind == "Job" || w.Kind == "CronJob" })
+	t.Workloads = slices.DeleteFunc(t.Workloads, func(w agentapi.WorkloadState) bool { return apps.RunsToCompletion(w.Kind) })
 	t.Pods = slices.DeleteFunc(t.Pods, func(p corev1.Pod) bool { return pod.FromWorkload(&p) || status.Terminal(p.Status.Phase) })
 	if len(t.Workloads)+len(t.Pods) == 0 {
 		return fmt.Errorf("cannot restart %s: all its pods run to completion", t.Query)

@@ -328,17 +328,13 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 
 // imageName keeps the tag of an image visible on a terminal, at the cost of its registry and most of its digest.
 func (t podTable) imageName(image string) string {
-	const digestRunes = len("sha256:") + 12
 	if t.width == 0 {
 		return image
 	}
 	if registry, rest, found := strings.Cut(image, "/"); found && strings.ContainsAny(registry, ".:") {
 		image = "…/" + rest
 	}
-	if name, digest, found := strings.Cut(image, "@"); found {
-		return fmt.Sprintf("%s@%.*s", name, digestRunes, digest)
-	}
-	return image
+	return printable.Image(image)
 }
 
 func (t podTable) row(cells, wide, why string) string {

@@ -111,7 +111,7 @@ func (w *workloads) pendingRollout(c *chart) apps.Key {
 	}
 	for _, p := range c.all {
 		switch {
-		case p.isHook(), p.key.Kind == "Job", p.key.Kind == "CronJob":
+		case p.isHook(), apps.RunsToCompletion(p.key.Kind):
 		case p.State.Rollout.History.Failure != nil: // stopping or pausing a failed release does not repair it
 			return p.key
 		case p.Paused:

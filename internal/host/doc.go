@@ -7,7 +7,7 @@
 //   - hostnet follows the host's addresses and resolv.conf.
 //   - readlimit reads files and streams with a size limit.
 //   - reserve sets aside disk space for cleaning up a full file system.
-//   - printable escapes text for terminals, and formats sizes and counts.
+//   - printable escapes text for terminals, and formats sizes, counts, lists and shell words.
 //   - sched abstracts goroutines and the clock for the simulator.
 //   - systemd notifies the service manager and delays shutdowns through logind.
 package host

@@ -4,10 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // maxChangedFields limits the field paths in an event.
@@ -22,13 +23,10 @@ func describeChange(before, after *corev1.Pod) string {
 			paths = append(paths, "metadata.annotations["+key+"]")
 		}
 	}
-	switch more := len(paths) - maxChangedFields; {
-	case len(paths) == 0:
+	if len(paths) == 0 {
 		return "the change cannot be applied in place"
-	case more > 0:
-		return fmt.Sprintf("%s and %d more changed", strings.Join(paths[:maxChangedFields], ", "), more)
 	}
-	return strings.Join(paths, ", ") + " changed"
+	return printable.List(paths, ", ", maxChangedFields) + " changed"
 }
 
 func toJSONValue(spec corev1.PodSpec) (value any) {

@@ -125,7 +125,11 @@ func (e *Evictor) metThresholds(ctx context.Context) []eviction.Threshold {
 
 // imagesRelieve reports whether images are on the file system of a signal.
 func imagesRelieve(s eviction.Signal, separateImageFS bool) bool {
-	return s == eviction.ImageFS || s == eviction.ImageFSInodes || s.IsDiskPressure() && !separateImageFS
+	return concernsImages(s) || s.IsDiskPressure() && !separateImageFS
+}
+
+func concernsImages(s eviction.Signal) bool {
+	return s == eviction.ImageFS || s == eviction.ImageFSInodes
 }
 
 func (e *Evictor) reclaimUnusedImages(ctx context.Context, t eviction.Threshold) {
@@ -151,7 +155,7 @@ func (e *Evictor) removeRollbackImage(ctx context.Context) bool {
 
 // reclaimKeptLogs removes the kept logs if that relieves a signal, and reports whether there were any.
 func (e *Evictor) reclaimKeptLogs(s eviction.Signal, separateImageFS bool) bool {
-	if ofImages := s == eviction.ImageFS || s == eviction.ImageFSInodes; !s.IsDiskPressure() || ofImages && separateImageFS {
+	if !s.IsDiskPressure() || concernsImages(s) && separateImageFS {
 		return false
 	}
 	removed, err := e.ReclaimKeptLogs(e.Config.Load().RootDirectory)
@@ -176,7 +180,7 @@ func (e *Evictor) reclaimLogs(s eviction.Signal, separateImageFS bool) bool {
 // reclaimEmptyDirs clears the emptyDirs of evicted pods while the threshold is met. The kubelet always deletes them;
 // here a resumed pod keeps its data if possible.
 func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, separateImageFS bool) error {
-	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images && separateImageFS {
+	if concernsImages(t.Signal) && separateImageFS {
 		return nil // emptyDirs are on nodefs
 	}
 	var pods []*corev1.Pod

@@ -61,10 +61,6 @@ func (in *inventory) releaseOf(w *workload.Progress) int {
 	return in.ReleaseAt(pod.Origin(w.Object), since.Wall)
 }
 
-func runsToCompletion(w *workload.Progress) bool {
-	return w.Key.Kind == "Job" || w.Key.Kind == "CronJob"
-}
-
 // isIdle reports whether the user has stopped, paused or suspended a workload, or has taken back the release of a hook.
 func isIdle(w *workload.Progress) bool {
 	deployment, isDeployment := w.Object.(*appsv1.Deployment)

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -86,7 +87,7 @@ func (r *failedRelease) describeWith(cause string) string {
 	if r.number > 0 {
 		release = fmt.Sprintf("release %d", r.number)
 	}
-	return sentence(r.effect, fmt.Sprintf("%s (image %s) has failed: %s", release, shortImage(r.image), cause), r.next)
+	return sentence(r.effect, fmt.Sprintf("%s (image %s) has failed: %s", release, printable.Image(r.image), cause), r.next)
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
@@ -184,7 +185,7 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
 			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `nodelet restart`"
 		}
-		if runsToCompletion(w) || isIdle(w) {
+		if apps.RunsToCompletion(w.Key.Kind) || isIdle(w) {
 			continue
 		}
 		// A workload without pods is new in this release. The others can serve without it.
@@ -209,13 +210,4 @@ func imageOf(containers []corev1.Container, failed string) string {
 		i = slices.IndexFunc(containers, func(c corev1.Container) bool { return strings.HasPrefix(failed, c.Name+"-") })
 	}
 	return containers[max(0, i)].Image
-}
-
-// shortImage shortens the digest in the name of an image.
-func shortImage(image string) string {
-	const digestBytes = len("sha256:") + 12
-	if name, digest, found := strings.Cut(image, "@"); found {
-		return fmt.Sprintf("%s@%.*s", name, digestBytes, digest)
-	}
-	return image
 }

@@ -1,14 +1,13 @@
 package problems
 
 import (
-	"fmt"
 	"net/netip"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // addressesMax limits the addresses and the ports that a problem names.
@@ -32,21 +31,15 @@ func (f *findings) addClosedServices(list []ClosedService) {
 		for _, address := range closed.Listening {
 			addresses = append(addresses, address.String())
 		}
-		actual := "its pods listen on " + joinFirst(addresses, ", ")
+		actual := "its pods listen on " + printable.List(addresses, ", ", addressesMax)
 		if len(addresses) == 0 {
 			actual = "no other listening address is known"
 		}
+		targets := printable.List(ports, " or ", addressesMax)
 		f.add(notListeningGrace, agentapi.Problem{
 			Kind: agentapi.ProblemNotListening, Object: objects.RefOf(closed.Service).String(), Down: true,
-			Cause:  "it refuses every connection, because no ready pod accepts any on target port " + joinFirst(ports, " or ") + "; " + actual,
+			Cause:  "it refuses every connection, because no ready pod accepts any on target port " + targets + "; " + actual,
 			Remedy: "correct targetPort, or make the program listen on that port of 0.0.0.0",
 		})
 	}
-}
-
-func joinFirst(items []string, separator string) string {
-	if len(items) > addressesMax {
-		return fmt.Sprintf("%s and %d more", strings.Join(items[:addressesMax], separator), len(items)-addressesMax)
-	}
-	return strings.Join(items, separator)
 }

@@ -38,7 +38,7 @@ func (s *State) WhyUndecided(k Key) string {
 
 // isBeingTried reports whether the run of a Job, or the revision of another workload, has yet to show that it works.
 func isBeingTried(w *workload.Progress) bool {
-	if runsToCompletion(w) {
+	if apps.RunsToCompletion(w.Key.Kind) {
 		return apps.RolloutPhase(w.Key.Kind, &w.Status) == apps.RolloutProgressing
 	}
 	return !isIdle(w) && w.State.Rollout.History.IsUndecided()

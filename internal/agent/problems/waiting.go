@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -25,7 +26,7 @@ func awaited(reason, message string) string {
 	what := strings.ReplaceAll(missingName.FindString(message), `"`, "")
 	switch {
 	case what != "":
-		what = shortImage(what)
+		what = printable.Image(what)
 	case strings.HasPrefix(reason, "OutOf"):
 		what = "room on the node"
 	default:

@@ -82,7 +82,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addWaiting(s, waitingGrace, awaited("", history.Failure.Cause), st.Message)
 	}
 	f.addMemoryKills(s)
-	if runsToCompletion(w) {
+	if apps.RunsToCompletion(w.Key.Kind) {
 		f.addJob(s, w)
 		return
 	}

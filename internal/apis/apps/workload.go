@@ -29,6 +29,9 @@ func Kinds() []string {
 	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController"}
 }
 
+// RunsToCompletion reports whether the pods of a kind of workload are meant to end.
+func RunsToCompletion(kind string) bool { return kind == "Job" || kind == "CronJob" }
+
 // Key identifies a workload, or any other object by its kind.
 type Key struct {
 	Kind string // such as Deployment

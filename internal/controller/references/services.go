@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -32,7 +33,7 @@ func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 		return nil
 	}
 	was := slices.DeleteFunc(selected(old, e.before.owners, e.podsBefore), func(p endpoint) bool {
-		return p.owner.Kind == "Job" || p.owner.Kind == "CronJob" || !e.needsReferences(p.owner)
+		return apps.RunsToCompletion(p.owner.Kind) || !e.needsReferences(p.owner)
 	})
 	// A chart's Jobs often have the labels of its server, and would hide the loss of that.
 	now := slices.DeleteFunc(selected(next, e.after.owners, e.podsAfter), func(p endpoint) bool {

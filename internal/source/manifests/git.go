@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"unicode"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -44,16 +42,5 @@ func undoInGitError(app, file string) error {
 	return fmt.Errorf(`the application %q comes from git, so the next fetch would overwrite an undo. Go back in your own clone instead:
   git log --oneline -- %s
   git revert COMMIT
-  git push`, app, shellQuote(printable.Line(file)))
-}
-
-// shellQuote quotes a path, unless the shell would read it as it is.
-func shellQuote(path string) string {
-	isSpecial := func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-/", r)
-	}
-	if strings.ContainsFunc(path, isSpecial) {
-		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
-	}
-	return path
+  git push`, app, printable.ShellWord(printable.Line(file)))
 }

@@ -16,6 +16,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -122,10 +123,7 @@ func checkOtherAgents(m Machine, endpoint string, agentPID int, sandboxes []*run
 // abbreviate joins the first few items and counts the rest.
 func abbreviate(list []string) string {
 	const most = 3
-	if len(list) <= most {
-		return strings.Join(list, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(list[:most], ", "), len(list)-most)
+	return printable.List(list, ", ", most)
 }
 
 // RunningPods returns all pods with a ready sandbox, including those of other agents, or nil if the runtime is unavailable.

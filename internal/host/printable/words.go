@@ -1,0 +1,34 @@
+package printable
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// List joins at most limit items, and counts the rest.
+func List(items []string, separator string, limit int) string {
+	if len(items) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:limit], separator), len(items)-limit)
+	}
+	return strings.Join(items, separator)
+}
+
+// Image shortens the digest in the name of an image.
+func Image(image string) string {
+	const digestRunes = len("sha256:") + 12
+	if name, digest, found := strings.Cut(image, "@"); found {
+		return fmt.Sprintf("%s@%.*s", name, digestRunes, digest)
+	}
+	return image
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// ShellWord quotes an argument of a suggested command, unless a shell would read it as it is.
+func ShellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
