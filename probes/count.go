@@ -36,6 +36,8 @@ func (r Result) String() string {
 	return "unknown"
 }
 
+func (r Result) passes() bool { return r == Success || r == Warning }
+
 // Counter counts the consecutive successes or failures of one probe of one container instance.
 type Counter struct {
 	passing   bool
@@ -48,7 +50,7 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 	if r == None {
 		return c, current
 	}
-	passing := r == Success || r == Warning
+	passing := r.passes()
 	if c.resultRun == 0 || c.passing != passing {
 		c = Counter{passing: passing}
 	}
@@ -69,7 +71,15 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 // failureThreshold * periodSeconds to start. A container that has passed the probe before is not starting.
 func countsFirstRun(t *ProbeTarget, r Result) bool {
 	stopsContainer := t.Kind == pod.Liveness || t.Kind == pod.Startup
-	return !stopsContainer || t.Known != pod.NoResult || r == Success || r == Warning
+	return !stopsContainer || t.Known != pod.NoResult || r.passes()
+}
+
+// repeatsFirstRun reports whether a target's first run is repeated during the first period, so that a container is ready as soon
+// as its program listens. Exec probes are too expensive for that, and the pods of a cluster keep the kubelet's timing.
+func repeatsFirstRun(p *corev1.Pod, t *ProbeTarget, r Result) bool {
+	isStarting := t.Known == pod.NoResult && !t.Inherited
+	failed := r == Failure || r == Timeout
+	return t.Kind == pod.Readiness && t.Probe().Exec == nil && !pod.FromCluster(p) && isStarting && failed
 }
 
 // Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.

@@ -6,5 +6,6 @@
 //
 // Exec, HTTP, TCP and gRPC probes follow the kubelet's rules. A probe that cannot be run, because it is invalid or the
 // runtime is unavailable, neither succeeds nor fails. If the first run of a liveness or startup probe fails, that failure does
-// not count towards failureThreshold.
+// not count towards failureThreshold. If the first run of an HTTP, TCP or gRPC readiness probe fails, it is repeated every second
+// during the first period, except in the pods of a cluster.
 package probes

@@ -19,6 +19,9 @@ import (
 // maxProbeAttempts is the number of attempts per period for a probe that returns an error.
 const maxProbeAttempts = 3
 
+// repeatInterval is the pause between the repetitions of a failed first readiness probe; see repeatsFirstRun.
+const repeatInterval = time.Second
+
 // maxMessageBytes limits the length of an event message.
 const maxMessageBytes = 1 << 10
 
@@ -70,33 +73,51 @@ func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker 
 // run probes periodically until the result is final or ctx is cancelled. Periods missed during a slow run are skipped.
 func (w *worker) run(ctx context.Context) {
 	next := time.Now().Add(w.initialDelay())
-	timer := time.NewTimer(time.Until(next))
-	defer timer.Stop()
-	for first := true; ; first = false {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		if w.sem.Acquire(ctx, 1) != nil {
-			return // ctx was cancelled
-		}
-		r := w.doProbe(ctx)
-		w.sem.Release(1)
+	for first := true; sleepUntil(ctx, next); first = false {
+		r, output, err := w.doProbe(ctx)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
 		}
+		w.report(r, output, err)
 		if first && !countsFirstRun(&w.target, r) {
 			r = None
 		}
 		if w.recordResult(r) {
 			return
 		}
-		next = next.Add(w.period)
+		periodEnd := next.Add(w.period)
+		next = periodEnd
 		if late := time.Since(next); late > 0 {
 			next = next.Add(late.Truncate(w.period) + w.period)
 		}
-		timer.Reset(time.Until(next))
+		if first && repeatsFirstRun(w.pod, &w.target, r) && w.repeatUntilSuccess(ctx, periodEnd) {
+			next = time.Now().Add(w.period) // the successes that successThreshold counts stay a period apart
+		}
+	}
+}
+
+// repeatUntilSuccess repeats a probe until it succeeds, and then records the success. The failures neither count nor cause
+// events. It gives up at the deadline, so that a slow repetition does not delay the next regular run.
+func (w *worker) repeatUntilSuccess(ctx context.Context, deadline time.Time) bool {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for time.Until(deadline) > repeatInterval && sleepUntil(ctx, time.Now().Add(repeatInterval)) {
+		if r, output, err := w.doProbe(ctx); r.passes() {
+			w.report(r, output, err)
+			w.recordResult(r)
+			return true
+		}
+	}
+	return false
+}
+
+// sleepUntil returns true at the given time, or false as soon as ctx is done.
+func sleepUntil(ctx context.Context, at time.Time) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(time.Until(at)):
+		return true
 	}
 }
 
@@ -112,14 +133,23 @@ func (w *worker) initialDelay() time.Duration {
 	return delay
 }
 
-// doProbe runs the probe and records its metrics and events.
-func (w *worker) doProbe(ctx context.Context) Result {
+// doProbe runs the probe and records its metrics. The result is None if ctx is done.
+func (w *worker) doProbe(ctx context.Context) (r Result, output string, err error) {
+	if err := w.sem.Acquire(ctx, 1); err != nil {
+		return None, "", err
+	}
+	defer w.sem.Release(1)
 	start := time.Now()
-	r, output, err := w.probeWithRetries(ctx)
+	r, output, err = w.probeWithRetries(ctx)
 	if ctx.Err() != nil {
-		return None
+		return None, "", ctx.Err()
 	}
 	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, time.Since(start))
+	return r, output, err
+}
+
+// report records the event of a run that was not a plain success.
+func (w *worker) report(r Result, output string, err error) {
 	switch {
 	case pod.ClassOf(err) == pod.ClassUnavailable:
 		// An unavailable runtime is reported once for the node, not for each pod.
@@ -133,7 +163,6 @@ func (w *worker) doProbe(ctx context.Context) Result {
 		w.recordEvent(reasonWarning, "probe warning: "+output)
 	default:
 	}
-	return r
 }
 
 func (w *worker) probeWithRetries(ctx context.Context) (r Result, output string, err error) {
