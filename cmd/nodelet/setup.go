@@ -26,8 +26,8 @@ import (
 
 // setupOptions are the flags of nodelet setup.
 type setupOptions struct {
-	yes, dryRun, undo bool
-	root, ociRuntime  string
+	yes, dryRun, undo, tune bool
+	root, ociRuntime        string
 }
 
 func setupCommand() *cobra.Command {
@@ -40,9 +40,12 @@ firewall, containerd's cgroup driver, CNI plugin directory and registry director
 the sandbox image.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
 Each change is shown first. --undo reverts the changes.
+--tune also reduces the idle CPU, memory and disk writes of containerd on a small machine.
+With --undo, it reverts only that tuning, while the pods keep running.
 --oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
+  sudo nodelet setup --tune
   sudo nodelet setup --oci-runtime crun
   sudo nodelet setup --undo`,
 		Args: noArgs,
@@ -51,6 +54,7 @@ Each change is shown first. --undo reverts the changes.
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the changes without applying them")
 	cmd.Flags().BoolVar(&o.undo, "undo", false, "revert the changes of setup")
+	cmd.Flags().BoolVar(&o.tune, "tune", false, "also tune containerd and the kernel for a small machine")
 	cmd.Flags().StringVar(&o.ociRuntime, "oci-runtime", "", "OCI runtime for new pods: crun, runc or a path")
 	cmd.Flags().StringVar(&o.root, "machine-root", "", "root of the machine's file system")
 	if err := cmd.Flags().MarkHidden("machine-root"); err != nil {
@@ -60,6 +64,9 @@ Each change is shown first. --undo reverts the changes.
 		switchesOCIRuntime := cmd.Flags().Changed("oci-runtime")
 		if switchesOCIRuntime && o.undo {
 			return usageError(cmd, "--undo reverts all changes; to revert only the OCI runtime, use --oci-runtime runc without --undo")
+		}
+		if switchesOCIRuntime && o.tune {
+			return usageError(cmd, "--oci-runtime changes only the OCI runtime; run nodelet setup --tune separately")
 		}
 		l, err := loadConfig(cmd)
 		if err != nil {
@@ -136,6 +143,9 @@ func (s *setupRun) plan(results []preflight.Result) (setup.Plan, error) {
 	if err == nil {
 		err = s.installer.AddDefaults(&plan, s.loaded, configSources(s.cmd).Dir)
 	}
+	if s.options.tune {
+		s.installer.AddTuning(&plan, results)
+	}
 	return plan, err
 }
 
@@ -180,7 +190,11 @@ func (s *setupRun) selectOCIRuntime(ctx context.Context) (err error) {
 }
 
 func (s *setupRun) undo(ctx context.Context) error {
-	plan, err := s.installer.Undo()
+	planUndo := s.installer.Undo
+	if s.options.tune {
+		planUndo = s.installer.UndoTuning
+	}
+	plan, err := planUndo()
 	if err != nil {
 		return err
 	}
@@ -290,6 +304,9 @@ func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, ch
 		if r.Status == preflight.Warn {
 			s.println("warning: " + r.Name + ": " + r.Message + "\n    fix: " + cmp.Or(r.Fix, "see nodelet check"))
 		}
+		if r.CanTune() {
+			s.println(s.tuningNote(r))
+		}
 	}
 	if !changed {
 		s.println("Nothing to do: this machine is ready.")
@@ -297,6 +314,15 @@ func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, ch
 	}
 	s.println("This machine is ready. Next: put a manifest into " + s.loaded.Config.StaticPodPath + " and run nodelet status")
 	return nil
+}
+
+// tuningNote suggests --tune. After --tune, a remaining tuning means that its file was not changed or is not read yet.
+func (s *setupRun) tuningNote(r preflight.Result) string {
+	if s.options.tune {
+		return "warning: not all of the tuning is in effect\n" +
+			"    fix: follow the notes above, if any; then: systemctl daemon-reload && systemctl restart containerd"
+	}
+	return "note: " + r.Message
 }
 
 // restartRuntime restarts containerd and then the agent, which reads the runtime's cgroup driver only at startup.

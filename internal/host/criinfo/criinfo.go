@@ -26,6 +26,8 @@ type Config struct {
 		} `json:"runtimes"`
 	} `json:"containerd"`
 	ContainerdRootDir string `json:"containerdRootDir"`
+	// StatsCollectPeriod is a number until 1.7, where it concerns snapshots, and a duration since 2.3.
+	StatsCollectPeriod json.RawMessage `json:"statsCollectPeriod"`
 }
 
 // Parse returns the configuration in a verbose status, or the zero value if its format is unknown.
@@ -53,6 +55,13 @@ func (c Config) CgroupDriver() string {
 func (c Config) Binary(handler string) string {
 	name, _ := c.Containerd.Runtimes[handler].Options[BinaryOption].(string)
 	return name
+}
+
+// CPUSamplePeriod reports whether the runtime samples the CPU time of all containers in the background, and returns the
+// configured period. The period is "" for the default of one second.
+func (c Config) CPUSamplePeriod() (period string, samples bool) {
+	err := json.Unmarshal(c.StatsCollectPeriod, &period)
+	return period, err == nil
 }
 
 // CNIConfDir returns the CNI configuration directory, or containerd's default.

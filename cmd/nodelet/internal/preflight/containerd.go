@@ -15,6 +15,9 @@ import (
 // criPlugin is the table that holds all CRI settings in versions 1 and 2 of containerd's configuration.
 const criPlugin = "io.containerd.grpc.v1.cri"
 
+// runtimePlugin is the table that holds CRI's settings for containers from version 3 on.
+const runtimePlugin = "io.containerd.cri.v1.runtime"
+
 // containerdConfig holds the parts of config.toml that determine how to edit it.
 type containerdConfig struct {
 	Version  int            `toml:"version"`
@@ -36,11 +39,27 @@ func handlerSetting(handler string, value any, path ...string) setting {
 // configure returns a change that sets values in containerd's configuration. values receives the file's format version.
 // It edits the main file, because before containerd 2.0 an imported file replaces a plugin's whole table.
 func (r *runtimeInfo) configure(values func(version int) []setting) Change {
-	return r.configurePlugin("io.containerd.cri.v1.runtime", values)
+	return r.configurePlugin(runtimePlugin, values)
 }
 
 // configurePlugin is configure for one of the plugins into which version 3 of the format splits CRI.
 func (r *runtimeInfo) configurePlugin(splitPlugin string, values func(version int) []setting) Change {
+	return r.editConfig(func(text string, version int) (_ string, err error) {
+		plugin := criPlugin
+		if version > 2 {
+			plugin = splitPlugin
+		}
+		for _, v := range values(version) {
+			if text, err = setTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
+				return "", err
+			}
+		}
+		return text, nil
+	})
+}
+
+// editConfig returns a change of containerd's configuration. edit receives a file of format version 2 or later, and that version.
+func (r *runtimeInfo) editConfig(edit func(text string, version int) (string, error)) Change {
 	major, _, _ := parseVersion(r.version)
 	return Change{File: r.configFile, Restart: true, Edit: func(text string) (string, error) {
 		var c containerdConfig
@@ -57,16 +76,7 @@ func (r *runtimeInfo) configurePlugin(splitPlugin string, values func(version in
 				return "", err
 			}
 		}
-		plugin := criPlugin
-		if c.Version > 2 {
-			plugin = splitPlugin
-		}
-		for _, v := range values(c.Version) {
-			if text, err = setTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
-				return "", err
-			}
-		}
-		return text, nil
+		return edit(text, c.Version)
 	}}
 }
 

@@ -81,12 +81,7 @@ func checkServices(m Machine, off bool) Result {
 }
 
 func cgroupMounts(m Machine) []*mountinfo.Info {
-	text := strings.NewReader(m.readFile("/proc/self/mountinfo"))
-	list, err := mountinfo.GetMountsFromReader(text, mountinfo.FSTypeFilter("cgroup", "cgroup2"))
-	if err != nil {
-		return nil // treated as not mounted
-	}
-	return list
+	return m.mounts(mountinfo.FSTypeFilter("cgroup", "cgroup2"))
 }
 
 // cgroupVersion returns the version that containers use, which is 1 in hybrid mode, or 0 if cgroups are not mounted.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/host"
@@ -130,6 +131,21 @@ func (m Machine) readFile(path string) string {
 func (m Machine) exists(path string) bool {
 	_, err := os.Stat(m.path(path))
 	return err == nil
+}
+
+// glob returns the paths that match a valid pattern.
+func (m Machine) glob(pattern string) []string {
+	paths, _ := filepath.Glob(m.path(pattern))
+	for i, path := range paths {
+		paths[i] = strings.TrimPrefix(path, m.Root)
+	}
+	return paths
+}
+
+// mounts returns the mounts that pass a filter, or all mounts if it is nil. It returns none if their table is malformed.
+func (m Machine) mounts(filter mountinfo.FilterFunc) []*mountinfo.Info {
+	list, _ := mountinfo.GetMountsFromReader(strings.NewReader(m.readFile("/proc/self/mountinfo")), filter)
+	return list
 }
 
 // initName returns the name of PID 1.

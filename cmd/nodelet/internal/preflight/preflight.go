@@ -32,6 +32,8 @@ type Result struct {
 	Optional bool `json:"-"`
 	// SideEffect is a consequence of the Changes that the user must know before agreeing to them.
 	SideEffect string `json:"-"`
+	// Tunings are applied only on request.
+	Tunings []Tuning `json:"-"`
 }
 
 // Change is one step of a fix: a file to edit, an image to pull or a command to run.
@@ -82,6 +84,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
+	list = append(list, r.checkTuning(m)...)
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownGroups())))
 	list = append(list, checkDisk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
 	list = append(list, checkCluster(ctx, m, c)...)

@@ -115,9 +115,8 @@ func (r *runtimeInfo) readRegistrySettings(m Machine) (s registrySettings) {
 		if !filepath.IsAbs(pattern) {
 			pattern = filepath.Join(filepath.Dir(r.configFile), pattern)
 		}
-		paths, _ := filepath.Glob(m.path(pattern)) // containerd has accepted the pattern
-		for _, path := range paths {
-			read(strings.TrimPrefix(path, m.Root))
+		for _, path := range m.glob(pattern) { // containerd has accepted the pattern
+			read(path)
 		}
 	}
 	s.own = slices.Compact(slices.Sorted(slices.Values(s.own)))

@@ -56,7 +56,7 @@ func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) erro
 		}
 	}
 	if p.undo {
-		return m.revertCommands(ctx, p, &journal, progress)
+		return m.revertCommands(ctx, p, progress)
 	}
 	return m.runCommands(ctx, p, &journal)
 }
@@ -71,7 +71,7 @@ func (m Machine) writeFile(path string, text *string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
-	case strings.HasPrefix(path, "/proc/"):
+	case strings.HasPrefix(path, "/proc/"), strings.HasPrefix(path, "/sys/"):
 		err = os.WriteFile(full, []byte(*text), 0o644) //nolint:gosec // the kernel has its own modes
 	default:
 		if target, errLink := filepath.EvalSymlinks(full); errLink == nil {

@@ -32,7 +32,7 @@ func (m Machine) runCommands(ctx context.Context, p *Plan, journal *undoJournal)
 
 // revertCommands completes an undo. It only reports a failed command, because the firewall may have been stopped, reset or
 // removed since.
-func (m Machine) revertCommands(ctx context.Context, p *Plan, journal *undoJournal, progress func(string)) error {
+func (m Machine) revertCommands(ctx context.Context, p *Plan, progress func(string)) error {
 	for _, c := range p.Commands {
 		if err := run(ctx, c.Undo); err != nil {
 			progress("warning: " + err.Error())
@@ -41,7 +41,7 @@ func (m Machine) revertCommands(ctx context.Context, p *Plan, journal *undoJourn
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return m.writeJournal(journal.afterUndo(p))
+	return m.writeJournal(p.remaining)
 }
 
 func run(ctx context.Context, args []string) error {

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
-
-	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
@@ -48,14 +45,10 @@ func (m Machine) writeJournal(j undoJournal) error {
 	return m.writeFile(m.journalPath(), new(string(text)+"\n"))
 }
 
-func (j *undoJournal) indexOf(path string) int {
-	return slices.IndexFunc(j.Files, func(f File) bool { return f.Path == path })
-}
-
 // record records a change. If setup changes a file twice, the original content is kept, unless the file was modified
-// externally in between.
+// externally in between. A tuning and another kind of change get separate entries.
 func (j *undoJournal) record(f File) undoJournal {
-	if i := j.indexOf(f.Path); i < 0 {
+	if i := lastChange(j.Files, f.Path); i < 0 || j.Files[i].Tuning != f.Tuning {
 		j.Files = append(j.Files, f)
 	} else {
 		if equalContent(f.Before, j.Files[i].After) {
@@ -80,38 +73,4 @@ func (j *undoJournal) recordCommand(c preflight.Command) undoJournal {
 		j.Commands = append(j.Commands, c)
 	}
 	return *j
-}
-
-// afterUndo returns the entries that remain after an undo: the externally modified files.
-func (j *undoJournal) afterUndo(p *Plan) undoJournal {
-	return undoJournal{Files: slices.DeleteFunc(slices.Clone(j.Files), func(f File) bool { return !slices.Contains(p.skippedFiles, f.Path) })}
-}
-
-// Undo returns the plan that reverts setup. Externally modified files are skipped and listed in the plan's Notes.
-func (m Machine) Undo() (Plan, error) {
-	p := Plan{undo: true}
-	done, err := m.readJournal()
-	if err != nil {
-		return p, err
-	}
-	p.Images, p.Commands = done.Images, done.Commands
-	slices.Reverse(p.Commands)
-	for _, f := range slices.Backward(done.Files) {
-		current, err := m.readFile(f.Path)
-		switch {
-		case err != nil:
-			return p, fmt.Errorf("cannot undo the change to %s: %w", f.Path, err)
-		case equalContent(current, f.After):
-			f.Before, f.After = f.After, f.Before
-			p.Files = append(p.Files, f)
-		case !equalContent(current, f.Before):
-			p.skippedFiles = append(p.skippedFiles, f.Path)
-			p.Notes = append(p.Notes, fmt.Sprintf("%s is not restored because it was modified after setup. Its original content is in %s",
-				f.Path, m.journalPath()))
-			if strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
-				p.Notes = append(p.Notes, "The OCI runtime stays too; to return to runc, run nodelet setup --oci-runtime runc")
-			}
-		}
-	}
-	return p, nil
 }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/pmezard/go-difflib/difflib"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/host/readlimit"
@@ -48,6 +50,10 @@ type File struct {
 	Reload bool `json:"reload,omitempty"`
 	// OnlyOCIRuntime is set if the change only selects the OCI runtime, which does not affect running pods.
 	OnlyOCIRuntime bool `json:"onlyOCIRuntime,omitempty"`
+	// Tuning is set for a change of --tune. It is never merged with another kind of change, so that it can be undone alone.
+	Tuning bool `json:"tuning,omitempty"`
+	// heading is printed before the change.
+	heading string
 }
 
 // Plan lists the steps of a setup or an undo. Files are written first, then the runtime is restarted if necessary, then
@@ -61,8 +67,8 @@ type Plan struct {
 	Notes []string
 	// undo is set if the plan reverts a setup.
 	undo bool
-	// skippedFiles are externally modified files, which an undo does not restore.
-	skippedFiles []string
+	// remaining is the journal after an undo.
+	remaining undoJournal
 	// runtimeSwitch, if set, is tested first, with trialConfig written to the plan's single file.
 	runtimeSwitch RuntimeSwitch
 	trialConfig   *string
@@ -73,7 +79,8 @@ func (p *Plan) Empty() bool { return len(p.Files) == 0 && len(p.Images) == 0 && 
 
 // NeedsDrain reports whether an undo may remove something that running pods depend on.
 func (p *Plan) NeedsDrain() bool {
-	return len(p.Images) > 0 || len(p.Commands) > 0 || slices.ContainsFunc(p.Files, func(f File) bool { return !f.OnlyOCIRuntime })
+	affectsPods := func(f File) bool { return !f.OnlyOCIRuntime && !f.Tuning }
+	return len(p.Images) > 0 || len(p.Commands) > 0 || slices.ContainsFunc(p.Files, affectsPods)
 }
 
 // Restarts reports whether the runtime has to be restarted.
@@ -108,36 +115,57 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	}
 	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return equalContent(f.Before, f.After) && !f.isUnit() })
 	for _, f := range p.Files {
-		if i := journal.indexOf(f.Path); i >= 0 && !equalContent(f.Before, journal.Files[i].After) {
+		if i := lastChange(journal.Files, f.Path); i >= 0 && !equalContent(f.Before, journal.Files[i].After) {
 			p.Notes = append(p.Notes, f.Path+" was modified after the last setup")
 		}
 	}
 	return p, nil
 }
 
-// edit adds a change to a plan, on top of earlier changes to the same file.
+// edit adds a change to a plan, merged with an earlier change to the same file.
 func (m Machine) edit(p *Plan, c preflight.Change) error {
-	i := slices.IndexFunc(p.Files, func(f File) bool { return f.Path == c.File })
-	if i < 0 {
-		current, err := m.readFile(c.File)
-		if err != nil {
-			return err
-		}
-		i = len(p.Files)
-		p.Files = append(p.Files, File{Path: c.File, Before: current, After: current})
-	}
-	f := &p.Files[i]
-	text := ""
-	if f.After != nil {
-		text = *f.After
-	}
-	text, err := c.Edit(text)
+	f, err := m.change(p, c)
 	if err != nil {
 		return err
 	}
-	f.After, f.Restart = &text, f.Restart || c.Restart
+	if i := lastChange(p.Files, c.File); i >= 0 {
+		p.Files[i].After, p.Files[i].Restart = f.After, p.Files[i].Restart || f.Restart
+	} else {
+		p.Files = append(p.Files, f)
+	}
 	return nil
 }
+
+// change returns the effect of a change on the content that its file has after a plan.
+func (m Machine) change(p *Plan, c preflight.Change) (File, error) {
+	before, err := m.contentAfter(p, c.File)
+	if err != nil {
+		return File{}, err
+	}
+	after, err := c.Edit(ptr.Deref(before, ""))
+	return File{Path: c.File, Before: before, After: &after, Restart: c.Restart}, err
+}
+
+// contentAfter returns the content that a file has after a plan, or nil if it does not exist then.
+func (m Machine) contentAfter(p *Plan, path string) (*string, error) {
+	if i := lastChange(p.Files, path); i >= 0 {
+		return p.Files[i].After, nil
+	}
+	return m.readFile(path)
+}
+
+// lastChange returns the index of the last change to a file, or -1.
+func lastChange(files []File, path string) int {
+	for i, f := range slices.Backward(files) {
+		if f.Path == path {
+			return i
+		}
+	}
+	return -1
+}
+
+// selectedChoice matches the current value of a sysfs file that lists its choices, as in "always [madvise] never".
+var selectedChoice = regexp.MustCompile(`\[(\w+)\]`)
 
 // readFile returns the content of a file, or nil if it does not exist.
 func (m Machine) readFile(path string) (*string, error) {
@@ -147,6 +175,9 @@ func (m Machine) readFile(path string) (*string, error) {
 		return nil, nil //nolint:nilnil // a missing file is not an error
 	case err != nil:
 		return nil, err
+	}
+	if selected := selectedChoice.FindSubmatch(text); selected != nil && strings.HasPrefix(path, "/sys/") {
+		return new(string(selected[1]) + "\n"), nil // the form in which it is written
 	}
 	return new(string(text)), nil
 }
@@ -160,6 +191,7 @@ func (p *Plan) String() string {
 		b.WriteString("restart containerd with a temporary runtime handler, and start a trial sandbox; if it starts:\n")
 	}
 	for _, f := range p.Files {
+		b.WriteString(f.heading)
 		switch {
 		case f.After == nil:
 			fmt.Fprintf(&b, "remove %s\n", f.Path)

@@ -3,6 +3,7 @@ package setup
 import (
 	"context"
 	"path"
+	"strings"
 )
 
 // isUnit reports whether a file is a systemd service, which setup enables and starts.
@@ -10,14 +11,29 @@ func (f File) isUnit() bool {
 	return path.Dir(f.Path) == "/etc/systemd/system" && path.Ext(f.Path) == ".service"
 }
 
-// install writes or removes a file. A unit is stopped first, while its old stop commands still exist.
+// isUnitDropIn reports whether a file overrides the settings of a systemd service.
+func (f File) isUnitDropIn() bool { return strings.HasSuffix(path.Dir(f.Path), ".service.d") }
+
+// install writes or removes a file, and tells the program that reads it.
 func (m Machine) install(ctx context.Context, f File) error {
-	if !f.isUnit() || m.Root != "" {
-		if err := m.writeFile(f.Path, f.After); err != nil || !f.Reload {
-			return err
-		}
-		return m.Reload()
+	isLive := m.Root == ""
+	if f.isUnit() && isLive {
+		return m.installUnit(ctx, f)
 	}
+	err := m.writeFile(f.Path, f.After)
+	switch {
+	case err != nil:
+		return err
+	case f.Reload:
+		return m.Reload()
+	case f.isUnitDropIn() && isLive:
+		return systemctl(ctx, "daemon-reload")
+	}
+	return nil
+}
+
+// installUnit writes or removes a unit. The unit is stopped first, while its old stop commands still exist.
+func (m Machine) installUnit(ctx context.Context, f File) error {
 	name := path.Base(f.Path)
 	if f.Before != nil {
 		if err := systemctl(ctx, "disable", "--now", name); err != nil {

@@ -1,0 +1,88 @@
+package setup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+)
+
+// Undo returns the plan that reverts setup. Externally modified files are skipped and listed in the plan's Notes.
+func (m Machine) Undo() (Plan, error) {
+	done, err := m.readJournal()
+	if err != nil {
+		return Plan{}, err
+	}
+	p := Plan{undo: true, Images: done.Images, Commands: done.Commands}
+	slices.Reverse(p.Commands)
+	err = m.revertFiles(&p, done.Files, func(File) bool { return true })
+	return p, err
+}
+
+// UndoTuning is Undo for only the changes of AddTuning.
+func (m Machine) UndoTuning() (Plan, error) {
+	done, err := m.readJournal()
+	if err != nil {
+		return Plan{}, err
+	}
+	p := Plan{undo: true, remaining: undoJournal{Images: done.Images, Commands: done.Commands}}
+	err = m.revertFiles(&p, done.Files, func(f File) bool { return f.Tuning })
+	return p, err
+}
+
+// revertFiles adds the reverse of the selected changes to a plan, the latest change first. The changes that are not selected, or
+// whose file was modified since, remain in the journal.
+func (m Machine) revertFiles(p *Plan, changes []File, selected func(File) bool) error {
+	for _, f := range slices.Backward(changes) {
+		current, err := m.contentAfter(p, f.Path)
+		switch {
+		case !selected(f):
+			p.remaining.Files = append(p.remaining.Files, f)
+		case err != nil:
+			return fmt.Errorf("cannot undo the change to %s: %w", f.Path, err)
+		case equalContent(current, f.After):
+			f.Before, f.After = f.After, f.Before
+			p.Files = append(p.Files, f)
+		case f.Tuning && !equalContent(current, withoutTuning(current)):
+			p.removeTunedSetting(f, current)
+		case !equalContent(current, f.Before):
+			p.remaining.Files = append(p.remaining.Files, f)
+			m.explainSkipped(p, f)
+		}
+	}
+	slices.Reverse(p.remaining.Files)
+	return nil
+}
+
+// explainSkipped adds notes about a change that stays.
+func (m Machine) explainSkipped(p *Plan, f File) {
+	note := fmt.Sprintf("%s is not restored because it was modified after setup. Its original content is in %s", f.Path, m.journalPath())
+	if !slices.Contains(p.Notes, note) {
+		p.Notes = append(p.Notes, note)
+	}
+	if !f.Tuning && strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
+		p.Notes = append(p.Notes, "The OCI runtime stays too; to return to runc, run nodelet setup --oci-runtime runc")
+	}
+}
+
+// removeTunedSetting reverts the tuning of a file that has later changes, and keeps those. The setting leaves the journal's
+// copies of the file too, so that they still match the file in a later undo.
+func (p *Plan) removeTunedSetting(tuning File, current *string) {
+	p.Files = append(p.Files, File{Path: tuning.Path, Before: current, After: withoutTuning(current), Restart: true, Tuning: true})
+	tuning.Tuning = false // what remains of the change is at most the header of a table
+	p.remaining.Files = append(p.remaining.Files, tuning)
+	for i := range p.remaining.Files {
+		f := &p.remaining.Files[i]
+		f.Before, f.After = withoutTuning(f.Before), withoutTuning(f.After)
+	}
+}
+
+func withoutTuning(content *string) *string {
+	if content == nil {
+		return nil
+	}
+	return new(preflight.WithoutTuning(*content))
+}
