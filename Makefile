@@ -36,6 +36,9 @@ CRITEST_VERSION    := v1.37.0
 CONTAINERD_VERSION := v2.4.2
 CONTAINERD_TAGS    := no_btrfs,no_zfs,no_devmapper,no_aufs
 CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
+# The tags of the shim in containerd's own release. Without no_grpc, every pod's shim would need more memory.
+SHIM_TAGS          := urfave_cli_no_docs,no_grpc
+SHIM_STAMP         := $(CONTAINERD_DIR)/.shim-$(SHIM_TAGS)
 # A control plane that is some versions older than the API that nodelet knows, as many are.
 KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
@@ -330,7 +333,7 @@ endif
 		-focus '$(RUN)' -logs $(LOGS)-$(SPECS) -kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) \
 		-control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
 
-test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=nfs or kubeadm selects another script of testdata/vm
+test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=nfs, kubeadm or tune selects another script of testdata/vm
 	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
@@ -402,11 +405,18 @@ $(CRUN_BINARY):
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
 
-containerd: $(CONTAINERD_DIR)/ctr ## build the newer of the two containerd versions that the tests use
+containerd: $(CONTAINERD_DIR)/ctr $(SHIM_STAMP) ## build the newer of the two containerd versions that the tests use
+
+install-containerd = GOBIN=$(CONTAINERD_DIR) go install -tags $(2) github.com/containerd/containerd/v2/cmd/$(1)@$(CONTAINERD_VERSION)
 
 $(CONTAINERD_DIR)/ctr:
-	@for c in containerd containerd-shim-runc-v2 ctr; do echo "==> building $$c $(CONTAINERD_VERSION)"; \
-		GOBIN=$(CONTAINERD_DIR) go install -tags $(CONTAINERD_TAGS) github.com/containerd/containerd/v2/cmd/$$c@$(CONTAINERD_VERSION); done
+	$(call install-containerd,containerd,$(CONTAINERD_TAGS))
+	$(call install-containerd,ctr,$(CONTAINERD_TAGS))
+
+# The name of the stamp has the tags, so that a shim that was built with other tags is replaced.
+$(SHIM_STAMP):
+	$(call install-containerd,containerd-shim-runc-v2,$(SHIM_TAGS))
+	@touch $@
 
 controlplane: $(KUBERNETES_DIR)/bin/etcd ## install the control plane that the tests use
 

@@ -41,7 +41,7 @@ func main() {
 	o := options{stages: regexp.MustCompile("")}
 	flag.StringVar(&o.nodelet, "nodelet", "bin/nodelet", "the binary to measure")
 	flag.StringVar(&o.kubelet, "kubelet", "", "a kubelet to compare it with")
-	flag.StringVar(&o.podman, "podman", "", "a podman to compare it with, in the stage podman")
+	flag.StringVar(&o.podman, "podman", "", "a podman to compare it with, in the stages podman and stack")
 	flag.StringVar(&o.crun, "crun", "", "absolute path of a crun to compare with runc, in the stages single, swap, burst and podman")
 	flag.StringVar(&o.baseline, "baseline", "", "an earlier nodelet to compare it with, in the stage command")
 	flag.StringVar(&o.flavor, "flavor", string(testenv.V2), "containerd to measure on: debian or v2")
@@ -87,6 +87,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"command", commandStart},
 		{"", onContainerd}, // selects its own stages
 		{"podman", onPodman},
+		{"stack", wholeStack},
 		{"change-pods", changeWithPods},
 		{"change-files", changeWithFiles},
 		{"change-watchers", changeWithWatchers},
@@ -101,8 +102,11 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	// The results before a failure are worth reading too.
-	fmt.Fprintf(os.Stdout, "The OCI runtime is %s, except in columns that name crun.\n\n", testenv.OCIRuntime())
+	fmt.Fprintf(os.Stdout, "The OCI runtime is %s, except in columns that name crun.\n", testenv.OCIRuntime())
+	hugePages, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled") // a kernel may lack them
+	fmt.Fprintf(os.Stdout, "Transparent huge pages: %s\n", hugePages)
 	r.writeComparison(os.Stdout)
+	r.writeStack(os.Stdout)
 	r.writePair(os.Stdout, subjectCrun, subjectNodelet)
 	r.writePair(os.Stdout, subjectNodelet, subjectPodman)
 	r.writePair(os.Stdout, subjectCrun, subjectPodmanCrun)

@@ -56,7 +56,7 @@ func onPodman(ctx context.Context, o options, dir string, r *results) error {
 		}
 		fmt.Fprintln(os.Stderr, subject)
 		p := podman{o: o, results: r, subject: subject, ociRuntime: ociRuntime, dir: filepath.Join(dir, subject)}
-		if err := p.runStages(ctx); err != nil {
+		if err := p.withStorage(ctx, p.runStages); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,8 @@ func (p *podman) prepare(ctx context.Context) error {
 	return err
 }
 
-func (p *podman) runStages(ctx context.Context) (err error) {
+// withStorage prepares podman, measures it, and removes its pods.
+func (p *podman) withStorage(ctx context.Context, measure func(context.Context) error) (err error) {
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
@@ -117,6 +118,10 @@ func (p *podman) runStages(ctx context.Context) (err error) {
 		err = errors.Join(err, errRemove)
 		testenv.RemoveControlGroups("/libpod_parent") // only the empty ones
 	}()
+	return measure(ctx)
+}
+
+func (p *podman) runStages(ctx context.Context) error {
 	// The first pod is not measured, as for the agents.
 	if _, err := p.play(ctx, "swap"); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +17,19 @@ func cpu(pid int) (time.Duration, error) {
 	var used unix.Timespec
 	err := unix.ClockGettime(int32(^pid<<3|2), &used) //nolint:gosec // a pid has at most 22 bits
 	return time.Duration(used.Nano()), err
+}
+
+// childrenCPU returns the CPU time of the children that a process has waited for, such as a shim's runc.
+func childrenCPU(pid int) (time.Duration, error) {
+	const tick, firstField, userField = 10 * time.Millisecond, 3, 16 // see proc_pid_stat(5)
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+	var user, system time.Duration
+	_, err = fmt.Sscan(strings.Join(fields[userField-firstField:], " "), &user, &system)
+	return (user + system) * tick, err
 }
 
 // cpuDuring returns the CPU time that a process uses while work runs.

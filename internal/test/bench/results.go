@@ -14,6 +14,7 @@ const (
 	subjectNodelet    = "nodelet"
 	subjectKubelet    = "kubelet"
 	subjectCrun       = "nodelet-crun"
+	subjectTuned      = "nodelet-tuned" // with the changes of nodelet setup --tune
 	subjectPodman     = "podman"
 	subjectPodmanCrun = "podman-crun"
 	subjectBaseline   = "baseline" // an earlier nodelet
@@ -78,6 +79,18 @@ func (r *results) writePair(w io.Writer, a, b string) {
 	for _, m := range r.order {
 		if v := r.values[m.key]; len(v[a]) > 0 && len(v[b]) > 0 {
 			fmt.Fprintf(w, "%s| %s | %s | %s | %s |\n", header, m.title, m.text(v[a]), m.text(v[b]), ratio(v[a], v[b]))
+			header = ""
+		}
+	}
+}
+
+// writeStack writes the results of the stage stack, in which tuned nodelet has a sample of every measure.
+func (r *results) writeStack(w io.Writer) {
+	header := "\n| measure | nodelet | tuned | kubelet | podman | tuned / nodelet |\n|---|---|---|---|---|---|\n"
+	for _, m := range r.order {
+		if v := r.values[m.key]; len(v[subjectTuned]) > 0 {
+			fmt.Fprintf(w, "%s| %s | %s | %s | %s | %s | %s |\n", header, m.title, m.text(v[subjectNodelet]), m.text(v[subjectTuned]),
+				m.text(v[subjectKubelet]), m.text(v[subjectPodman]), ratio(v[subjectTuned], v[subjectNodelet]))
 			header = ""
 		}
 	}

@@ -18,6 +18,8 @@ type bench struct {
 	results *results
 	agent   *agent
 	runtime *testenv.Containerd
+	// settings, if set, are applied with a restart of containerd, before the agent starts.
+	settings *testenv.Settings
 }
 
 // stage is one measurement of a running agent.
@@ -68,7 +70,11 @@ func onContainerd(ctx context.Context, o options, dir string, r *results) error 
 	for round := range o.rounds {
 		for _, subject := range subjects {
 			b := &bench{o: o, results: r}
-			if err := b.onNewContainerd(ctx, subject, filepath.Join(dir, fmt.Sprint(subject, round)), round); err != nil {
+			if len(b.stages(subject, round)) == 0 {
+				continue
+			}
+			runStages := func() error { return b.runStages(ctx, round) }
+			if err := b.onNewContainerd(ctx, subject, filepath.Join(dir, fmt.Sprint(subject, round)), runStages); err != nil {
 				return err
 			}
 		}
@@ -78,10 +84,7 @@ func onContainerd(ctx context.Context, o options, dir string, r *results) error 
 }
 
 // onNewContainerd measures one agent on a fresh containerd, so that earlier runs do not affect its memory.
-func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round int) (err error) {
-	if len(b.stages(subject, round)) == 0 {
-		return nil
-	}
+func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, measure func() error) (err error) {
 	images, err := buildUpgradeImages(ctx)
 	if err != nil {
 		return err
@@ -97,6 +100,11 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 	if err := b.runtime.Import(ctx, images); err != nil {
 		return err
 	}
+	if b.settings != nil {
+		if err := b.runtime.Reconfigure(ctx, *b.settings); err != nil {
+			return err
+		}
+	}
 	conn, err := b.runtime.Dial()
 	if err != nil {
 		return err
@@ -111,11 +119,11 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 		b.agent = newNodelet(b.o, filepath.Join(dir, "a"), b.runtime.Endpoint())
 		b.agent.subject = subject
 	}
-	return b.runStages(ctx, round)
+	return b.withAgent(ctx, measure)
 }
 
-// runStages starts the agent, runs its stages, and leaves the runtime empty.
-func (b *bench) runStages(ctx context.Context, round int) (err error) {
+// withAgent starts the agent, measures it, and leaves the runtime empty.
+func (b *bench) withAgent(ctx context.Context, measure func() error) (err error) {
 	b.agent.hostNetwork = b.o.hostNetwork
 	if err := b.agent.start(ctx); err != nil {
 		return err
@@ -131,6 +139,10 @@ func (b *bench) runStages(ctx context.Context, round int) (err error) {
 	if err := b.clear(ctx); err != nil {
 		return err
 	}
+	return measure()
+}
+
+func (b *bench) runStages(ctx context.Context, round int) error {
 	for _, s := range b.stages(b.agent.subject, round) {
 		fmt.Fprintf(os.Stderr, "round %d: %s: %s\n", round+1, b.agent.subject, s.name)
 		if err := s.run(ctx); err != nil {

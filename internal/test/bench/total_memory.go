@@ -45,20 +45,26 @@ func (t processTable) find(dir string, programs ...string) (pids []int) {
 	return pids
 }
 
-// recordTotalMemory records the proportional set size of the agent, if any, and of the runtime whose files are in dir.
-// PSS counts a shared page once, so the parts add up. The pods' own containers are left out.
-func recordTotalMemory(ctx context.Context, r *results, subject, dir string, pods int, agent ...int) error {
+// stackPart is one kind of process that a machine needs to run pods.
+type stackPart struct {
+	key, title string
+	pids       []int
+}
+
+// stackParts finds the processes of the agent, if any, and of the runtime whose files are in dir. The pods' own containers
+// are left out.
+func stackParts(ctx context.Context, dir string, pods int, agent []int) ([]stackPart, error) {
 	image, err := testenv.Pause(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	config, err := image.ConfigFile()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	t, err := readProcesses()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	monitors := t.find(dir, "containerd-shim-runc-v2", "conmon")
 	var pauses []int
@@ -70,25 +76,31 @@ func recordTotalMemory(ctx context.Context, r *results, subject, dir string, pod
 		}
 	}
 	if len(pauses) != pods {
-		return fmt.Errorf("found %d pause processes for %d pods of %s", len(pauses), pods, subject)
+		return nil, fmt.Errorf("found %d pause processes for %d pods in %s", len(pauses), pods, dir)
 	}
 	for _, pid := range pauses {
 		pauses = append(pauses, t.children[pid]...) // the test image's pause is a shell
+	}
+	return slices.DeleteFunc([]stackPart{
+		{"Agent", "agent", agent},
+		{"Containerd", "containerd", t.find(dir, "containerd")},
+		{"Shims", "shims or conmon", monitors},
+		{"Pause", "pause or infra processes", pauses},
+	}, func(part stackPart) bool { return len(part.pids) == 0 }), nil
+}
+
+// recordTotalMemory records the proportional set size of each of the stackParts. PSS counts a shared page once, so the parts add up.
+func recordTotalMemory(ctx context.Context, r *results, subject, dir string, pods int, agent ...int) error {
+	parts, err := stackParts(ctx, dir, pods, agent)
+	if err != nil {
+		return err
 	}
 	total := 0
 	record := func(key, title string, kB int) {
 		r.add(metric{key: fmt.Sprint("PSS", pods, key), title: fmt.Sprintf("PSS with %d pods: %s", pods, title), unit: unitBytes},
 			subject, float64(kB)*1024)
 	}
-	for _, part := range []struct {
-		key, title string
-		pids       []int
-	}{
-		{"Agent", "agent", agent},
-		{"Containerd", "containerd", t.find(dir, "containerd")},
-		{"Shims", "shims or conmon", monitors},
-		{"Pause", "pause or infra processes", pauses},
-	} {
+	for _, part := range parts {
 		sum := 0
 		for _, pid := range part.pids {
 			kB, err := procValue(pid, "smaps_rollup", "Pss")
@@ -97,9 +109,7 @@ func recordTotalMemory(ctx context.Context, r *results, subject, dir string, pod
 			}
 			sum += kB
 		}
-		if len(part.pids) > 0 {
-			record(part.key, part.title, sum)
-		}
+		record(part.key, part.title, sum)
 		total += sum
 	}
 	record("", "whole stack", total)

@@ -77,6 +77,7 @@ disabled_plugins = [%[11]s]
 
 [plugins.'io.containerd.cri.v1.runtime']
   cdi_spec_dirs = [%[13]q]
+  stats_collect_period = %[15]q
   restrict_oom_score_adj = %[6]t
   netns_mounts_under_state_dir = true
   tolerate_missing_hugetlb_controller = true
@@ -131,6 +132,8 @@ type Settings struct {
 	SystemdCgroup bool
 	// HostsDir, if set, is the directory of the registries' hosts.toml files.
 	HostsDir string
+	// StatsPeriod, if set, is how often containerd v2 samples its containers.
+	StatsPeriod string
 	// Env has more variables for the daemon, such as HTTPS_PROXY.
 	Env []string
 }
@@ -145,7 +148,7 @@ func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 		disabled = strconv.Quote("io.containerd.grpc.v1.cri")
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
-		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime)
+		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime, s.StatsPeriod)
 	if plugin := "io.containerd.grpc.v1.cri"; s.HostsDir != "" {
 		if flavor == V2 {
 			plugin = "io.containerd.cri.v1.images"
