@@ -35,17 +35,13 @@ func setupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Prepare this machine to run pods",
-		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the
-firewall, containerd's cgroup driver, CNI plugin directory and registry directory, and
-the sandbox image.
+		Long: `Fix what nodelet check reports about the pod network, forwarding, the firewall, containerd's
+configuration and the sandbox image. Each change is shown first, and --undo reverts the changes.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
-Each change is shown first. --undo reverts the changes.
---tune also reduces the idle CPU, memory and disk writes of containerd on a small machine.
-With --undo, it reverts only that tuning, while the pods keep running.
+--tune also saves CPU, memory and disk writes; --tune --undo reverts only that, without a drain.
 --oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,
 		Example: `  sudo nodelet setup
-  sudo nodelet setup --dry-run
-  sudo nodelet setup --tune
+  sudo nodelet setup --tune --dry-run
   sudo nodelet setup --oci-runtime crun
   sudo nodelet setup --undo`,
 		Args: noArgs,
