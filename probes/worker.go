@@ -74,11 +74,12 @@ func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker 
 func (w *worker) run(ctx context.Context) {
 	next := time.Now().Add(w.initialDelay())
 	for first := true; sleepUntil(ctx, next); first = false {
-		r, output, err := w.doProbe(ctx)
+		run := w.doProbe(ctx)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
 		}
-		w.report(r, output, err)
+		w.report(run)
+		r := run.result
 		if first && !countsFirstRun(&w.target, r) {
 			r = None
 		}
@@ -96,15 +97,15 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// repeatUntilSuccess repeats a probe until it succeeds, and then records the success. The failures neither count nor cause
-// events. It gives up at the deadline, so that a slow repetition does not delay the next regular run.
+// repeatUntilSuccess repeats a probe until it succeeds, and then records the success. The failures do not count, and
+// appear in no event or metric. It gives up at the deadline, so that a slow repetition does not delay the next regular run.
 func (w *worker) repeatUntilSuccess(ctx context.Context, deadline time.Time) bool {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for time.Until(deadline) > repeatInterval && sleepUntil(ctx, time.Now().Add(repeatInterval)) {
-		if r, output, err := w.doProbe(ctx); r.passes() {
-			w.report(r, output, err)
-			w.recordResult(r)
+		if run := w.doProbe(ctx); run.result.passes() {
+			w.report(run)
+			w.recordResult(run.result)
 			return true
 		}
 	}
@@ -133,23 +134,29 @@ func (w *worker) initialDelay() time.Duration {
 	return delay
 }
 
-// doProbe runs the probe and records its metrics. The result is None if ctx is done.
-func (w *worker) doProbe(ctx context.Context) (r Result, output string, err error) {
+// probeRun is the outcome of one run. If the probe could not be run, result is None, and err says why.
+type probeRun struct {
+	result Result
+	output string
+	err    error
+	took   time.Duration
+}
+
+// doProbe runs the probe once, as soon as the limit on concurrent probes allows.
+func (w *worker) doProbe(ctx context.Context) probeRun {
 	if err := w.sem.Acquire(ctx, 1); err != nil {
-		return None, "", err
+		return probeRun{err: err}
 	}
 	defer w.sem.Release(1)
 	start := time.Now()
-	r, output, err = w.probeWithRetries(ctx)
-	if ctx.Err() != nil {
-		return None, "", ctx.Err()
-	}
-	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, time.Since(start))
-	return r, output, err
+	r, output, err := w.probeWithRetries(ctx)
+	return probeRun{result: r, output: output, err: err, took: time.Since(start)}
 }
 
-// report records the event of a run that was not a plain success.
-func (w *worker) report(r Result, output string, err error) {
+// report records the metrics of a run, and an event unless the run was a plain success.
+func (w *worker) report(run probeRun) {
+	r, output, err := run.result, run.output, run.err
+	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, run.took)
 	switch {
 	case pod.ClassOf(err) == pod.ClassUnavailable:
 		// An unavailable runtime is reported once for the node, not for each pod.

@@ -23,6 +23,8 @@ type startingServer struct {
 	runs      []float64 // in seconds since began
 	published []string
 	events    int
+	// observedFailures counts the failures in the metrics.
+	observedFailures int
 }
 
 func (s *startingServer) probe(ctx context.Context) (r Result, output string, err error) {
@@ -51,7 +53,14 @@ func (s *startingServer) probeFor(t *testing.T, change func(*corev1.Pod, *ProbeT
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 17*time.Second+time.Millisecond)
 	defer cancel()
-	w := New(ctx, Options{Event: func(*corev1.Pod, Event) { s.events++ }}).newWorker(p, target, s)
+	w := New(ctx, Options{
+		Event: func(*corev1.Pod, Event) { s.events++ },
+		Observe: func(_ *corev1.Pod, _ string, _ ProbeKind, r Result, _ time.Duration) {
+			if !r.passes() {
+				s.observedFailures++
+			}
+		},
+	}).newWorker(p, target, s)
 	w.prober, w.proberErr = s, nil
 	w.run(ctx)
 }
@@ -96,13 +105,17 @@ func TestFirstReadinessProbeIsRepeated(t *testing.T) {
 		},
 		"exec probe": {
 			server: startingServer{listensAt: soon},
-			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().ProbeHandler = corev1.ProbeHandler{Exec: &corev1.ExecAction{}} },
-			runs:   everyPeriod, published: []string{"5s passed"}, events: 1,
+			change: func(_ *corev1.Pod, t *ProbeTarget) {
+				t.Probe().ProbeHandler = corev1.ProbeHandler{Exec: &corev1.ExecAction{}}
+			},
+			runs: everyPeriod, published: []string{"5s passed"}, events: 1,
 		},
 		"cluster pod": {
 			server: startingServer{listensAt: soon},
-			change: func(p *corev1.Pod, _ *ProbeTarget) { p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource} },
-			runs:   everyPeriod, published: []string{"5s passed"}, events: 1,
+			change: func(p *corev1.Pod, _ *ProbeTarget) {
+				p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+			},
+			runs: everyPeriod, published: []string{"5s passed"}, events: 1,
 		},
 		"was ready before": {
 			server: startingServer{listensAt: soon},
@@ -126,6 +139,7 @@ func TestFirstReadinessProbeIsRepeated(t *testing.T) {
 				require.Equal(t, tt.runs, tt.server.runs)
 				require.Equal(t, tt.published, tt.server.published)
 				require.Equal(t, tt.events, tt.server.events)
+				require.Equal(t, tt.events, tt.server.observedFailures)
 			})
 		})
 	}

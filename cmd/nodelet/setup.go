@@ -316,7 +316,7 @@ func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, ch
 func (s *setupRun) tuningNote(r preflight.Result) string {
 	if s.options.tune {
 		return "warning: not all of the tuning is in effect\n" +
-			"    fix: follow the notes above, if any; then: systemctl daemon-reload && systemctl restart containerd"
+			"    fix: follow the notes above, if any, and restart containerd"
 	}
 	return "note: " + r.Message
 }

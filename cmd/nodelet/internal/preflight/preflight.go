@@ -84,7 +84,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
-	list = append(list, r.checkTuning(m)...)
+	list = append(list, r.checkTuning(ctx, m)...)
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownGroups())))
 	list = append(list, checkDisk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
 	list = append(list, checkCluster(ctx, m, c)...)

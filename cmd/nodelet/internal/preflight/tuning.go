@@ -2,6 +2,7 @@ package preflight
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -9,7 +10,9 @@ import (
 	"strings"
 
 	"github.com/moby/sys/mountinfo"
+	"github.com/pelletier/go-toml/v2"
 	"golang.org/x/sys/unix"
+	"k8s.io/utils/ptr"
 )
 
 // Tuning makes the runtime lighter on a small machine. Pods run without it, so only nodelet setup --tune applies it.
@@ -24,11 +27,11 @@ type Tuning struct {
 }
 
 // checkTuning returns the tunings that would help. Its status is always OK, because the machine is ready without them.
-func (r *runtimeInfo) checkTuning(m Machine) []Result {
+func (r *runtimeInfo) checkTuning(ctx context.Context, m Machine) []Result {
 	if r.name != "containerd" || r.status == nil {
 		return nil
 	}
-	tunings := slices.Concat(r.tuneStatsPeriod(), tuneHugePages(m), r.tuneTemporaryFiles(m))
+	tunings := slices.Concat(r.tuneStatsPeriod(ctx, m), tuneHugePages(m), r.tuneTemporaryFiles(m))
 	if len(tunings) == 0 {
 		return nil
 	}
@@ -74,12 +77,17 @@ func WithoutTuning(text string) string { return statsPeriodLine.ReplaceAllString
 
 // tuneStatsPeriod slows down the sampling that containerd 2.3 introduced. containerd uses the samples only for the CPU rate in
 // its responses. nodelet computes its own rate from the cumulative CPU time, which containerd reads for each request.
-func (r *runtimeInfo) tuneStatsPeriod() []Tuning {
-	configured, samples := r.config.CPUSamplePeriod()
-	switch {
-	case !samples || configured == statsPeriod:
+func (r *runtimeInfo) tuneStatsPeriod(ctx context.Context, m Machine) []Tuning {
+	running, samples := r.config.CPUSamplePeriod()
+	if !samples {
 		return nil
-	case configured != "":
+	}
+	// The files may have changed since containerd started.
+	configured := ptr.Deref(statsPeriodIn(m.Config(ctx, r.pid, r.configFile)), running)
+	switch {
+	case configured == statsPeriod && running == statsPeriod:
+		return nil
+	case configured != statsPeriod && configured != "":
 		return []Tuning{{Skipped: fmt.Sprintf("%s stays at %q, because containerd's configuration sets it", statsPeriodKey, configured)}}
 	}
 	return []Tuning{{
@@ -93,9 +101,25 @@ func (r *runtimeInfo) tuneStatsPeriod() []Tuning {
 	}}
 }
 
+// statsPeriodIn returns the period in a dump of containerd's configuration, or nil if the dump is unavailable.
+func statsPeriodIn(dump string) *string {
+	var c struct {
+		Plugins struct {
+			Runtime struct {
+				Period *string `toml:"stats_collect_period"`
+			} `toml:"io.containerd.cri.v1.runtime"`
+		} `toml:"plugins"`
+	}
+	if err := toml.Unmarshal([]byte(dump), &c); err != nil {
+		return nil
+	}
+	return c.Plugins.Runtime.Period
+}
+
 const (
 	hugePagesMode = "/sys/kernel/mm/transparent_hugepage/enabled"
-	hugePagesFile = "/etc/tmpfiles.d/nodelet-hugepages.conf"
+	// hugePagesFile sorts last, because the first file that names a path wins. A file that the user adds later overrides it.
+	hugePagesFile = "/etc/tmpfiles.d/zz-nodelet-hugepages.conf"
 )
 
 const hugePagesText = `# Written by nodelet setup --tune: only programs that ask for transparent huge pages get them.

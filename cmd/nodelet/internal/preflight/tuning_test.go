@@ -1,11 +1,14 @@
 package preflight
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
 const mountsTmpOnDisk = "22 1 254:0 / / rw - ext4 /dev/vda rw\n24 22 0:22 / /run rw - tmpfs tmpfs rw\n"
@@ -105,6 +108,25 @@ func TestWhichTuningsApply(t *testing.T) {
 			}
 			require.Equal(t, tt.want, got)
 		})
+	}
+}
+
+// A script may overwrite the configuration while containerd keeps running with the earlier period.
+func TestStatsPeriodIsReadFromTheFiles(t *testing.T) {
+	for configured, want := range map[string]string{"": "idle CPU", "1m": "", "30s": `stays at "30s"`} {
+		m := healthyHost().machine(t)
+		m.Config = func(context.Context, int, string) string {
+			return "[plugins.'io.containerd.cri.v1.images']\nstats_collect_period = 10\n" +
+				"[plugins.'io.containerd.cri.v1.runtime']\nstats_collect_period = '" + configured + "'\n"
+		}
+		r := runtimeInfo{config: criinfo.Config{StatsCollectPeriod: []byte(`"1m"`)}}
+		tunings := r.tuneStatsPeriod(t.Context(), m)
+		if want == "" {
+			require.Empty(t, tunings)
+			continue
+		}
+		require.Len(t, tunings, 1)
+		require.Contains(t, tunings[0].Saves+tunings[0].Skipped, want)
 	}
 }
 

@@ -107,7 +107,7 @@ func TestUndoKeepsTheUsersValues(t *testing.T) {
 		m.put(configFile, edited)
 		m.put(modeFile, "always madvise [never]\n")
 		plan, err := m.Undo()
-		require.Len(t, plan.Notes, 2, "one for each file")
+		require.Contains(t, plan.Notes, modeFile+" keeps the setting that you have chosen since the tuning")
 		require.NoError(t, m.apply(plan, err))
 		require.Equal(t, map[string]string{configFile: want, modeFile: "always madvise [never]\n"}, m.files())
 	}

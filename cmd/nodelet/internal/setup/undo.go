@@ -33,8 +33,8 @@ func (m Machine) UndoTuning() (Plan, error) {
 	return p, err
 }
 
-// revertFiles adds the reverse of the selected changes to a plan, the latest change first. The changes that are not selected, or
-// whose file was modified since, remain in the journal.
+// revertFiles adds the reverse of the selected changes to a plan, the latest change first. The changes that are not selected
+// remain in the journal. So do the ordinary changes whose file was modified since, because the journal has the original content.
 func (m Machine) revertFiles(p *Plan, changes []File, selected func(File) bool) error {
 	for _, f := range slices.Backward(changes) {
 		current, err := m.contentAfter(p, f.Path)
@@ -48,7 +48,10 @@ func (m Machine) revertFiles(p *Plan, changes []File, selected func(File) bool) 
 			p.Files = append(p.Files, f)
 		case f.Tuning && !equalContent(current, withoutTuning(current)):
 			p.removeTunedSetting(f, current)
-		case !equalContent(current, f.Before):
+		case equalContent(current, f.Before): // somebody has reverted it already
+		case f.Tuning:
+			p.Notes = append(p.Notes, f.Path+" keeps the setting that you have chosen since the tuning")
+		default:
 			p.remaining.Files = append(p.remaining.Files, f)
 			m.explainSkipped(p, f)
 		}
@@ -63,7 +66,7 @@ func (m Machine) explainSkipped(p *Plan, f File) {
 	if !slices.Contains(p.Notes, note) {
 		p.Notes = append(p.Notes, note)
 	}
-	if !f.Tuning && strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
+	if strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
 		p.Notes = append(p.Notes, "The OCI runtime stays too; to return to runc, run nodelet setup --oci-runtime runc")
 	}
 }
