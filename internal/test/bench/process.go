@@ -27,9 +27,9 @@ func childrenCPU(pid int) (time.Duration, error) {
 		return 0, err
 	}
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	var user, system time.Duration
+	var user, system int64
 	_, err = fmt.Sscan(strings.Join(fields[userField-firstField:], " "), &user, &system)
-	return (user + system) * tick, err
+	return time.Duration(user+system) * tick, err
 }
 
 // cpuDuring returns the CPU time that a process uses while work runs.

@@ -166,7 +166,7 @@ func (m metric) text(samples []float64) string {
 }
 
 func ratio(a, b []float64) string {
-	if len(a) == 0 || len(b) == 0 {
+	if len(a) == 0 || len(b) == 0 || median(b) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%.3g", median(a)/median(b))

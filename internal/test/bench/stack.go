@@ -23,7 +23,7 @@ const (
 // writeWindow is how long writes are counted. Pods first get writebackDelay to finish the writes of their start.
 const (
 	writeWindow    = time.Minute
-	writebackDelay = commitWait
+	writebackDelay = 2 * commitWait
 )
 
 // stackSubject runs the pods of the stage stack.

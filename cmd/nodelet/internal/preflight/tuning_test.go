@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
-const mountsTmpOnDisk = "22 1 254:0 / / rw - ext4 /dev/vda rw\n24 22 0:22 / /run rw - tmpfs tmpfs rw\n"
+const mountsTmpOnDisk = "22 1 254:0 / / rw - ext4 /dev/vda rw\n24 22 0:22 / /run rw - tmpfs none rw\n"
 
 // untunedHost is Debian 12 as it is installed.
 func untunedHost() files {
@@ -84,7 +84,7 @@ func TestWhichTuningsApply(t *testing.T) {
 		"set back after the tuning": {
 			host: files{hugePagesFile: hugePagesText}, want: []string{alwaysStays + "something has overridden " + hugePagesFile, writes},
 		},
-		"/tmp in memory":   {host: files{"/proc/self/mountinfo": mountsTmpOnDisk + "25 22 0:23 / /tmp rw - tmpfs tmpfs rw\n"}, want: []string{memory}},
+		"/tmp in memory":   {host: files{"/proc/self/mountinfo": mountsTmpOnDisk + "25 22 0:23 / /tmp rw - tmpfs none rw\n"}, want: []string{memory}},
 		"TMPDIR in memory": {host: files{"/proc/700/environ": "TMPDIR=/run/tmp\x00"}, want: []string{memory}},
 		"TMPDIR on a disk": {host: files{"/proc/700/environ": "TMPDIR=/runner\x00"}, want: []string{memory, writes}},
 		"own runtime directory": {

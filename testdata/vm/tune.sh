@@ -1,0 +1,113 @@
+#!/usr/bin/env bash
+# Tests nodelet setup --tune on an untuned Debian 12 machine that is reserved for this test, and measures what it saves.
+#
+#   VM='ssh root@192.0.2.7' testdata/vm/tune.sh bin/package
+#
+# $VM and $VM_BOOT are as in run.sh. If $VM_RUNTIME is a directory with containerd 2.3 or newer and its shim, the period of
+# its samples is tested too. The result is written to testdata/vm/tune-result.txt.
+set -euo pipefail
+packages=${1:?usage: tune.sh DIR, where the packages are}
+result=$(dirname "$0")/tune-result.txt
+. "$(dirname "$0")/lib.sh"
+
+note() { printf '         %s\n' "$*" | tee -a "$result.notes"; }
+trap 'cat "$result.notes" >>"$result.new"; rm "$result.notes"; finish' EXIT
+: >"$result.notes"
+
+# pods N sets the number of pods, each with an exec probe, and waits until they are ready.
+pods() {
+	on 'nodelet apply -f -' <<END
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: probed}
+spec:
+  replicas: $1
+  selector: {matchLabels: {app: probed}}
+  template:
+    metadata: {labels: {app: probed}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: main, image: "busybox:1.37", readinessProbe: {exec: {command: ["true"]}, timeoutSeconds: 9}}]
+END
+	until_shows "probed +$1/$1 " 'nodelet status'
+}
+# pss PATTERN prints the proportional set size, in MB, of the processes whose command line matches.
+pss() { on "for p in \$(pgrep -f '$1'); do cat /proc/\$p/smaps_rollup; done | awk '/^Pss:/ { kB += \$2 } END { print int(kB / 1024) }'"; }
+# used prints the memory of processes and of the kernel that cannot be reclaimed, in kB.
+used() { on "awk '/^(AnonPages|Shmem|SUnreclaim|KernelStack|PageTables|Percpu):/ { kB += \$2 } END { print kB }' /proc/meminfo"; }
+# written prints the kB that the root file system receives in a minute. It first waits until the journal has stored this login.
+written() {
+	on 'bash -eu -s' <<'END'
+total() { sync; awk '{ print int($7 / 2) }' "/sys/dev/block/$(findmnt -rno MAJ:MIN /)/stat"; }
+sleep 40; before=$(total); sleep 60; echo $(($(total) - before))
+END
+}
+
+# measure TITLE reboots, so that every process is new, and sets $memory and $writes.
+measure() {
+	reboot_machine
+	until_shows 'probed +5/5 ' 'nodelet status'
+	sleep 30
+	memory=$(pss '^[^ ]*(/nodelet run|/containerd|/pause)')
+	local shims shim_count with_five
+	shims=$(pss '^[^ ]*/containerd-shim') with_five=$(used)
+	writes=$(written)
+	shim_count=$(on 'pgrep -c containerd-shim') # on a slow machine, containerd 1.6 may start a second shim for a pod
+	pods 0
+	until_shows '^0$' 'pgrep -c containerd-shim || true'
+	note "$1: five pods: $memory MB (PSS), of which $shim_count shims $shims MB; $writes kB written in a minute;" \
+		"removing a pod frees $(((with_five - $(used)) / 5)) kB with kernel memory"
+	pods 5
+}
+containers='ctr -n k8s.io tasks ls | grep RUNNING | sort'
+
+step install nodelet, and run five pods
+cat "$packages"/nodelet_*_"$(on dpkg --print-architecture)".deb | on 'cat > /tmp/nodelet.deb'
+on 'bash -eu -s' <<END
+$(declare -f image)
+mkdir -p /var/lib/nodelet/images
+image docker.io/library/busybox:1.37 >/var/lib/nodelet/images/busybox.tar
+DEBIAN_FRONTEND=noninteractive apt-get install -y /tmp/nodelet.deb
+nodelet setup --yes | grep 'note: .*--tune saves memory and disk writes'
+cp /etc/containerd/config.toml /root/
+END
+pods 5
+
+step measure without the tuning
+measure untuned
+untuned_memory=$memory
+
+step tune, and keep the containers
+running=$(on "$containers")
+on 'nodelet setup --tune --yes'
+test "$(on "$containers")" = "$running"
+on 'nodelet check' | (! grep tun)
+
+step measure with the tuning
+measure tuned
+((memory * 100 <= untuned_memory * 70 && writes == 0))
+
+if [ -n "${VM_RUNTIME:-}" ]; then
+	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"
+	tar -C "$VM_RUNTIME" -cf - containerd containerd-shim-runc-v2 | on 'mkdir /opt/newer && tar -C /opt/newer --no-same-owner -xf -'
+	on 'bash -eu -s' <<'END'
+mkdir -p /run/systemd/system/containerd.service.d
+printf '[Service]\nEnvironment=PATH=/opt/newer:/usr/sbin:/usr/bin\nExecStart=\nExecStart=/opt/newer/containerd\n' > /run/systemd/system/containerd.service.d/newer.conf
+systemctl daemon-reload
+systemctl restart containerd
+nodelet setup --tune --yes | tee /dev/stderr | grep "stats_collect_period = '1m'"
+END
+	on 'nodelet check' | (! grep tun)
+	on 'nodelet apply --wait -f -' <<<'{apiVersion: v1, kind: Pod, metadata: {name: busy}, spec: {terminationGracePeriodSeconds: 1,
+  containers: [{name: main, image: "busybox:1.37", command: [sh, -c, "while :; do :; done"], resources: {limits: {cpu: 300m}}}]}}'
+	wait_seconds=40 until_shows 'busy +(2[5-9]|3[0-4])[0-9]m' 'nodelet top' # before containerd has two samples
+	on 'nodelet delete pod/busy'
+fi
+
+step undo only the tuning
+on 'nodelet setup --tune --undo --yes'
+on 'cmp /root/config.toml /etc/containerd/config.toml && grep "\[always\]" /sys/kernel/mm/transparent_hugepage/enabled'
+on '! grep -a XDG_RUNTIME_DIR "/proc/$(systemctl show -P MainPID containerd)/environ" && ! ls /etc/tmpfiles.d/*nodelet*'
+until_shows 'probed +5/5 ' 'nodelet status'
+
+step passed
