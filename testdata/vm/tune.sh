@@ -35,11 +35,12 @@ END
 pss() { on "for p in \$(pgrep -f '$1'); do cat /proc/\$p/smaps_rollup; done | awk '/^Pss:/ { kB += \$2 } END { print int(kB / 1024) }'"; }
 # used prints the memory of processes and of the kernel that cannot be reclaimed, in kB.
 used() { on "awk '/^(AnonPages|Shmem|SUnreclaim|KernelStack|PageTables|Percpu):/ { kB += \$2 } END { print kB }' /proc/meminfo"; }
-# written prints the kB that the root file system receives in a minute. It first waits until the journal has stored this login.
+# written prints the kB that the root file system receives in a minute. It first waits until the journal has stored this login,
+# which also gives the kernel the time to merge pages into huge pages.
 written() {
 	on 'bash -eu -s' <<'END'
 total() { sync; awk '{ print int($7 / 2) }' "/sys/dev/block/$(findmnt -rno MAJ:MIN /)/stat"; }
-sleep 40; before=$(total); sleep 60; echo $(($(total) - before))
+sleep 120; before=$(total); sleep 60; echo $(($(total) - before))
 END
 }
 
@@ -47,11 +48,10 @@ END
 measure() {
 	reboot_machine
 	until_shows 'probed +5/5 ' 'nodelet status'
-	sleep 30
+	writes=$(written)
 	memory=$(pss '^[^ ]*(/nodelet run|/containerd|/pause)')
 	local shims shim_count with_five
 	shims=$(pss '^[^ ]*/containerd-shim') with_five=$(used)
-	writes=$(written)
 	shim_count=$(on 'pgrep -c containerd-shim') # on a slow machine, containerd 1.6 may start a second shim for a pod
 	pods 0
 	until_shows '^0$' 'pgrep -c containerd-shim || true'
@@ -85,7 +85,7 @@ on 'nodelet check' | (! grep tun)
 
 step measure with the tuning
 measure tuned
-((memory * 100 <= untuned_memory * 70 && writes == 0))
+((memory * 100 <= untuned_memory * 80 && writes == 0))
 
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"

@@ -180,6 +180,14 @@ const runtimeDirText = `# Written by nodelet setup --tune: the shims keep the te
 Environment=XDG_RUNTIME_DIR=/run
 `
 
+// quietMountsFile applies to every mount below /run/containerd/runc, because its directory's name ends with a hyphen.
+const quietMountsFile = "/etc/systemd/system/run-containerd-runc-.mount.d/10-nodelet-quiet.conf"
+
+const quietMountsText = `# Written by nodelet setup --tune: runc 1.1 mounts itself for each exec probe, which systemd would log.
+[Mount]
+LogLevelMax=notice
+`
+
 // tuneTemporaryFiles moves the file that the shim writes for each exec off the disk. In every supported version, the shim inherits
 // containerd's environment, and creates the file in XDG_RUNTIME_DIR, or else in the directory for temporary files.
 func (r *runtimeInfo) tuneTemporaryFiles(m Machine) []Tuning {
@@ -194,10 +202,13 @@ func (r *runtimeInfo) tuneTemporaryFiles(m Machine) []Tuning {
 		return []Tuning{{Skipped: "to save disk writes without containerd.service, start containerd with XDG_RUNTIME_DIR=/run"}}
 	}
 	return []Tuning{{
-		Saves:   "disk writes",
-		Reason:  "the shim writes a temporary file to the disk for each exec probe",
-		Effect:  "restarts containerd, and reaches only new pods",
-		Changes: []Change{{File: runtimeDirFile, Edit: replaceWith(runtimeDirText), Restart: true}},
+		Saves:  "disk writes",
+		Reason: "for each exec probe, the shim writes a temporary file to the disk, and systemd may log a temporary mount",
+		Effect: "restarts containerd, and reaches only new pods",
+		Changes: []Change{
+			{File: runtimeDirFile, Edit: replaceWith(runtimeDirText), Restart: true},
+			{File: quietMountsFile, Edit: replaceWith(quietMountsText)},
+		},
 	}}
 }
 

@@ -3,16 +3,17 @@ package setup
 import (
 	"context"
 	"path"
-	"strings"
 )
+
+const unitDir = "/etc/systemd/system"
 
 // isUnit reports whether a file is a systemd service, which setup enables and starts.
 func (f File) isUnit() bool {
-	return path.Dir(f.Path) == "/etc/systemd/system" && path.Ext(f.Path) == ".service"
+	return path.Dir(f.Path) == unitDir && path.Ext(f.Path) == ".service"
 }
 
-// isUnitDropIn reports whether a file overrides the settings of a systemd service.
-func (f File) isUnitDropIn() bool { return strings.HasSuffix(path.Dir(f.Path), ".service.d") }
+// isUnitDropIn reports whether a file overrides the settings of systemd units.
+func (f File) isUnitDropIn() bool { return path.Dir(path.Dir(f.Path)) == unitDir }
 
 // install writes or removes a file, and tells the program that reads it.
 func (m Machine) install(ctx context.Context, f File) error {
