@@ -36,6 +36,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	default:
 		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
 	}
+	printRollback(w, s.Rollback, table.now)
 	printWorkloadImages(w, state.Images, pods)
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	printFollowedTags(w, followed, table.now)
@@ -45,6 +46,18 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	}
 	fmt.Fprintln(w)
 	return table.print(w, nil, pods)
+}
+
+// printRollback prints the state of a workload's release. Jobs, CronJobs and the workloads of an older agent have none.
+func printRollback(w io.Writer, r apps.RollbackStatus, now time.Time) {
+	if r.State == "" {
+		return
+	}
+	since := ""
+	if !r.Since.IsZero() {
+		since = fmt.Sprintf(" since %s (%s ago)", r.Since.Format(time.RFC3339), age(r.Since, now))
+	}
+	fmt.Fprintf(w, "state    %s%s\nnext     %s\n", r.State, since, printable.Line(r.Next))
 }
 
 // printWorkloadImages prints the declared images of a workload, and any others that its pods have, as after a rollback or with sidecars.

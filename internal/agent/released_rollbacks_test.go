@@ -63,10 +63,12 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 			require.Len(t, after.Proven(), len(before.Good), name)
 			switch seen[after.State] = true; {
 			case before.Failure != nil && len(before.Held) > 0:
-				assert.Equal(t, revision.Held, after.State, name)
+				assert.Equal(t, revision.NoRollback, after.State, name)
+			case before.Failure != nil && before.Failure.Waiting:
+				assert.Equal(t, revision.Postponed, after.State, name)
 			case before.Failure != nil:
 				assert.Equal(t, revision.Restored, after.State, name)
-				assert.Equal(t, !before.Failure.Waiting, strings.Contains(after.Report("").Message, "no retry is left"), name)
+				assert.Contains(t, after.Report("").Message, "no retry is left", name)
 			case after.Candidate != nil:
 				assert.Equal(t, revision.Trial, after.State, name)
 				assert.NotNil(t, before.Probation.Since, name)
@@ -75,7 +77,7 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, seen, 4, "all states except Retry")
+	require.Len(t, seen, 5, "all states except Retry")
 }
 
 // The files have no containers, so the agent starts as after a reboot. Each pod must keep its images for longer than a retry

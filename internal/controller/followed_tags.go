@@ -32,17 +32,17 @@ type Follower struct {
 }
 
 // followedTags returns [pod.Pins.Followed]. A tag counts once it has had a good build, so a first start pulls as the pod asks.
-func (s *sidecars) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
+func (p *pinner) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
 	add := func(h revision.History) {
 		for _, c := range h.Newest().Containers {
 			followed = append(followed, pod.TagOf(c.Image))
 		}
 	}
-	if owner, _ := apps.OwnerOf(desired); pod.FromWorkload(desired) && s.workloads.states[owner].FollowsTags {
-		add(*s.workloads.history(owner))
+	if owner, _ := apps.OwnerOf(desired); pod.FromWorkload(desired) && p.workloads.states[owner].FollowsTags {
+		add(*p.workloads.history(owner))
 	}
 	for name := range injections {
-		if latest, _ := s.histories[name].Latest(); latest.Set != nil && apps.FollowsTags(latest.Set) {
+		if latest, _ := p.sidecars.histories[name].Latest(); latest.Set != nil && apps.FollowsTags(latest.Set) {
 			for _, group := range latest.Groups {
 				add(group)
 			}

@@ -18,6 +18,7 @@ type Manager struct {
 	changes   *changes   // what has changed, and the steps that are due
 	workloads *workloads // the state of Deployments, Jobs and the other workloads
 	sidecars  *sidecars  // SidecarSet revisions and rollouts
+	pinner    *pinner    // computes the pins of all pods
 	planner   *planner   // decides the pods of the workloads
 	// whitelist is the last value of [podmanager.SourceUpdated.Whitelist].
 	whitelist *corev1.ConfigMap
@@ -34,7 +35,8 @@ func New(pods *podmanager.Manager, loadZone func(name string) *time.Location) *M
 	m.workloads = newWorkloads(pods, m.changes)
 	m.sidecars = newSidecars(pods, m.changes, m.workloads)
 	m.planner = &planner{workloads: m.workloads, sidecars: m.sidecars, loadZone: loadZone}
-	pods.Register(answers{m.changes, m.workloads, m.sidecars})
+	m.pinner = &pinner{podView: newPodView(pods, m.changes), workloads: m.workloads, sidecars: m.sidecars}
+	pods.Register(callbacks{m.changes, m.workloads, m.sidecars, m.pinner})
 	return m
 }
 
@@ -133,9 +135,10 @@ func (m *Manager) WakeAt() pod.Timestamp {
 	return pod.Earliest(m.pods.WakeAt(), pod.Earliest(m.sidecars.wakeAt, m.workloads.wakeAt))
 }
 
-// answers implements [podmanager.Controllers].
-type answers struct {
+// callbacks implements [podmanager.Controllers], through which the pod manager calls the controllers.
+type callbacks struct {
 	*changes
 	*workloads
 	*sidecars
+	*pinner
 }

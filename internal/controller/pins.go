@@ -15,49 +15,62 @@ import (
 // This file gives each pod the pins that the histories of its workload and its SidecarSets call for. Like sidecars, they are
 // added to the declared pod, so a pod whose update is postponed gets them too.
 
+// pinner computes the pins of every pod, with or without sidecars. It has no state of its own.
+type pinner struct {
+	podView
+	workloads *workloads
+	sidecars  *sidecars
+}
+
 // PinsFor combines the pins of a pod's revisions.
-func (s *sidecars) PinsFor(desired *corev1.Pod, injections pod.Sidecars) (pins pod.Pins) {
-	pins = s.workloads.actionOf(desired).Pins
+func (p *pinner) PinsFor(desired *corev1.Pod, injections pod.Sidecars) pod.Pins {
+	pins := p.workloads.actionOf(desired).Pins
 	for _, name := range setNames(injections) {
-		var ofSet pod.Pins
-		if s.selects(name, desired) {
-			ofSet = s.histories[name].Pins(&sidecarset.PodState{
-				Pod: desired, Injection: new(injections[name]),
-				ConfigHashes: s.latestConfigHashes(name, desired, injections), Release: s.pendingRelease(desired),
-			}, s.revisions)
-		} else if pod.FromWorkload(desired) {
-			ofSet = s.histories[name].RetainedPins(desired, injections[name], s.revisions)
-		}
+		ofSet := p.sidecars.pinsOfSet(name, desired, injections)
 		if ofSet.Containers != nil {
 			maps.Copy(ofSet.Containers, pins.Containers)
 			pins.Containers = ofSet.Containers
 		}
-		pins.Mounted = pins.Mounted.Or(s.withoutOwnConfigMaps(ofSet.Mounted, desired))
+		pins.Mounted = pins.Mounted.Or(p.withoutOwnConfigMaps(ofSet.Mounted, desired))
 		pins.Outdated = slices.Concat(pins.Outdated, ofSet.Outdated)
 		pins.Unproven = pins.Unproven || ofSet.Unproven
 	}
-	pins.Followed = s.followedTags(desired, injections)
+	pins.Followed = p.followedTags(desired, injections)
 	return pins
 }
 
+// pinsOfSet returns the pins for the containers that one SidecarSet has injected into a pod.
+func (s *sidecars) pinsOfSet(name string, desired *corev1.Pod, injections pod.Sidecars) pod.Pins {
+	switch {
+	case s.selects(name, desired):
+		return s.histories[name].Pins(&sidecarset.PodState{
+			Pod: desired, Injection: new(injections[name]),
+			ConfigHashes: s.latestConfigHashes(name, desired, injections), Release: s.pendingRelease(desired),
+		}, s.revisions)
+	case pod.FromWorkload(desired):
+		return s.histories[name].RetainedPins(desired, injections[name], s.revisions)
+	}
+	return pod.Pins{}
+}
+
 // withoutOwnConfigMaps keeps a SidecarSet from holding back the files of a pod's own containers.
-func (s *sidecars) withoutOwnConfigMaps(versions pod.ConfigVersions, desired *corev1.Pod) pod.ConfigVersions {
+func (p *pinner) withoutOwnConfigMaps(versions pod.ConfigVersions, desired *corev1.Pod) pod.ConfigVersions {
 	if versions == "" {
 		return ""
 	}
 	byName := versions.ByName()
-	for name := range s.valuesOf(desired).ConfigMaps.ByName() {
+	for name := range p.valuesOf(desired).ConfigMaps.ByName() {
 		delete(byName, name)
 	}
 	return pod.NewConfigVersions(byName)
 }
 
 // WithPins returns next, which is the version of a running pod for desired and injections, with its pins.
-func (s *sidecars) WithPins(next *corev1.Pod, instance *podmanager.Instance, desired *corev1.Pod, injections pod.Sidecars) *corev1.Pod {
-	pins := s.PinsFor(desired, injections)
+func (p *pinner) WithPins(next *corev1.Pod, instance *podmanager.Instance, desired *corev1.Pod, injections pod.Sidecars) *corev1.Pod {
+	pins := p.PinsFor(desired, injections)
 	outdated := pod.PinsOf(instance.Pod).Outdated
 	if desired != instance.Desired && pod.FromWorkload(desired) && apps.RevisionOf(desired) != apps.RevisionOf(instance.Desired) {
-		outdated = s.workloads.containersWithOldValues(instance, pod.WithPins(next, pins))
+		outdated = p.workloads.containersWithOldValues(instance, pod.WithPins(next, pins))
 	}
 	if instance.IsObserved() {
 		outdated = slices.DeleteFunc(slices.Concat(outdated, pins.Outdated), func(id string) bool { return isReplaced(instance, id) })
@@ -123,7 +136,7 @@ func (m *Manager) updatePins() {
 	}
 	for _, instance := range m.pods.Pods.LiveByKeys(podmanager.SortedKeys(podmanager.TakeAll(&m.changes.toPin))) {
 		m.restoreSidecarSets(instance)
-		next := m.sidecars.WithPins(instance.Pod, instance, instance.Desired, instance.Sidecars)
+		next := m.pinner.WithPins(instance.Pod, instance, instance.Desired, instance.Sidecars)
 		switch name := outdatedInitContainer(instance, next); {
 		case instance.Terminated(), instance.Deleting:
 		case m.sidecars.needsNewPodForRetry(instance):

@@ -32,6 +32,18 @@ type Status struct {
 	Stabilizing bool `json:"-"`
 	// Failure is set while the revision that the manifests declare has failed.
 	Failure *RevisionFailure `json:"failure,omitempty"`
+	// Rollback is zero for Jobs and CronJobs, which are never rolled back.
+	Rollback RollbackStatus `json:"rollback,omitzero"`
+}
+
+// RollbackStatus says how far the latest release of a workload has come on its way to becoming the good revision.
+type RollbackStatus struct {
+	// State is Settled, Trial, NoRollback, Restored, Retry or Postponed.
+	State string `json:"state"`
+	// Since is when the state began. It is zero if an earlier nodelet version has settled the workload.
+	Since time.Time `json:"since,omitzero"`
+	// Next says what happens next, as a sentence for users.
+	Next string `json:"next"`
 }
 
 // RevisionFailure describes the failure of a revision of a workload or a SidecarSet. It outlasts the failed pod.

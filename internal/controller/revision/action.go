@@ -78,7 +78,7 @@ func (h *History) choose(podName string, progress Progress) (from Choice, reason
 		return UseCurrent, "the rollout leaves it out"
 	case len(h.Good) == 0:
 		return UseDesired, ""
-	case h.State == Restored, h.KeepsFailedPods() && !slices.Contains(h.Unproven, podName):
+	case h.StartsFromGood(), h.KeepsFailedPods() && !slices.Contains(h.Unproven, podName):
 		return UseGood, "the desired revision has failed"
 	case progress == Pending, h.AwaitsHook: // the new values may not suit the old template
 		return UseGood, "the desired revision waits"
@@ -88,7 +88,7 @@ func (h *History) choose(podName string, progress Progress) (from Choice, reason
 
 // dropsNewSet reports whether migrated data holds the program, but not the new sidecar that has failed.
 func (h *History) dropsNewSet() bool {
-	return h.Hold == holdForData && h.Failure != nil && h.Failure.Set != ""
+	return h.NoRollbackReason == dataMigrated && h.Failure != nil && h.Failure.Set != ""
 }
 
 // FollowsManifests reports whether the action of every pod is the plain one, without pins or sets.
@@ -111,12 +111,12 @@ func (j *judge) findOutdated() {
 			case c.ID == "":
 			case slices.Contains(j.Outdated, c.ID), retries && j.isRestored(c), j.hasOtherInputs(p, c):
 				outdated = append(outdated, c.ID)
-			case slices.Contains(j.Earlier, c.ID):
+			case slices.Contains(j.StartedEarlier, c.ID):
 				earlier = append(earlier, c.ID)
 			}
 		}
 	}
-	j.Outdated, j.Earlier = outdated, earlier
+	j.Outdated, j.StartedEarlier = outdated, earlier
 }
 
 // awaitsRetry reports whether a pod must restart a container to get the desired revision again.
@@ -125,7 +125,7 @@ func (j *judge) awaitsRetry(p *Pod) bool {
 }
 
 func (j *judge) isRestored(c Container) bool {
-	return c.PinHash != "" && slices.Contains(j.Release.Restored, c.Name)
+	return c.PinHash != "" && slices.Contains(j.Release.RestoredContainers, c.Name)
 }
 
 // hasOtherInputs reports whether a container of a pod that runs no proven revision must restart.
@@ -139,7 +139,7 @@ func (j *judge) hasOtherInputs(p *Pod, c Container) bool {
 	}
 	if pin, pinned := j.ActionFor(p.name(), p.Template, progress).Pins.Containers[c.Name]; pinned {
 		// A container that was created with this pin would only start from the same inputs again.
-		return c.Differs(pin) && c.PinHash != pin.Hash() && (j.State == Restored || j.in.Withdrawn || !p.ready())
+		return c.Differs(pin) && c.PinHash != pin.Hash() && (j.StartsFromGood() || j.in.Withdrawn || !p.ready())
 	}
 	migrating := c.Init && !c.RunningSince.IsZero()
 	return p.Reached && !migrating && c.ValuesDiffer(c.Next) // the edit may be the fix

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 const unknownChange = "the template or a Secret"
@@ -97,7 +98,7 @@ func (h *History) Report(restart string) Report {
 // does not go back. restart is the command that retries the revision, or "".
 func (h *History) WhatHappensNext(restart string) string {
 	switch {
-	case h.Failure.Waiting:
+	case h.State == Postponed:
 		return "pods start from the last good revision, and the update is retried automatically"
 	case h.State == Restored && h.lacksValues():
 		return "pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + h.nextTry(restart)
@@ -107,10 +108,10 @@ func (h *History) WhatHappensNext(restart string) string {
 		return fmt.Sprintf("retry %d of %d is running", h.Release.Retries, maxRetries)
 	case h.State == Trial:
 		return fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
-			max(h.Turn.MinLength, time.Second).Round(time.Second))
-	case h.Hold == holdForSurge:
+			max(h.Observed.MinDuration, time.Second).Round(time.Second))
+	case h.NoRollbackReason == onlySurgePod:
 		return "the surge pod keeps trying, and the other pods keep the last good revision until it is available"
-	case h.Hold == holdOnRequest:
+	case h.NoRollbackReason == userForbids:
 		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
@@ -119,6 +120,8 @@ func (h *History) WhatHappensNext(restart string) string {
 		"revert the manifests, or set " + apps.OnFailureAnnotation + ": Rollback"
 }
 
+func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnly) + " UTC" }
+
 func (h *History) nextTry(restart string) string {
 	delay, left := h.retryDelay()
 	switch {
@@ -126,37 +129,37 @@ func (h *History) nextTry(restart string) string {
 		return "no retry is left, so edit the manifests"
 	case !left:
 		return "no retry is left, so edit the manifests or run `" + restart + "`"
-	case h.Turn.AvailableSince.IsZero():
+	case h.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
 	}
-	return "the next try comes at " + h.Turn.AvailableSince.Add(delay).Wall.UTC().Format(time.TimeOnly) + " UTC"
+	return "the next try comes at " + clockTime(h.Observed.AvailableSince.Add(delay))
 }
 
-// ExcuseNote returns an addition for the status while crashes do not count, or "".
-func (h *History) ExcuseNote() string {
-	if h.Turn.Excuse == "" {
+// UncountedCrashNote returns an addition for the status while crashes do not count, or "".
+func (h *History) UncountedCrashNote() string {
+	if h.Observed.StartingDependency == "" {
 		return ""
 	}
-	return "; exits cause no rollback while " + h.Turn.Excuse + " is starting"
+	return "; exits cause no rollback while " + h.Observed.StartingDependency + " is starting"
 }
 
 // HasStopped reports whether the desired revision has failed, and gets no further pod for now.
 func (h *History) HasStopped() bool {
-	return h.Failure != nil && (h.State == Held || h.State == Restored)
+	return h.Failure != nil && (h.State == NoRollback || h.StartsFromGood())
 }
 
 // KeepsFailedPods reports whether regular pods are held at the desired revision, which has failed.
 func (h *History) KeepsFailedPods() bool {
-	return h.HasStopped() && h.State == Held && h.Hold != holdForSurge
+	return h.HasStopped() && h.State == NoRollback && h.NoRollbackReason != onlySurgePod
 }
 
 // IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
 func (h *History) IsRetrying() bool {
-	return h.State == Retry || h.State == Restored && h.Release.Retries > 0 && h.Turn.AvailableSince.IsZero()
+	return h.State == Retry || h.StartsFromGood() && h.Release.Retries > 0 && h.Observed.AvailableSince.IsZero()
 }
 
 // DeadlineRuns reports whether a revision will fail unless it becomes available in time.
-func (h *History) DeadlineRuns() bool { return !h.Turn.StartingSince.IsZero() }
+func (h *History) DeadlineRuns() bool { return !h.Observed.StartingSince.IsZero() }
 
 // IsInDoubt reports whether there is a good revision, and the desired one has not worked yet or has crashed in its trial.
 func (h *History) IsInDoubt() bool {
@@ -170,7 +173,7 @@ func (h *History) IsUndecided() bool {
 }
 
 func (h *History) hasCrashed() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(h.Turn.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
+	return slices.ContainsFunc(slices.Collect(maps.Values(h.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
 }
 
 // lacksValues reports whether the ConfigMaps of the last good revision may have changed before nodelet could store them.

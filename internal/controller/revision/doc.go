@@ -7,7 +7,7 @@
 // The node cannot know whether a release or its environment is at fault, so it tries. The good revision is a stand-in, and
 // the manifests win as soon as they work. The guide on rollbacks has all rules, and limits.go their periods. [Judge]
 //
-//  1. reduces each pod to one verdict (health.go),
+//  1. reduces each pod to one health (health.go),
 //  2. derives an event from the verdicts (events.go), and
 //  3. takes the transition for that event (states.go).
 //

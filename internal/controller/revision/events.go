@@ -9,105 +9,141 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file derives the events of states.go from the verdicts on the pods.
+// This file derives the events of states.go from the health of the pods.
 
-// nextEvent returns what has happened in the present state.
+// nextEvent returns what has happened in the current state. The first cases apply to every state.
 func (j *judge) nextEvent() event {
 	unproven := j.pods(j.isUnproven)
 	switch {
-	case j.State == Settled && len(j.Good) == 0, j.State == Held && j.Failure == nil && len(j.Good) > 0:
-		return changed // a first install begins, or a pod of an earlier attempt has become available after all
+	case j.State == Settled && len(j.Good) == 0:
+		return newRelease // a first install begins
+	case j.State == NoRollback && j.Failure == nil && len(j.Good) > 0:
+		return newRelease // it is no longer a first install, because a pod of an earlier template has become available after all
 	case len(unproven) > 0 && (j.State == Settled || j.Candidate != nil):
+		// The manifests are the same, but a container has started from a new build of its tag, or from edited values.
 		j.newStart = true
-		return changed
-	case j.HasEditedSet(j.in.SetVersion), j.State == Restored && j.runsDesiredValues():
-		return changed
+		return newRelease
+	case j.HasEditedSet(j.in.SetVersion), j.StartsFromGood() && j.runsDesiredValues():
+		return newRelease
 	case slices.ContainsFunc(unproven, j.isAvailable):
-		return becameAvailable
-	case j.State == Settled:
-		return noEvent
-	case j.State == Held:
-		return j.failureEvent()
-	case j.State == Restored:
+		return releaseBecameAvailable
+	case j.StartsFromGood() && j.hasMigratedLate():
+		return releaseMigratedLate
+	}
+	switch j.State {
+	case Trial, Retry:
+		return j.trialEvent()
+	case NoRollback:
+		return j.noRollbackEvent()
+	case Restored:
 		return j.restoredEvent()
-	}
-	return j.trialEvent()
-}
-
-// failureEvent returns the event for a revision that has failed.
-func (j *judge) failureEvent() event {
-	if j.findHold() != noHold {
-		return failedHeld
-	}
-	return failed
-}
-
-func (j *judge) trialEvent() event {
-	if len(j.Good) == 0 {
-		return failedHeld // a first install just keeps trying
-	}
-	if returned := j.pods(j.hasReturned); len(returned) > 0 {
-		j.cause = new(*returned[0].Returned)
-		return j.failureEvent()
-	}
-	onTrial := j.pods(j.isOnTrial)
-	reachedAll := !slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return !p.Reached })
-	if j.Candidate == nil && len(onTrial) == 0 && reachedAll && j.hasNothingToTry() {
-		return served
-	}
-	serves, failure := j.observe(onTrial)
-	switch {
-	case serves && reachedAll && j.elapsed(j.Turn.AvailableSince, trialPeriod):
-		return served
-	case failure == nil:
-	case failure.Waiting:
-		if j.findHold() == noHold {
-			j.cause = failure
-			return failed
-		}
-	case j.elapsed(j.Turn.TriedSince, j.Turn.MinLength):
-		j.cause = failure
-		return j.failureEvent()
+	case Postponed:
+		return j.postponedEvent()
+	case Settled:
 	}
 	return noEvent
 }
 
-// hasNothingToTry reports whether a trial without pods is over, as after an edit of a value that takes effect at the next
-// start. Pods that are not available may be about to start from the desired revision.
+// trialEvent returns what has happened to the release in a Trial or a Retry.
+func (j *judge) trialEvent() event {
+	if len(j.Good) == 0 {
+		return releaseFailedWithoutRollback // a first install has no trial, and waits in NoRollback until a pod is available
+	}
+	if returned := j.pods(j.hasReturned); len(returned) > 0 {
+		return j.failWith(new(*returned[0].Returned))
+	}
+	onTrial := j.pods(j.isOnTrial)
+	reachedAll := !slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return !p.Reached })
+	if j.Candidate == nil && len(onTrial) == 0 && reachedAll && j.hasNothingToTry() {
+		return releasePassed
+	}
+	serves, failure := j.observe(onTrial)
+	switch {
+	case serves && reachedAll && j.elapsed(j.Observed.AvailableSince, trialPeriod):
+		return releasePassed
+	case failure == nil:
+	case failure.Waiting:
+		if j.findNoRollbackReason() == rollbackAllowed { // otherwise the pod keeps waiting, and the trial continues
+			return j.failWith(failure)
+		}
+	case j.elapsed(j.Observed.TriedSince, j.Observed.MinDuration):
+		return j.failWith(failure)
+	}
+	return noEvent
+}
+
+// failWith keeps the cause for the step recordFailure, and returns the event that ends the trial.
+func (j *judge) failWith(cause *Failure) event {
+	j.cause = cause
+	switch {
+	case j.findNoRollbackReason() != rollbackAllowed:
+		return releaseFailedWithoutRollback
+	case cause.Waiting:
+		return releaseCannotStart
+	}
+	return releaseFailed
+}
+
+// hasNothingToTry reports whether a trial that no pod takes part in is over. That happens after the edit of a value that
+// containers read only at their next start, and after a revert to the good template. While some pod is not available, the trial
+// continues, because that pod may be about to start from the desired revision.
 func (j *judge) hasNothingToTry() bool {
 	if j.Failure == nil && j.Desired.Template == j.LastGood().Template {
 		return true
 	}
-	if j.Failure != nil && len(j.Failure.SetVersions) > 0 && !j.elapsed(j.Turn.Since, injectionTime) {
+	if j.Failure != nil && len(j.Failure.SetVersions) > 0 && !j.elapsed(j.Observed.Since, injectionTime) {
 		return false
 	}
 	running := j.pods(func(p *Pod) bool { return !p.Suspended })
 	return len(running) > 0 && !slices.ContainsFunc(running, func(p *Pod) bool { return !j.isAvailable(p) || j.awaitsRetry(p) })
 }
 
-func (j *judge) restoredEvent() event {
-	if j.findHold() == holdForData && slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated) {
-		return failedHeld
-	}
-	if j.Failure.Waiting {
-		// Only an edit can bring a missing value.
-		if !j.Desired.Values.Incomplete && j.elapsed(j.Turn.Since, backoff.Delay(j.Release.Waits+1, resumeInitial, resumeMax)) {
-			return waitEnded
-		}
+// noRollbackEvent lets the pods go back once nothing speaks against it, as after the user has set on-failure to Rollback. No
+// deadline and no number of crashes ends the state NoRollback.
+func (j *judge) noRollbackEvent() event {
+	switch {
+	case j.findNoRollbackReason() != rollbackAllowed:
 		return noEvent
+	case j.Failure.Waiting:
+		return releaseCannotStart
 	}
+	return rollbackBecameAllowed
+}
+
+// hasMigratedLate reports whether a pod that should go back still runs the release, and may have migrated its data by now.
+func (j *judge) hasMigratedLate() bool {
+	return j.findNoRollbackReason() == dataMigrated && slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated)
+}
+
+// postponedEvent tries the release again after a waiting time. The release stays postponed while a ConfigMap or a Secret that it
+// needs is missing, because only an edit can bring that object, and an edit is a new release.
+func (j *judge) postponedEvent() event {
+	if !j.Desired.Values.Incomplete && j.elapsed(j.Observed.Since, j.waitingTime()) {
+		return postponementEnded
+	}
+	return noEvent
+}
+
+// waitingTime returns how long the state Postponed lasts.
+func (h *History) waitingTime() time.Duration {
+	return backoff.Delay(h.Release.Waits+1, resumeInitial, resumeMax)
+}
+
+// restoredEvent returns what has happened to the good revision since the rollback.
+func (j *judge) restoredEvent() event {
 	serves, failure := j.observe(j.pods(j.RunsGood))
-	// A short outage is no reason to risk much, or to leave a good revision that has proved to work since.
-	patient := j.Release.LastResort || j.Release.GoodHasServed
-	downSince := cmp.Or(j.Turn.StartingSince, j.Turn.BlockedSince)
-	if failure != nil && (!patient || j.elapsed(downSince, trialPeriod)) {
-		return failed
+	// Normally the release runs again as soon as the good revision fails. A short outage does not justify a costly trial, though,
+	// nor leaving a good revision that has served for a whole trialPeriod since the rollback.
+	needsLongOutage := j.Release.TrialIsCostly || j.Release.GoodHasServed
+	downSince := cmp.Or(j.Observed.StartingSince, j.Observed.BlockedSince)
+	if failure != nil && (!needsLongOutage || j.elapsed(downSince, trialPeriod)) {
+		return goodRevisionFailed
 	}
-	if serves && j.elapsed(j.Turn.AvailableSince, trialPeriod) {
+	if serves && j.elapsed(j.Observed.AvailableSince, trialPeriod) {
 		j.Release.GoodHasServed = true
 	}
-	if delay, due := j.retryDelay(); serves && due && j.elapsed(j.Turn.AvailableSince, delay) {
-		return served
+	if delay, left := j.retryDelay(); serves && left && j.elapsed(j.Observed.AvailableSince, delay) {
+		return goodRevisionServed
 	}
 	return noEvent
 }
@@ -131,11 +167,11 @@ func (j *judge) runsDesiredValues() bool {
 // failed, if it has.
 func (j *judge) observe(pods []*Pod) (serves bool, failure *Failure) {
 	j.countCrashes(pods)
-	if len(pods) > j.Turn.Pods { // another pod has got the revision
-		j.Turn.Pods, j.Turn.AvailableSince = len(pods), pod.Timestamp{}
+	if len(pods) > j.Observed.Pods { // another pod has got the revision
+		j.Observed.Pods, j.Observed.AvailableSince = len(pods), pod.Timestamp{}
 	}
-	found := map[verdict]bool{}
-	failures := map[verdict]*Failure{}
+	found := map[health]bool{}
+	failures := map[health]*Failure{}
 	for _, p := range pods {
 		v, failure := j.healthOf(p)
 		found[v], failures[v] = true, cmp.Or(failures[v], failure)
@@ -143,20 +179,20 @@ func (j *judge) observe(pods []*Pod) (serves bool, failure *Failure) {
 	j.runTimers(found)
 	switch {
 	case found[available]:
-		j.Turn.Excuse = ""
+		j.Observed.StartingDependency = ""
 		return true, nil
 	case found[broken]:
 		return false, failures[broken]
 	case found[overdue] && !found[ready]: // a ready pod may finish its minReadySeconds
 		return false, failures[overdue]
-	case found[blocked] && j.elapsed(j.Turn.BlockedSince, maxBlockedTime):
+	case found[blocked] && j.elapsed(j.Observed.BlockedSince, maxBlockedTime):
 		return false, failures[blocked]
 	}
 	return false, nil
 }
 
-func (j *judge) runTimers(found map[verdict]bool) {
-	turn, serves := &j.Turn, found[available]
+func (j *judge) runTimers(found map[health]bool) {
+	turn, serves := &j.Observed, found[available]
 	tries := found[starting] || found[ready] || found[broken] || found[overdue]
 	j.runTimer(&turn.AvailableSince, serves || !turn.AvailableSince.IsZero())
 	j.runTimer(&turn.TriedSince, serves || tries || !turn.TriedSince.IsZero())

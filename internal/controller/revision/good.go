@@ -99,7 +99,7 @@ func (h *History) runs(p *Pod, r Revision) bool {
 	return p.Template == r.Template && r.Sets.Covers(p.Sets) && !slices.ContainsFunc(p.Containers, func(c Container) bool {
 		start := r.Containers[c.Name]
 		pinned := c.PinHash != "" && c.PinHash == start.Hash() // it differs only if the stored image or values were lost
-		return c.differs(start) && !pinned && !slices.Contains(h.Earlier, c.ID)
+		return c.differs(start) && !pinned && !slices.Contains(h.StartedEarlier, c.ID)
 	})
 }
 
@@ -127,7 +127,7 @@ func (j *judge) revisionOf(p *Pod) Revision {
 	for _, other := range j.pods(func(other *Pod) bool { return other.Template == p.Template }) {
 		for _, c := range other.Containers {
 			if c.ID != "" && c.differs(r.Containers[c.Name]) {
-				j.Earlier = append(j.Earlier, c.ID)
+				j.StartedEarlier = append(j.StartedEarlier, c.ID)
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (j *judge) revisionOf(p *Pod) Revision {
 // startup returns how long a ready pod took, without its pulls and its failed attempts.
 func (p *Pod) startup() (total time.Duration) {
 	var lastStart time.Time
-	for _, c := range p.judged() {
+	for _, c := range p.allContainers() {
 		if c.Init {
 			total += c.LongestRun
 		}
@@ -152,7 +152,7 @@ func (p *Pod) startup() (total time.Duration) {
 // updateGood learns from the available pods that are not on trial.
 func (j *judge) updateGood() {
 	for _, p := range j.pods(func(p *Pod) bool { return p.ready() && !j.isOnTrial(p) }) {
-		superseded := p.Template != j.Desired.Template && !j.IsProven(p.Template) && j.State != Restored
+		superseded := p.Template != j.Desired.Template && !j.IsProven(p.Template) && !j.StartsFromGood()
 		switch {
 		case superseded && j.isAvailable(p): // the next release has interrupted its trial, but has yet to reach it
 			j.Good = append(j.Good, j.revisionOf(p))

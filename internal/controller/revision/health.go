@@ -10,17 +10,17 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// verdict is the health of one pod.
-type verdict int
+// health is the health of one pod.
+type health int
 
 const (
-	idle      verdict = iota // nothing counts: the pod is stopped, restarts, or waits for others
-	blocked                  // it is down, and waits for an image, an object or room
-	starting                 // its deadline runs
-	ready                    // but not yet for long enough
-	available                // which outweighs all other pods
-	broken                   // a container keeps crashing or cannot be created
-	overdue                  // its deadline has passed
+	idle      health = iota // nothing counts: the pod is stopped, restarts, or waits for others
+	blocked                 // it is down, and waits for an image, an object or room
+	starting                // its deadline runs
+	ready                   // but not yet for long enough
+	available               // which outweighs all other pods
+	broken                  // a container keeps crashing or cannot be created
+	overdue                 // its deadline has passed
 )
 
 // crashCount holds the crashes of one container in this turn.
@@ -30,33 +30,33 @@ type crashCount struct {
 	Times []pod.Timestamp `json:"times,omitempty"`
 	// Reason describes the last of them. It is cleared when the pod is available again.
 	Reason string `json:"reason,omitempty"`
-	// Excused has the latest crashes since then, which did not count.
-	Excused []excusedCrash `json:"excused,omitempty"`
+	// Uncounted has the latest crashes since then, which did not count.
+	Uncounted []uncountedCrash `json:"excused,omitempty"`
 }
 
-type excusedCrash struct {
-	At pod.Timestamp `json:"at"`
-	By string        `json:"by"`
+type uncountedCrash struct {
+	At         pod.Timestamp `json:"at"`
+	Dependency string        `json:"by"`
 }
 
 // appendLatest returns a new list of the last maxCrashes elements.
-func appendLatest[T excusedCrash | pod.Timestamp](list []T, last T) []T {
+func appendLatest[T uncountedCrash | pod.Timestamp](list []T, last T) []T {
 	return append(slices.Clip(list[max(0, len(list)-maxCrashes+1):]), last)
 }
 
 func crashKey(p *Pod, c Container) string { return string(p.UID) + "/" + c.NameInPod }
 
 // judged returns the containers that a pod's revision answers for.
-func (p *Pod) judged() []Container { return slices.Concat(p.Containers, p.Sidecars) }
+func (p *Pod) allContainers() []Container { return slices.Concat(p.Containers, p.Sidecars) }
 
 // countCrashes counts the new crashes of the pods whose revision has its turn.
 func (j *judge) countCrashes(pods []*Pod) {
 	var counts map[string]crashCount
 	for _, p := range pods {
-		for _, c := range p.judged() {
-			count := j.Turn.Crashes[crashKey(p, c)]
+		for _, c := range p.allContainers() {
+			count := j.Observed.Crashes[crashKey(p, c)]
 			for _, crash := range c.Crashes {
-				if crash.Attempt >= count.Next && j.belongsToTurn(c, crash) {
+				if crash.Attempt >= count.Next && j.isNewCrash(c, crash) {
 					j.addCrash(&count, p, c, crash)
 				}
 				count.Next = max(count.Next, crash.Attempt+1)
@@ -72,14 +72,14 @@ func (j *judge) countCrashes(pods []*Pod) {
 			}
 		}
 	}
-	j.Turn.Crashes = counts
+	j.Observed.Crashes = counts
 }
 
-// belongsToTurn reports whether an exit is a crash of the revision in this turn.
-func (j *judge) belongsToTurn(c Container, crash Crash) bool {
-	beforeTurn := crash.At.BootID == j.Turn.Since.BootID && crash.At.Before(j.Turn.Since)
+// isNewCrash reports whether an exit is a crash of the revision in this turn.
+func (j *judge) isNewCrash(c Container, crash Crash) bool {
+	beforeTurn := crash.At.BootID == j.Observed.Since.BootID && crash.At.Before(j.Observed.Since)
 	beganTrial := j.newStart && c.differs(j.LastGood().Containers[c.Name])
-	byDesign := crash.Clean && (j.Candidate != nil || j.State == Restored)
+	byDesign := crash.Clean && (j.Candidate != nil || j.StartsFromGood())
 	return (!beforeTurn || beganTrial) && !byDesign && !slices.Contains(j.Outdated, crash.ContainerID)
 }
 
@@ -90,21 +90,21 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	if j.in.Neighbours != nil {
 		neighbours = j.in.Neighbours(p.Key)
 	}
-	j.Turn.Excuse = cmp.Or(c.StartingSibling, neighbours.Starting)
-	if j.Turn.Excuse != "" {
-		count.Excused = appendLatest(count.Excused, excusedCrash{At: crash.At, By: j.Turn.Excuse})
+	j.Observed.StartingDependency = cmp.Or(c.StartingSibling, neighbours.Starting)
+	if j.Observed.StartingDependency != "" {
+		count.Uncounted = appendLatest(count.Uncounted, uncountedCrash{At: crash.At, Dependency: j.Observed.StartingDependency})
 		return
 	}
-	for _, earlier := range count.Excused {
-		if slices.Contains(neighbours.Crashed, earlier.By) {
+	for _, earlier := range count.Uncounted {
+		if slices.Contains(neighbours.Crashed, earlier.Dependency) {
 			count.Times = appendLatest(count.Times, earlier.At)
 		}
 	}
-	count.Times, count.Reason, count.Excused = appendLatest(count.Times, crash.At), crash.Reason, nil
+	count.Times, count.Reason, count.Uncounted = appendLatest(count.Times, crash.At), crash.Reason, nil
 }
 
-// healthOf returns the verdict on a pod whose revision has its turn, and its failure if it is blocked, broken or overdue.
-func (j *judge) healthOf(p *Pod) (verdict, *Failure) {
+// healthOf returns the health on a pod whose revision has its turn, and its failure if it is blocked, broken or overdue.
+func (j *judge) healthOf(p *Pod) (health, *Failure) {
 	if p.Suspended || j.restarts(p) {
 		return idle, nil
 	}
@@ -132,8 +132,8 @@ func (j *judge) healthOf(p *Pod) (verdict, *Failure) {
 }
 
 func (j *judge) containerFailure(p *Pod) *Failure {
-	for _, c := range p.judged() {
-		count := j.Turn.Crashes[crashKey(p, c)]
+	for _, c := range p.allContainers() {
+		count := j.Observed.Crashes[crashKey(p, c)]
 		switch {
 		case c.CreateError != "":
 			return NewFailure(p.name(), c, "cannot be created: "+c.CreateError)
@@ -153,7 +153,7 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 		return nil // it only finishes an update, such as by draining a slot
 	}
 	deadline := j.deadlineFor(unready)
-	if deadline == 0 || !j.confirmedAfter(p, cmp.Or(j.Turn.StartingSince, j.in.Now), deadline) {
+	if deadline == 0 || !j.confirmedAfter(p, cmp.Or(j.Observed.StartingSince, j.in.Now), deadline) {
 		return nil
 	}
 	cause := fmt.Sprintf("did not become ready within the progress deadline of %s", deadline)
@@ -161,7 +161,7 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 		cause = fmt.Sprintf("did not become ready within the progress deadline, nor in a retry of %s", deadline)
 	}
 	failure := NewFailure(p.name(), unready, cause)
-	failure.Overdue = j.Turn.Crashes[crashKey(p, unready)].Reason == ""
+	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
 	return failure
 }
 
@@ -185,16 +185,16 @@ func (j *judge) deadlineFor(c Container) time.Duration {
 
 // isStarting reports whether time counts against a pod's revision. It does not while the pod waits for something else.
 func (p *Pod) isStarting() bool {
-	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.judged(), is) }
+	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.allContainers(), is) }
 	_, hasUnready := p.firstUnready()
-	if p.blockedBy() != "" || has(func(c Container) bool { return c.Pulling }) || p.Down && p.Bystander && !hasUnready {
+	if p.blockedBy() != "" || has(func(c Container) bool { return c.Pulling }) || p.Down && p.OthersMayBeAtFault && !hasUnready {
 		return false
 	}
 	return has(func(c Container) bool { return c.Started })
 }
 
 func (p *Pod) firstUnready() (unready Container, found bool) {
-	for _, c := range p.judged() {
+	for _, c := range p.allContainers() {
 		if c.Started && !c.Ready {
 			return c, true
 		}
@@ -207,7 +207,7 @@ func (p *Pod) blockedBy() (why string) {
 	if p.Unadmitted {
 		return "the node has not admitted it"
 	}
-	for _, c := range p.judged() {
+	for _, c := range p.allContainers() {
 		why = cmp.Or(why, c.Blocked)
 	}
 	return why

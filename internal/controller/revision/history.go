@@ -13,6 +13,8 @@ import (
 // and slices, so only a clone may be modified.
 type History struct {
 	State State `json:"state,omitempty"`
+	// StateSince is when the state began. It is only shown to users, and is zero if an earlier nodelet version entered the state.
+	StateSince time.Time `json:"stateSince,omitzero"`
 	// Desired is the desired revision, and Since when its release began.
 	Desired Desired       `json:"desired,omitzero"`
 	Since   pod.Timestamp `json:"since,omitzero"`
@@ -22,8 +24,8 @@ type History struct {
 	Urgent bool `json:"urgent,omitempty"`
 	// AwaitsHook is the last value of [Input.AwaitsHook].
 	AwaitsHook bool `json:"awaitsHook,omitempty"`
-	// Withheld means that the desired revision has reached no pod, so that no volume shows its values.
-	Withheld bool `json:"withheld,omitempty"`
+	// ReachedNoPod means that the desired revision has reached no pod, so that no volume shows its values.
+	ReachedNoPod bool `json:"withheld,omitempty"`
 
 	// Good ends with the good revision. An earlier one stays while a pod has its template.
 	Good []Revision `json:"good,omitempty"`
@@ -31,10 +33,10 @@ type History struct {
 	Candidate *Revision `json:"candidate,omitempty"`
 	// Failure lasts until a pod is available with the desired revision.
 	Failure *Failure `json:"failure,omitempty"`
-	// Hold is why the state is Held.
-	Hold    hold    `json:"hold,omitempty"`
-	Release release `json:"release,omitzero"`
-	Turn    turn    `json:"turn,omitzero"`
+	// Hold is why the state is NoRollback.
+	NoRollbackReason noRollbackReason `json:"hold,omitempty"`
+	Release          release          `json:"release,omitzero"`
+	Observed         observation      `json:"turn,omitzero"`
 
 	// Unproven names the pods with whose revision no pod has been available, and Migrated those that must not go back.
 	Unproven []string `json:"onTrial,omitempty"`
@@ -43,7 +45,7 @@ type History struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// Earlier lists the CRI containers that already ran other inputs when a pod became available with their template. They
 	// are not on trial, and get the new inputs with their next start.
-	Earlier []string `json:"earlier,omitempty"`
+	StartedEarlier []string `json:"earlier,omitempty"`
 }
 
 // release is what is known of the desired revision across its turns.
@@ -53,23 +55,23 @@ type release struct {
 	Waits   int `json:"waits,omitempty"`
 	// WasAvailable means that a pod has been available with it.
 	WasAvailable bool `json:"wasAvailable,omitempty"`
-	// LastTurn is how long it was tried before it last failed.
-	LastTurn time.Duration `json:"lastTurn,omitempty"`
-	// LastResort means that it gets another turn only after the good revision has been down for a whole trialPeriod, because a
+	// LastTrialDuration is how long it was tried before it last failed.
+	LastTrialDuration time.Duration `json:"lastTurn,omitempty"`
+	// TrialIsCostly means that it gets another turn only after the good revision has been down for a whole trialPeriod, because a
 	// turn may take a whole deadline or end in a hold.
-	LastResort bool `json:"lastResort,omitempty"`
+	TrialIsCostly bool `json:"lastResort,omitempty"`
 	// GoodHasServed means that the good revision has since served for a trialPeriod, so that the turns get no longer.
 	GoodHasServed bool `json:"goodHasServed,omitempty"`
 	// Restored names the containers that have failed with another build or other values of the good template. No rollout
 	// restarts them for a retry.
-	Restored []string `json:"restored,omitempty"`
+	RestoredContainers []string `json:"restored,omitempty"`
 }
 
 // turn is what has been observed since the state was entered.
-type turn struct {
+type observation struct {
 	Since pod.Timestamp `json:"since,omitzero"`
-	// MinLength is how long the revision cannot fail, from TriedSince.
-	MinLength time.Duration `json:"minLength,omitempty"`
+	// MinDuration is how long the revision cannot fail, from TriedSince.
+	MinDuration time.Duration `json:"minLength,omitempty"`
 	// Each timer is zero while it is stopped.
 	TriedSince     pod.Timestamp `json:"triedSince,omitzero"`
 	StartingSince  pod.Timestamp `json:"startingSince,omitzero"`
@@ -79,8 +81,8 @@ type turn struct {
 	Pods int `json:"pods,omitempty"`
 	// Crashes has an entry for each container that has crashed, by pod UID and name.
 	Crashes map[string]crashCount `json:"crashes,omitempty"`
-	// Excuse names what was starting at the last crash, if that did not count.
-	Excuse string `json:"excuse,omitempty"`
+	// StartingDependency names what was starting at the last crash, if that did not count.
+	StartingDependency string `json:"excuse,omitempty"`
 }
 
 // Desired identifies the desired revision. Its image IDs are known only when a pod starts.
@@ -141,8 +143,8 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	if !h.IsEditedBy(desired) {
 		return j.History
 	}
-	j.apply(changed)
-	if i := j.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.Withheld && h.Since.Age(now) > reloadTime {
+	j.apply(newRelease)
+	if i := j.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.ReachedNoPod && h.Since.Age(now) > reloadTime {
 		j.Good[i].Mounted = h.Desired.Values.ConfigMaps
 	}
 	return j.History
@@ -160,8 +162,8 @@ func (h *History) WithLog(lines []string) History {
 // clone copies what [Judge] modifies in place.
 func (h *History) clone() History {
 	out := *h
-	out.Good, out.Earlier = slices.Clone(h.Good), slices.Clone(h.Earlier)
-	out.Turn.Crashes = maps.Clone(h.Turn.Crashes)
+	out.Good, out.StartedEarlier = slices.Clone(h.Good), slices.Clone(h.StartedEarlier)
+	out.Observed.Crashes = maps.Clone(h.Observed.Crashes)
 	if h.Candidate != nil {
 		out.Candidate = new(*h.Candidate)
 	}

@@ -58,9 +58,9 @@ type Pod struct {
 	// ReadySince is zero unless the whole pod is ready and runs its template. It is available MinReady later.
 	ReadySince pod.Timestamp
 	MinReady   time.Duration
-	// Down means that the pod is not ready, with whatever containers it runs. Bystander means that others may be the reason,
+	// Down means that the pod is not ready, with whatever containers it runs. OthersMayBeAtFault means that others may be the reason,
 	// so that the deadline covers only these containers.
-	Down, Bystander bool
+	Down, OthersMayBeAtFault bool
 	// Unadmitted means that the pod waits for admission, such as for room on the node.
 	Unadmitted bool
 	// Surge marks a workload's extra pod, which takes nothing down.

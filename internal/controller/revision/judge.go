@@ -36,16 +36,16 @@ func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
 	}
-	resumed := h.Failure != nil && (j.Since != h.Since || h.State == Restored && j.State != Restored)
+	resumed := h.Failure != nil && (j.Since != h.Since || h.StartsFromGood() && !j.StartsFromGood())
 	return Result{History: j.History, Failed: j.cause != nil && j.Failure != nil, Resumed: resumed}
 }
 
 func (j *judge) run() {
-	if j.State != Settled && j.Turn.Since.BootID != j.in.Now.BootID { // downtime of the node says nothing about a revision
-		j.Turn = turn{Since: j.in.Now, MinLength: j.Turn.MinLength, Crashes: j.Turn.Crashes}
+	if j.State != Settled && j.Observed.Since.BootID != j.in.Now.BootID { // downtime of the node says nothing about a revision
+		j.Observed = observation{Since: j.in.Now, MinDuration: j.Observed.MinDuration, Crashes: j.Observed.Crashes}
 	}
 	if j.in.Withdrawn {
-		j.Candidate, j.Turn.AvailableSince = nil, pod.Timestamp{}
+		j.Candidate, j.Observed.AvailableSince = nil, pod.Timestamp{}
 	}
 	j.updateGood()
 	for range maxTransitions {
@@ -56,30 +56,33 @@ func (j *judge) run() {
 	}
 	j.dropUnusedRevisions()
 
-	j.Hold, j.Migrated = noHold, nil
-	if j.State == Held {
-		j.Hold = j.findHold()
+	j.NoRollbackReason, j.Migrated = rollbackAllowed, nil
+	if j.State == NoRollback {
+		j.NoRollbackReason = j.findNoRollbackReason()
 	}
 	if len(j.Good) == 0 {
 		return // no pod has anything to go back to
 	}
-	if j.State != Restored && j.protectsData() {
+	if !j.StartsFromGood() && j.protectsData() {
 		j.Migrated = j.LastGood().MigratedIn
 	}
 	j.Unproven = names(j.pods(j.isUnproven))
-	j.Withheld = len(j.pods(func(p *Pod) bool { return p.Reached })) == 0
+	j.ReachedNoPod = len(j.pods(func(p *Pod) bool { return p.Reached })) == 0
 	j.findOutdated()
 }
 
 // apply takes the transition for an event, and reports whether there is one.
 func (j *judge) apply(e event) bool {
-	t, ok := onEvent(j.State, e)
+	if e == noEvent { // the usual case, which need not build the table
+		return false
+	}
+	t, ok := transitions()[stateAndEvent{j.State, e}]
 	if !ok {
 		return false
 	}
-	ended := j.Turn
-	if t.next != j.State || e == changed {
-		j.Turn = turn{Since: j.in.Now}
+	ended := j.Observed
+	if t.next != j.State || e == newRelease {
+		j.StateSince, j.Observed = j.in.Now.Wall, observation{Since: j.in.Now}
 	}
 	j.State = t.next
 	for _, s := range t.steps {
@@ -89,7 +92,7 @@ func (j *judge) apply(e event) bool {
 }
 
 // do carries out a step. ended is the turn before the transition.
-func (j *judge) do(s step, ended turn) {
+func (j *judge) do(s step, ended observation) {
 	switch s {
 	case beginRelease:
 		j.promoteCandidate()
@@ -100,14 +103,14 @@ func (j *judge) do(s step, ended turn) {
 	case settle:
 		j.promoteCandidate()
 		j.Good[len(j.Good)-1].MigratedIn = nil // as after a revert: the user has decided
-		j.Failure, j.Release, j.Turn = nil, release{}, turn{}
+		j.Failure, j.Release, j.Observed = nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
 	case countRetry:
 		j.Release.Retries++
-	case lengthenTurn:
+	case extendTrial:
 		if !j.Release.GoodHasServed {
-			j.Turn.MinLength = min(2*j.Release.LastTurn, maxTurn)
+			j.Observed.MinDuration = min(2*j.Release.LastTrialDuration, maxExtendedTrial)
 		}
 	case tryNewerFiles:
 		j.Good[len(j.Good)-1] = j.LastGood().withMountedFiles()
@@ -117,7 +120,7 @@ func (j *judge) do(s step, ended turn) {
 	}
 }
 
-func (j *judge) recordFailure(ended turn) {
+func (j *judge) recordFailure(ended observation) {
 	failure, good := j.cause, j.LastGood()
 	if failure == nil {
 		return // a first install reports no failure
@@ -142,9 +145,9 @@ func (j *judge) recordFailure(ended turn) {
 }
 
 // planRetries records how the revision that has just failed is tried again.
-func (j *judge) planRetries(ended turn) {
+func (j *judge) planRetries(ended observation) {
 	failure, good := j.Failure, j.LastGood()
-	j.Release.LastResort = failure.Overdue || slices.ContainsFunc(j.pods(j.isOnTrial), j.canMigrate)
+	j.Release.TrialIsCostly = failure.Overdue || slices.ContainsFunc(j.pods(j.isOnTrial), j.canMigrate)
 	if failure.Overdue { // each try may take minutes
 		j.Release.Retries = max(j.Release.Retries, maxRetries-1)
 	}
@@ -152,12 +155,12 @@ func (j *judge) planRetries(ended turn) {
 		j.Release.Retries = maxRetries
 	}
 	if !ended.TriedSince.IsZero() {
-		j.Release.LastTurn = ended.TriedSince.Since(j.in.Now)
+		j.Release.LastTrialDuration = ended.TriedSince.Since(j.in.Now)
 	}
 	for _, p := range j.pods(func(p *Pod) bool { return p.Reached && p.Template == good.Template }) {
 		for _, c := range p.Containers {
 			if c.Differs(good.Containers[c.Name].Inputs) {
-				j.Release.Restored = union(j.Release.Restored, []string{c.Name})
+				j.Release.RestoredContainers = union(j.Release.RestoredContainers, []string{c.Name})
 			}
 		}
 	}
@@ -178,7 +181,7 @@ func hasLostTag(p *Pod) bool {
 }
 
 func (j *judge) hasReturned(p *Pod) bool {
-	return p.Returned != nil && !p.Returned.At.Before(j.Turn.Since)
+	return p.Returned != nil && !p.Returned.At.Before(j.Observed.Since)
 }
 
 func (j *judge) pods(matches func(*Pod) bool) (out []*Pod) {

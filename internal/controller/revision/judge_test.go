@@ -72,7 +72,7 @@ func TestNoNeedlessRollback(t *testing.T) {
 	block := func(n *fakeNode) { n.a.Containers[0].Blocked = "no such image"; n.judge() }
 	releaseCases{
 		"another pod is available":     {continues, func(n *fakeNode) { n.start(n.b, "v2", inputs("v2", "1")); n.serve(n.b); n.crash(3) }},
-		"another revision is unready":  {continues, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.Bystander = true, true; n.wait(deadline) }},
+		"another revision is unready":  {continues, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.OthersMayBeAtFault = true, true; n.wait(deadline) }},
 		"slow pull":                    {continues, func(n *fakeNode) { n.a.Containers[0].Pulling = true; n.wait(deadline) }},
 		"a surge pod waits":            {continues, func(n *fakeNode) { n.a.Surge = true; block(n); n.wait(deadline) }},
 		"a pod is down while it waits": {postponed, func(n *fakeNode) { block(n); n.wait(15 * time.Second) }},

@@ -25,8 +25,8 @@ const (
 	minRetryDeadline = time.Minute
 	// injectionTime is how long a retry waits for a SidecarSet to reach a running pod.
 	injectionTime = time.Minute
-	// maxTurn limits the turn that a release gets because the good revision fails too.
-	maxTurn = time.Hour
+	// maxExtendedTrial limits the turn that a release gets because the good revision fails too.
+	maxExtendedTrial = time.Hour
 )
 
 // When a pod waits for something that the good revision may not need.

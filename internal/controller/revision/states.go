@@ -1,45 +1,78 @@
 package revision
 
-// State is the state of the desired revision. The pods that the rollout has reached start from it, except in Restored.
+// State says how far the release of the desired revision has come. The guide on rollbacks explains the states to users, and a test
+// compares its table with [transitions].
 type State string
 
-// The states.
+// The states. The pods that the rollout has reached start from the desired revision, except in Restored and Postponed.
 const (
-	Settled  State = ""         // nothing is on trial
-	Trial    State = "Trial"    // it can fail
-	Held     State = "Held"     // it has failed, and its pods keep trying
-	Restored State = "Restored" // it has failed, and the good revision stands in
-	Retry    State = "Retry"    // as Trial, but it fails at its first crash
+	// Settled means that no release is on trial. Crashes cause no rollback.
+	Settled State = ""
+	// Trial means that the pods run a release that can still fail.
+	Trial State = "Trial"
+	// NoRollback means that the pods keep a release that has failed, or a first install that has not been available yet.
+	NoRollback State = "NoRollback"
+	// Restored means that the release has failed, and that the pods start from the good revision instead.
+	Restored State = "Restored"
+	// Retry means that the pods run the failed release again. Unlike a Trial, a Retry fails at the first crash.
+	Retry State = "Retry"
+	// Postponed means that the release cannot start yet, for example because its image cannot be pulled. The release has not
+	// failed. The pods start from the good revision meanwhile.
+	Postponed State = "Postponed"
 )
 
-// event is what has happened to the revision that the pods start from.
-type event int
+// String returns the name that users see.
+func (s State) String() string {
+	if s == Settled {
+		return "Settled"
+	}
+	return string(s)
+}
+
+// event is something that has happened to the release or to the good revision. events.go derives the events from the pods.
+// Their values are the wording of the guide's table.
+type event string
 
 const (
-	noEvent         event = iota
-	changed               // another revision is desired, or a pod has started from a new build or edited values
-	becameAvailable       // the first pod is available with the desired revision
-	served                // a pod is available at the end of the state's period
-	failed
-	failedHeld // it has failed, and a hold applies
-	waitEnded  // a release that was only waiting is due again
+	noEvent event = ""
+
+	newRelease                   event = "a new release begins"
+	releaseBecameAvailable       event = "the first pod becomes available with the release"
+	releasePassed                event = "the release passes its trial"
+	releaseFailed                event = "the release fails"
+	releaseFailedWithoutRollback event = "the release fails, and must not be rolled back"
+	releaseCannotStart           event = "the release cannot start yet"
+	rollbackBecameAllowed        event = "the reason against a rollback ends"
+	releaseMigratedLate          event = "the release may have migrated data before its pod went back"
+	goodRevisionServed           event = "the good revision has served until the next retry is due"
+	goodRevisionFailed           event = "the good revision fails too"
+	postponementEnded            event = "the waiting time is over"
 )
 
 // step is a change to the history that comes with a transition. judge.do carries it out.
 type step int
 
 const (
-	beginRelease    step = iota // make a candidate good, and forget the failure and the retries
-	recordCandidate             // store what the available pod runs, and end the failure
-	settle                      // make the candidate good
-	recordFailure               // store the cause, and drop the candidate
+	// beginRelease forgets the failure and the retries of the previous release. If a pod has been available with the previous
+	// release, and that release has not failed since, it becomes the good revision.
+	beginRelease step = iota
+	// recordCandidate stores what the available pod runs as the candidate, and ends the failure.
+	recordCandidate
+	// settle makes the candidate the good revision.
+	settle
+	// recordFailure stores the cause of the failure or of the wait, drops the candidate, and plans the retries.
+	recordFailure
+	// countRetry uses up one of the two retries.
 	countRetry
-	lengthenTurn // give the release twice its last turn
+	// extendTrial keeps the release from failing until it has run for twice as long as before its last failure.
+	extendTrial
+	// tryNewerFiles gives the good revision's next start the mounted files that its running containers last saw.
 	tryNewerFiles
+	// endWait forgets the cause of the wait, and doubles the next waiting time.
 	endWait
 )
 
-// transition is the result of an event. If it changes the state, the crashes and the periods begin again.
+// transition is the result of an event. If it changes the state, the crashes are counted from zero, and the timers start again.
 type transition struct {
 	next  State
 	steps []step
@@ -47,37 +80,48 @@ type transition struct {
 
 func to(next State, steps ...step) transition { return transition{next, steps} }
 
-// onEvent has all transitions. ok is false if the state ignores the event.
-func onEvent(state State, e event) (t transition, ok bool) {
-	type pair struct {
-		State
-		event
-	}
-	t, ok = map[pair]transition{
-		{Settled, changed}: to(Trial, beginRelease),
-
-		{Trial, changed}:         to(Trial, beginRelease),
-		{Trial, becameAvailable}: to(Trial, recordCandidate),
-		{Trial, served}:          to(Settled, settle),
-		{Trial, failed}:          to(Restored, recordFailure),
-		{Trial, failedHeld}:      to(Held, recordFailure),
-
-		{Held, changed}:         to(Trial, beginRelease),
-		{Held, becameAvailable}: to(Trial, recordCandidate),
-		{Held, failed}:          to(Restored), // the hold no longer applies
-
-		{Restored, changed}:         to(Trial, beginRelease),
-		{Restored, becameAvailable}: to(Trial, recordCandidate), // before the pod could go back
-		{Restored, served}:          to(Retry, countRetry),
-		{Restored, failed}:          to(Trial, lengthenTurn, tryNewerFiles), // the good revision fails too
-		{Restored, failedHeld}:      to(Held),                               // data was migrated before the pod could go back
-		{Restored, waitEnded}:       to(Trial, endWait),
-
-		{Retry, changed}:         to(Trial, beginRelease),
-		{Retry, becameAvailable}: to(Retry, recordCandidate),
-		{Retry, served}:          to(Settled, settle),
-		{Retry, failed}:          to(Restored, recordFailure),
-		{Retry, failedHeld}:      to(Held, recordFailure),
-	}[pair{state, e}]
-	return t, ok
+// stateAndEvent selects a transition.
+type stateAndEvent struct {
+	state State
+	event event
 }
+
+// transitions returns all transitions. A state ignores the events for which it has no row.
+func transitions() map[stateAndEvent]transition {
+	return map[stateAndEvent]transition{
+		{Settled, newRelease}: to(Trial, beginRelease),
+
+		{Trial, newRelease}:                   to(Trial, beginRelease),
+		{Trial, releaseBecameAvailable}:       to(Trial, recordCandidate),
+		{Trial, releasePassed}:                to(Settled, settle),
+		{Trial, releaseFailed}:                to(Restored, recordFailure),
+		{Trial, releaseFailedWithoutRollback}: to(NoRollback, recordFailure),
+		{Trial, releaseCannotStart}:           to(Postponed, recordFailure),
+
+		{NoRollback, newRelease}:             to(Trial, beginRelease),
+		{NoRollback, releaseBecameAvailable}: to(Trial, recordCandidate),
+		{NoRollback, rollbackBecameAllowed}:  to(Restored),
+		{NoRollback, releaseCannotStart}:     to(Postponed), // it came from Postponed, and the reason against a rollback has ended
+
+		{Restored, newRelease}:             to(Trial, beginRelease),
+		{Restored, releaseBecameAvailable}: to(Trial, recordCandidate), // before that pod could go back
+		{Restored, releaseMigratedLate}:    to(NoRollback),
+		{Restored, goodRevisionServed}:     to(Retry, countRetry),
+		{Restored, goodRevisionFailed}:     to(Trial, extendTrial, tryNewerFiles),
+
+		{Retry, newRelease}:                   to(Trial, beginRelease),
+		{Retry, releaseBecameAvailable}:       to(Retry, recordCandidate),
+		{Retry, releasePassed}:                to(Settled, settle),
+		{Retry, releaseFailed}:                to(Restored, recordFailure),
+		{Retry, releaseFailedWithoutRollback}: to(NoRollback, recordFailure),
+		{Retry, releaseCannotStart}:           to(Postponed, recordFailure),
+
+		{Postponed, newRelease}:             to(Trial, beginRelease),
+		{Postponed, releaseBecameAvailable}: to(Trial, recordCandidate), // before that pod could go back
+		{Postponed, releaseMigratedLate}:    to(NoRollback),
+		{Postponed, postponementEnded}:      to(Trial, endWait),
+	}
+}
+
+// StartsFromGood reports whether the pods start from the good revision instead of the desired revision.
+func (h *History) StartsFromGood() bool { return h.State == Restored || h.State == Postponed }

@@ -131,7 +131,7 @@ func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revisio
 		failure = revision.NewFailure("", revision.Container{}, "did not become ready")
 		failure.At = d.Now
 	}
-	return revision.FromEarlierRelease(good, pods, failure)
+	return revision.FromEarlierVersion(good, pods, failure)
 }
 
 func (d *decider) podToJudge(p *PodState) revision.Pod {
@@ -144,8 +144,8 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		MinReady: max(d.options.MinReady, d.StabilizationPeriod),
 		Down:     !p.Ready,
 		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
-		Bystander:  p.OthersOnTrial || !p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
-		Containers: Describe(d.Revisions, inj, p.Describe),
+		OthersMayBeAtFault: p.OthersOnTrial || !p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
+		Containers:         Describe(d.Revisions, inj, p.Describe),
 
 		HasDesiredValues: inj.Revision.Name == d.latest.Name && len(p.ConfigHashes) > 0,
 	}
@@ -200,7 +200,7 @@ func (d *decider) isReached(p *PodState, r pod.SidecarRevision) bool {
 
 // isRetried reports whether the desired revision was edited or retried after a hot upgrade was rolled back in a pod.
 func isRetried(h *revision.History, inj pod.Injection) bool {
-	return !h.HasStopped() && !h.Turn.Since.IsZero() && inj.AssignedAt.Before(h.Turn.Since)
+	return !h.HasStopped() && !h.Observed.Since.IsZero() && inj.AssignedAt.Before(h.Observed.Since)
 }
 
 // hotFailure describes a hot upgrade that the state machine has just rolled back.

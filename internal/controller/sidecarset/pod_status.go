@@ -56,7 +56,7 @@ func (d *decider) failureState(p *PodState) string {
 	case !group.HasStopped() || group.Published() == nil:
 	case group.KeepsFailedPods() && group.ActionFor(p.Pod.Name, "", revision.Reached).Unproven:
 		return StateFailed
-	case group.State == revision.Restored && group.Failure.Pod == p.Pod.Name:
+	case group.StartsFromGood() && group.Failure.Pod == p.Pod.Name:
 		return StateRolledBack
 	}
 	return ""

@@ -43,7 +43,7 @@ func (s *podStep) followChoice() (changed bool) {
 // mustReturnTo reports whether the pod has to get the last good revision now.
 func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 	d, inj := s.decider, s.injection
-	hasFailed := s.group.State == revision.Restored || s.pod.Release != nil && s.pod.Release.failed()
+	hasFailed := s.group.StartsFromGood() || s.pod.Release != nil && s.pod.Release.failed()
 	switch {
 	case d.Revisions.Of(good) == nil, !s.pod.StatusCurrent:
 		return false

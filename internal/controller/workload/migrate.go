@@ -53,5 +53,5 @@ func (r *reconciler) initHistory() {
 		failure.At = r.in.Now
 		failure.Overdue = earlier.FailedPod != ""
 	}
-	rollout.History = revision.FromEarlierRelease(good, r.podsToJudge(), failure)
+	rollout.History = revision.FromEarlierVersion(good, r.podsToJudge(), failure)
 }

@@ -49,7 +49,7 @@ func (r *reconciler) onTrial(id string) bool { return !r.verified(id) && r.verif
 func (r *reconciler) failed() bool { return r.rollout.History.Failure != nil }
 
 // restores reports whether the good revision stands in for it.
-func (r *reconciler) restores() bool { return r.rollout.History.State == revision.Restored }
+func (r *reconciler) restores() bool { return r.rollout.History.StartsFromGood() }
 
 // withheld reports whether the good revision stands in for the declared one, or that waits for a Helm hook.
 func (r *reconciler) withheld() bool { return r.restores() || r.awaitsHook }

@@ -13,6 +13,7 @@ func (r *reconciler) status() apps.Status {
 	status := r.replicaCounts()
 	status.Revision = r.declared.hash
 	status.Restart = r.in.State.Restart
+	status.Rollback = r.rollout.History.Status(r.onFailure(), RestartCommand(r.in.Workload))
 	progress := fmt.Sprintf("%d of %d pods updated", status.Updated, status.Replicas)
 	switch {
 	case status.Replicas == 0:
@@ -89,7 +90,7 @@ func (r *reconciler) describeWait(status *apps.Status, progress string) {
 			status.Message += ", which is stopped"
 		}
 	}
-	status.Message += r.rollout.History.ExcuseNote()
+	status.Message += r.rollout.History.UncountedCrashNote()
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}

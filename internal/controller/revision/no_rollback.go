@@ -8,33 +8,33 @@ import (
 )
 
 // hold is why the pods keep a revision that has failed.
-type hold string
+type noRollbackReason string
 
 const (
-	noHold           hold = ""
-	holdFirstInstall hold = "FirstInstall" // nothing is good yet
-	holdOnRequest    hold = "OnFailure"    // on-failure is Hold
-	holdForSurge     hold = "Surge"        // only a surge pod has a release that was never available
-	holdForData      hold = "Data"         // an old program may not read migrated data
+	rollbackAllowed noRollbackReason = ""
+	isFirstInstall  noRollbackReason = "FirstInstall" // nothing is good yet
+	userForbids     noRollbackReason = "OnFailure"    // on-failure is Hold
+	onlySurgePod    noRollbackReason = "Surge"        // only a surge pod has a release that was never available
+	dataMigrated    noRollbackReason = "Data"         // an old program may not read migrated data
 )
 
-// findHold returns the hold that applies if the desired revision has failed.
-func (j *judge) findHold() hold {
+// findNoRollbackReason returns the hold that applies if the desired revision has failed.
+func (j *judge) findNoRollbackReason() noRollbackReason {
 	onTrial := j.pods(j.isOnTrial)
 	onlySurge := !slices.ContainsFunc(onTrial, func(p *Pod) bool { return !p.Surge })
 	switch {
 	case len(j.Good) == 0:
-		return holdFirstInstall
+		return isFirstInstall
 	case len(j.pods(j.hasReturned)) > 0:
-		return noHold
+		return rollbackAllowed
 	case j.in.OnFailure == apps.OnFailureHold && len(onTrial) > 0:
-		return holdOnRequest
-	case onlySurge && !j.Release.WasAvailable && (len(onTrial) > 0 || j.Hold == holdForSurge) && j.State != Restored:
-		return holdForSurge
+		return userForbids
+	case onlySurge && !j.Release.WasAvailable && (len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod) && !j.StartsFromGood():
+		return onlySurgePod
 	case j.protectsData() && len(j.LastGood().MigratedIn) > 0:
-		return holdForData
+		return dataMigrated
 	}
-	return noHold
+	return rollbackAllowed
 }
 
 func (j *judge) protectsData() bool { return j.in.OnFailure != apps.OnFailureRollback }
@@ -95,5 +95,5 @@ func (p *Pod) successors(good *Revision) []Container {
 }
 
 func (p *Pod) hasData() bool {
-	return slices.ContainsFunc(p.judged(), func(c Container) bool { return c.HasData })
+	return slices.ContainsFunc(p.allContainers(), func(c Container) bool { return c.HasData })
 }

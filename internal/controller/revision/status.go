@@ -1,0 +1,54 @@
+package revision
+
+import (
+	"fmt"
+	"time"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+)
+
+// Status returns the state for users, with its beginning and with what happens next. onFailure is [Input.OnFailure], and restart
+// is the command that retries the release, or "".
+func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
+	since := h.StateSince
+	if since.IsZero() { // the beginning of the state, or a later boot
+		since = h.Observed.Since.Wall
+	}
+	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: h.next(onFailure, restart)}
+}
+
+func (h *History) next(onFailure, restart string) string {
+	switch {
+	case h.State == Settled:
+		return "nothing is on trial, so crashes cause no rollback; the next release begins a trial"
+	case len(h.Good) == 0:
+		return "no pod has been available yet, so there is no good revision to return to; the first available pod makes its revision good"
+	case h.State == Postponed && h.Desired.Values.Incomplete:
+		return "pods start from the last good revision until the missing ConfigMap, Secret or key is added"
+	case h.State == Postponed:
+		return "pods start from the last good revision; the next try comes at " + clockTime(h.Observed.Since.Add(h.waitingTime()))
+	case h.Failure != nil:
+		return h.WhatHappensNext(restart)
+	case h.AwaitsHook:
+		return "pods keep the last good revision until the Helm hooks of the release have succeeded"
+	}
+	return h.howTrialPasses() + "; " + h.howTrialFails(onFailure)
+}
+
+func (h *History) howTrialPasses() string {
+	text := fmt.Sprintf("the release becomes the good revision when all pods have it and it has served for %.0f min", trialPeriod.Minutes())
+	if available := h.Observed.AvailableSince; !available.IsZero() {
+		text += ", at " + clockTime(available.Add(trialPeriod)) + " at the earliest"
+	}
+	return text
+}
+
+func (h *History) howTrialFails(onFailure string) string {
+	switch {
+	case onFailure == apps.OnFailureHold:
+		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
+	case len(h.Migrated) > 0:
+		return "if it fails before, it is not rolled back, because it may have migrated data"
+	}
+	return "if it fails before, the last good revision serves instead"
+}
