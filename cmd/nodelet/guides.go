@@ -36,6 +36,7 @@ func guideGroups() []guideGroup {
 			"configuration", "performance",
 		}},
 		{"Join a cluster", []string{"clusters", "csi"}},
+		{"Look up", []string{"rollback-rules", "glossary"}},
 	}
 }
 

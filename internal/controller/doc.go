@@ -1,15 +1,23 @@
-// Package controller turns workloads and SidecarSets into desired pods, as a cluster's controllers do for a kubelet. It reads
-// the state of pods from the pod manager, and leaves admission, updates and removal to it. [Manager.Handle] takes an event,
-// such as a source update or a worker's report, passes it through both, and returns the effects to apply in order. Package
+// Package controller turns workloads and SidecarSets into desired pods. [Manager.Handle] takes an event, such as a source update or
+// a worker's report, and passes it through the controllers and the pod manager. It returns the effects to apply, in order. Package
 // executor applies them, in the agent and in the simulator. The whole folder is pure: no goroutine, clock, I/O or logger.
+//
+// # The controllers and the pod manager
+//
+// The controllers decide which pods should exist, and what they start from. The pod manager admits, updates and removes those pods.
+// The two are separate packages, but they are coupled closely, and run on one goroutine within one call of Handle:
+//
+//   - The controllers read the pod manager's tables of pods and sources directly (pod_view.go), and change them through its methods.
+//   - The pod manager calls back into the controllers in the middle of its own steps, through [podmanager.Controllers]. It reports
+//     each change, and asks for the sidecars and the pins of a pod.
 //
 // # One decision
 //
-//  1. The pod manager reports what has changed, and one table says which steps that makes due (changes.go).
-//  2. Each workload whose inputs have changed generates its pods (planner.go), and the pod manager reconciles them.
+//  1. The pod manager reports what has changed. A table in changes.go says which of the following steps each change makes due.
+//  2. Each workload whose inputs have changed generates its pods (planner.go), and the pod manager reconciles those pods.
 //  3. On a Tick, each SidecarSet takes a step of its rollout (rollout.go, sidecars_rollout.go). A new pod gets its sidecars
 //     when it is admitted (sidecars_inject.go).
-//  4. A pod that must start from a stored revision gets pins for its images and ConfigMaps (pins.go).
+//  4. A pod that must start from a stored revision gets pins for the images and ConfigMaps of that revision (pins.go).
 //
 // # Packages
 //

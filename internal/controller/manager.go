@@ -11,16 +11,16 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// Manager runs the controllers above a pod manager, and passes each event through both. It belongs to one goroutine.
+// Manager passes each event through the controllers and a pod manager. It belongs to one goroutine.
 type Manager struct {
-	// A component depends only on those above it.
+	// Each component uses only the components that are listed before it. The pod manager also calls them back; see callbacks.
 	pods      *podmanager.Manager
 	changes   *changes   // what has changed, and the steps that are due
 	workloads *workloads // the state of Deployments, Jobs and the other workloads
 	sidecars  *sidecars  // SidecarSet revisions and rollouts
 	pinner    *pinner    // computes the pins of all pods
 	planner   *planner   // decides the pods of the workloads
-	// whitelist is the last value of [podmanager.SourceUpdated.Whitelist].
+	// whitelist is the ConfigMap that lists the pod annotations that SidecarSets may patch, as the sources last delivered it.
 	whitelist *corev1.ConfigMap
 
 	// These belong to the current event.
@@ -28,8 +28,8 @@ type Manager struct {
 	sidecarDecisions map[string]sidecarset.Decision // by SidecarSet, if the event ran a rollout step
 }
 
-// New returns the controllers of a pod manager, which must get its events only through them. loadZone is
-// [workload.Input.LoadZone].
+// New returns the controllers of a pod manager. From then on, the pod manager must get its events only through the Manager.
+// loadZone returns the time zone of a CronJob.
 func New(pods *podmanager.Manager, loadZone func(name string) *time.Location) *Manager {
 	m := &Manager{pods: pods, changes: newChanges()}
 	m.workloads = newWorkloads(pods, m.changes)
@@ -45,7 +45,7 @@ func New(pods *podmanager.Manager, loadZone func(name string) *time.Location) *M
 func (m *Manager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect {
 	m.now, m.sidecarDecisions = now, nil
 
-	// Step 1: apply the event. Its changes put the later steps on the agenda.
+	// Step 1: apply the event. What it changes decides which of the later steps are due.
 	m.apply(e)
 
 	// Step 2: decide the desired pods, their sidecars and their pins.
@@ -118,7 +118,8 @@ func (m *Manager) decide(e podmanager.Event) {
 	m.updatePins()
 }
 
-// scheduleRollout resolves the conditional requests for a rollout step, which spare a node without rollouts that work.
+// scheduleRollout schedules a rollout step if a change has asked for one, and if there is a postponed update or a SidecarSet that
+// needs the step. A node without either is spared the work.
 func (m *Manager) scheduleRollout() {
 	forPostponed := m.changes.take(stepRollOutIfPostponed) && m.pods.Pods.HasPostponedUpdate()
 	forSidecarSets := m.changes.take(stepRollOutIfSidecarSets) && len(m.sidecars.histories) > 0

@@ -12,8 +12,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// This file gives each pod the pins that the histories of its workload and its SidecarSets call for. Like sidecars, they are
-// added to the declared pod, so a pod whose update is postponed gets them too.
+// This file gives each pod the pins that the histories of its workload and its SidecarSets call for. A pin makes a container start
+// from a stored image and stored ConfigMap values, instead of from the current build of its tag and the current values. Like
+// sidecars, pins are added to the declared pod, so a pod whose update is postponed gets them too.
 
 // pinner computes the pins of every pod, with or without sidecars. It has no state of its own.
 type pinner struct {
@@ -22,7 +23,7 @@ type pinner struct {
 	sidecars  *sidecars
 }
 
-// PinsFor combines the pins of a pod's revisions.
+// PinsFor combines the pins of a pod's workload with the pins of its SidecarSets. Where both have a pin, the workload's pin wins.
 func (p *pinner) PinsFor(desired *corev1.Pod, injections pod.Sidecars) pod.Pins {
 	pins := p.workloads.actionOf(desired).Pins
 	for _, name := range setNames(injections) {
@@ -53,7 +54,8 @@ func (s *sidecars) pinsOfSet(name string, desired *corev1.Pod, injections pod.Si
 	return pod.Pins{}
 }
 
-// withoutOwnConfigMaps keeps a SidecarSet from holding back the files of a pod's own containers.
+// withoutOwnConfigMaps removes the ConfigMaps that a pod's own containers read from the versions that a SidecarSet pins. The
+// rollback of a sidecar must not keep the application from seeing its new files.
 func (p *pinner) withoutOwnConfigMaps(versions pod.ConfigVersions, desired *corev1.Pod) pod.ConfigVersions {
 	if versions == "" {
 		return ""
@@ -65,7 +67,7 @@ func (p *pinner) withoutOwnConfigMaps(versions pod.ConfigVersions, desired *core
 	return pod.NewConfigVersions(byName)
 }
 
-// WithPins returns next, which is the version of a running pod for desired and injections, with its pins.
+// WithPins adds the pins to next, which is the new spec of a running pod for the given declared pod and sidecars.
 func (p *pinner) WithPins(next *corev1.Pod, instance *podmanager.Instance, desired *corev1.Pod, injections pod.Sidecars) *corev1.Pod {
 	pins := p.PinsFor(desired, injections)
 	outdated := pod.PinsOf(instance.Pod).Outdated
@@ -80,15 +82,15 @@ func (p *pinner) WithPins(next *corev1.Pod, instance *podmanager.Instance, desir
 	return pod.WithPins(next, pins)
 }
 
-// isReplaced reports whether a CRI container is not, or no longer, the pod's latest of its name.
+// isReplaced reports whether a CRI container is gone, or is no longer the latest instance of its container.
 func isReplaced(i *podmanager.Instance, containerID string) bool {
 	c, exists := i.Report.Observed.ByID(containerID)
 	latest, _ := i.Report.Observed.Latest(c.Name)
 	return !exists || latest.ID != containerID
 }
 
-// containersWithOldValues returns the IDs of the containers that an update in place to next must restart in addition, so
-// that the pod equals a new one (INV-37).
+// containersWithOldValues returns the IDs of the containers that started with other ConfigMap or Secret values than they would get
+// now. An update in place to next must restart these containers too, so that the pod equals a new pod (INV-37).
 func (w *workloads) containersWithOldValues(instance *podmanager.Instance, next *corev1.Pod) (ids []string) {
 	if instance.AwaitsRestartRequestOf(next) {
 		return nil // all containers restart
@@ -100,7 +102,7 @@ func (w *workloads) containersWithOldValues(instance *podmanager.Instance, next 
 	for _, c := range ownContainers(instance.Desired, next) {
 		latest, exists := report.Observed.Latest(c.Name)
 		started := latest.Inputs
-		if started.ConfigMaps == "" && started.SecretsHash == "" { // an earlier release may have created it
+		if started.ConfigMaps == "" && started.SecretsHash == "" { // an earlier nodelet version may have created the container
 			started = history.InputsOf(apps.RevisionOf(instance.Desired), c.Name)
 		}
 		assigned, watched := pod.RolloutConfigHash(next, c.Name)
@@ -112,7 +114,7 @@ func (w *workloads) containersWithOldValues(instance *podmanager.Instance, next 
 	return ids
 }
 
-// ownContainers returns the containers of an effective pod that come from the declared one, except ephemeral ones.
+// ownContainers returns the containers of a running pod that its manifest declares, without injected and ephemeral containers.
 func ownContainers(declared, effective *corev1.Pod) (own []*corev1.Container) {
 	for c := range pod.Containers(&declared.Spec) {
 		if found, kind := pod.Find(&effective.Spec, c.Name); found != nil && kind != pod.KindEphemeral && pod.Injected(found) == pod.Injected(c) {
@@ -122,7 +124,8 @@ func ownContainers(declared, effective *corev1.Pod) (own []*corev1.Container) {
 	return own
 }
 
-// updatePins passes changed pins to the workers of the pods that have changed, or whose histories have.
+// updatePins computes the pins again for each pod that has changed, or whose history has changed, and passes new pins to its
+// worker.
 func (m *Manager) updatePins() {
 	if m.changes.take(stepPinAllSidecars) {
 		for _, instance := range m.pods.Pods.Instances {
@@ -149,7 +152,8 @@ func (m *Manager) updatePins() {
 	}
 }
 
-// outdatedInitContainer names an outdated init container that is running or has completed, which the worker cannot repeat.
+// outdatedInitContainer names an outdated init container that is running or has completed. A worker cannot repeat such a container,
+// so the pod must be replaced.
 func outdatedInitContainer(i *podmanager.Instance, next *corev1.Pod) string {
 	sandbox, _ := i.Report.Observed.Newest()
 	for _, id := range pod.PinsOf(next).Outdated {

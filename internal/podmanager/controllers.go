@@ -9,9 +9,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Controllers stand above the pod manager, as a control plane stands above a kubelet. They watch its pods, and change them
-// through the methods in this file, [Sources.ReplacePods], [Table.RequestInspections] and [Manager.RetryPostponedUpdates]. In turn,
-// the Manager asks them what a pod's manifest does not say.
+// Controllers are the callbacks through which the Manager reports its changes to package controller, and asks what a pod's manifest
+// does not say. The Manager calls them in the middle of its own steps, on the same goroutine.
+//
+// The coupling also runs the other way. The controllers read the Manager's tables directly. They change pods through the methods in
+// this file, [Sources.ReplacePods], [Table.RequestInspections] and [Manager.RetryPostponedUpdates].
 type Controllers interface {
 	Watcher
 

@@ -2,7 +2,7 @@
 // such as a source update or a worker's report, and returns the effects to apply in order. Package executor applies them, in
 // the agent and in the simulator. The whole folder is pure: no goroutine, clock, I/O or logger.
 //
-// Workloads, rollouts and rollbacks belong to the [Controllers] above it, which declare pods as a source does.
+// Workloads, rollouts and rollbacks belong to the [Controllers], which read its tables and declare pods as a source does.
 //
 // # The path of a pod
 //

@@ -8,12 +8,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A workload does not change until the Helm hooks of its manifest have succeeded. Its old pods must also keep what the release
-// would take from them: the objects that it removes, and the old Services and bare Pods. SidecarSets need no rule here, because
-// they follow the revision of a workload.
+// A workload does not change until the Helm hooks of its manifest have succeeded. Meanwhile its old pods must also keep what the
+// release would take from them: the objects that the release removes, and the old Services and bare Pods. SidecarSets need no rule
+// here, because their new configuration reaches a pod together with the release of its workload.
 
-// deferChanges returns next without those changes of the given origins, and the origins that have such changes. before has the
-// objects that are in force.
+// deferChanges returns next with the old objects that must stay until the hooks have succeeded. origins has the origins that wait
+// for hooks, and before has the objects that are in force. The result deferred lists the origins for which an old object stays.
 func deferChanges(next objects.Set, before []objects.Object, origins []string) (_ objects.Set, deferred []string) {
 	if len(origins) == 0 {
 		return next, nil
@@ -22,7 +22,8 @@ func deferChanges(next objects.Set, before []objects.Object, origins []string) (
 	for _, o := range contents(&next) {
 		declared[objects.RefOf(o)] = o
 	}
-	successor := map[string]string{} // of each origin before, because the release may rename its file
+	// successor has the new origin of each old origin, because the release may also have renamed its file.
+	successor := map[string]string{}
 	for _, old := range before {
 		if o := declared[objects.RefOf(old)]; o != nil && slices.Contains(origins, pod.Origin(o)) && identifies(o) {
 			successor[pod.Origin(old)] = pod.Origin(o)
@@ -42,7 +43,8 @@ func deferChanges(next objects.Set, before []objects.Object, origins []string) (
 	return next, slices.Compact(deferred)
 }
 
-// staysUntilHooks reports whether an object stays in place of its next version, which is nil if the release removes it.
+// staysUntilHooks reports whether an old object stays in force while the hooks run. next is the object's new content, or nil if the
+// release removes the object.
 func staysUntilHooks(old, next objects.Object) bool {
 	switch apis.KindOf(old) {
 	case apis.KindService, apis.KindPod:

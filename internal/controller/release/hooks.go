@@ -23,7 +23,9 @@ func isPodHook(o objects.Object) bool {
 	return isPod && pod.RunsToCompletion(&p.Spec) && isHook(p)
 }
 
-// withHooks returns a declared set with its hooks as they are to run. before has the objects in force.
+// withHooks returns the declared objects with each hook in the form in which it must run. An upgrade hook is added only when it is
+// due or is already in force, a Pod hook becomes a Job, and each Job gets the number of its release. before has the objects in
+// force.
 func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set {
 	inForce := map[objects.Ref]objects.Object{}
 	for _, o := range before {
@@ -68,8 +70,8 @@ func (s *Stage) releaseFor(o objects.Object) int {
 	return 0
 }
 
-// isSkipped reports whether a return keeps a hook from starting. An install hook that is in force belongs to no upgrade, so a return
-// leaves it alone.
+// isSkipped reports whether a hook must not start, because the latest release is a return. An install hook that is already in force
+// belongs to no upgrade, so a return does not affect it.
 func (s *Stage) isSkipped(job *batchv1.Job, inForce objects.Object) bool {
 	if apis.IsInstallHook(job.Annotations) && inForce != nil && !apps.IsSkippedHook(inForce) {
 		return false
@@ -77,7 +79,8 @@ func (s *Stage) isSkipped(job *batchv1.Job, inForce objects.Object) bool {
 	return s.apps[pod.Origin(job)].Returned && s.releaseFor(job) == 0
 }
 
-// keepRunningHooks adds the running hooks that a return would remove to a set, because they may be migrating data. It returns their keys.
+// keepRunningHooks puts back into a set the running hooks that a return would remove, because they may be migrating data. It
+// returns their keys.
 func (s *Stage) keepRunningHooks(set *objects.Set, before []objects.Object) (kept []apps.Key) {
 	for _, job := range objects.OfType[*batchv1.Job](before) {
 		app, key := s.apps[pod.Origin(job)], objects.RefOf(job)
@@ -90,8 +93,8 @@ func (s *Stage) keepRunningHooks(set *objects.Set, before []objects.Object) (kep
 	return kept
 }
 
-// withRelease returns a hook with [apps.HookReleaseAnnotation] or [apps.HookSkippedAnnotation]. It returns inForce if that is equal,
-// because unchanged objects must keep their pointers.
+// withRelease returns a hook with the annotation that names its release, or with the annotation that skips it. If the result equals
+// inForce, it returns inForce, because the other controllers recognize an unchanged object by its pointer.
 func (s *Stage) withRelease(job *batchv1.Job, inForce objects.Object) objects.Object {
 	job = objects.Copy(job)
 	job.Annotations = apps.WithoutKeys(job.Annotations, apps.HookReleaseAnnotation, apps.HookSkippedAnnotation)
@@ -106,8 +109,8 @@ func (s *Stage) withRelease(job *batchv1.Job, inForce objects.Object) objects.Ob
 	return job
 }
 
-// runAsJob replaces a Pod with a Job, which can wait for its turn and run again. An earlier nodelet has run such a hook as a bare
-// Pod, inForce, and that stays until an upgrade needs the hook.
+// runAsJob replaces a Pod hook with a Job, because a Job can wait for the hooks before it, and can run again. If an earlier nodelet
+// version has run the hook as a bare Pod, which is inForce, that Pod stays until an upgrade needs the hook.
 func (s *Stage) runAsJob(set *objects.Set, p *corev1.Pod, inForce objects.Object) {
 	if inForce != nil && s.releaseFor(p) == 0 {
 		put(set, inForce)

@@ -12,17 +12,19 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A release that changes versions is an install, an upgrade or a return. It is a return if all its versions have passed their hooks,
-// and it does not go forward to newer versions. Like helm rollback, a return runs no hook: an old migration may refuse the newer
-// schema, and a backup would overwrite the good backup. The exception is a post-upgrade hook that these versions still lack.
+// A release that changes versions is an install, an upgrade or a return. It is a return if all its versions have passed their
+// hooks, and if it does not go forward to newer versions. Like helm rollback, a return runs no hook: an old migration may refuse
+// the newer schema, and a backup would overwrite the good backup. The exception is a post-upgrade hook that has never succeeded for
+// these versions.
 
 // Upgrade is an install or an upgrade to which a later release may return.
 type Upgrade struct {
 	// Versions has the versions and builds of the release.
 	Versions []string `json:"versions"`
-	// Unfinished names the post-upgrade hooks that were due and have not succeeded. They run for the release with this number.
+	// Unfinished names the post-upgrade hooks that were due and have not succeeded.
 	Unfinished []string `json:"unfinished,omitempty"`
-	Release    int      `json:"release,omitempty"`
+	// Release is the number of the release for which those hooks run.
+	Release int `json:"release,omitempty"`
 }
 
 // upgradeHook is a Job or a Pod that runs at upgrades. Its name is the key of the Job that runs it.
@@ -45,33 +47,38 @@ func jobRefOf(hook objects.Object) objects.Ref {
 	return objects.Ref{Kind: "Job", NamespacedName: pod.KeyOf(hook)}
 }
 
-// chooseHooks decides which hooks run for the latest release. before has the versions of the previous release, and workloads the
-// new versions without the hooks' versions.
+// chooseHooks decides whether the latest release is an upgrade, a return or part of the install, and so which hooks run. before
+// has the versions of the previous release, and workloads has the versions of the latest release without those of its hooks.
 func (a *Application) chooseHooks(before, workloads []string, wasReleased bool) {
 	after := a.versionsAndBuilds()
-	replaced, gained := a.newestOf(before, after), a.newestOf(after, before)
-	isInstalled, goesForward := wasReleased || len(a.Passed) > 0, replaced >= 0 && gained > replaced
-	stillInstalls := a.HookRelease == 0 && !a.Returned && gained < 0 // the release only removes something from the install
+	newestReplaced, newestGained := a.newestOf(before, after), a.newestOf(after, before)
+	isInstalled := wasReleased || len(a.Passed) > 0
+	goesForward := newestReplaced >= 0 && newestGained > newestReplaced
+	onlyShrinksInstall := a.HookRelease == 0 && !a.Returned && newestGained < 0
 	a.HookRelease, a.Returned, a.StillDue = 0, false, nil
 	switch {
-	case isInstalled && (!a.hasPassed() || goesForward):
+	case isInstalled && (!a.hasPassed() || goesForward): // an upgrade
 		if sets.New(a.Passed...).HasAll(workloads...) {
-			// Forward again, or back with a down migration: the data may suit none of these versions until the hooks have run.
-			a.forgetPassed(before, after, len(a.Passed), func(v string) bool { return slices.Contains(before, v) && slices.Contains(after, v) })
+			// The workloads have passed before, so the release goes forward again, or goes back with a down migration. The data may
+			// suit none of the versions in between until the hooks have run, so the workloads must wait for the hooks again.
+			isUnchanged := func(v string) bool { return slices.Contains(before, v) && slices.Contains(after, v) }
+			a.forgetPassed(before, after, len(a.Passed), isUnchanged)
 		}
 		a.HookRelease = a.latest().Number
 		a.recordUpgrade(before, after)
-	case isInstalled && !stillInstalls:
+	case isInstalled && !onlyShrinksInstall: // a return
 		a.Returned = true
-		// The versions that are taken back need their hooks again, whatever is released in between.
-		a.forgetPassed(before, after, replaced, func(v string) bool { return slices.Contains(after, v) })
+		// The versions that the return takes back need their hooks again, whatever is released in between.
+		isCurrent := func(v string) bool { return slices.Contains(after, v) }
+		a.forgetPassed(before, after, newestReplaced, isCurrent)
 		a.recordReturn(before, after)
-	default:
+	default: // the install
 		a.recordUpgrade(before, after)
 	}
 }
 
-// newestOf returns the last position in Passed of the versions that others lacks, or -1. A version that has not passed is the newest.
+// newestOf considers the versions that are not among others, and returns the position in Passed of the newest of them. It returns
+// -1 if there is no such version, and len(Passed) if one of them has not passed.
 func (a *Application) newestOf(versions, others []string) int {
 	newest := -1
 	for v := range sets.New(versions...).Delete(others...) {
@@ -84,8 +91,8 @@ func (a *Application) newestOf(versions, others []string) int {
 	return newest
 }
 
-// forgetPassed removes versions from Passed, except those that stay. It begins at the oldest version that the release brings back, and
-// ends at the position last.
+// forgetPassed removes a range of versions from Passed, except the versions for which stays is true. The range begins at the oldest
+// version that the release brings back, and ends at the position last.
 func (a *Application) forgetPassed(before, after []string, last int, stays func(version string) bool) {
 	first := slices.IndexFunc(a.Passed, func(v string) bool { return slices.Contains(after, v) && !slices.Contains(before, v) })
 	var kept []string
@@ -111,7 +118,7 @@ func (a *Application) recordUpgrade(before, after []string) {
 		}
 		a.Upgrades = []Upgrade{{Versions: before}}
 	}
-	a.Upgrades = append(a.Upgrades[max(0, len(a.Upgrades)+1-releasesMax):], upgrade)
+	a.Upgrades = appendBounded(a.Upgrades, upgrade)
 }
 
 // recordReturn selects the post-upgrade hooks that are still due, and names the other hooks in the history as skipped.
@@ -133,8 +140,8 @@ func (a *Application) recordReturn(before, after []string) {
 	a.latest().SkippedHooks = limited(skipped)
 }
 
-// upgradeTo returns the latest upgrade to exactly these versions. If there is none, it returns the latest upgrade that includes them,
-// because removing a failing workload does not take its release back.
+// upgradeTo returns the latest upgrade to exactly these versions. If there is no such upgrade, it returns the latest upgrade that
+// includes these versions, because removing a failing workload does not take back the rest of its release.
 func (a *Application) upgradeTo(versions []string) (including *Upgrade) {
 	for i, upgrade := range slices.Backward(a.Upgrades) {
 		if slices.Equal(upgrade.Versions, versions) {
@@ -158,7 +165,7 @@ func (a *Application) releaseFor(hook string) int {
 	return 0
 }
 
-// observeHooks removes the hooks that have succeeded from Upgrades, and reports whether there were any.
+// observeHooks removes the hooks that have succeeded from the Unfinished lists of Upgrades, and reports whether it has removed any.
 func (a *Application) observeHooks(w Workloads) (changed bool) {
 	for i := range a.Upgrades {
 		upgrade := &a.Upgrades[i]

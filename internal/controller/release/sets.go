@@ -18,7 +18,7 @@ func contents(s *objects.Set) []objects.Object {
 
 func declaredIn(s *objects.Set) []objects.Object { return append(contents(s), s.UpgradeHooks...) }
 
-// without returns a list without any version of some objects.
+// without removes from a list every object that has the kind and the name of an object in removed.
 func without(list, removed []objects.Object) []objects.Object {
 	gone := map[objects.Ref]bool{}
 	for _, o := range removed {
@@ -27,7 +27,8 @@ func without(list, removed []objects.Object) []objects.Object {
 	return slices.DeleteFunc(list, func(o objects.Object) bool { return gone[objects.RefOf(o)] })
 }
 
-// put replaces the object of the same name in a set, or adds it. It does not modify the lists, which others may read.
+// put replaces the object of the same kind and name in a set, or adds the object. It copies the list that it changes, because other
+// goroutines may read the old list.
 func put(s *objects.Set, o objects.Object) {
 	switch typed := o.(type) {
 	case *corev1.Pod:

@@ -1,8 +1,3 @@
-// Package release gives each release of an application a number where it arrives, keeps its history, and decides which of its
-// objects are in force while its Helm hooks run. It is pure, and sits between the local sources and the other controllers.
-//
-// An application is one file or URL. Its hooks are a desired state like any other: a hook Job is annotated with the number of the
-// upgrade that it must run for, and a workload keeps a version that was never released until those runs have succeeded.
 package release
 
 import (
@@ -19,12 +14,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// removedMax limits the applications that are remembered without a manifest. The one that has been absent longest goes first.
+// removedMax limits the applications that are remembered without a manifest. The application that has been absent longest is
+// forgotten first.
 const removedMax = 1000
 
-// Workloads is what a Stage needs to know of the controllers below it.
+// Workloads is what a Stage needs to know about the workloads that its objects have become.
 type Workloads interface {
-	// AwaitsHook reports whether a workload of an origin waits for one of its hooks.
+	// AwaitsHook reports whether a workload of an origin, which is a file or a URL, waits for a hook of that origin.
 	AwaitsHook(origin string) bool
 	// HookIsRunning reports whether a Job has a run without a result.
 	HookIsRunning(job apps.Key) bool
@@ -34,22 +30,27 @@ type Workloads interface {
 	WasReleased(key apps.Key) bool
 }
 
-// Stage turns the sets of the local sources into the sets that are in force. It belongs to one goroutine.
+// Stage turns the objects that the local sources declare into the objects that are in force, which are those that the other
+// controllers act on. It belongs to one goroutine.
 type Stage struct {
 	workloads Workloads
 	apps      map[string]*Application // by origin
-	sources   map[string]*sourceState // of those that have synced
-	// stored has the objects that were in force when the agent stopped, by source and origin, until the source has synced.
+	sources   map[string]*sourceState // by name; a source has an entry once it has delivered its objects
+	// stored has the objects that were in force when the agent stopped, by source and origin. A source's entry is dropped when that
+	// source delivers its objects.
 	stored map[string]map[string][]objects.Object
-	// unsaved are the origins whose Application has changed, and unpassed those whose release may wait for hooks.
-	unsaved, unpassed sets.Set[string]
+	// unsaved has the origins whose Application has changed since the last call of TakeUnsaved.
+	unsaved sets.Set[string]
+	// unpassed has the origins whose latest release may still be waiting for hooks.
+	unpassed sets.Set[string]
 }
 
 type sourceState struct {
+	// declared is what the source has delivered last, and inForce is what the other controllers have been given.
 	declared, inForce objects.Set
 	// deferred are the origins whose changes wait for hooks.
 	deferred []string
-	// finishing are the hooks that a return has removed, and that stay in force until their runs end.
+	// finishing has the hooks that a return has removed. They stay in force until their current runs end.
 	finishing []apps.Key
 }
 
@@ -68,8 +69,11 @@ func NewStage(w Workloads, applications map[string]Application, stored map[strin
 	return s
 }
 
-// Accept numbers the releases in a source's set, and returns the set to put into force. Whether a release waits for its hooks is
-// known only once the workloads have that set. So its other changes are deferred, and [Stage.Resume] must follow.
+// Accept records the releases in the objects that a source has delivered, and returns the objects to put into force.
+//
+// Whether a release waits for its hooks is known only after the workloads have received those objects. So Accept assumes that every
+// release with a pre-install or pre-upgrade hook waits, and defers its other changes. The caller must call [Stage.Resume]
+// afterwards.
 func (s *Stage) Accept(set objects.Set, now time.Time) objects.Set {
 	src, synced := s.sources[set.Source]
 	if !synced {
@@ -110,9 +114,10 @@ func (s *Stage) number(set *objects.Set, changed sets.Set[string], now time.Time
 		}
 	}
 	for _, origin := range slices.Sorted(maps.Keys(manifests)) {
-		// A rejected file has its last release, but after a restart only those objects that were in force.
-		isHeld := slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.KeptLastGood })
-		if isHeld && s.apps[origin] != nil {
+		// A rejected file keeps its last release. After a restart of the agent, the source has only those objects of the file that
+		// were in force, which must not count as another release.
+		isRejected := slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.KeptLastGood })
+		if isRejected && s.apps[origin] != nil {
 			s.apps[origin].RemovedAt = time.Time{}
 			continue
 		}
@@ -129,11 +134,12 @@ func (s *Stage) wasReleased(manifest []objects.Object) bool {
 	return slices.ContainsFunc(manifest, func(o objects.Object) bool { return !isHook(o) && s.workloads.WasReleased(objects.RefOf(o)) })
 }
 
-// applicationFor returns the application of a manifest. A renamed file continues the application whose objects it has.
+// applicationFor returns the application of a manifest, and creates it if necessary. If the manifest has objects of an application
+// whose file is gone, the file was renamed, and the application continues under the new name.
 func (s *Stage) applicationFor(source, origin string, manifest []objects.Object) *Application {
 	for _, earlier := range s.RemovedOrigins() {
 		app, own := s.apps[earlier], s.apps[origin]
-		// Of the parts of a split file, one with a workload continues it.
+		// If a file was split, the application continues in a part that has one of its workloads.
 		continues := func(o objects.Object) bool {
 			return identifies(o) && (templateOf(o) != nil || len(app.Versions) == 0) && app.Digests[nameOf(o)] != ""
 		}
@@ -145,7 +151,8 @@ func (s *Stage) applicationFor(source, origin string, manifest []objects.Object)
 	}
 	if s.apps[origin] == nil {
 		s.apps[origin] = &Application{}
-		if s.wasReleased(manifest) { // by an earlier nodelet, which kept no history and stored no inactive hook
+		// The workloads were released by an earlier nodelet version, which kept no history and stored no inactive hook.
+		if s.wasReleased(manifest) {
 			inactive := slices.DeleteFunc(slices.Clone(manifest), func(o objects.Object) bool { return !apis.IsUpgradeHook(o.GetAnnotations()) })
 			s.apps[origin].Passed = versionsOf(slices.Concat(s.stored[source][origin], inactive))
 		}
@@ -157,7 +164,8 @@ func (s *Stage) applicationFor(source, origin string, manifest []objects.Object)
 	return s.apps[origin]
 }
 
-// inheritPassed keeps a workload that moves here from another file from counting as new.
+// inheritPassed copies the versions that have passed in other applications, so that a workload that moves here from another file
+// does not count as new.
 func (s *Stage) inheritPassed(app *Application, versions []string) {
 	missing := sets.New(versions...).Delete(app.Passed...)
 	for _, other := range s.apps {
@@ -192,8 +200,8 @@ func (s *Stage) forgetExcess() {
 	}
 }
 
-// AcceptBuilds numbers the new builds of an origin's followed tags; see [Application.Builds]. It returns the set that is in
-// force with them, if that changes.
+// AcceptBuilds records new builds of an origin's followed tags as a release; see [Application.Builds]. If that changes the objects
+// in force, because hooks must run, it returns the new objects of the source.
 func (s *Stage) AcceptBuilds(origin string, builds map[string]string, now time.Time) (changed []objects.Set) {
 	app := s.apps[origin]
 	if app == nil || !app.acceptBuilds(builds, now) {
@@ -209,14 +217,18 @@ func (s *Stage) AcceptBuilds(origin string, builds map[string]string, now time.T
 	return nil
 }
 
-// Resume records which releases have passed their hooks, and returns the sets that change because of that.
+// Resume records which releases have passed their hooks. It returns the new objects of each source in which a deferred change now
+// comes into force, or in which a finishing hook has ended.
 func (s *Stage) Resume() (changed []objects.Set) {
 	for origin := range s.unpassed {
-		app := s.apps[origin]
-		if isLive := app != nil && app.RemovedAt.IsZero(); isLive && (s.sources[app.Source] == nil || s.workloads.AwaitsHook(origin)) {
-			continue
-		} else if isLive && app.pass() {
-			s.unsaved.Insert(origin)
+		if app := s.apps[origin]; app != nil && app.RemovedAt.IsZero() {
+			sourceHasSynced := s.sources[app.Source] != nil
+			if !sourceHasSynced || s.workloads.AwaitsHook(origin) {
+				continue
+			}
+			if app.pass() {
+				s.unsaved.Insert(origin)
+			}
 		}
 		s.unpassed.Delete(origin)
 	}
@@ -231,7 +243,9 @@ func (s *Stage) Resume() (changed []objects.Set) {
 	return changed
 }
 
-// decide computes the set that is in force. before has the objects that were. waits is nil if any origin with hooks may wait.
+// decide computes the objects of a source that are in force. before has the objects that were in force until now. waits reports
+// whether an origin still waits for a hook. If waits is nil, every origin with a pre-install or pre-upgrade hook is assumed to
+// wait.
 func (s *Stage) decide(src *sourceState, before []objects.Object, waits func(origin string) bool) objects.Set {
 	set := s.withHooks(src.declared, before)
 	src.finishing = s.keepRunningHooks(&set, before)
@@ -254,7 +268,8 @@ func (s *Stage) Observe(outcomes map[string]apps.Outcome) {
 	}
 }
 
-// TakeUnsaved returns the applications that have changed since the last call, by origin. A forgotten one is nil.
+// TakeUnsaved returns the applications that have changed since the last call, by origin. The entry of a forgotten application is
+// nil.
 func (s *Stage) TakeUnsaved() map[string]*Application {
 	out := map[string]*Application{}
 	for origin := range s.unsaved {

@@ -11,9 +11,10 @@ import (
 type Choice int
 
 const (
-	// UseDesired is the template in the manifests, with today's tags and values.
+	// UseDesired is the template in the manifests, with the current builds of its tags and the current values.
 	UseDesired Choice = iota
-	// UseGood is a stored revision, with today's Secrets: the one of the pod's template if that is good, or else the last.
+	// UseGood is a stored revision, with the current Secrets. If the pod's template belongs to one of the revisions in Good, the
+	// pod keeps that revision. Otherwise it gets the good revision.
 	UseGood
 	// UseCurrent is the last revision that reached all pods of a workload.
 	UseCurrent
@@ -25,7 +26,7 @@ type Progress int
 const (
 	// Reached means that the rollout has given the pod the desired template, or would create it with that template.
 	Reached Progress = iota
-	// Pending means that it has yet to do so.
+	// Pending means that the rollout has not come to the pod yet.
 	Pending
 	// LeftOut means that the workload is paused, or that the pod is below its partition.
 	LeftOut
@@ -34,15 +35,17 @@ const (
 // Action is what a pod starts from, now and after a restart or a reboot.
 type Action struct {
 	From Choice
-	// Reason says why that is a stored revision.
+	// Reason says why the pod starts from a stored revision. It is "" for UseDesired.
 	Reason string
-	// Pins carry out the choice. Sets has the SidecarSets for a workload's pod, and is nil if it gets those that select it.
+	// Pins make the pod's containers start from the images and ConfigMap values of the chosen revision.
 	Pins pod.Pins
+	// Sets has the SidecarSets that a workload's pod gets. If it is nil, the pod gets the sets that select it.
 	Sets *SidecarSets
-	// Unproven means that the pod has the desired revision, and that no pod has been available with what it runs. OnTrial
-	// means that the revision can still fail.
-	Unproven, OnTrial bool
-	// RetriesSets means that the pod has failed with other SidecarSets, and must now get those of a new pod again.
+	// Unproven means that the pod has the desired revision, and that no pod has been available with what this pod runs.
+	Unproven bool
+	// OnTrial means that the desired revision can still fail.
+	OnTrial bool
+	// RetriesSets means that the pod failed after it had gained or lost a SidecarSet, and that this change is now tried again.
 	RetriesSets bool
 }
 
@@ -70,8 +73,10 @@ func (h *History) ActionFor(podName, template string, progress Progress) Action 
 	return a
 }
 
+// choose returns the revision that a pod starts from. The first case that applies decides.
 func (h *History) choose(podName string, progress Progress) (from Choice, reason string) {
 	switch {
+	// A pod that may have migrated its data never goes back, in any state.
 	case slices.Contains(h.Migrated, podName):
 		return UseDesired, ""
 	case progress == LeftOut:
@@ -86,18 +91,20 @@ func (h *History) choose(podName string, progress Progress) (from Choice, reason
 	return UseDesired, ""
 }
 
-// dropsNewSet reports whether migrated data holds the program, but not the new sidecar that has failed.
+// dropsNewSet reports whether a newly added sidecar has failed in a pod that may have migrated its data. The pod then keeps the new
+// template, but goes back to the SidecarSets that it had.
 func (h *History) dropsNewSet() bool {
 	return h.NoRollbackReason == dataMigrated && h.Failure != nil && h.Failure.Set != ""
 }
 
-// FollowsManifests reports whether the action of every pod is the plain one, without pins or sets.
+// FollowsManifests reports whether every pod simply starts from the manifests, without pins. Callers can then skip ActionFor.
 func (h *History) FollowsManifests() bool {
 	onlyDesired := len(h.Good) == 1 && h.Good[0].Template == h.Desired.Template
 	return len(h.Good) == 0 || onlyDesired && h.State == Settled && !h.AwaitsHook && len(h.Outdated) == 0
 }
 
-// findOutdated lists the containers that must restart because their pod's revision has the same template, but other inputs.
+// findOutdated lists the containers that must restart to get the revision of their pod. It covers revisions that have the same
+// template, and differ only in a build or in values. No rollout would restart those containers.
 func (j *judge) findOutdated() {
 	var outdated, earlier []string
 	// A retry takes down one working pod at a time.
@@ -119,7 +126,7 @@ func (j *judge) findOutdated() {
 	j.Outdated, j.StartedEarlier = outdated, earlier
 }
 
-// awaitsRetry reports whether a pod must restart a container to get the desired revision again.
+// awaitsRetry reports whether a pod went back to the good build or values, and must restart a container to try the release again.
 func (j *judge) awaitsRetry(p *Pod) bool {
 	return (j.State == Trial || j.State == Retry) && p.Reached && !p.Suspended && slices.ContainsFunc(p.Containers, j.isRestored)
 }
@@ -128,7 +135,8 @@ func (j *judge) isRestored(c Container) bool {
 	return c.PinHash != "" && slices.Contains(j.Release.RestoredContainers, c.Name)
 }
 
-// hasOtherInputs reports whether a container of a pod that runs no proven revision must restart.
+// hasOtherInputs reports whether a container started from another build or other values than its pod should have now, and must
+// therefore restart. A pod that runs a good revision or the candidate is left alone.
 func (j *judge) hasOtherInputs(p *Pod, c Container) bool {
 	if j.RunsGood(p) || j.Candidate != nil && j.runs(p, *j.Candidate) {
 		return false
@@ -142,5 +150,6 @@ func (j *judge) hasOtherInputs(p *Pod, c Container) bool {
 		return c.Differs(pin) && c.PinHash != pin.Hash() && (j.StartsFromGood() || j.in.Withdrawn || !p.ready())
 	}
 	migrating := c.Init && !c.RunningSince.IsZero()
-	return p.Reached && !migrating && c.ValuesDiffer(c.Next) // the edit may be the fix
+	// The pod is not ready, and its values have been edited since it started. The edit may be the correction.
+	return p.Reached && !migrating && c.ValuesDiffer(c.Next)
 }

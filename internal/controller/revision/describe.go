@@ -13,7 +13,7 @@ import (
 
 const unknownChange = "the template or a Secret"
 
-// changes lists what distinguishes the desired revision, as the failed pod has tried it, from the last good one.
+// changes lists how the desired revision, as the failed pod ran it, differs from the good revision.
 func (j *judge) changes(failure *Failure) []string {
 	out := slices.Clone(failure.Changes)
 	good := j.LastGood()
@@ -55,7 +55,7 @@ func (j *judge) changes(failure *Failure) []string {
 // ImageChange describes a change of an image's name.
 func ImageChange(before, after string) string { return fmt.Sprintf("image %s (was %s)", after, before) }
 
-// Published returns the failure for the status, or nil. A revision that only waits has not failed.
+// Published returns the failure that the status shows, or nil. A postponed release has not failed, and so has no such failure.
 func (h *History) Published() *apps.RevisionFailure {
 	if h.Failure == nil || h.Failure.Waiting {
 		return nil
@@ -63,14 +63,18 @@ func (h *History) Published() *apps.RevisionFailure {
 	return &h.Failure.RevisionFailure
 }
 
-// Report is the state of a history for people. It is zero while the desired revision has no failure.
+// Report describes a failed or postponed release to users. It is zero otherwise.
 type Report struct {
-	// Reason is that of an [apps.Status], and EventReason that of the event which reports the failure.
-	Reason, EventReason string
-	// Message says why it has failed, what differs, what the pods run and what comes next. It does not claim that they serve.
+	// Reason is the status word of the workload, such as RolledBack.
+	Reason string
+	// EventReason is the reason of the event that reports the failure.
+	EventReason string
+	// Message says why the release has failed, what it has changed, what the pods start from, and what happens next. It does not
+	// claim that the pods are serving.
 	Message string
-	// Pod is where it has failed, and Failure is the result of [History.Published].
-	Pod     string
+	// Pod is the pod in which the release has failed.
+	Pod string
+	// Failure has the details for the status. It is nil for a release that is only postponed.
 	Failure *apps.RevisionFailure
 }
 
@@ -135,7 +139,7 @@ func (h *History) nextTry(restart string) string {
 	return "the next try comes at " + clockTime(h.Observed.AvailableSince.Add(delay))
 }
 
-// UncountedCrashNote returns an addition for the status while crashes do not count, or "".
+// UncountedCrashNote returns a clause for the status message while crashes do not count, or "".
 func (h *History) UncountedCrashNote() string {
 	if h.Observed.StartingDependency == "" {
 		return ""
@@ -143,12 +147,12 @@ func (h *History) UncountedCrashNote() string {
 	return "; exits cause no rollback while " + h.Observed.StartingDependency + " is starting"
 }
 
-// HasStopped reports whether the desired revision has failed, and gets no further pod for now.
+// HasStopped reports whether the release has failed or is postponed, so that the rollout gives it to no further pod for now.
 func (h *History) HasStopped() bool {
 	return h.Failure != nil && (h.State == NoRollback || h.StartsFromGood())
 }
 
-// KeepsFailedPods reports whether regular pods are held at the desired revision, which has failed.
+// KeepsFailedPods reports whether the release has failed, and regular pods keep it instead of going back.
 func (h *History) KeepsFailedPods() bool {
 	return h.HasStopped() && h.State == NoRollback && h.NoRollbackReason != onlySurgePod
 }
@@ -158,16 +162,17 @@ func (h *History) IsRetrying() bool {
 	return h.State == Retry || h.StartsFromGood() && h.Release.Retries > 0 && h.Observed.AvailableSince.IsZero()
 }
 
-// DeadlineRuns reports whether a revision will fail unless it becomes available in time.
+// DeadlineRuns reports whether the deadline is running, so that the revision fails unless a pod becomes available in time.
 func (h *History) DeadlineRuns() bool { return !h.Observed.StartingSince.IsZero() }
 
-// IsInDoubt reports whether there is a good revision, and the desired one has not worked yet or has crashed in its trial.
+// IsInDoubt reports whether there is a good revision, and the desired revision has not been available yet or has crashed in its
+// trial.
 func (h *History) IsInDoubt() bool {
 	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.Candidate != nil && h.hasCrashed())
 }
 
-// IsUndecided reports whether the desired revision gives no reason yet to call an earlier failure over: it waits, no pod has been
-// available with it, or it has crashed in this trial or before this retry.
+// IsUndecided reports whether it is too early to tell users that an earlier failure is over. That is the case while the release is
+// failed or postponed, during a retry, and during a trial in which no pod has been available or a container has crashed.
 func (h *History) IsUndecided() bool {
 	return h.Failure != nil || h.State == Retry || h.State == Trial && (h.Candidate == nil || h.hasCrashed())
 }
@@ -176,7 +181,8 @@ func (h *History) hasCrashed() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
 }
 
-// lacksValues reports whether the ConfigMaps of the last good revision may have changed before nodelet could store them.
+// lacksValues reports whether the good revision comes from a nodelet version that stored no ConfigMap values, although the workload
+// reads ConfigMaps. A rollback then cannot restore those values.
 func (h *History) lacksValues() bool {
 	good := h.LastGood()
 	for _, start := range good.Containers {

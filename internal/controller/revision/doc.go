@@ -1,16 +1,69 @@
-// Package revision decides which revision a pod starts from. Workloads and SidecarSets share it. It is pure.
+// Package revision decides whether a release has failed, and which revision each pod starts from. Workloads and SidecarSets share
+// these rules. The package is pure: it has no clock, goroutine or I/O.
 //
-// A revision is everything that some containers of a pod start from: a template, the ID of each image, and the ConfigMap
-// values that they read. Secrets are never stored, so every start gets today's. A workload, and each SidecarSet within a
-// workload, has a [History] with the desired revision and a good one.
+// # Revisions
 //
-// The node cannot know whether a release or its environment is at fault, so it tries. The good revision is a stand-in, and
-// the manifests win as soon as they work. The guide on rollbacks has all rules, and limits.go their periods. [Judge]
+// A revision is everything that the containers of a pod start from: the template, the ID of each image, the ConfigMap values that
+// the containers read, and which SidecarSets the pod has. Secrets are never stored, so every container starts with the current
+// Secrets, also after a rollback.
 //
-//  1. reduces each pod to one health (health.go),
-//  2. derives an event from the verdicts (events.go), and
-//  3. takes the transition for that event (states.go).
+// Each workload has a [History], and so has each SidecarSet within a workload. A History knows up to three revisions:
 //
-// [History.ActionFor] then returns what a pod starts from (action.go). A rollback is no mechanism of its own: the pod gets the
-// good template by an ordinary update, and pins for that revision's images and values (INV-44).
+//   - The desired revision is what the manifests declare.
+//   - The good revision is the last revision that worked. The node can start it without a manifest or a registry.
+//   - The candidate is the desired revision as it was recorded from the first pod that was available with it. The candidate becomes
+//     the good revision when the release passes its trial, or when the next release begins during that trial.
+//
+// When a container crashes, the node cannot know whether the release is at fault or something else, such as a database. So the node
+// finds out by trying: it runs the good revision for a while, and then the release again. As soon as a pod is available with the
+// release, the failure is over.
+//
+// # One call
+//
+// The controllers call [Judge] whenever a pod or a manifest has changed, and when a timer that Judge has requested expires. Judge
+//
+//  1. reduces each pod to one value of health, such as starting, available or broken (health.go),
+//  2. derives an event from those values, such as releaseFailed (events.go), and
+//  3. takes the transition for the current state and that event (states.go).
+//
+// It repeats these steps until no event is left, and returns the new History, which the caller stores. no_rollback.go has the reasons
+// for which a failed release is not rolled back, and limits.go has every count and period.
+//
+// The caller then asks [History.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
+// gets the good template by an ordinary update, together with pins for the images and values of the good revision (INV-44).
+//
+// # An example
+//
+// A Deployment with the strategy Recreate has one pod, which has run the image web:1 for a week. The state is [Settled], and web:1
+// is the good revision. At 12:00:00 the user applies web:2, which exits at once.
+//
+//	12:00:00  Input.Desired has a new template, which is the event newRelease. The state is now Trial, and ActionFor returns
+//	          UseDesired, so the pod is replaced.
+//	12:00:11  The container has crashed for the third time within crashWindow, so the pod is broken. findNoRollbackReason finds
+//	          nothing against a rollback, and the event is releaseFailed. The state is now Restored. The step recordFailure stores
+//	          the cause, and ActionFor returns UseGood.
+//	12:00:15  The pod is available with web:1, which starts the timer AvailableSince.
+//	12:01:15  web:1 has served for firstRetryDelay, which is the event goodRevisionServed. The state is now Retry, and the pod gets
+//	          web:2 again.
+//	12:01:16  web:2 crashes. In a Retry the first crash fails the release, so the state is Restored again.
+//	12:11:20  web:1 has served for secondRetryDelay. The second Retry fails in the same way.
+//	12:11:21  The state is Restored, and no retry is left. web:1 serves until the user edits the manifest or restarts the workload.
+//	          Both are the event newRelease, and the new release has two retries of its own.
+//
+// The example takes another course in these cases:
+//
+//   - web:2 is correct, and crashed only because its database was down. Then web:1 crashes three times too, which is the event
+//     goodRevisionFailed. The state is Trial again, and web:2 cannot fail before it has run for twice as long as the last time. The two
+//     revisions alternate in this way, without using up a retry, until the database is back. If web:2 is running then, the event
+//     releaseBecameAvailable ends the failure, and after trialPeriod the event releasePassed settles it. If web:1 is running then, it
+//     serves for firstRetryDelay, and the Retry succeeds.
+//   - web:2 has a writable claim, and runs for migrationTime before it crashes. It may have migrated its data, which web:1 may be
+//     unable to read. The event is releaseFailedWithoutRollback, and the state is [NoRollback]. The pod keeps restarting with web:2.
+//   - The Deployment uses a surge pod. Then only that extra pod has web:2, and web:1 never stops serving. There is nothing to roll
+//     back, so the state is NoRollback too, and the surge pod keeps restarting.
+//   - web:2 is not on the node, and the pod is down while it waits for that image. This is not the fault of the release. After
+//     maxBlockedTime the event is releaseCannotStart, and the state is [Postponed]. The pod runs web:1 meanwhile, and no retry is used.
+//     This case is rare, because a workload normally stops a working pod only when its replacement can start. Until then no pod is on
+//     trial, and the state stays Trial.
+//   - web:2 works for an hour, and then begins to crash. The state has been Settled since 12:10, so nothing is rolled back.
 package revision

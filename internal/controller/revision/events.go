@@ -148,7 +148,7 @@ func (j *judge) restoredEvent() event {
 	return noEvent
 }
 
-// retryDelay returns how long the good revision serves before the next retry, if one is left.
+// retryDelay returns how long the good revision must serve before the next retry, and whether a retry is left.
 func (h *History) retryDelay() (delay time.Duration, left bool) {
 	if h.Release.Retries == 0 {
 		return firstRetryDelay, true
@@ -156,18 +156,20 @@ func (h *History) retryDelay() (delay time.Duration, left bool) {
 	return secondRetryDelay, h.Release.Retries < maxRetries
 }
 
-// runsDesiredValues reports whether a restored pod is available with all that the release has changed, because every start
-// gets today's Secrets.
+// runsDesiredValues reports whether the release has changed only Secrets, and a pod that went back is now available. Every start
+// gets the current Secrets, so that pod already runs all that the release has changed, and the release works after all.
 func (j *judge) runsDesiredValues() bool {
 	return slices.Equal(j.Failure.Changes, []string{unknownChange}) &&
 		len(j.pods(func(p *Pod) bool { return p.HasDesiredValues && !p.Reached && j.isAvailable(p) })) > 0
 }
 
-// observe reduces the verdicts on the pods of a turn. It returns whether one of them is available, or else why their revision has
-// failed, if it has.
+// observe evaluates the pods that run one revision, and updates the crash counts and the timers. serves means that at least one of
+// the pods is available; the revision then does not fail, whatever the other pods do. Otherwise failure says why the revision has
+// failed or cannot start. failure is nil while the revision still has time.
 func (j *judge) observe(pods []*Pod) (serves bool, failure *Failure) {
 	j.countCrashes(pods)
-	if len(pods) > j.Observed.Pods { // another pod has got the revision
+	// The rollout has reached another pod, so the trial period starts again.
+	if len(pods) > j.Observed.Pods {
 		j.Observed.Pods, j.Observed.AvailableSince = len(pods), pod.Timestamp{}
 	}
 	found := map[health]bool{}
@@ -192,12 +194,12 @@ func (j *judge) observe(pods []*Pod) (serves bool, failure *Failure) {
 }
 
 func (j *judge) runTimers(found map[health]bool) {
-	turn, serves := &j.Observed, found[available]
+	timers, serves := &j.Observed, found[available]
 	tries := found[starting] || found[ready] || found[broken] || found[overdue]
-	j.runTimer(&turn.AvailableSince, serves || !turn.AvailableSince.IsZero())
-	j.runTimer(&turn.TriedSince, serves || tries || !turn.TriedSince.IsZero())
-	j.runTimer(&turn.StartingSince, tries && !serves)
-	j.runTimer(&turn.BlockedSince, found[blocked] && !serves)
+	j.runTimer(&timers.AvailableSince, serves || !timers.AvailableSince.IsZero())
+	j.runTimer(&timers.TriedSince, serves || tries || !timers.TriedSince.IsZero())
+	j.runTimer(&timers.StartingSince, tries && !serves)
+	j.runTimer(&timers.BlockedSince, found[blocked] && !serves)
 }
 
 func (j *judge) runTimer(since *pod.Timestamp, runs bool) {

@@ -9,19 +9,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Revision is a revision with which a pod has been available.
+// Revision is the stored record of a revision with which a pod has been available.
 type Revision struct {
 	// Template is the ID of the template, which the workload or SidecarSet stores.
 	Template   string           `json:"template"`
 	Containers map[string]Start `json:"containers,omitempty"`
-	// Sets is nil in the revision of a SidecarSet, and until the pods of an earlier release have been ready.
+	// Sets names the SidecarSets of a workload's pods. It is nil in the revision of a SidecarSet. It is also nil in a revision that
+	// an earlier nodelet version stored, until all pods have been ready.
 	Sets *SidecarSets `json:"sidecarSets,omitempty"`
-	// Startup is how long that pod took to become ready, or zero.
+	// Startup is how long the first available pod took to become ready, or zero if that is unknown.
 	Startup time.Duration `json:"startup,omitempty"`
-	// Adopted means that an earlier release of nodelet started it, and stored no values.
+	// Adopted means that an earlier nodelet version started the revision, and stored no ConfigMap values for it.
 	Adopted bool `json:"adopted,omitempty"`
-	// Mounted has later ConfigMap versions that its running containers have been shown and may have reloaded. Those
-	// containers keep them during a release.
+	// Mounted has the ConfigMap versions that were mounted in the revision's running containers after they had started. The
+	// programs may have reloaded those files. During a release, the containers that still run this revision keep seeing these
+	// versions.
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
 	// MigratedIn names the pods in which a later revision may have migrated data.
 	MigratedIn []string `json:"migratedIn,omitempty"`
@@ -30,19 +32,20 @@ type Revision struct {
 // Start is what one container starts from.
 type Start struct {
 	pod.Inputs
-	// Image is the name in the spec, and SpecHash the [pod.WholeContainerHash].
+	// Image is the image's name in the spec. SpecHash is the hash of the container's whole spec.
 	Image    string `json:"image,omitempty"`
 	SpecHash string `json:"specHash,omitempty"`
-	// ConfigHash is the entry of [pod.SidecarRevision.ConfigHashes] for a sidecar that restarts on changes.
+	// ConfigHash identifies the configuration of a sidecar that restarts when its configuration changes.
 	ConfigHash string `json:"configHash,omitempty"`
 }
 
-// differs reports whether two starts of the same template are known to belong to different revisions.
+// differs reports whether two starts of the same template are known to belong to different revisions. A value that one of the
+// starts has not recorded is not a difference.
 func (s Start) differs(other Start) bool {
 	return s.Differs(other.Inputs) || s.Incomplete != other.Incomplete || !pod.SameHash(s.ConfigHash, other.ConfigHash)
 }
 
-// LastGood returns the revision that stands in after a failure. Its template is empty if there is none.
+// LastGood returns the good revision, to which the pods go back after a failure. Its Template is "" if there is no good revision.
 func (h *History) LastGood() Revision {
 	if len(h.Good) == 0 {
 		return Revision{}
@@ -50,7 +53,7 @@ func (h *History) LastGood() Revision {
 	return h.Good[len(h.Good)-1]
 }
 
-// Proven returns the good revisions and the candidate, oldest first.
+// Proven returns the revisions with which a pod has been available: the good revisions and the candidate, oldest first.
 func (h *History) Proven() []Revision {
 	if h.Candidate == nil {
 		return h.Good
@@ -58,7 +61,7 @@ func (h *History) Proven() []Revision {
 	return append(slices.Clip(h.Good), *h.Candidate)
 }
 
-// Newest returns the last of Proven. Its template is empty if there is none.
+// Newest returns the candidate, or else the good revision. Its Template is "" if there is neither.
 func (h *History) Newest() Revision {
 	if h.Candidate == nil {
 		return h.LastGood()
@@ -66,7 +69,7 @@ func (h *History) Newest() Revision {
 	return *h.Candidate
 }
 
-// IsProven reports whether a template is that of a good revision or of the candidate.
+// IsProven reports whether a good revision or the candidate has the given template.
 func (h *History) IsProven(template string) bool {
 	return h.find(template) >= 0 || h.Candidate != nil && h.Candidate.Template == template
 }
@@ -81,7 +84,8 @@ func (h *History) find(template string) int {
 	return -1
 }
 
-// InputsOf returns the good inputs of a template's container, if there are any.
+// InputsOf returns the image and the values with which a container of a template has worked. They are zero if no good revision has
+// that template.
 func (h *History) InputsOf(template, container string) pod.Inputs {
 	if i := h.find(template); i >= 0 {
 		return h.Good[i].Containers[container].Inputs
@@ -89,16 +93,19 @@ func (h *History) InputsOf(template, container string) pod.Inputs {
 	return pod.Inputs{}
 }
 
-// RunsGood reports whether a pod runs a good revision, though not necessarily the last one.
+// RunsGood reports whether a pod runs one of the revisions in Good, which need not be the last entry.
 func (h *History) RunsGood(p *Pod) bool {
 	i := h.find(p.Template)
 	return i >= 0 && h.runs(p, h.Good[i])
 }
 
+// runs reports whether a pod has the template, the SidecarSets, the images and the values of a revision.
 func (h *History) runs(p *Pod, r Revision) bool {
 	return p.Template == r.Template && r.Sets.Covers(p.Sets) && !slices.ContainsFunc(p.Containers, func(c Container) bool {
 		start := r.Containers[c.Name]
-		pinned := c.PinHash != "" && c.PinHash == start.Hash() // it differs only if the stored image or values were lost
+		// A container that was pinned to the revision counts as running it. It can differ only if the stored image or values were
+		// lost.
+		pinned := c.PinHash != "" && c.PinHash == start.Hash()
 		return c.differs(start) && !pinned && !slices.Contains(h.StartedEarlier, c.ID)
 	})
 }
@@ -106,7 +113,8 @@ func (h *History) runs(p *Pod, r Revision) bool {
 // recordCandidate stores the revision of the first unproven pod that is available.
 func (j *judge) recordCandidate() {
 	j.Candidate = new(j.revisionOf(j.pods(func(p *Pod) bool { return j.isUnproven(p) && j.isAvailable(p) })[0]))
-	if len(j.Good) == 0 { // a first install has nothing to return to, and so needs no trial
+	// A first install has nothing to return to, so it needs no trial, and becomes the good revision at once.
+	if len(j.Good) == 0 {
 		j.promoteCandidate()
 	}
 }
@@ -117,7 +125,8 @@ func (j *judge) promoteCandidate() {
 	}
 }
 
-// revisionOf returns the revision of an available pod. The other pods of its template stay as they are.
+// revisionOf returns the revision that an available pod runs. Other pods with the same template may have started earlier, with
+// another build or other values. Their containers are added to StartedEarlier, so that they are not restarted.
 func (j *judge) revisionOf(p *Pod) Revision {
 	r := Revision{Template: p.Template, Containers: withStartsOf(p, nil), Startup: p.startup()}
 	if good := j.LastGood(); good.Template == p.Template {
@@ -149,12 +158,13 @@ func (p *Pod) startup() (total time.Duration) {
 	return min(total, maxStartup).Round(time.Second)
 }
 
-// updateGood learns from the available pods that are not on trial.
+// updateGood records what the available pods that are not on trial show about the good revisions.
 func (j *judge) updateGood() {
 	for _, p := range j.pods(func(p *Pod) bool { return p.ready() && !j.isOnTrial(p) }) {
 		superseded := p.Template != j.Desired.Template && !j.IsProven(p.Template) && !j.StartsFromGood()
 		switch {
-		case superseded && j.isAvailable(p): // the next release has interrupted its trial, but has yet to reach it
+		// The pod runs an earlier release, which was replaced before it had been available, and which works after all.
+		case superseded && j.isAvailable(p):
 			j.Good = append(j.Good, j.revisionOf(p))
 		case j.RunsGood(p):
 			j.confirm(p, &j.Good[j.find(p.Template)])
@@ -167,7 +177,8 @@ func (j *judge) updateGood() {
 	}
 }
 
-// confirm updates a good revision from a pod that runs it. An earlier release stored only its template.
+// confirm completes the record of a good revision from an available pod that runs it. An earlier nodelet version may have stored
+// only the template.
 func (j *judge) confirm(p *Pod, good *Revision) {
 	containers := withStartsOf(p, good.Containers)
 	if maps.Equal(containers, good.Containers) && !slices.Contains(good.MigratedIn, p.name()) || !j.isAvailable(p) {
@@ -177,7 +188,7 @@ func (j *judge) confirm(p *Pod, good *Revision) {
 	good.MigratedIn = without(good.MigratedIn, []string{p.name()}) // the pod has shown that the revision can read its data
 }
 
-// withStartsOf returns known with the inputs of a pod's containers in place of unknown ones.
+// withStartsOf returns a copy of known, in which the images and values that are missing are taken from the containers of a pod.
 func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	out := map[string]Start{}
 	maps.Copy(out, known)
@@ -185,7 +196,8 @@ func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 		start := cmp.Or(out[c.Name], c.Start)
 		start.Inputs = start.Or(c.Inputs)
 		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
-		if p.Reached && !c.Assumed.Incomplete { // otherwise today's values may belong to the next revision
+		// If the pod has an older template, the current values may belong to the next revision.
+		if p.Reached && !c.Assumed.Incomplete {
 			start.Inputs = start.Or(c.Assumed)
 		}
 		out[c.Name] = start
@@ -193,6 +205,7 @@ func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	return out
 }
 
+// dropUnusedRevisions keeps the good revision, and of the earlier revisions only those whose template is still needed.
 func (j *judge) dropUnusedRevisions() {
 	var kept []Revision
 	for i, r := range j.Good {
@@ -204,8 +217,8 @@ func (j *judge) dropUnusedRevisions() {
 	j.Good = kept
 }
 
-// withMountedFiles returns the revision that starts from the files which it was last shown. Its programs may have reloaded
-// those long ago, and the older ones may no longer work.
+// withMountedFiles returns the revision with the ConfigMap versions in Mounted in place of the versions that its containers started
+// with. The programs may have reloaded the newer files long ago, and the older files may no longer work.
 func (r Revision) withMountedFiles() Revision {
 	mounted := r.Mounted.ByName()
 	r.Containers = maps.Clone(r.Containers)
@@ -222,18 +235,18 @@ func (r Revision) withMountedFiles() Revision {
 	return r
 }
 
-// WithAlias returns the history in which a template is as good as a good one, from which it differs in nothing that
-// restarts a container.
+// WithAlias returns the history in which the template alias takes the place of the template good. The two templates must differ
+// only in fields that restart no container, such as labels, so that alias needs no trial.
 func (h *History) WithAlias(good, alias string) History {
 	out := h.clone()
 	original := h.Good[h.find(good)]
 	out.Good[h.find(good)].Template = alias
-	out.Good = slices.Insert(out.Good, 0, original) // pods still have it
+	out.Good = slices.Insert(out.Good, 0, original) // pods still have the original template
 	return out
 }
 
-// Inherit returns the first history of a SidecarSet in a workload, from its history in another one. ConfigMaps are not
-// shared between namespaces.
+// Inherit returns the first history of a SidecarSet in a workload, from the set's history in another workload. ConfigMaps are not
+// shared between namespaces, so a workload in another namespace inherits only the images.
 func (h *History) Inherit(sameNamespace bool) (out History) {
 	for _, good := range h.Proven() {
 		containers := maps.Clone(good.Containers)

@@ -10,30 +10,39 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// health is the health of one pod.
+// health is the condition of one pod, reduced to what matters for its revision.
 type health int
 
 const (
-	idle      health = iota // nothing counts: the pod is stopped, restarts, or waits for others
-	blocked                 // it is down, and waits for an image, an object or room
-	starting                // its deadline runs
-	ready                   // but not yet for long enough
-	available               // which outweighs all other pods
-	broken                  // a container keeps crashing or cannot be created
-	overdue                 // its deadline has passed
+	// idle means that the pod says nothing about its revision. It is stopped, is about to restart, or waits for a pull.
+	idle health = iota
+	// blocked means that the pod is down, and waits for an image, an object or room on the node.
+	blocked
+	// starting means that a container has started, and that the pod is not ready. The deadline is running.
+	starting
+	// ready means that the pod is ready, but not yet for MinReady.
+	ready
+	// available means that the pod has been ready for MinReady. While one pod is available, its revision cannot fail.
+	available
+	// broken means that a container has crashed too often, or cannot be created.
+	broken
+	// overdue means that the pod has not become ready within the deadline.
+	overdue
 )
 
-// crashCount holds the crashes of one container in this turn.
+// crashCount holds the crashes of one container since the state began.
 type crashCount struct {
-	// Next is the first attempt whose end has not been seen, and Times has the latest crashes that count.
-	Next  uint32          `json:"next"`
+	// Next is the number of the first attempt whose end has not been seen, so that no crash is counted twice.
+	Next uint32 `json:"next"`
+	// Times has the times of the latest crashes that count.
 	Times []pod.Timestamp `json:"times,omitempty"`
-	// Reason describes the last of them. It is cleared when the pod is available again.
+	// Reason describes the last crash that counts. It is cleared when the pod is available again, but Times is kept.
 	Reason string `json:"reason,omitempty"`
-	// Uncounted has the latest crashes since then, which did not count.
+	// Uncounted has the latest crashes that did not count, since the last crash that did.
 	Uncounted []uncountedCrash `json:"excused,omitempty"`
 }
 
+// uncountedCrash is a crash that did not count, because a pod or container that it may depend on was still starting.
 type uncountedCrash struct {
 	At         pod.Timestamp `json:"at"`
 	Dependency string        `json:"by"`
@@ -46,10 +55,10 @@ func appendLatest[T uncountedCrash | pod.Timestamp](list []T, last T) []T {
 
 func crashKey(p *Pod, c Container) string { return string(p.UID) + "/" + c.NameInPod }
 
-// judged returns the containers that a pod's revision answers for.
+// allContainers returns the containers whose crashes count against a pod's revision.
 func (p *Pod) allContainers() []Container { return slices.Concat(p.Containers, p.Sidecars) }
 
-// countCrashes counts the new crashes of the pods whose revision has its turn.
+// countCrashes adds the new crashes of the pods to the counts of the current state.
 func (j *judge) countCrashes(pods []*Pod) {
 	var counts map[string]crashCount
 	for _, p := range pods {
@@ -75,16 +84,23 @@ func (j *judge) countCrashes(pods []*Pod) {
 	j.Observed.Crashes = counts
 }
 
-// isNewCrash reports whether an exit is a crash of the revision in this turn.
+// isNewCrash reports whether an exit counts as a crash of the revision in the current state. These exits do not count:
+//
+//   - an exit from before the state began, unless the start of that very container has begun the trial;
+//   - an exit with code 0, if a pod has been available in this trial, or if the container runs the good revision;
+//   - the exit of a container that is Outdated, and so was stopped for a restart.
 func (j *judge) isNewCrash(c Container, crash Crash) bool {
-	beforeTurn := crash.At.BootID == j.Observed.Since.BootID && crash.At.Before(j.Observed.Since)
+	beforeState := crash.At.BootID == j.Observed.Since.BootID && crash.At.Before(j.Observed.Since)
 	beganTrial := j.newStart && c.differs(j.LastGood().Containers[c.Name])
 	byDesign := crash.Clean && (j.Candidate != nil || j.StartsFromGood())
-	return (!beforeTurn || beganTrial) && !byDesign && !slices.Contains(j.Outdated, crash.ContainerID)
+	return (!beforeState || beganTrial) && !byDesign && !slices.Contains(j.Outdated, crash.ContainerID)
 }
 
-// addCrash counts a crash unless it has an excuse. A neighbour that has crashed since was no excuse: pods that a release breaks
-// together would otherwise excuse one another, and each excused crash doubles the back-off before the rollback.
+// addCrash counts a crash, unless another container of the pod or another pod of the same file is still starting. The crashed
+// program may depend on that container or pod, as a server depends on its database.
+//
+// If that other pod crashes too, the uncounted crashes count after all. Otherwise two pods that one release breaks would keep each
+// other's crashes from counting, and each uncounted crash would double the restart back-off before the rollback.
 func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	var neighbours Neighbours
 	if j.in.Neighbours != nil {
@@ -103,7 +119,7 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	count.Times, count.Reason, count.Uncounted = appendLatest(count.Times, crash.At), crash.Reason, nil
 }
 
-// healthOf returns the health on a pod whose revision has its turn, and its failure if it is blocked, broken or overdue.
+// healthOf returns the health of a pod. For a pod that is blocked, broken or overdue, it also returns the cause.
 func (j *judge) healthOf(p *Pod) (health, *Failure) {
 	if p.Suspended || j.restarts(p) {
 		return idle, nil
@@ -131,6 +147,8 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 	return starting, nil
 }
 
+// containerFailure returns the failure of the first container that cannot be created or has crashed too often, or nil. In a Retry,
+// one crash is enough. In the other states, it takes maxCrashes within crashWindow.
 func (j *judge) containerFailure(p *Pod) *Failure {
 	for _, c := range p.allContainers() {
 		count := j.Observed.Crashes[crashKey(p, c)]
@@ -147,10 +165,11 @@ func (j *judge) containerFailure(p *Pod) *Failure {
 	return nil
 }
 
+// missedDeadline returns a failure if the pod has not become ready in time, or nil.
 func (j *judge) missedDeadline(p *Pod) *Failure {
 	unready, found := p.firstUnready()
 	if !found && !p.Down {
-		return nil // it only finishes an update, such as by draining a slot
+		return nil // the pod is serving, and only finishes an update, such as by draining a slot
 	}
 	deadline := j.deadlineFor(unready)
 	if deadline == 0 || !j.confirmedAfter(p, cmp.Or(j.Observed.StartingSince, j.in.Now), deadline) {
@@ -169,7 +188,9 @@ func (j *judge) retriesAfterDeadline() bool {
 	return j.State == Retry && j.Failure != nil && j.Failure.Overdue
 }
 
-// deadlineFor returns how long a pod may wait for a container, zero for no limit.
+// deadlineFor returns how long a pod may wait for a container to become ready, or zero for no limit. A program that starts slowly
+// gets at least twice the time that the good revision needed. The retry after a missed deadline gets only that time, or
+// minRetryDeadline if that is longer, so that it does not cause another long outage.
 func (j *judge) deadlineFor(c Container) time.Duration {
 	good := j.LastGood()
 	switch {
@@ -183,7 +204,8 @@ func (j *judge) deadlineFor(c Container) time.Duration {
 	return max(j.in.Deadline, 2*good.Startup)
 }
 
-// isStarting reports whether time counts against a pod's revision. It does not while the pod waits for something else.
+// isStarting reports whether the deadline is running for a pod. The deadline does not run while the pod waits for something that is
+// not the fault of its revision, such as a pull.
 func (p *Pod) isStarting() bool {
 	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.allContainers(), is) }
 	_, hasUnready := p.firstUnready()
@@ -213,6 +235,7 @@ func (p *Pod) blockedBy() (why string) {
 	return why
 }
 
+// restarts reports whether a container of the pod is about to be restarted, because it is Outdated.
 func (j *judge) restarts(p *Pod) bool {
 	return slices.ContainsFunc(p.Containers, func(c Container) bool { return slices.Contains(j.Outdated, c.ID) })
 }
@@ -221,8 +244,9 @@ func (j *judge) isAvailable(p *Pod) bool {
 	return p.ready() && !j.restarts(p) && j.confirmedAfter(p, p.ReadySince, p.MinReady)
 }
 
-// confirmedAfter reports whether the runtime has confirmed a pod's status after a period, which it cannot during an outage.
-// Otherwise it schedules that check.
+// confirmedAfter reports whether a period is over, and the runtime has confirmed the pod's status since its end. The clock alone is
+// not enough, because the status does not change during an outage of the runtime. If the result is false, confirmedAfter schedules
+// the check.
 func (j *judge) confirmedAfter(p *Pod, since pod.Timestamp, period time.Duration) bool {
 	return j.requeue.WasReadyFor(minready.Readiness{Pod: p.Key, ReadySince: since, InspectedAt: p.InspectedAt}, period, j.in.Now)
 }

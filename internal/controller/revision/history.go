@@ -9,83 +9,103 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// History is the stored state of the revisions of a workload, or of a SidecarSet in one workload. Copies share its maps
-// and slices, so only a clone may be modified.
+// History is the stored state of the revisions of a workload, or of a SidecarSet in one workload. A copy shares its maps and slices
+// with the original, so only a clone may be modified. The JSON names of its fields are those of the first nodelet version that
+// stored them.
 type History struct {
 	State State `json:"state,omitempty"`
 	// StateSince is when the state began. It is only shown to users, and is zero if an earlier nodelet version entered the state.
 	StateSince time.Time `json:"stateSince,omitzero"`
-	// Desired is the desired revision, and Since when its release began.
-	Desired Desired       `json:"desired,omitzero"`
-	Since   pod.Timestamp `json:"since,omitzero"`
-	// ConfiguredAt is the last edit of more than an image or a Secret.
+	// Desired is the revision that the manifests declare.
+	Desired Desired `json:"desired,omitzero"`
+	// Since is when the release of the desired revision began.
+	Since pod.Timestamp `json:"since,omitzero"`
+	// ConfiguredAt is the time of the last edit that changed more than an image or a Secret. A SidecarSet uses it to decide whether
+	// its new configuration belongs to a release of the workload.
 	ConfiguredAt pod.Timestamp `json:"configuredAt,omitzero"`
-	// Urgent means that this edit of a SidecarSet followed the failure of its workload, and so waits for no release.
+	// Urgent means that a SidecarSet was edited after the release of its workload had failed. The edit may be the correction, so it
+	// does not wait for that release.
 	Urgent bool `json:"urgent,omitempty"`
-	// AwaitsHook is the last value of [Input.AwaitsHook].
+	// AwaitsHook means that no pod may get the desired revision yet, because a Helm hook has not succeeded.
 	AwaitsHook bool `json:"awaitsHook,omitempty"`
-	// ReachedNoPod means that the desired revision has reached no pod, so that no volume shows its values.
+	// ReachedNoPod means that no pod has the desired template, so that no mounted volume shows the desired ConfigMap values.
 	ReachedNoPod bool `json:"withheld,omitempty"`
 
-	// Good ends with the good revision. An earlier one stays while a pod has its template.
+	// Good lists the revisions that have worked. The last entry is the good revision. An earlier entry stays while a pod still has
+	// its template.
 	Good []Revision `json:"good,omitempty"`
-	// Candidate is the desired revision, once a pod has been available with it in this trial.
+	// Candidate is the desired revision as the first available pod of this trial runs it. It is nil until a pod is available.
 	Candidate *Revision `json:"candidate,omitempty"`
-	// Failure lasts until a pod is available with the desired revision.
+	// Failure is why the release has failed or has been postponed. It stays set during a retry, until a pod is available with the
+	// desired revision or a new release begins.
 	Failure *Failure `json:"failure,omitempty"`
-	// Hold is why the state is NoRollback.
+	// NoRollbackReason is why the state is NoRollback.
 	NoRollbackReason noRollbackReason `json:"hold,omitempty"`
 	Release          release          `json:"release,omitzero"`
 	Observed         observation      `json:"turn,omitzero"`
 
-	// Unproven names the pods with whose revision no pod has been available, and Migrated those that must not go back.
+	// Unproven names the pods that run a revision with which no pod has been available.
 	Unproven []string `json:"onTrial,omitempty"`
+	// Migrated names the pods that must not go back, because they may have migrated their data.
 	Migrated []string `json:"held,omitempty"`
-	// Outdated lists the CRI containers to replace at once, because they did not start from their pod's revision.
+	// Outdated lists the IDs of the containers that must restart at once, because they did not start from the revision that their
+	// pod should run.
 	Outdated []string `json:"outdated,omitempty"`
-	// Earlier lists the CRI containers that already ran other inputs when a pod became available with their template. They
-	// are not on trial, and get the new inputs with their next start.
+	// StartedEarlier lists the IDs of the containers that were already running, with another build or other values, when another
+	// pod with the same template became available. They are not on trial, and get the new build and values at their next start.
 	StartedEarlier []string `json:"earlier,omitempty"`
 }
 
-// release is what is known of the desired revision across its turns.
+// release is what is known about the release of the desired revision. It outlasts changes of the state, and is reset when the
+// release settles or a new release begins.
 type release struct {
-	// Retries counts the retries that it has used, and Waits how often it has been postponed.
+	// Retries counts the retries that the release has used, of maxRetries.
 	Retries int `json:"retries,omitempty"`
-	Waits   int `json:"waits,omitempty"`
-	// WasAvailable means that a pod has been available with it.
+	// Waits counts how often the release has been postponed.
+	Waits int `json:"waits,omitempty"`
+	// WasAvailable means that a pod has been available with the release.
 	WasAvailable bool `json:"wasAvailable,omitempty"`
-	// LastTrialDuration is how long it was tried before it last failed.
+	// LastTrialDuration is how long the pods had run the release when it last failed.
 	LastTrialDuration time.Duration `json:"lastTurn,omitempty"`
-	// TrialIsCostly means that it gets another turn only after the good revision has been down for a whole trialPeriod, because a
-	// turn may take a whole deadline or end in a hold.
+	// TrialIsCostly means that the release has missed its deadline, or has a changed image that could migrate data. Another trial may
+	// then keep the pods down for a whole deadline, or end in NoRollback. If the good revision fails too, the release therefore runs
+	// again only when the good revision has been down for a whole trialPeriod. The ordinary retries are not affected.
 	TrialIsCostly bool `json:"lastResort,omitempty"`
-	// GoodHasServed means that the good revision has since served for a trialPeriod, so that the turns get no longer.
+	// GoodHasServed means that the good revision has served for a whole trialPeriod since the release failed, so that the release is
+	// probably at fault. If the good revision fails later, the release runs again only when the good revision has been down for a
+	// whole trialPeriod, and that trial is not extended.
 	GoodHasServed bool `json:"goodHasServed,omitempty"`
-	// Restored names the containers that have failed with another build or other values of the good template. No rollout
-	// restarts them for a retry.
+	// RestoredContainers names the containers that have failed with the good template, but with another build or other values. The
+	// template does not change in a retry, so no rollout restarts these containers; findOutdated does.
 	RestoredContainers []string `json:"restored,omitempty"`
 }
 
-// turn is what has been observed since the state was entered.
+// observation is what has been observed since the state began. It concerns the revision that the pods start from: the good revision
+// in the state Restored, and the desired revision otherwise.
 type observation struct {
+	// Since is when the state began or the machine booted, whichever is later.
 	Since pod.Timestamp `json:"since,omitzero"`
-	// MinDuration is how long the revision cannot fail, from TriedSince.
+	// MinDuration is how long after TriedSince the release cannot fail. It is zero except after the good revision has failed too.
 	MinDuration time.Duration `json:"minLength,omitempty"`
-	// Each timer is zero while it is stopped.
-	TriedSince     pod.Timestamp `json:"triedSince,omitzero"`
-	StartingSince  pod.Timestamp `json:"startingSince,omitzero"`
-	BlockedSince   pod.Timestamp `json:"blockedSince,omitzero"`
+	// TriedSince is when a pod first ran the revision. Like the other timers, it is zero while it is stopped.
+	TriedSince pod.Timestamp `json:"triedSince,omitzero"`
+	// StartingSince is since when some pod has run the revision while no pod has been available. The deadline counts from here.
+	StartingSince pod.Timestamp `json:"startingSince,omitzero"`
+	// BlockedSince is since when some pod has been blocked while no pod has been available.
+	BlockedSince pod.Timestamp `json:"blockedSince,omitzero"`
+	// AvailableSince is when a pod was first available after the latest pod had got the revision. A later crash does not stop this
+	// timer. The trial period and the delay of a retry count from here.
 	AvailableSince pod.Timestamp `json:"availableSince,omitzero"`
 	// Pods is the highest number of pods that have had the revision.
 	Pods int `json:"pods,omitempty"`
-	// Crashes has an entry for each container that has crashed, by pod UID and name.
+	// Crashes has an entry for each container that has crashed, by pod UID and container name.
 	Crashes map[string]crashCount `json:"crashes,omitempty"`
-	// StartingDependency names what was starting at the last crash, if that did not count.
+	// StartingDependency names the pod or container that was still starting at the last crash, if the crash did not count for that
+	// reason. The status shows it.
 	StartingDependency string `json:"excuse,omitempty"`
 }
 
-// Desired identifies the desired revision. Its image IDs are known only when a pod starts.
+// Desired identifies the desired revision. It has no image IDs, because those are known only when a pod starts.
 type Desired struct {
 	Template string     `json:"template"`
 	Values   pod.Inputs `json:"values,omitzero"`
@@ -98,19 +118,23 @@ func (d Desired) ID() string {
 	return d.Template + " " + d.Values.ValuesHash + " " + d.Values.SecretsHash
 }
 
-// Failure is why the desired revision has failed.
+// Failure is why the release has failed, or why it has been postponed.
 type Failure struct {
 	apps.RevisionFailure
-	// At is when it first failed.
+	// At is when the release first failed. A failed retry does not change it.
 	At pod.Timestamp `json:"at"`
-	// Overdue means that the revision missed its deadline.
+	// Overdue means that the revision missed its deadline without crashing.
 	Overdue bool `json:"overdue,omitempty"`
-	// Waiting means that the revision is not at fault: a pod was down while it waited for something, such as an image.
+	// Waiting means that the release has not failed, but is postponed: a pod was down while it waited for something, such as an
+	// image.
 	Waiting bool `json:"waiting,omitempty"`
-	// ImageID is that of the container, if known, and Set names its new SidecarSet, if even a held pod can go without that.
+	// ImageID is the ID of the failed container's image, if it is known.
 	ImageID string `json:"imageID,omitempty"`
-	Set     string `json:"sidecarSet,omitempty"`
-	// SetVersions has the versions of the SidecarSets that the pod had gained or lost. An edit of one is a new release.
+	// Set names the SidecarSet of the failed container, if the release has added that set. The pod can drop that set even if the
+	// pod must keep the new template because of its data.
+	Set string `json:"sidecarSet,omitempty"`
+	// SetVersions has the version of each SidecarSet that the pod had gained or lost when it failed. An edit of one of these sets
+	// may be the correction, and so begins a new release.
 	SetVersions map[string]string `json:"setVersions,omitempty"`
 	// LogPath is the file from which the pod manager fills Log.
 	LogPath string `json:"-"`
@@ -124,15 +148,16 @@ func NewFailure(podName string, c Container, cause string) *Failure {
 	}
 }
 
-// IsEditedBy reports whether a desired revision replaces an earlier one. Another application may share a ConfigMap, so only
-// the keys that the revision reads count.
+// IsEditedBy reports whether a desired revision is a new release. That is the case if the template differs, or a ConfigMap or
+// Secret value that the revision reads. Other keys do not count, because another application may share the ConfigMap. The first
+// revision of a history is not an edit.
 func (h *History) IsEditedBy(desired Desired) bool {
 	before, after := h.Desired.Values, desired.Values
 	sameValues := before.ValuesHash == after.ValuesHash && pod.SameHash(before.SecretsHash, after.SecretsHash)
 	return h.Desired.Template != "" && (h.Desired.Template != desired.Template || !sameValues)
 }
 
-// Declare returns the history with a desired revision.
+// Declare returns the history with another desired revision. If that is an edit, a new release begins, whatever the state is.
 func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	j := judge{History: h.clone(), in: Input{Now: now}}
 	j.Desired = desired
@@ -144,13 +169,14 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 		return j.History
 	}
 	j.apply(newRelease)
+	// The containers of the replaced revision may have reloaded its mounted files. Record which files those were.
 	if i := j.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.ReachedNoPod && h.Since.Age(now) > reloadTime {
 		j.Good[i].Mounted = h.Desired.Values.ConfigMaps
 	}
 	return j.History
 }
 
-// WithLog returns the history with the log of its failure.
+// WithLog returns the history with the last log lines of the failed container.
 func (h *History) WithLog(lines []string) History {
 	out := h.clone()
 	if out.Failure != nil {

@@ -8,121 +8,146 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Input is what [Judge] needs besides the history.
+// Input describes a workload, or a SidecarSet within one workload, at the moment of a call of [Judge].
 type Input struct {
 	Desired Desired
 	Pods    []Pod
-	// Retain is a template whose revision must be kept although no pod has it, or "".
+	// Retain is a template whose good revision must be kept although no pod has that template, or "".
 	Retain string
 	// AwaitsHook means that no pod may get the desired revision yet, because a Helm hook has not succeeded.
 	AwaitsHook bool
-	// Withdrawn means that the pods lose the desired revision of a SidecarSet with the failed release of their workload.
+	// Withdrawn is set for a SidecarSet whose new configuration reached the pods together with a release of their workload, when that
+	// release has failed. The pods then lose the set's new configuration too.
 	Withdrawn bool
-	// OnFailure is the value of [apps.OnFailureAnnotation], or "".
+	// OnFailure is the value of the annotation [apps.OnFailureAnnotation]: "Hold" forbids a rollback, and "Rollback" allows it even
+	// after a migration of data. It is "" by default.
 	OnFailure string
-	// Deadline is how long a revision may take to become available, zero for no limit.
+	// Deadline is how long a revision may take to become available. Zero means no limit, as for a paused workload.
 	Deadline time.Duration
-	// SharesData means that all pods have the same volumes, so that what one has migrated concerns the others too.
+	// SharesData means that all pods have the same volumes. If one pod has migrated its data, no pod may then go back.
 	SharesData bool
-	// These may be nil. SetVersion identifies the desired revision of a SidecarSet.
+	// Neighbours describes the other workloads in the manifest file of a pod. It may be nil.
 	Neighbours func(of types.NamespacedName) Neighbours
+	// SetVersion returns a value that changes with every edit of the named SidecarSet. It may be nil.
 	SetVersion func(name string) string
 
 	Now pod.Timestamp
 }
 
-// Neighbours describes the pods of the other workloads in the file of a pod.
+// Neighbours describes the pods of the other workloads in the same manifest file. A pod may depend on them, as a server depends on
+// its database.
 type Neighbours struct {
-	// Starting names one that runs, and has neither been ready nor crashed.
+	// Starting names a pod that is running, and has neither been ready nor crashed. It is "" if there is no such pod.
 	Starting string
-	// Crashed names those that have crashed before they were ready, or have been rolled back.
+	// Crashed names the pods that have crashed before they were ready, or whose release has failed.
 	Crashed []string
 }
 
-// View is what the pod manager knows of a pod, for its workload and its SidecarSets alike.
+// View is what the pod manager knows about a pod. The pod's workload and its SidecarSets get the same View.
 type View struct {
 	UID types.UID
 	// InspectedAt is when the runtime last confirmed the pod's status.
 	InspectedAt pod.Timestamp
-	// Unobserved means that the runtime has not been inspected yet, and Suspended that the pod must not run.
-	Unobserved, Suspended bool
+	// Unobserved means that the agent has not inspected the pod since it started.
+	Unobserved bool
+	// Suspended means that the pod must not run, as after nodelet stop or during a drain.
+	Suspended bool
 }
 
 // Pod is a pod with the containers that it has from one workload or SidecarSet.
 type Pod struct {
 	View
 	Key types.NamespacedName
-	// Template is the ID of the pod's template, and Reached means that this is the desired one.
+	// Template is the ID of the template that the pod has.
 	Template string
-	Reached  bool
-	// ReadySince is zero unless the whole pod is ready and runs its template. It is available MinReady later.
+	// Reached means that the rollout has given the pod the desired template.
+	Reached bool
+	// ReadySince is zero unless the whole pod is ready and runs its template.
 	ReadySince pod.Timestamp
-	MinReady   time.Duration
-	// Down means that the pod is not ready, with whatever containers it runs. OthersMayBeAtFault means that others may be the reason,
-	// so that the deadline covers only these containers.
-	Down, OthersMayBeAtFault bool
+	// MinReady is how long the pod must stay ready to be available.
+	MinReady time.Duration
+	// Down means that the pod is not ready, whichever container is the reason.
+	Down bool
+	// OthersMayBeAtFault is set for a SidecarSet if the pod may be down because of containers that are not the set's. The deadline
+	// then runs only while a container of the set is unready.
+	OthersMayBeAtFault bool
 	// Unadmitted means that the pod waits for admission, such as for room on the node.
 	Unadmitted bool
-	// Surge marks a workload's extra pod, which takes nothing down.
+	// Surge marks the extra pod in which a workload tries a release before it updates the regular pods.
 	Surge bool
-	// HasDesiredValues means that the pod has started from the desired values, and that only their hashes distinguish its
-	// template from the desired one.
+	// HasDesiredValues means that the pod has started from the desired ConfigMap and Secret values, and that its template differs
+	// from the desired template only in the hashes of those values.
 	HasDesiredValues bool
-	// Returned is why and when the pod has gone back by itself from a hot upgrade that no other pod has completed, or nil.
+	// Returned is set if a hot upgrade has failed in this pod before any other pod had completed it. A hot upgrade goes back inside
+	// its pod, without a decision of this package. The Failure says why and when.
 	Returned   *Failure
 	Containers []Container
-	// Sets names the SidecarSets in a workload's pod, and is nil if they are unknown. Sidecars has the containers of those
-	// that are not on trial themselves, for which the workload answers.
-	Sets     []string
+	// Sets names the SidecarSets in a workload's pod. It is nil if they are unknown.
+	Sets []string
+	// Sidecars has the containers of those SidecarSets, except the containers of a set that is on trial itself. A crash of one of
+	// these containers counts against the workload's release.
 	Sidecars []Container
 }
 
-// Container is the state of one container. It describes only instances that have the container's current spec.
+// Container is the state of one container. An instance is one run of the container, which the runtime knows by its own ID. Only
+// the instances that have the container's current spec are described.
 type Container struct {
-	// Name is the name in the template, and NameInPod differs from it for a slot of a hot upgrade.
+	// Name is the name in the template. NameInPod differs from Name for a slot of a hot upgrade.
 	Name, NameInPod string
-	// Set and Deadline are the name and the progress deadline of its SidecarSet, for one of [Pod.Sidecars].
+	// Set is the name of the SidecarSet of a container in [Pod.Sidecars], and Deadline is the progress deadline of that set.
 	Set      string
 	Deadline time.Duration
-	// ID is that of the latest instance, or "". Start is what it started from or, if the container cannot be created, what
-	// the next one would start from. Uses is that instance's [pod.Container.Uses].
+	// ID is the ID of the latest instance, or "".
 	ID string
+	// Start is what the latest instance started from. If the container cannot be created, Start is what it would start from.
 	Start
+	// Uses is the hash of the values that the latest instance read at its start; see [pod.Container.Uses].
 	Uses string
 	// Next has the values that the next instance would start from. It is set only if the pod is not ready.
 	Next pod.Inputs
-	// Assumed has today's values if an earlier release created the instance, and they are not known to have changed.
+	// Assumed is for an instance that an earlier nodelet version created without recording its values. It has the current values,
+	// unless they are known to have changed since that instance started.
 	Assumed pod.Inputs
 
-	// Init marks a regular init container, which is Ready when it has completed. HasData means that the container can
-	// write to a volume that outlasts the pod.
-	Init, HasData bool
-	// MayHaveCompleted covers the runs of an init container in earlier sandboxes too, and one that a reboot cut off.
+	// Init marks a regular init container, which counts as Ready when it has completed.
+	Init bool
+	// HasData means that the container can write to a volume that outlasts the pod: a claim, a hostPath or NFS, but not an emptyDir.
+	HasData bool
+	// MayHaveCompleted means that this init container has completed in the current or an earlier sandbox, or that a reboot has hidden
+	// how it ended.
 	MayHaveCompleted bool
-	// Started means that an instance has run in the pod's present sandbox. Pulling means that the first waits for its image.
-	Started, Pulling, Ready bool
-	// RunningSince is zero unless an instance is running. LongestRun covers those that have ended.
+	// Started means that an instance has run in the pod's current sandbox.
+	Started bool
+	// Pulling means that the first instance waits for its image.
+	Pulling bool
+	Ready   bool
+	// RunningSince is zero unless an instance is running.
 	RunningSince time.Time
-	LongestRun   time.Duration
-	// Crashes has the last two in the present sandbox, oldest first.
+	// LongestRun is the longest time for which an instance ran before it exited.
+	LongestRun time.Duration
+	// Crashes has the last two crashes in the current sandbox, oldest first.
 	Crashes []Crash
-	// StartingSibling names another container of the pod that runs, and has neither been ready nor crashed.
+	// StartingSibling names another container of the pod that is running, and has neither been ready nor crashed.
 	StartingSibling string
-	// CreateError is why repeated attempts to create the container have failed, or "".
+	// CreateError is why CreateAttempts attempts to create the container have failed, or "".
 	CreateError string
-	// Blocked is why it cannot start although its revision is not at fault, such as a failed pull or a missing object.
+	// Blocked is why the container cannot start although its revision is not at fault, such as a failed pull or a missing ConfigMap.
 	Blocked string
-	// TagLost means that it is blocked because its tag yields no image. Like a moved tag, that is a trial.
+	// TagLost means that the container is blocked because its tag no longer yields an image. That begins a trial, as a tag that has
+	// moved to another build does, so that the pod can go back to the image of the good revision.
 	TagLost bool
+	// LogPath is the log file of the latest instance.
 	LogPath string
 }
 
-// Crash is an exit that the node has not caused, or a kill for memory or by a probe.
+// Crash is an exit of a container, or a kill for lack of memory or after a failed probe. An exit that the node has caused by an
+// update, a stop, an eviction or a reboot is not a crash, and neither is an init container that completes.
 type Crash struct {
 	ContainerID string
 	Attempt     uint32
 	At          pod.Timestamp
-	// Clean marks an unforced exit with code 0, which is no crash once the revision has been available.
+	// Clean means that the container exited with code 0 by itself. If a pod has been available with the revision, such an exit does
+	// not count as a crash, because some programs exit regularly by design.
 	Clean bool
 	// Reason is, for example, "code 1 (Error)".
 	Reason string

@@ -11,8 +11,10 @@ import (
 // Result is the result of [Judge].
 type Result struct {
 	History
-	// Failed means that the desired revision has failed in this call, and Resumed that its rollout begins again after a failure.
-	Failed, Resumed bool
+	// Failed means that the release has failed, or has been postponed, in this call.
+	Failed bool
+	// Resumed means that a rollout begins after a failure: a retry, another trial, or a new release.
+	Resumed bool
 }
 
 // judge holds the state of one call of Judge.
@@ -20,19 +22,22 @@ type judge struct {
 	History
 	in      Input
 	requeue *minready.Requeue
-	// cause is the failure that an event has found, and newStart means that a start has begun the trial in this call.
-	cause    *Failure
+	// cause is the failure that this call has found, if any.
+	cause *Failure
+	// newStart means that this call has begun a trial because a container started from a new build or from edited values.
 	newStart bool
 }
 
-// maxTransitions limits one call of Judge. The longest chain is a trial that begins, is held, and becomes available.
+// maxTransitions limits the transitions in one call of Judge. The longest chain is a first install that begins its trial, enters
+// NoRollback, becomes available and settles.
 const maxTransitions = 5
 
-// Judge returns the history after the given state of the pods, and adds the timers that it depends on to requeue.
+// Judge applies what has happened to the pods and the manifests to a history, and returns the new history. It adds to requeue the
+// times at which it must be called again. The package comment has an example.
 func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	j := judge{History: h.Declare(in.Desired, in.Now), in: in, requeue: requeue}
 	j.AwaitsHook = in.AwaitsHook
-	// A pod may have become available while the agent was down.
+	// Decide nothing until all pods have been inspected, because a pod may have become available while the agent was down.
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
 	}
@@ -41,7 +46,9 @@ func Judge(h History, in Input, requeue *minready.Requeue) Result {
 }
 
 func (j *judge) run() {
-	if j.State != Settled && j.Observed.Since.BootID != j.in.Now.BootID { // downtime of the node says nothing about a revision
+	// A reboot keeps the state, the retries and the crashes counted so far, but starts all timers again, because the downtime of
+	// the node says nothing about a revision.
+	if j.State != Settled && j.Observed.Since.BootID != j.in.Now.BootID {
 		j.Observed = observation{Since: j.in.Now, MinDuration: j.Observed.MinDuration, Crashes: j.Observed.Crashes}
 	}
 	if j.in.Withdrawn {
@@ -91,7 +98,7 @@ func (j *judge) apply(e event) bool {
 	return true
 }
 
-// do carries out a step. ended is the turn before the transition.
+// do carries out a step of a transition. ended is what was observed in the state before the transition.
 func (j *judge) do(s step, ended observation) {
 	switch s {
 	case beginRelease:
@@ -102,7 +109,9 @@ func (j *judge) do(s step, ended observation) {
 		j.Failure, j.Release.WasAvailable = nil, true
 	case settle:
 		j.promoteCandidate()
-		j.Good[len(j.Good)-1].MigratedIn = nil // as after a revert: the user has decided
+		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
+		// template.
+		j.Good[len(j.Good)-1].MigratedIn = nil
 		j.Failure, j.Release, j.Observed = nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
@@ -120,6 +129,7 @@ func (j *judge) do(s step, ended observation) {
 	}
 }
 
+// recordFailure stores the cause that this call has found. The release is no longer a candidate, even if it had been available.
 func (j *judge) recordFailure(ended observation) {
 	failure, good := j.cause, j.LastGood()
 	if failure == nil {
@@ -136,7 +146,8 @@ func (j *judge) recordFailure(ended observation) {
 		failure.Set = ""
 	}
 	j.Failure, j.Candidate = failure, nil
-	if good.Template != j.Desired.Template { // after a revert, the template that has failed was good once
+	// If the user has reverted to an older template, the template that has now failed is still among the good revisions. Remove it.
+	if good.Template != j.Desired.Template {
 		j.Good = slices.DeleteFunc(j.Good, func(r Revision) bool { return r.Template == j.Desired.Template })
 	}
 	if !failure.Waiting {
@@ -144,14 +155,16 @@ func (j *judge) recordFailure(ended observation) {
 	}
 }
 
-// planRetries records how the revision that has just failed is tried again.
+// planRetries records when the release that has just failed is tried again.
 func (j *judge) planRetries(ended observation) {
 	failure, good := j.Failure, j.LastGood()
 	j.Release.TrialIsCostly = failure.Overdue || slices.ContainsFunc(j.pods(j.isOnTrial), j.canMigrate)
-	if failure.Overdue { // each try may take minutes
+	// Each try may keep the pods down for minutes, so only the last retry is left.
+	if failure.Overdue {
 		j.Release.Retries = max(j.Release.Retries, maxRetries-1)
 	}
-	if j.in.OnFailure == apps.OnFailureHold { // a retry would take down a pod for good
+	// A retry that failed could not be rolled back, and so would keep a working pod down. No retry is left.
+	if j.in.OnFailure == apps.OnFailureHold {
 		j.Release.Retries = maxRetries
 	}
 	if !ended.TriedSince.IsZero() {
@@ -166,12 +179,13 @@ func (j *judge) planRetries(ended observation) {
 	}
 }
 
-// isOnTrial reports whether a pod has the desired revision, and that is not the good one.
+// isOnTrial reports whether a pod has the desired template, and runs something other than the good revision. That can be a new
+// template, a new build of the same tag, edited values, or other SidecarSets.
 func (j *judge) isOnTrial(p *Pod) bool {
 	return p.Reached && (!j.runs(p, j.LastGood()) || hasLostTag(p))
 }
 
-// isUnproven reports whether a pod is on trial, and no pod has been available with what it runs.
+// isUnproven reports whether a pod is on trial, and no pod has been available with the revision that this pod runs.
 func (j *judge) isUnproven(p *Pod) bool {
 	return j.isOnTrial(p) && (j.Candidate == nil || !j.runs(p, *j.Candidate) || hasLostTag(p))
 }
@@ -180,6 +194,7 @@ func hasLostTag(p *Pod) bool {
 	return slices.ContainsFunc(p.Containers, func(c Container) bool { return c.TagLost })
 }
 
+// hasReturned reports whether a pod has gone back from a failed hot upgrade since the state began.
 func (j *judge) hasReturned(p *Pod) bool {
 	return p.Returned != nil && !p.Returned.At.Before(j.Observed.Since)
 }

@@ -16,7 +16,7 @@ const (
 	continues  = "v2"
 	rolledBack = "RolledBack v1"
 	postponed  = "RolloutPostponed v1"
-	held       = "RolloutFailed v2"
+	noRollback = "RolloutFailed v2"
 )
 
 // releaseCases begin when pod a has started from v2, while pod b serves v1.
@@ -48,23 +48,23 @@ func TestFailure(t *testing.T) {
 		"a surge pod":                         {"RolledBack v2", func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.wait(time.Hour) }},
 		"a surge pod recovers":                {continues, func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.serve(n.a) }},
 		"a surge pod that was available":      {rolledBack, func(n *fakeNode) { n.a.Surge = true; n.serve(n.a); n.crash(3) }},
-		"the excuse has crashed too": {rolledBack, func(n *fakeNode) {
+		"the starting neighbour has crashed too": {rolledBack, func(n *fakeNode) {
 			n.starting = "db"
 			n.crash(2)
 			n.starting, n.crashed = "", []string{"db"}
 			n.crash(1)
 		}},
-		"an excuse lasts until the deadline": {rolledBack, func(n *fakeNode) { n.starting = "db"; n.crash(3); n.wait(deadline) }},
-		"a reboot keeps the failure":         {rolledBack, func(n *fakeNode) { n.crash(3); n.reboot() }},
-		"cannot be created":                  {rolledBack, func(n *fakeNode) { n.a.Containers[0].CreateError = "no such user"; n.judge() }},
-		"before the deadline":                {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
-		"deadline":                           {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
-		"no deadline":                        {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
-		"readiness gate":                     {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready = true; n.wait(deadline) }},
-		"Hold":                               {held, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
-		"a held pod recovers":                {continues, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3); n.serve(n.a) }},
-		"an edited value retries":            {continues, func(n *fakeNode) { n.crash(3); n.Desired.Values = inputs("", "2"); n.judge() }},
-		"a new template has its own count":   {"v3", func(n *fakeNode) { n.crash(3); n.release("v3"); n.crash(2) }},
+		"a starting neighbour does not stop the deadline": {rolledBack, func(n *fakeNode) { n.starting = "db"; n.crash(3); n.wait(deadline) }},
+		"a reboot keeps the failure":                      {rolledBack, func(n *fakeNode) { n.crash(3); n.reboot() }},
+		"cannot be created":                               {rolledBack, func(n *fakeNode) { n.a.Containers[0].CreateError = "no such user"; n.judge() }},
+		"before the deadline":                             {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
+		"deadline":                                        {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
+		"no deadline":                                     {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
+		"readiness gate":                                  {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready = true; n.wait(deadline) }},
+		"Hold":                                            {noRollback, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
+		"a pod that is not rolled back recovers":          {continues, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3); n.serve(n.a) }},
+		"an edited value retries":                         {continues, func(n *fakeNode) { n.crash(3); n.Desired.Values = inputs("", "2"); n.judge() }},
+		"a new template has its own count":                {"v3", func(n *fakeNode) { n.crash(3); n.release("v3"); n.crash(2) }},
 	}.run(t, false)
 }
 
@@ -131,19 +131,19 @@ func TestDataComesFirst(t *testing.T) {
 	}
 	releaseCases{
 		"short runs":                           {rolledBack, func(n *fakeNode) { n.wait(9 * time.Second); n.crash(3) }},
-		"a run of ten seconds":                 {held, migrate},
-		"a long run that has ended":            {held, func(n *fakeNode) { n.a.Containers[0].LongestRun = 10 * time.Second; n.crash(3) }},
-		"a long run before a reboot":           {held, func(n *fakeNode) { n.wait(10 * time.Second); n.reboot(); n.crash(3) }},
-		"a changed init has completed":         {held, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
+		"a run of ten seconds":                 {noRollback, migrate},
+		"a long run that has ended":            {noRollback, func(n *fakeNode) { n.a.Containers[0].LongestRun = 10 * time.Second; n.crash(3) }},
+		"a long run before a reboot":           {noRollback, func(n *fakeNode) { n.wait(10 * time.Second); n.reboot(); n.crash(3) }},
+		"a changed init has completed":         {noRollback, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
 		"a changed init has not completed":     {rolledBack, func(n *fakeNode) { addInit(n, false); n.crash(3) }},
 		"the next release fails quickly":       {"RolloutFailed v3", func(n *fakeNode) { migrate(n); n.release("v3"); n.crash(3) }},
-		"a held pod becomes available":         {continues, func(n *fakeNode) { migrate(n); n.serve(n.a) }},
-		"it is held again":                     {held, func(n *fakeNode) { migrate(n); n.serve(n.a); n.crash(3) }},
+		"a migrated pod becomes available":     {continues, func(n *fakeNode) { migrate(n); n.serve(n.a) }},
+		"a migrated pod fails again":           {noRollback, func(n *fakeNode) { migrate(n); n.serve(n.a); n.crash(3) }},
 		"an unchanged image":                   {rolledBack, func(n *fakeNode) { n.a.Containers[0].ImageID = "v1"; migrate(n) }},
 		"an init container without the volume": {rolledBack, func(n *fakeNode) { addInit(n, true); n.a.Containers[1].HasData = false; n.crash(3) }},
 		"Rollback":                             {rolledBack, func(n *fakeNode) { migrate(n); n.OnFailure = apps.OnFailureRollback; n.judge() }},
-		"deadline":                             {held, func(n *fakeNode) { n.wait(deadline) }},
-		"no deadline ends a hold":              {held, func(n *fakeNode) { migrate(n); n.wait(24 * time.Hour) }},
+		"deadline":                             {noRollback, func(n *fakeNode) { n.wait(deadline) }},
+		"no deadline ends NoRollback":          {noRollback, func(n *fakeNode) { migrate(n); n.wait(24 * time.Hour) }},
 	}.run(t, true)
 }
 
@@ -209,7 +209,7 @@ func TestEditOfUnreadKeyDoesNotRetry(t *testing.T) {
 	require.Equal(t, rolledBack, n.outcome())
 }
 
-func TestBlockedGoodRevisionGivesUpItsTurn(t *testing.T) {
+func TestReleaseRunsAgainWhileTheGoodRevisionIsBlocked(t *testing.T) {
 	n := settledNode(t)
 	n.b.ReadySince = pod.Timestamp{}
 	n.release("v2")
@@ -257,7 +257,7 @@ func TestWithheldValuesAreNeverMounted(t *testing.T) {
 	}
 }
 
-func TestHeldPodIsNotPinnedWhileTheNextReleaseWaits(t *testing.T) {
+func TestMigratedPodIsNotPinnedWhileTheNextReleaseWaits(t *testing.T) {
 	n := settledNode(t)
 	n.a.Containers[0].HasData = true
 	n.start(n.a, "v1", inputs("rebuilt", "1"))

@@ -4,43 +4,48 @@ import "time"
 
 // When a trial passes or fails.
 const (
-	// trialPeriod is how long a revision can still fail after the last pod got it.
+	// trialPeriod is how long a release can still fail. It counts from the moment when all pods have the release and one of them is
+	// available. At its end, a pod must be available for the release to pass.
 	trialPeriod = 10 * time.Minute
-	// A container fails its revision with maxCrashes within crashWindow, or with CreateAttempts that have all failed.
-	maxCrashes     = 3
-	crashWindow    = 10 * time.Minute
+	// A revision fails when one container has crashed maxCrashes times within crashWindow, and no pod is available with that
+	// revision. The crashes of different containers and pods are not added up.
+	maxCrashes  = 3
+	crashWindow = 10 * time.Minute
+	// CreateAttempts is how many attempts to create a container must fail for its revision to fail.
 	CreateAttempts = 3
-	// DefaultDeadline applies where no field sets one. It is a Deployment's default.
+	// DefaultDeadline is how long a revision may take to become available if no field sets a deadline. It is a Deployment's default.
 	DefaultDeadline = 10 * time.Minute
-	// maxStartup limits the recorded start time of a revision, which may have included an outage.
+	// maxStartup limits the recorded start time of a revision, because that start may have included an outage.
 	maxStartup = 30 * time.Minute
 )
 
-// When a failed revision is tried again.
+// When a failed release is tried again.
 const (
-	// The good revision serves for these times before the two retries.
-	maxRetries                        = 2
+	// maxRetries is the number of retries of one release. A release that has missed its deadline gets only the last retry.
+	maxRetries = 2
+	// The good revision serves for firstRetryDelay before the first retry, and for secondRetryDelay before the second retry.
 	firstRetryDelay, secondRetryDelay = time.Minute, 10 * time.Minute
-	// minRetryDeadline applies to the retry after a missed deadline.
+	// minRetryDeadline is the shortest deadline of the retry that follows a missed deadline.
 	minRetryDeadline = time.Minute
 	// injectionTime is how long a retry waits for a SidecarSet to reach a running pod.
 	injectionTime = time.Minute
-	// maxExtendedTrial limits the turn that a release gets because the good revision fails too.
+	// maxExtendedTrial limits how long a release is kept from failing after the good revision has failed too.
 	maxExtendedTrial = time.Hour
 )
 
-// When a pod waits for something that the good revision may not need.
+// When a pod waits for something that the good revision may not need, such as an image.
 const (
-	// maxBlockedTime is how long the pod may be down.
+	// maxBlockedTime is how long the pod may be down before the release is postponed.
 	maxBlockedTime = 15 * time.Second
-	// The release is resumed after a delay that doubles between these limits.
+	// A postponed release is tried again after resumeInitial. That waiting time doubles with each postponement, up to resumeMax.
 	resumeInitial, resumeMax = 30 * time.Second, time.Hour
 )
 
 const (
-	// migrationTime is how long a container must run to have possibly migrated its data. Readiness says nothing about that,
-	// because databases migrate before they are ready.
+	// migrationTime is how long a container must run in one go to have possibly migrated its data. Readiness says nothing about
+	// that, because databases migrate before they are ready.
 	migrationTime = 10 * time.Second
-	// reloadTime is how long running containers must have been shown edited files for those to belong to their revision.
+	// reloadTime is how long edited files must have been mounted in running containers for the files to count as reloaded. They
+	// are then recorded in [Revision.Mounted].
 	reloadTime = 30 * time.Second
 )

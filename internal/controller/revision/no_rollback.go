@@ -7,18 +7,24 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// hold is why the pods keep a revision that has failed.
+// noRollbackReason is why the pods keep a release that has failed. The values are stored.
 type noRollbackReason string
 
 const (
 	rollbackAllowed noRollbackReason = ""
-	isFirstInstall  noRollbackReason = "FirstInstall" // nothing is good yet
-	userForbids     noRollbackReason = "OnFailure"    // on-failure is Hold
-	onlySurgePod    noRollbackReason = "Surge"        // only a surge pod has a release that was never available
-	dataMigrated    noRollbackReason = "Data"         // an old program may not read migrated data
+	// isFirstInstall means that no pod has ever been available, so that there is no good revision.
+	isFirstInstall noRollbackReason = "FirstInstall"
+	// userForbids means that the annotation on-failure is Hold.
+	userForbids noRollbackReason = "OnFailure"
+	// onlySurgePod means that only the surge pod has the release, and has never been available with it. The regular pods still run
+	// the good revision, so there is nothing to roll back.
+	onlySurgePod noRollbackReason = "Surge"
+	// dataMigrated means that the release may have migrated data, which the good revision may be unable to read.
+	dataMigrated noRollbackReason = "Data"
 )
 
-// findNoRollbackReason returns the hold that applies if the desired revision has failed.
+// findNoRollbackReason returns why the pods must keep the release if it fails now, or rollbackAllowed. The first reason that
+// applies is returned.
 func (j *judge) findNoRollbackReason() noRollbackReason {
 	onTrial := j.pods(j.isOnTrial)
 	onlySurge := !slices.ContainsFunc(onTrial, func(p *Pod) bool { return !p.Surge })
@@ -37,17 +43,22 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 	return rollbackAllowed
 }
 
+// protectsData reports whether a possible migration prevents a rollback. It does unless on-failure is Rollback.
 func (j *judge) protectsData() bool { return j.in.OnFailure != apps.OnFailureRollback }
 
-// canMigrate reports whether a pod will be held if it runs for long enough.
+// canMigrate reports whether a pod has a container with a changed image and a writable volume, and is protected by that. If such a
+// container runs for migrationTime, the pod no longer goes back.
 func (j *judge) canMigrate(p *Pod) bool {
 	return j.protectsData() && slices.ContainsFunc(p.withChangedImage(new(j.LastGood())), func(c Container) bool { return c.HasData })
 }
 
 func (j *judge) hasMigrated(p *Pod) bool { return slices.Contains(j.LastGood().MigratedIn, p.name()) }
 
-// trackMigrations records the pods in which a later revision may have migrated the data of the good one. The record outlasts
-// that revision, so that the failure of the next one does not bring back the old program either.
+// trackMigrations records the pods in which a later revision may have migrated the data of the good revision. That takes a
+// container whose image has changed, so an edit of only a ConfigMap, a variable or a command never counts as a migration.
+//
+// The record belongs to the good revision, and outlasts the release that caused it. So if the next release fails too, that failure
+// does not bring back the old program either.
 func (j *judge) trackMigrations() {
 	if len(j.Good) == 0 {
 		return
@@ -62,13 +73,16 @@ func (j *judge) trackMigrations() {
 	}
 }
 
+// mayHaveMigrated reports whether a container with a writable volume has run for migrationTime in one go, or has completed as an
+// init container.
 func (j *judge) mayHaveMigrated(p *Pod, c Container) bool {
 	// The event of an exit may be late, so an inspection must confirm that the container still runs.
 	return c.HasData && (c.MayHaveCompleted || c.LongestRun >= migrationTime ||
 		!c.RunningSince.IsZero() && j.confirmedAfter(p, pod.FromWallTime(c.RunningSince, j.in.Now), migrationTime))
 }
 
-// withChangedImage returns the containers of a pod whose image a good revision does not have. An image can read its own data.
+// withChangedImage returns the containers of a pod whose image no container of a good revision has. The other containers need no
+// protection, because an image can read the data that it has written itself.
 func (p *Pod) withChangedImage(good *Revision) []Container {
 	return slices.DeleteFunc(slices.Clone(p.Containers), func(c Container) bool {
 		for _, before := range good.Containers {
@@ -76,11 +90,12 @@ func (p *Pod) withChangedImage(good *Revision) []Container {
 				return true
 			}
 		}
-		return len(good.Containers) == 0 && p.Template == good.Template // an earlier release has stored only the template
+		return len(good.Containers) == 0 && p.Template == good.Template // an earlier nodelet version stored only the template
 	})
 }
 
-// successors returns the added sidecars with data, if they may have taken it over from a set or a container that is gone.
+// successors returns the newly added sidecars that have a writable volume, if a SidecarSet or a container of the good revision is
+// gone. Such a sidecar may have taken over the data of the removed container, and migrated it.
 func (p *Pod) successors(good *Revision) []Container {
 	_, gone := good.Sets.Changes(p.Sets)
 	for name := range good.Containers {

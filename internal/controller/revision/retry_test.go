@@ -88,14 +88,14 @@ func TestMissedDeadlineLeavesOneShortRetry(t *testing.T) {
 	}
 }
 
-func TestReleaseGetsLongerTurnsWhileBothFail(t *testing.T) {
+func TestTrialsGetLongerWhileBothRevisionsFail(t *testing.T) {
 	n := restoredNode(t)
-	for turn := 40 * time.Second; turn < 3*time.Hour; turn *= 2 {
+	for length := 40 * time.Second; length < 3*time.Hour; length *= 2 {
 		n.crash(3)
 		n.release("v2")
 		n.crash(3)
 		require.Equal(t, "RolledBack v2", n.outcome())
-		n.expectAfter(min(turn, time.Hour), revision.Restored)
+		n.expectAfter(min(length, time.Hour), revision.Restored)
 		n.restore()
 	}
 }
@@ -163,7 +163,7 @@ func TestRetryOfValuesRestartsOnePodAtATime(t *testing.T) {
 	require.Nil(t, n.history.Published())
 }
 
-func TestShortOutageGivesNoCostlyTurn(t *testing.T) {
+func TestShortOutageCausesNoCostlyTrial(t *testing.T) {
 	for name, fail := range map[string]func(n *fakeNode){
 		"it has missed its deadline": func(n *fakeNode) { n.wait(deadline) },
 		"it may migrate data":        func(n *fakeNode) { n.a.Containers[0].HasData = true; n.crash(3) },

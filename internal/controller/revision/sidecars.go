@@ -10,14 +10,15 @@ import (
 // The revision of a workload includes which SidecarSets are injected, but not their versions. A pod that gains or loses
 // a set is therefore on trial, and a pod that goes back gets the sets that it had.
 
-// SidecarSets names the sets in the pods of a revision. The lists differ while a set has reached only some pods, or if it
-// selects only some.
+// SidecarSets names the sets in the pods of a revision. InAll has the sets that every pod has, and InSome the sets that at least
+// one pod has. The lists differ while a set has reached only some pods, or if it selects only some pods.
 type SidecarSets struct {
 	InAll  []string `json:"inAll,omitempty"`
 	InSome []string `json:"inSome,omitempty"`
 }
 
-// Changes returns the sets that a pod has gained and lost. There are none if s or injected is nil, which means unknown.
+// Changes returns the sets that a pod with the injected sets has gained and lost, compared with the revision. If s or injected is
+// nil, the sets are unknown, and both results are empty.
 func (s *SidecarSets) Changes(injected []string) (gained, lost []string) {
 	if s == nil || injected == nil {
 		return nil, nil
@@ -31,13 +32,13 @@ func (s *SidecarSets) Covers(injected []string) bool {
 	return len(gained)+len(lost) == 0
 }
 
-// Requires reports whether a pod of the revision gets a set even if that no longer selects it. s may be nil.
+// Requires reports whether a pod of the revision gets a set even if the set no longer selects the pod. s may be nil.
 func (s *SidecarSets) Requires(name string) bool { return s != nil && slices.Contains(s.InAll, name) }
 
-// Excludes reports whether a pod of the revision goes without a set even if that selects it. s may be nil.
+// Excludes reports whether a pod of the revision runs without a set even if the set selects the pod. s may be nil.
 func (s *SidecarSets) Excludes(name string) bool { return s != nil && !slices.Contains(s.InSome, name) }
 
-// with returns the lists that also cover another pod.
+// with returns the lists after adding a pod that has the injected sets.
 func (s *SidecarSets) with(injected []string) *SidecarSets {
 	if injected == nil {
 		return s
@@ -69,8 +70,8 @@ func (h *History) RequiredSidecarSets() sets.Set[string] {
 	return out
 }
 
-// recordSidecarSets updates the sets of a revision while all pods are ready with it. Otherwise the pods that are left would
-// stand for all.
+// recordSidecarSets updates the sets of a revision, but only while all pods are ready with that revision. Otherwise InAll would
+// describe only the pods that happen to be ready.
 func (j *judge) recordSidecarSets(r *Revision) {
 	var current *SidecarSets
 	for i := range j.in.Pods {
@@ -83,7 +84,7 @@ func (j *judge) recordSidecarSets(r *Revision) {
 	r.Sets = cmp.Or(current, r.Sets)
 }
 
-// recordChangedSets fills [Failure.SetVersions].
+// recordChangedSets stores in the failure the version of each set that the failed pod has gained or lost.
 func (j *judge) recordChangedSets(failure *Failure) {
 	for _, p := range j.pods(func(p *Pod) bool { return p.name() == failure.Pod && j.in.SetVersion != nil }) {
 		gained, lost := j.LastGood().Sets.Changes(p.Sets)
@@ -100,7 +101,8 @@ func (f *Failure) addSetVersion(name, version string) {
 	f.SetVersions[name] = version
 }
 
-// HasEditedSet reports whether a set of [Failure.SetVersions] has been edited. version is [Input.SetVersion].
+// HasEditedSet reports whether a SidecarSet that took part in the failure has been edited since. version returns the current
+// version of a set, and may be nil.
 func (h *History) HasEditedSet(version func(name string) string) bool {
 	if h.Failure == nil || version == nil {
 		return false

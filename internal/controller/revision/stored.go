@@ -83,10 +83,12 @@ func (h *History) adoptFailure(mayHaveMigrated bool) {
 	}
 }
 
-// FromEarlierVersion returns the history of pods that have none. good lists the templates that have been available, oldest
-// first; [Judge] takes their images and values from the running containers. failure may be nil.
+// FromEarlierVersion returns a history for a workload or SidecarSet for which an earlier nodelet version stored no history. good
+// lists the templates that have been available, oldest first; [Judge] later takes their images and values from the running
+// containers. failure may be nil.
 func FromEarlierVersion(good []string, pods []Pod, failure *Failure) (h History) {
-	var unknown []string // no record says how long these have run
+	// These pods may have migrated their data, because no record says how long they have run.
+	var unknown []string
 	for _, p := range pods {
 		if !slices.Contains(good, p.Template) && p.hasData() {
 			unknown = append(unknown, p.name())
@@ -99,12 +101,13 @@ func FromEarlierVersion(good []string, pods []Pod, failure *Failure) (h History)
 	}
 	if len(good) > 0 && failure != nil {
 		h.Failure = failure
-		h.adoptFailure(true) // until Judge has checked that no hold applies
+		// Assume a migration until Judge has checked that a rollback is allowed.
+		h.adoptFailure(true)
 	}
 	return h
 }
 
-// FromRunning returns a history whose good revision is the one that a pod runs.
+// FromRunning returns a history whose good revision is what a pod is running.
 func FromRunning(p Pod) History {
 	return History{Good: []Revision{{Template: p.Template, Containers: withStartsOf(&p, nil), Adopted: true}}}
 }
