@@ -190,7 +190,7 @@ func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
 	}
 }
 
-// restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier releases did not write.
+// restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier nodelet versions did not write.
 func (r *webFixture) restartFromEarlierRelease() {
 	require.NoError(r, r.a.stop())
 	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime

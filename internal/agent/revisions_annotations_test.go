@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Earlier releases stored a manifest's pins, which the sources now drop.
+// Earlier nodelet versions stored a manifest's pins, which the sources now drop.
 func TestDroppingDeclaredPinsRestartsNothing(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		for _, annotations := range []map[string]string{{pod.PinsAnnotation: "mine"}, {}} {

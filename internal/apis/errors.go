@@ -21,7 +21,7 @@ const (
 	// ReasonStoredOnly marks an object that nodelet stores but does not reconcile, and whose effect depends on other
 	// objects, as an Ingress needs a controller.
 	ReasonStoredOnly = "Passive"
-	// ReasonMalformed marks an invalid object that only gets a warning, because earlier releases accepted it.
+	// ReasonMalformed marks an invalid object that only gets a warning, because earlier nodelet versions accepted it.
 	ReasonMalformed = "Malformed"
 )
 
@@ -39,7 +39,7 @@ type Error struct {
 	IsPreHook bool
 	// StoredOnly is the object, if nodelet stores and serves it without reconciling it.
 	StoredOnly *StoredOnlyObject
-	// IngressErrors are set for an invalid Ingress or IngressClass, which earlier releases accepted. Their Kind is KindIngress or
+	// IngressErrors are set for an invalid Ingress or IngressClass, which earlier nodelet versions accepted. Their Kind is KindIngress or
 	// KindIngressClass, even if the manifest misspells it.
 	IngressErrors []Error
 }

@@ -85,7 +85,7 @@ func validateStandbyContainers(s *kruise.SidecarSet) field.ErrorList {
 }
 
 // ValidateInjectable returns the errors that injecting the set would cause in every pod. It is not part of
-// ValidateObject, because a stored set that fails there is dropped, and earlier releases stored such sets.
+// ValidateObject, because a stored set that fails there is dropped, and earlier nodelet versions stored such sets.
 func ValidateInjectable(s *kruise.SidecarSet) (all field.ErrorList) {
 	for path, c := range kruise.ContainerPaths(s) {
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {

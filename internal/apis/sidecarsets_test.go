@@ -153,7 +153,7 @@ func TestValidateSidecarSet(t *testing.T) {
 	require.Equal(t, "metadata.name", list[1].Field)
 }
 
-// ValidateObject decides whether a stored set is loaded, and earlier releases stored this one.
+// ValidateObject decides whether a stored set is loaded, and earlier nodelet versions stored this one.
 func TestUninjectableSetStillLoads(t *testing.T) {
 	for d, err := range Decode([]byte(`{apiVersion: apps.kruise.io/v1beta1, kind: SidecarSet, metadata: {name: mesh}, spec: {
 selector: {matchLabels: {app: web}}, containers: [{name: proxy, image: x, ports: [{containerPort: 80, hostPort: 80}],

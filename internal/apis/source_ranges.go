@@ -14,7 +14,7 @@ import (
 const noSourceRanges = "source ranges; use the host's firewall"
 
 // CheckSourceRangesAnnotation applies the rule of spec.loadBalancerSourceRanges to the equivalent annotation of a Service. It is
-// not part of ValidateObject, because earlier releases accepted the annotation.
+// not part of ValidateObject, because earlier nodelet versions accepted the annotation.
 func CheckSourceRangesAnnotation(d Document) []Error {
 	const key = corev1.AnnotationLoadBalancerSourceRangesKey
 	s, ok := d.Object.(*corev1.Service)

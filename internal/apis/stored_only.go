@@ -113,7 +113,7 @@ func (o *StoredOnlyObject) MarshalJSON() ([]byte, error) {
 }
 
 // attachStoredOnlyObject decodes an object of a kind that nodelet does not run into report.StoredOnly. A malformed
-// object is only a warning, because earlier releases accepted it. It is not stored: a misspelled resourceNames would
+// object is only a warning, because earlier nodelet versions accepted it. It is not stored: a misspelled resourceNames would
 // make a Role grant more access.
 func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) Error {
 	kind := schema.FromAPIVersionAndKind(h.apiVersion, h.kind)

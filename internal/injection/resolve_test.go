@@ -179,7 +179,7 @@ func TestResolveProperties(t *testing.T) {
 	})
 }
 
-// An earlier release activated sets whose pin names no revision. They must stay active, or their sidecars would be removed.
+// An earlier nodelet version activated sets whose pin names no revision. They must stay active, or their sidecars would be removed.
 func TestActiveSetWithUnknownPinStaysActive(t *testing.T) {
 	set := sourceSet(t, "file", "a", "web", "x", "1")
 	set.Spec.InjectionStrategy.Revision = &kruise.InjectionRevision{CustomVersion: new("gone")}

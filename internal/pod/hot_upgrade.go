@@ -104,7 +104,7 @@ type Slot struct {
 	// Revision is the SidecarSet revision of the container. Empty means that it runs the empty image.
 	Revision SidecarRevision
 	Empty    bool
-	// NoHooksOrProbes means that the empty container inherits no hooks or probes. Those that earlier releases created
+	// NoHooksOrProbes means that the empty container inherits no hooks or probes. Those that earlier nodelet versions created
 	// do inherit them, and must not be restarted by an agent upgrade.
 	NoHooksOrProbes bool
 	// Version and AltVersion are the versions of this slot and the other one, as exposed to the container.

@@ -44,7 +44,7 @@ func TestRecordClone(t *testing.T) {
 	require.EqualValues(t, 2, c.Container("web").Attempts)
 }
 
-// TestRecordJSON pins the stored fields and their JSON names, because the state files of all earlier releases must stay
+// TestRecordJSON pins the stored fields and their JSON names, because the state files of all earlier nodelet versions must stay
 // readable.
 func TestRecordJSON(t *testing.T) {
 	at := timestamp("a", 0, time.Second)

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Earlier releases accepted these manifests.
+// Earlier nodelet versions accepted these manifests.
 func TestRevisionAnnotationsOnlyWarn(t *testing.T) {
 	const spec = "spec: {containers: [{name: c, image: app}]}"
 	deployment := func(own, template string) string {

@@ -43,7 +43,7 @@ func (s *lastGoodStore) acceptEdits(names []string) {
 			s.acceptEdits(slices.Delete(names, i, i+1))
 			return
 		}
-		s.holdEdit(name, broken)
+		s.rejectEdit(name, broken)
 	}
 }
 
@@ -135,8 +135,8 @@ func (s *lastGoodStore) usedOrigin(i id) string {
 	return origins[max(0, slices.Index(origins, s.owner[i]))]
 }
 
-// holdEdit keeps the objects of an origin whose pending edit breaks references.
-func (s *lastGoodStore) holdEdit(name string, broken []objects.BrokenReference) {
+// rejectEdit keeps the objects of an origin whose pending edit breaks references.
+func (s *lastGoodStore) rejectEdit(name string, broken []objects.BrokenReference) {
 	edit, next := s.pendingEdits[name], *s.origin(name)
 	edit.blockedBy = append(edit.blockedBy, broken...)
 	next.invalid = &invalidContent{arrivedAt: s.now, named: sets.KeySet(edit.items), broken: sets.New[id]()}
@@ -145,6 +145,6 @@ func (s *lastGoodStore) holdEdit(name string, broken []objects.BrokenReference) 
 			Origin: name, Reason: reasonBrokenReference, Message: name + ": " + b.Message,
 		})
 	}
-	next.invalid.problems = append(next.invalid.problems, s.heldVolumes(name, slices.Collect(maps.Values(edit.items)))...)
-	s.hold(name, &next)
+	next.invalid.problems = append(next.invalid.problems, s.rejectedVolumes(name, slices.Collect(maps.Values(edit.items)))...)
+	s.rejectAll(name, &next)
 }

@@ -39,17 +39,17 @@ func checkingStore(h *lastGoodStore) *lastGoodStore {
 	return h
 }
 
-func TestBrokenReferenceHoldsBackTheWholeFile(t *testing.T) {
-	const held = "a a=1 !BrokenReference(kept)"
+func TestBrokenReferenceRejectsTheWholeFile(t *testing.T) {
+	const rejected = "a a=1 !BrokenReference(kept)"
 	h, bad := checkingStore(newLastGoodStore(objects.FileSource, nil)), selecting("web", "b")+labelled("web", "a", `"2"`)
 	loadManifest(h, "/m", selecting("web", "a")+labelled("web", "a", `"1"`))
 	s := loadManifest(h, "/m", bad)
-	require.Equal(t, held, ends(s))
-	require.Equal(t, held, ends(loadManifest(checkingStore(storeAfterRestart(t, s)), "/m", bad)), "after a reboot")
+	require.Equal(t, rejected, ends(s))
+	require.Equal(t, rejected, ends(loadManifest(checkingStore(storeAfterRestart(t, s)), "/m", bad)), "after a reboot")
 
 	h.replace("/renamed", parse(objects.FileSource, "/renamed", []byte(bad)))
 	h.forget("/m")
-	require.Equal(t, held, ends(h.buildSet()), "under another name")
+	require.Equal(t, rejected, ends(h.buildSet()), "under another name")
 	require.Equal(t, "a a=3", ends(loadManifest(h, "/renamed", selecting("web", "a")+labelled("web", "a", `"3"`))))
 }
 
@@ -66,7 +66,7 @@ func TestFilesThatAreValidTogetherArriveInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestHeldEditDelaysNoOtherFile(t *testing.T) {
+func TestRejectedEditDelaysNoOtherFile(t *testing.T) {
 	h := checkingStore(newLastGoodStore(objects.FileSource, nil))
 	loadManifest(h, "/service", selecting("web", "a"))
 	loadManifest(h, "/web", labelled("web", "a", "i"))

@@ -15,7 +15,7 @@ import (
 )
 
 // dataBytesMax limits the keys and values of all ConfigMaps and Secrets of a source, which the agent holds in memory several
-// times. Unlike workloadBudget, it applies before content is stored, so that a refused object occupies no memory.
+// times. Unlike workloadBudget, it applies before content is stored, so that a rejected object occupies no memory.
 const dataBytesMax = 100_000_000
 
 // dataOf returns the size of a ConfigMap or Secret and its largest field, and zero for any other object.
@@ -77,7 +77,7 @@ func (s *lastGoodStore) dataGrowth(name string, next dataSizes) (growth int) {
 	return growth
 }
 
-// dataFits allows any change that does not raise the total, because an earlier release may have stored more than the limit.
+// dataFits allows any change that does not raise the total, because an earlier nodelet version may have stored more than the limit.
 func (s *lastGoodStore) dataFits(name string, next dataSizes) bool {
 	growth := s.dataGrowth(name, next)
 	return growth <= 0 || s.dataBytes+growth <= s.dataBytesMax

@@ -37,7 +37,7 @@ func TestDataLimitKeepsObjectsInForce(t *testing.T) {
 	require.Equal(t, []string{"renamed"}, names(s.Objects))
 	require.Equal(t, "!TooLarge", summary(s))
 	require.Contains(t, s.Problems[0].Message, "/a: cannot accept Secret default/a: stringData: all ConfigMaps and Secrets together")
-	require.Empty(t, h.origins["/a"].items, "refused data occupies no memory")
+	require.Empty(t, h.origins["/a"].items, "rejected data occupies no memory")
 	h.forget("/a")
 
 	grown := loadManifest(h, "/m", withData("ConfigMap", "renamed", 101)+"---\n"+manifest("p", "i"))
@@ -45,7 +45,7 @@ func TestDataLimitKeepsObjectsInForce(t *testing.T) {
 	require.Equal(t, s.Objects, grown.Objects)
 
 	h = storeAfterRestart(t, s)
-	h.dataBytesMax = 50 // an earlier release stored more
+	h.dataBytesMax = 50 // an earlier nodelet version stored more
 	require.Empty(t, loadManifest(h, "/m", withData("ConfigMap", "renamed", 100)).Problems)
 	h.replace("/moved", parse(objects.FileSource, "/moved", []byte(withData("ConfigMap", "renamed", 90))))
 	h.forget("/m")
@@ -71,7 +71,7 @@ func scanAll(t *testing.T, s *scanner) objects.Set {
 	return objects.Set{}
 }
 
-func TestRefusedDataIsAcceptedOnceItFits(t *testing.T) {
+func TestRejectedDataIsAcceptedOnceItFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScanner(t.TempDir(), nil)
 		s.lastGood.dataBytesMax = 100
@@ -89,7 +89,7 @@ func TestRefusedDataIsAcceptedOnceItFits(t *testing.T) {
 		add("a", "b", "c", "d")
 		require.Equal(t, []string{"a", "b"}, names(scanAll(t, s).Objects))
 		require.Len(t, scanAll(t, s).Problems, 2)
-		require.EqualValues(t, 4, parsed.Load(), "a refused file is not parsed again before it fits")
+		require.EqualValues(t, 4, parsed.Load(), "a rejected file is not parsed again before it fits")
 
 		time.Sleep(deliveryWindow)
 		require.NoError(t, os.Remove(path("a")))
@@ -105,7 +105,7 @@ func TestRefusedDataIsAcceptedOnceItFits(t *testing.T) {
 	})
 }
 
-func TestScanDoesNotAccumulateRefusedData(t *testing.T) {
+func TestScanDoesNotAccumulateRejectedData(t *testing.T) {
 	for _, parsing := range []time.Duration{0, 3 * parseWait} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScanner(t.TempDir(), nil)

@@ -58,7 +58,7 @@ func migration(events, image string) string {
 func TestInvalidHookStopsUpgrade(t *testing.T) {
 	for _, hook := range []string{migration("pre-upgrade", "''"), migration("pre-install,pre-upgrade", "a, imaeg: a")} {
 		h := newLastGoodStore(objects.FileSource, nil)
-		require.Len(t, loadManifest(h, "/m", deployment("web", 1, "a:1")+hook).Workloads, 1, "a first install is not held")
+		require.Len(t, loadManifest(h, "/m", deployment("web", 1, "a:1")+hook).Workloads, 1, "a first install is not rejected")
 		s := loadManifest(h, "/m", deployment("web", 1, "a:2")+hook)
 		require.Equal(t, "a:1", apis.TemplateOf(s.Workloads[0]).Spec.Containers[0].Image)
 	}

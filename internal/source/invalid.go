@@ -16,14 +16,14 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// One rule covers all invalid manifests (INV-25): if an invalid object may be a new version of one that is in force, its
-// whole origin is held. A held origin applies none of its content, and keeps the objects that it may define, even after
-// their own file has gone.
+// One rule covers all invalid manifests (INV-25): if an invalid object may be a new version of an object that is in force, its
+// whole origin is rejected. A rejected origin applies none of its content. It keeps in force the objects that it may define, even
+// after the file that defined them has gone.
 
 const (
 	// deliveryWindow is how long after the arrival of a new, invalid file the removal of another counts as part of the same delivery.
 	deliveryWindow = time.Second
-	// keptNamesMax is how many objects the message of a held origin names.
+	// keptNamesMax is how many objects the message of a rejected origin names.
 	keptNamesMax = 5
 	// reasonImmutable is the reason of the problem that an immutable field was changed.
 	reasonImmutable = "Immutable"
@@ -45,7 +45,8 @@ type invalidContent struct {
 	brokenHook bool
 	// problems do not say yet what stays in force.
 	problems []objects.Problem
-	held     bool
+	// rejectsAll means that the whole origin is rejected. Otherwise only its invalid objects are.
+	rejectsAll bool
 }
 
 // findInvalid returns nil if the next content of an origin has no invalid object.
@@ -59,7 +60,7 @@ func (s *lastGoodStore) findInvalid(before *origin, content *parsedManifest) *in
 		incomplete: content.incomplete, guessedNames: content.guessedNames, brokenHook: content.brokenHook, problems: content.problems,
 	}
 	for i := range c.broken {
-		tolerated := before.invalid != nil && !before.invalid.held && before.invalid.broken.Has(i)
+		tolerated := before.invalid != nil && !before.invalid.rejectsAll && before.invalid.broken.Has(i)
 		if !tolerated && s.lastGood(i) == nil {
 			c.renamedKinds.Insert(kindFamily(i.Kind))
 		}
@@ -83,8 +84,9 @@ func (c *invalidContent) mayBe(i id, related bool) bool {
 	return c.guessedNames.Has(i.Name) || related && (c.incomplete || c.renamedKinds.Has(kindFamily(i.Kind)))
 }
 
-// holdsBack reports whether an invalid object of an origin may be a version of one that is in force, or its hook.
-func (s *lastGoodStore) holdsBack(name string, c *invalidContent) bool {
+// mustRejectAll reports whether an invalid object of an origin may be a new version of an object that is in force, or is a hook of
+// a workload that is in force.
+func (s *lastGoodStore) mustRejectAll(name string, c *invalidContent) bool {
 	replaced := sets.New(name) // a renamed or merged file replaces those whose objects it has
 	for i := range c.named {
 		if !s.isShared(i) {
@@ -125,7 +127,7 @@ func (s *lastGoodStore) keepDeparted() {
 		for heir, items := range byHeir {
 			next := *s.origins[heir]
 			next.inherit(items)
-			s.hold(heir, &next)
+			s.rejectAll(heir, &next)
 		}
 	}
 }
@@ -150,8 +152,8 @@ func (s *lastGoodStore) confirmRemovals(name string) {
 	s.vanished = slices.DeleteFunc(s.vanished, func(f vanishedFile) bool { return f.name == name })
 }
 
-// hold stores a held origin, and adds to its errors what stays in force.
-func (s *lastGoodStore) hold(name string, o *origin) {
+// rejectAll stores an origin whose whole content is rejected, and adds to its errors which objects stay in force.
+func (s *lastGoodStore) rejectAll(name string, o *origin) {
 	suffix := "; the last good version stays in force"
 	var kept []string
 	for i := range o.items {
@@ -165,7 +167,7 @@ func (s *lastGoodStore) hold(name string, o *origin) {
 	if len(kept) > 0 {
 		suffix += " for the whole manifest, including " + strings.Join(kept, ", ")
 	}
-	o.invalid.held, o.problems = true, slices.Clone(o.invalid.problems)
+	o.invalid.rejectsAll, o.problems = true, slices.Clone(o.invalid.problems)
 	for i := range o.problems {
 		p := &o.problems[i]
 		if p.Reason != objects.ReasonDuplicate && p.Reason != reasonOmittedErrors && !p.IsInformational() {
@@ -176,9 +178,9 @@ func (s *lastGoodStore) hold(name string, o *origin) {
 	s.put(name, o)
 }
 
-// heldVolumes returns a problem for each new PersistentVolume of held content. Without one, its claim would bind to an empty
-// local directory instead of staying pending.
-func (s *lastGoodStore) heldVolumes(name string, items []item) (out []objects.Problem) {
+// rejectedVolumes returns a problem for each new PersistentVolume of rejected content. Without that problem, the volume's claim
+// would bind to an empty local directory instead of staying pending.
+func (s *lastGoodStore) rejectedVolumes(name string, items []item) (out []objects.Problem) {
 	for _, it := range items {
 		if it.Kind == apis.KindPersistentVolume && s.lastGood(it.id) == nil {
 			out = append(out, objects.Problem{

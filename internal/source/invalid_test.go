@@ -64,7 +64,7 @@ func deliver(h *lastGoodStore, next files, gap time.Duration) objects.Set {
 	return h.buildSet()
 }
 
-func TestInvalidObjectHoldsBackItsFile(t *testing.T) {
+func TestInvalidObjectRejectsItsFile(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after files
 		gap           time.Duration
@@ -105,13 +105,13 @@ func TestInvalidObjectHoldsBackItsFile(t *testing.T) {
 	}
 }
 
-func TestRemovalIsNotHeldByGarbageOfAnotherDelivery(t *testing.T) {
+func TestRemovalIsNotDelayedByGarbageOfAnotherDelivery(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	deliver(h, files{"f": "a=1"}, 0)
 	require.Equal(t, "!Syntax", summary(deliver(h, files{"g": "garbage"}, deliveryWindow)))
 }
 
-func TestForbiddenUpdateHoldsBackItsFile(t *testing.T) {
+func TestForbiddenUpdateRejectsItsFile(t *testing.T) {
 	const immutable = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\nimmutable: true\ndata: {k: VALUE}\n"
 	const cold = "---\n{apiVersion: apps.kruise.io/v1alpha1, kind: SidecarSet, metadata: {name: s},\n" +
 		" spec: {selector: {matchLabels: {app: web}}, containers: [{name: s, image: a}]}}\n"
@@ -135,7 +135,7 @@ func TestForbiddenUpdateHoldsBackItsFile(t *testing.T) {
 	}
 }
 
-func TestClaimWaitsForVolumeOfHeldFile(t *testing.T) {
+func TestClaimWaitsForVolumeOfRejectedFile(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	loadManifest(h, "/m", pods("a=1"))
 	set := loadManifest(h, "/m", pods("a=typo")+document("v1", "PersistentVolume", "disk", volumeSpec+"hostPath: {path: /srv}"))
@@ -243,7 +243,7 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 	}
 }
 
-func TestInvalidWorkloadOfAnotherKindHoldsBackItsFile(t *testing.T) {
+func TestInvalidWorkloadOfAnotherKindRejectsItsFile(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	loadManifest(h, "/m", deployment("db", 1, "a:1"))
 	require.Len(t, loadManifest(h, "/m", statefulSet("db", "replicsa: 1, ")).Workloads, 1)

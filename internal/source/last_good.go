@@ -51,8 +51,8 @@ type origin struct {
 	incomplete   bool // it could not be parsed in full, so it may define more objects
 	// invalid is nil unless the latest content has an invalid object.
 	invalid *invalidContent
-	// refusedData is nil unless the latest content exceeds dataBytesMax. It then has the sizes that the content needs.
-	refusedData dataSizes
+	// rejectedData is nil unless the latest content exceeds dataBytesMax. It then has the sizes that the content needs.
+	rejectedData dataSizes
 	// blockedBy are the references that a pending edit breaks, alone or together with other edits.
 	blockedBy []objects.BrokenReference
 }
@@ -89,7 +89,7 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 			}
 			if apis.TemplateOf(value) != nil {
 				if strings.Contains(i.Namespace+i.Name, "/") {
-					continue // an earlier release stored Jobs whose names escape the log directory
+					continue // an earlier nodelet version stored Jobs whose names escape the log directory
 				}
 				s.budget.checkpointed[i] = value
 			}
@@ -133,21 +133,21 @@ func (s *lastGoodStore) isDefined(it item) bool {
 	return len(s.definedIn[it.id]) > 0
 }
 
-// replace sets the content of an origin, unless an invalid object or a broken reference holds all of it back; see invalid.go
+// replace sets the content of an origin, unless an invalid object or a broken reference rejects all of it; see invalid.go
 // and broken_references.go.
 func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	withdrawn := s.pendingChanges(name)
 	delete(s.pendingEdits, name)
 	s.rejectChanged(&content)
 	s.rejectForbiddenUpdates(name, &content)
-	o, refused := s.origin(name), s.rejectExcessData(name, &content)
-	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(o, &content), refusedData: refused}
+	o, rejected := s.origin(name), s.rejectExcessData(name, &content)
+	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(o, &content), rejectedData: rejected}
 	if next.invalid != nil {
-		if revived := s.revived(name, next.invalid); len(revived) > 0 || s.holdsBack(name, next.invalid) {
+		if revived := s.revived(name, next.invalid); len(revived) > 0 || s.mustRejectAll(name, next.invalid) {
 			next.items, next.skipped, next.upgradeHooks = o.items, o.skipped, o.upgradeHooks
 			next.inherit(revived)
-			next.invalid.problems = slices.Concat(content.problems, s.heldVolumes(name, content.items))
-			s.hold(name, next)
+			next.invalid.problems = slices.Concat(content.problems, s.rejectedVolumes(name, content.items))
+			s.rejectAll(name, next)
 			s.acceptEdits(s.editsToRetry(withdrawn))
 			return
 		}

@@ -36,7 +36,7 @@ func (b *workloadBudget) admit(i id, o objects.Object) error {
 	if b.admitted[i] == o {
 		return nil
 	}
-	if err := apps.CheckLimit(o); err != nil { // an earlier release may have stored it
+	if err := apps.CheckLimit(o); err != nil { // an earlier nodelet version may have stored it
 		return err
 	}
 	total := b.total.Sub(apps.WorkloadSizeOf(b.admitted[i])).Add(apps.WorkloadSizeOf(o))
@@ -48,8 +48,8 @@ func (b *workloadBudget) admit(i id, o objects.Object) error {
 }
 
 // enforce replaces each changed workload that exceeds the limits with its previous version, if any, so that a new or grown
-// workload never displaces a running one. It records problems in s, and returns the refused workloads.
-func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set) (refused []id) {
+// workload never displaces a running one. It records problems in s, and returns the rejected workloads.
+func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set) (rejected []id) {
 	var declared []id
 	for i, list := range changed {
 		if len(list) > 0 && apis.TemplateOf(list[0]) != nil {
@@ -71,18 +71,18 @@ func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set
 	}
 	for _, i := range declared {
 		if err := b.admit(i, changed[i][0]); err != nil {
-			refuseWorkload(s, changed[i][0], err, b.admitted[i] != nil)
-			refused, changed[i] = append(refused, i), nil
+			rejectWorkload(s, changed[i][0], err, b.admitted[i] != nil)
+			rejected, changed[i] = append(rejected, i), nil
 			if previous := b.admitted[i]; previous != nil {
 				changed[i] = []objects.Object{previous}
 			}
 		}
 	}
-	return refused
+	return rejected
 }
 
-// refuseWorkload records that a workload exceeds a limit.
-func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
+// rejectWorkload records that a workload exceeds a limit.
+func rejectWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	i, origin := id{Kind: apps.KeyOf(o).Kind, NamespacedName: pod.KeyOf(o)}, pod.Origin(o)
 	p := objects.Problem{
 		Origin: origin, Object: i.NamespacedName, Kind: i.Kind, Reason: reasonTooLarge, KeptLastGood: kept,
@@ -91,7 +91,7 @@ func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	if kept {
 		p.Message += "; the last good version stays in force"
 	} else if !slices.Contains(s.IncompleteOrigins, origin) {
-		s.IncompleteOrigins = append(s.IncompleteOrigins, origin) // keeps this manifest's pods, which an earlier release started
+		s.IncompleteOrigins = append(s.IncompleteOrigins, origin) // keeps this manifest's pods, which an earlier nodelet version started
 	}
 	s.Problems = append(s.Problems, p)
 }

@@ -134,7 +134,7 @@ func (p *parsedManifest) add(origin string, c candidate, seen map[id]int) {
 	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.IsInformational() }):
 		p.broken, p.brokenHook = append(p.broken, c.id), p.brokenHook || c.isPreHook()
-		// An earlier release may have started pods for an oversized workload. Keep them.
+		// An earlier nodelet version may have started pods for an oversized workload. Keep them.
 		p.incomplete = p.incomplete || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
 	case namespace != nil:
 		p.addNamespace(origin, c.item, namespace)

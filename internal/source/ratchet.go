@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Earlier releases accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not hold
+// Earlier nodelet versions accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not hold
 // back the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new or changed
 // object, and only warn about an object that is unchanged from the version in force.
 

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// upgradedStore returns the store of an agent whose previous release, which had no ratcheted checks, stored the file /m.
+// upgradedStore returns the store of an agent whose previous nodelet version, which had no ratcheted checks, stored the file /m.
 func upgradedStore(t *testing.T, text string) *lastGoodStore {
 	t.Helper()
 	m := Parse("/m", []byte(text))
@@ -42,7 +42,7 @@ func TestRatchetedChecks(t *testing.T) {
 		"type: LoadBalancer, ports: [{port: 80}]")
 	for _, c := range []struct {
 		valid, old, replacement, want string
-		// neverStored means that earlier releases ignored the invalid object.
+		// neverStored means that earlier nodelet versions ignored the invalid object.
 		neverStored bool
 	}{
 		{ingress, "{number: 80}", "80", "spec.defaultBackend.service.port: must be an object", false},

@@ -137,7 +137,7 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 			}
 		}
 	}
-	return !s.queueRefusedFiles() && settled
+	return !s.queueRejectedFiles() && settled
 }
 
 // applyIfParsed reports whether no parser is running for a file. It applies content that removes no object at once, so that a
@@ -153,19 +153,19 @@ func (s *scanner) applyIfParsed(name string) bool {
 	return true
 }
 
-// queueRefusedFiles queues the files for the next scan whose refused data fits by now, and reports whether there are any.
-func (s *scanner) queueRefusedFiles() (queued bool) {
+// queueRejectedFiles queues the files for the next scan whose rejected data fits by now, and reports whether there are any.
+func (s *scanner) queueRejectedFiles() (queued bool) {
 	for name := range s.lastGood.withProblems {
-		if s.refusedDataFits(name) {
+		if s.rejectedDataFits(name) {
 			s.unsettled[name], queued = true, true
 		}
 	}
 	return queued
 }
 
-func (s *scanner) refusedDataFits(name string) bool {
+func (s *scanner) rejectedDataFits(name string) bool {
 	o, state := s.lastGood.withProblems[name], s.files[name]
-	return o != nil && o.refusedData != nil && state != nil && state.edit == nil && s.lastGood.dataFits(name, o.refusedData)
+	return o != nil && o.rejectedData != nil && state != nil && state.edit == nil && s.lastGood.dataFits(name, o.rejectedData)
 }
 
 // applyEdits applies the parsed content of some files, and reports whether none has to wait.
@@ -247,7 +247,7 @@ func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
 		s.lastGood.markUnreadable(name, file.err.Error())
 		return true
 	}
-	state.loaded = state.loaded && !s.refusedDataFits(name) // refused data is not kept, so it must be read again
+	state.loaded = state.loaded && !s.rejectedDataFits(name) // rejected data is not kept, so it must be read again
 	if state.loaded && state.fingerprint == file.fingerprint && !state.recentlyModified {
 		return true
 	}

@@ -16,7 +16,7 @@ const originKey = `"` + pod.OriginAnnotation + `":`
 
 var urlOrigin = regexp.MustCompile(regexp.QuoteMeta(originKey) + `"http(?:[^"\\]|\\.)*"`)
 
-// maskOrigins masks the URL credentials that earlier releases stored in the annotation for a manifest's origin. It
+// maskOrigins masks the URL credentials that earlier nodelet versions stored in the annotation for a manifest's origin. It
 // works on JSON, because objects are also nested in pods, revisions and other persisted entries.
 func maskOrigins(raw []byte) []byte {
 	if !urlOrigin.Match(raw) {
@@ -31,7 +31,7 @@ func maskOrigins(raw []byte) []byte {
 	})
 }
 
-// maskEvent masks the manifest URLs that earlier releases quoted in an event. The URLs in container events are those of
+// maskEvent masks the manifest URLs that earlier nodelet versions quoted in an event. The URLs in container events are those of
 // probes and hooks.
 func maskEvent(raw []byte) []byte {
 	var e corev1.Event

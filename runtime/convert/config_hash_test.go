@@ -91,7 +91,7 @@ func TestConfigHashKey(t *testing.T) {
 	hash := func(key, value, previous string) string {
 		return UsesKey(key).Hash(in.Pod, in.Container, pin(value), previous)
 	}
-	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older release
+	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older nodelet version
 	require.Equal(t, legacyHash, hash("k", "1234", legacyHash))
 	require.False(t, pod.SameHash(legacyHash, hash("k", "4321", legacyHash)), "a changed Secret must change the hash")
 	keyedHash := hash("k", "1234", "")

@@ -35,7 +35,7 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 		Spec:         annotations[AnnotationSpecHash],
 		GraceSeconds: grace,
 		Source:       annotations[AnnotationSource],
-		Origin:       printable.Origin(annotations[AnnotationOrigin]), // earlier releases did not redact the source URL
+		Origin:       printable.Origin(annotations[AnnotationOrigin]), // earlier nodelet versions did not redact the source URL
 	}
 }
 

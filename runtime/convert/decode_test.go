@@ -53,7 +53,7 @@ func TestContainerHash(t *testing.T) {
 	nodeletHash := pod.ContainerHash(c)
 	for source, want := range map[string]string{
 		pod.ClusterSource: "b912efa4",  // from HashContainer of Kubernetes 1.30.10
-		"file":            nodeletHash, // as earlier releases wrote it for all pods
+		"file":            nodeletHash, // as earlier nodelet versions wrote it for all pods
 	} {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{pod.SourceAnnotation: source}}}
 		annotations := containerAnnotations(ContainerInput{Pod: p, Container: c})

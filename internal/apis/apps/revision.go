@@ -22,7 +22,7 @@ import (
 const labelsSeparator = "."
 
 // RevisionOf identifies everything in a workload's pod whose change can disrupt it. It is derived from the pod rather than
-// stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
+// stored in it, so that an upgrade of nodelet finds the pods of an earlier nodelet version up to date.
 func RevisionOf(p *corev1.Pod) string {
 	shared := withoutOrdinalFields(p)
 	disruptive := []any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}
@@ -67,7 +67,7 @@ func WithoutKeys(m map[string]string, keys ...string) map[string]string {
 	return out
 }
 
-// WithoutLabels returns the part of a revision ID that does not cover labels. Earlier releases stored only that.
+// WithoutLabels returns the part of a revision ID that does not cover labels. Earlier nodelet versions stored only that.
 func WithoutLabels(id string) string {
 	base, _, _ := strings.Cut(id, labelsSeparator)
 	return base

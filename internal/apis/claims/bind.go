@@ -54,7 +54,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 		switch v, bound := in.Bound[key]; {
 		case bound:
 			out[key] = b.keepVolume(c, v)
-		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier releases stored the data of such a claim there
+		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier nodelet versions stored the data of such a claim there
 			out[key] = Binding{Volume: Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
 		case in.DirectoryInUse[key]:
 			directoryInUse = append(directoryInUse, c)

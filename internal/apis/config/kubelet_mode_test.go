@@ -96,7 +96,7 @@ func TestKubeletFlagErrorsNameTheFlag(t *testing.T) {
 	}
 }
 
-// Earlier releases accepted these settings, so they are rejected only when nodelet is invoked as kubelet.
+// Earlier nodelet versions accepted these settings, so they are rejected only when nodelet is invoked as kubelet.
 func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{
 		"k.yaml": kubeletHead + "readOnlyPort: 10255\ndefaultPodSysctls: {a: b}\nprotectKernelDefaults: true\n",

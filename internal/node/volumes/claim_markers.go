@@ -19,7 +19,7 @@ import (
 const (
 	// markersDir holds, in a pod's directory, an empty marker directory for each claim that is set up.
 	markersDir = "claim-marks"
-	// legacyMarkersDir is where earlier releases kept them. Backup tools mistake them for the volumes there.
+	// legacyMarkersDir is where earlier nodelet versions kept them. Backup tools mistake them for the volumes there.
 	legacyMarkersDir = volumesDir + "/nodelet.dev~local"
 )
 

@@ -127,7 +127,7 @@ func (cp claimPlugin) resolveClaimWith(
 ) (volume claims.Volume, problem string) {
 	key := pod.RefKey(p, name)
 	o, stored := cp.objects.Claim(pod.RefKey(p, pod.PerPodClaimName(p, name)))
-	if !stored { // a standalone claim, or a cluster's claim that an earlier release stored
+	if !stored { // a standalone claim, or a cluster's claim that an earlier nodelet version stored
 		o, stored = cp.objects.Claim(key)
 	}
 	if key.Cluster && stored {

@@ -103,7 +103,7 @@ func usesPropagation(p *corev1.Pod, v *corev1.Volume) bool {
 	return false
 }
 
-// adoptLocal adds the mount of a local volume to a pod that an earlier release started.
+// adoptLocal adds the mount of a local volume to a pod that an earlier nodelet version started.
 func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
 	name, _, isClaim := pod.ClaimOf(p, v)
 	if !isClaim || !pod.UsesVolume(&p.Spec, v) || !exists(cp.PodDir(p.UID)) {

@@ -74,7 +74,7 @@ type host struct {
 	jobs            backgroundJobs
 }
 
-// New returns a manager, and migrates the pod directories of earlier releases. Nothing is created before the first SetUp.
+// New returns a manager, and migrates the pod directories of earlier nodelet versions. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
 	if o.WithSandboxName == nil {
 		o.WithSandboxName = func(p *corev1.Pod) *corev1.Pod { return p }

@@ -21,7 +21,7 @@ import (
 // an unkeyed hash.
 type Key []byte
 
-// UnkeyedPrefix prefixes the unkeyed hashes of containers that older releases created.
+// UnkeyedPrefix prefixes the unkeyed hashes of containers that older nodelet versions created.
 const UnkeyedPrefix = "v1-"
 
 // filesPrefix is the version of the hash of mounted ConfigMaps. That hash needs no key, because it covers no Secret.

@@ -34,7 +34,7 @@ type retiredObject struct {
 	Served bool `json:"served,omitempty"`
 }
 
-// asList returns the object, or nothing if a later release has stored another kind.
+// asList returns the object, or nothing if a later nodelet version has stored another kind.
 func (r retiredObject) asList() []objects.Object {
 	switch {
 	case r.ConfigMap != nil:

@@ -197,7 +197,7 @@ func storedKey(o objects.Object) (kind, key string) {
 	return kind, key
 }
 
-// isInvalidSidecarSet reports whether a stored SidecarSet must be ignored. Earlier releases stored them without conversion or
+// isInvalidSidecarSet reports whether a stored SidecarSet must be ignored. Earlier nodelet versions stored them without conversion or
 // validation.
 func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0

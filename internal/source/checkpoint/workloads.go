@@ -13,7 +13,7 @@ func (s *Store) Workloads() map[string][]apps.Object {
 	for _, kind := range apps.Kinds() {
 		for _, o := range load[apps.Object](s.disk, kind) {
 			if strings.Contains(o.GetNamespace()+o.GetName(), "/") {
-				continue // an earlier release stored Jobs whose names escape the log directory
+				continue // an earlier nodelet version stored Jobs whose names escape the log directory
 			}
 			from := o.GetAnnotations()[pod.SourceAnnotation]
 			out[from] = append(out[from], o)

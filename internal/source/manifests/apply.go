@@ -30,7 +30,7 @@ type ApplyOptions struct {
 	PodAPIAccess bool
 	// Undo means that the input is the previous manifest of App.
 	Undo bool
-	// CheckReferences, if set, refuses inputs that break a reference.
+	// CheckReferences, if set, rejects inputs that break a reference.
 	CheckReferences source.ReferenceCheck
 	// IsHookFailing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
 	IsHookFailing func(Ref) bool
@@ -115,7 +115,7 @@ func (p *Plan) checkRatcheted(inputs []*Manifest, isUndo bool) (err error) {
 	return err
 }
 
-// checkTogether returns why the agent would refuse the manifests that the directory has after the apply.
+// checkTogether returns why the agent would reject the manifests that the directory has after the apply.
 func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 	before, after := objectsOf(a.dir.files), objectsOf(kept)
 	// A directory that already exceeds the limit must not block inputs without workloads.

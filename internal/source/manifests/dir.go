@@ -1,5 +1,5 @@
 // Package manifests changes the manifest directory for apply, diff and delete. It plans a whole command first, and
-// refuses a plan that would lose an object before any file changes.
+// rejects a plan that would lose an object before any file changes.
 package manifests
 
 import (

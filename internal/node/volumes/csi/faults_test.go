@@ -300,7 +300,7 @@ func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 func TestUpgradeUnblocksTeardownAfterFailedPublish(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Unpublish", fails(codes.Unknown))
-		n.handle("Publish", fails(codes.DeadlineExceeded)) // earlier releases recorded every failure like this one
+		n.handle("Publish", fails(codes.DeadlineExceeded)) // earlier nodelet versions recorded every failure like this one
 		n.requirePublishError(claimRequest("a", "1"), "injected")
 		require.NoError(n.t, os.Remove(n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/vol_data.json"))
 		n.restart()

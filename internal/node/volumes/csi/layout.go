@@ -101,7 +101,7 @@ func (o *Options) cleanTarget(v *lifecycle.Volume, u *lifecycle.Publication) {
 	}
 }
 
-// restoreLayout adds the metadata to a volume that an earlier release mounted.
+// restoreLayout adds the metadata to a volume that an earlier nodelet version mounted.
 func (o *Options) restoreLayout(v *lifecycle.Volume) (err error) {
 	if v.Staging.State == lifecycle.Done {
 		err = prepareStaging(v)
