@@ -19,21 +19,21 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// sidecars holds the SidecarSets and their revisions, chooses those of each pod and plans their rollouts. In this
+// sidecars holds the SidecarSets and their revisions, chooses which sets each pod gets, and plans the sets' rollouts. In this
 // package, a set is always a SidecarSet.
 type sidecars struct {
 	podView
 	workloads *workloads
 
 	active    []*kruise.SidecarSet // sorted by name
-	recovered []*kruise.SidecarSet // from the state file; each applies until its source has synced
+	recovered []*kruise.SidecarSet // loaded from the state file; each set counts as declared until its source has synced
 
 	historyState
 	stored             *storedCollection // revisions by name
 	hotUpgradeVersions hotUpgradeVersions
 
 	blocked         map[setPodKey]blockedUpdate
-	blockedSince    map[string]pod.Timestamp     // by newest revision: since when some pod cannot get it
+	blockedSince    map[string]pod.Timestamp     // by latest revision: since when some pod has been unable to get that revision
 	startedRollouts map[string]string            // by set: the revision of the last RolloutStarted event
 	completed       map[string]*completedRollout // by set
 	wakeAt          pod.Timestamp                // deadline for the next rollout step
@@ -67,8 +67,9 @@ func (s *sidecars) find(name string) *kruise.SidecarSet {
 	return s.active[at]
 }
 
-// syncSets activates the declared sets and records their revisions. It returns problems for those that it rejects.
-func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []podmanager.Effect, refused []objects.Problem) {
+// syncSets activates the declared sets and records their revisions. It returns a problem for each error in a set that it
+// rejects.
+func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []podmanager.Effect, rejected []objects.Problem) {
 	var desired []*kruise.SidecarSet
 	for _, snapshot := range s.sources.Sorted() {
 		desired = append(desired, snapshot.SidecarSets...)
@@ -78,7 +79,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 			desired = append(desired, set)
 		}
 	}
-	accepted, refusals := injection.Resolve(s.active, desired, whitelist, func(set *kruise.SidecarSet) []injection.Version {
+	accepted, rejections := injection.Resolve(s.active, desired, whitelist, func(set *kruise.SidecarSet) []injection.Version {
 		if s.mayHaveLostPin(set) {
 			return nil
 		}
@@ -99,11 +100,12 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	s.active = accepted
 	maps.DeleteFunc(s.startedRollouts, func(name, _ string) bool { return s.find(name) == nil })
 	s.updateHistories(revised)
-	return out, s.problems(refusals)
+	return out, s.problems(rejections)
 }
 
-// mayHaveLostPin reports whether a set has been in force without the revision that it pins, as after a loss of the state file. Its
-// rejection would take the sidecars from running pods, or refuse every update of them.
+// mayHaveLostPin reports whether a set has already been in use although the revision that its injection strategy pins is missing
+// from its history. That happens, for example, after the state file was lost. Such a set must not be rejected for the missing
+// revision, because that would remove its sidecars from running pods, or prevent every update of those sidecars.
 func (s *sidecars) mayHaveLostPin(set *kruise.SidecarSet) bool {
 	history := s.histories[set.Name]
 	if latest, known := history.Latest(); known {
@@ -113,7 +115,8 @@ func (s *sidecars) mayHaveLostPin(set *kruise.SidecarSet) bool {
 	return s.pods.AnyOrphan(func(o pod.Observation) bool { return sidecarset.ContainerLookup(o.Latest).Has(set) })
 }
 
-// withState returns a declared set with the builds, the restart token and the generation that its history has.
+// withState returns a declared set together with the state that no manifest contains: the builds that replace its image tags,
+// its restart token and its generation. That state comes from the set's latest revision.
 func (s *sidecars) withState(set *kruise.SidecarSet) *kruise.SidecarSet {
 	latest, _ := s.histories[set.Name].Latest()
 	return inheritGeneration(sidecarset.WithBuildsOf(set, latest), latest.Set)
@@ -129,13 +132,15 @@ func (s *sidecars) restart(name, token string, now pod.Timestamp) {
 	s.revise(injection.WithRestartToken(set, token), now)
 }
 
-// revise replaces an active set with a version that no manifest has.
+// revise replaces an active set with a version that nodelet has derived itself, such as for a restart, and records that version
+// as the latest revision.
 func (s *sidecars) revise(set *kruise.SidecarSet, now pod.Timestamp) {
 	s.active[slices.Index(s.active, s.find(set.Name))] = set
 	s.updateHistories(map[string]sidecarset.History{set.Name: s.histories[set.Name].Revise(set, now)})
 }
 
-// inheritGeneration returns set with the restart token and the generation of before, incremented if the spec changed. before may be nil.
+// inheritGeneration returns a copy of set with the restart token and the generation of before, which is the set's previous
+// version. The generation is incremented if the spec has changed. If before is nil, the generation is 1.
 func inheritGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	out := *set
 	out.Generation = 1
@@ -152,7 +157,7 @@ func inheritGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 // hasDeleted reports whether revisions of a deleted set remain.
 func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.active) }
 
-// updateHistories replaces the histories of some sets, and drops the unused revisions of all.
+// updateHistories replaces the histories of the sets in revised, and then trims the unused revisions from every history.
 func (s *sidecars) updateHistories(revised map[string]sidecarset.History) {
 	if len(s.histories)+len(revised) == 0 {
 		return
@@ -164,7 +169,8 @@ func (s *sidecars) updateHistories(revised map[string]sidecarset.History) {
 		}
 	}
 	used, required := sidecarset.RevisionsInUse(all), s.requiredSets()
-	// An unsynced source may still declare a set, and an unlisted pod may still run it.
+	// The revisions of a missing set are kept until its deletion is certain. A source that has not synced yet may still declare the
+	// set, and a pod that the runtime has not listed yet may still run it.
 	deletionCertain := s.pods.RuntimeListed && s.sources.AllSynced()
 	s.editHistories(func(state *historyState) {
 		maps.Copy(state.histories, revised)
@@ -192,9 +198,9 @@ func (s *sidecars) latestRevisionName(set string) string {
 	return latest.Name
 }
 
-// problems explains why sets are not active as declared.
-func (s *sidecars) problems(refusals []injection.Rejection) (out []objects.Problem) {
-	for _, r := range refusals {
+// problems returns a problem for each error in a rejected set, and for each active set that pins a missing revision.
+func (s *sidecars) problems(rejections []injection.Rejection) (out []objects.Problem) {
+	for _, r := range rejections {
 		suffix := ""
 		if r.Kept {
 			suffix = "; the previous version remains active"
@@ -208,7 +214,7 @@ func (s *sidecars) problems(refusals []injection.Rejection) (out []objects.Probl
 			})
 		}
 	}
-	for _, set := range s.active { // an earlier release may have activated a set with such a pin
+	for _, set := range s.active { // an earlier nodelet version may have activated a set that pins a missing revision
 		if err := s.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
 			out = append(out, objects.Problem{

@@ -28,17 +28,18 @@ type setPodKey struct {
 	uid types.UID
 }
 
-// blockedUpdate is a failed sidecar update, which the rollout skips instead of repeating it in every step. It applies
-// while the pod and the set keep these versions.
+// blockedUpdate records a sidecar update that could not be applied to a pod, so that the rollout skips the pod instead of
+// repeating the update in every step. The record applies only while the pod's manifest is still desired, and the set's latest
+// revision is still revision.
 type blockedUpdate struct {
 	desired  *corev1.Pod
 	revision string
 	why      string
 	next     *corev1.Pod // the pod that did not fit; nil for other causes
-	retry    bool        // the node has changed since
+	retry    bool        // the node has changed since the failure, so the update may be tried again
 }
 
-// blockReason returns why the last sidecar update of a pod failed, or "" if it can be retried.
+// blockReason returns why the last sidecar update of a pod failed, or "" if the update can be retried.
 func (s *sidecars) blockReason(name string, instance *podmanager.Instance, now pod.Timestamp) string {
 	b := s.blocked[setPodKey{name, instance.Pod.UID}]
 	if b.retry || b.desired != instance.Desired || b.revision != s.latestRevisionName(name) {

@@ -10,7 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// A workload and its SidecarSets share one budget of pods to take down. Each sees here what the others use of it.
+// A workload and its SidecarSets share one limit on how many of the workload's pods may be down. This file tells the workload
+// which pods the sets have taken down, and tells each set how many more pods it may take down.
 
 // takeDown reports whether a SidecarSet's rollout has taken a pod down, or is about to.
 func (s *sidecars) takeDown(instance *podmanager.Instance) bool {
@@ -22,12 +23,14 @@ func (s *sidecars) takeDown(instance *podmanager.Instance) bool {
 	return false
 }
 
-// isAtRisk reports whether a regular pod is on trial. Its readiness says little, because it may be about to crash.
-func (s *sidecars) isAtRisk(instance *podmanager.Instance) bool {
+// isRegularPodOnTrial reports whether a pod, other than a surge pod, has a revision of its workload or of a set with which no
+// pod has been available yet. Such a pod counts as down even while it is ready, because it may be about to crash.
+func (s *sidecars) isRegularPodOnTrial(instance *podmanager.Instance) bool {
 	return !pod.IsSurge(instance.Desired) && s.hasUnproven(instance, "")
 }
 
-// spare is [sidecarset.Input.Spare].
+// spare returns how many more pods of p's workload a SidecarSet's rollout may take down. limited is false if no limit applies to
+// p, because p is down already, has no workload, or its workload sets no limit.
 func (s *sidecars) spare(p *corev1.Pod) (pods int, limited bool) {
 	owner, _ := apps.OwnerOf(p)
 	plan := s.workloads.plans[owner]
@@ -38,9 +41,9 @@ func (s *sidecars) spare(p *corev1.Pod) (pods int, limited bool) {
 	for key := range s.pods.ByOwner[owner] {
 		switch instance := s.pods.ActiveInstance(key); {
 		case instance == nil, pod.IsSurge(instance.Desired) && s.workloads.holds(instance):
-		case instance.Suspended == nil && (s.takeDown(instance) || s.isAtRisk(instance)):
+		case instance.Suspended == nil && (s.takeDown(instance) || s.isRegularPodOnTrial(instance)):
 			down.Insert(key.Name)
-		case instance.IsPostponed() && !instance.Deleting: // the workload decides again before that update applies
+		case instance.IsPostponed() && !instance.Deleting: // its update cannot start yet, and the workload checks the limit again first
 			down.Delete(key.Name)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// completedRollout is the last decision of a SidecarSet whose rollout is complete. A decision visits every pod of the node,
-// so without it, a change to any pod would cost as much as all pods of all sets.
+// completedRollout caches the last decision of a SidecarSet whose rollout is complete. A decision visits every pod of the node.
+// Without this cache, a change to any pod would make every set visit all pods again.
 type completedRollout struct {
 	sidecarset.Decision
-	pods podKeys         // those that the set affected
-	view *SidecarSetView // nil until it is published
+	pods podKeys         // the pods that had the set or matched it at the time of the decision
+	view *SidecarSetView // the set's cached status; nil until the status is first published
 }
 
 func isRolloutComplete(d sidecarset.Decision) bool {
@@ -30,8 +30,8 @@ func (s *sidecars) rememberCompletedRollout(name string, d sidecarset.Decision) 
 	s.completed[name] = completed
 }
 
-// discardOutdated retries failed updates and discards completed rollouts, if their inputs have changed. Otherwise a
-// completed rollout lasts until its WakeAt.
+// discardOutdated allows blocked updates to be retried, and discards cached decisions, if their inputs have changed. A cached
+// decision whose inputs do not change stays valid until its WakeAt.
 func (s *sidecars) discardOutdated() {
 	if s.changes.take(stepUnblockSidecars) {
 		s.unblock()

@@ -14,7 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// SidecarRevisions implements [podmanager.Controllers].
+// SidecarRevisions returns the revisions of all sets. stored is false if the last attempt to save the revisions failed. It
+// implements [podmanager.Controllers].
 func (s *sidecars) SidecarRevisions() (revisions injection.RevisionIndex, stored bool) {
 	return s.revisions, !s.stored.failed
 }
@@ -52,8 +53,8 @@ func (s *sidecars) SidecarsFor(desired *corev1.Pod, now pod.Timestamp) (pod.Side
 	return injection.DeriveResourcesAndEnv(desired, injection.NewInjections(versions, now), s.revisions), nil
 }
 
-// SidecarDrift describes how the sidecars of a running pod differ from those of a new one, or returns "". It ignores
-// differences that a SidecarSet rollout will resolve.
+// SidecarDrift describes how the sidecars of a running pod (injections) differ from the sidecars that a new pod would get
+// (fresh). It ignores differences that a SidecarSet rollout will resolve, and returns "" if no difference remains.
 func (s *sidecars) SidecarDrift(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
 	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
 		running, had := injections[name]
@@ -71,7 +72,8 @@ func (s *sidecars) SidecarDrift(desired *corev1.Pod, injections, fresh pod.Sidec
 	return ""
 }
 
-// SidecarsOfOrphan returns the matching sets whose containers exist.
+// SidecarsOfOrphan reconstructs the sidecars of a running pod whose checkpoint is lost. It returns an injection for each set
+// that matches the pod and has a container in the pod.
 func (s *sidecars) SidecarsOfOrphan(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) pod.Sidecars {
 	running := sidecarset.ContainerLookup(func(name string) (pod.Container, bool) {
 		c, present := o.Latest(name)
@@ -98,8 +100,9 @@ func (s *sidecars) SidecarsOfOrphan(desired *corev1.Pod, o pod.Observation, now 
 	return injection.DeriveResourcesAndEnv(desired, injections, s.revisions)
 }
 
-// A set that leaves a running pod while another arrives may have been renamed. They are exchanged in one step, so that the
-// pods lose the sidecar one by one, and a rollback does not end between the two.
+// If one set is leaving a running pod while another set is arriving, the user may have renamed the set. The two sets are
+// therefore exchanged in one step. That way the pods lose the old sidecar one by one, at the pace of the new set's rollout, and
+// a rollback cannot leave a pod with neither set.
 
 // isArriving reports whether an active set selects a running pod that does not have it.
 func (s *sidecars) isArriving(set *kruise.SidecarSet, instance *podmanager.Instance) bool {
@@ -113,8 +116,9 @@ func (s *sidecars) awaitsInjection(set *kruise.SidecarSet, instance *podmanager.
 	return sidecarset.InjectsRunningPods(set) && s.isArriving(set, instance)
 }
 
-// awaitsSuccessor reports whether a leaving set must stay until another arrives. One that has a container of the same name
-// is its successor even if only a new pod can get it.
+// awaitsSuccessor reports whether a set that is leaving a pod must stay until another set arrives. A set that is about to be
+// added to the running pod counts as a successor. So does a set that has a container of the same name as the leaving set, even
+// if only a new pod can get that set.
 func (s *sidecars) awaitsSuccessor(name string, instance *podmanager.Instance) bool {
 	leaving := s.revisions.Of(instance.Sidecars[name].Revision)
 	return slices.ContainsFunc(s.active, func(set *kruise.SidecarSet) bool {
@@ -122,7 +126,8 @@ func (s *sidecars) awaitsSuccessor(name string, instance *podmanager.Instance) b
 	})
 }
 
-// isLeaving reports whether a set no longer selects a pod, and asks to be removed from it.
+// isLeaving reports whether a set is to be removed from a pod: the set no longer selects the pod, its on-delete policy is
+// Remove, and the pod's good revision does not require the set.
 func (s *sidecars) isLeaving(name string, instance *podmanager.Instance) bool {
 	set := cmp.Or(s.find(name), s.revisions.Of(instance.Sidecars[name].Revision))
 	return set != nil && kruise.ExtensionOf(set).OnDelete == kruise.DeleteRemove && !s.selects(name, instance.Desired) &&

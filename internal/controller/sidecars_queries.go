@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// sidecarSetProblemsKey is the key that groups the problems that sidecars.syncSets returns.
+// sidecarSetProblemsKey is the key under which the pod manager stores the problems that sidecars.syncSets returns.
 const sidecarSetProblemsKey = "SidecarSets"
 
 // RejectedSidecarSets returns why valid SidecarSets in a source snapshot are not active as declared.
@@ -47,8 +47,8 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 	return true, nil
 }
 
-// views returns the status of the active sets, which is unknown until the initial relist. decisions has the results of
-// a rollout step in the same event, if there was one.
+// views returns the status of the active sets. It returns nil until the runtime's pods have been listed for the first time. If a
+// rollout step has run for the same event, decisions holds its results, so that they are not computed again.
 func (s *sidecars) views(decisions map[string]sidecarset.Decision, now pod.Timestamp) (out []SidecarSetView) {
 	s.discardOutdated()
 	if !s.pods.RuntimeListed {
@@ -82,8 +82,9 @@ func (s *sidecars) view(set *kruise.SidecarSet, d sidecarset.Decision, now pod.T
 	}
 }
 
-// injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice
-// that if the edit changes no container. The result is zero if there is none.
+// injectionFailure looks for a pod that the set keeps from starting, either now or when the pod is recreated, and returns that
+// as a failed rollout. The rollout itself does not notice such a pod if the edit changes no container. The result is zero if
+// there is no such pod.
 func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Progress {
 	for _, key := range podmanager.SortedKeys(s.pods.Entries) {
 		e := s.pods.Entries[key]
@@ -107,7 +108,7 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 		if _, err := injection.InjectValid(e.Desired, all, s.revisions); err == nil {
 			continue
 		}
-		// If it can be injected alone, another set is the cause.
+		// The set is the cause only if it also fails when it is injected alone. Otherwise another set is the cause.
 		if _, err := injection.InjectValid(e.Desired, pod.Sidecars{set.Name: inj}, s.revisions); err != nil {
 			return sidecarset.Progress{State: sidecarset.StateFailed, Message: "pod " + key.String() + ": " + err.Error()}
 		}

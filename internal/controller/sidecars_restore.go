@@ -15,9 +15,11 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// A pod that starts from a good revision of its workload gets the SidecarSets of that revision, whatever selects it today.
+// A pod that starts from a good revision of its workload gets the SidecarSets that the good revision had, regardless of which
+// sets select the pod now.
 
-// pinnedSets returns those sets, or nil if the pod follows the manifests.
+// pinnedSets returns the SidecarSets of the good revision that a pod starts from. It returns nil if the pod gets the sets that
+// select it now.
 func (s *sidecars) pinnedSets(desired *corev1.Pod) *revision.SidecarSets {
 	if len(s.histories) == 0 {
 		return nil
@@ -25,7 +27,9 @@ func (s *sidecars) pinnedSets(desired *corev1.Pod) *revision.SidecarSets {
 	return s.workloads.actionOf(desired).Sets
 }
 
-// pendingRelease returns the release of a pod's workload that the configuration of its sets may have to wait for, or nil.
+// pendingRelease returns the release of a pod's workload if the pod starts from the good revision instead of that release. New
+// configuration of the pod's sets may have to wait for the release. The result is nil if there is no such release, or if the
+// workload is paused and has not failed.
 func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 	if s.pinnedSets(desired) == nil {
 		return nil
@@ -42,7 +46,8 @@ func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 	return release
 }
 
-// requiredSets returns the sets that some workload can return to. They are kept after their deletion.
+// requiredSets returns the sets that the rollback of some workload may inject again. The revisions of those sets are kept even
+// after the sets are deleted.
 func (s *sidecars) requiredSets() sets.Set[string] {
 	out := sets.New[string]()
 	for owner := range s.workloads.states {
@@ -51,7 +56,8 @@ func (s *sidecars) requiredSets() sets.Set[string] {
 	return out
 }
 
-// awaitsTrialOfRemoval reports whether a pod keeps a set until another pod of its workload has been available without it.
+// awaitsTrialOfRemoval reports whether a pod must keep a set that no longer selects it, because another pod of its workload
+// tries running without the set first. The pod keeps the set until that other pod has been available without the set.
 func (s *sidecars) awaitsTrialOfRemoval(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
 	if !s.workloads.history(owner).Newest().Sets.Requires(name) {
@@ -73,7 +79,7 @@ func (s *sidecars) selects(name string, desired *corev1.Pod) bool {
 	return set != nil && injection.Matches(set, desired, s.node.Namespaces)
 }
 
-// exclusion returns why the workload of a pod keeps a set out of it.
+// exclusion explains why a pod runs without the named set, which the good revision of the pod's workload does not have.
 func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclusion {
 	owner, _ := apps.OwnerOf(desired)
 	history := s.workloads.history(owner)
@@ -88,7 +94,8 @@ func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclu
 // setNames returns the sorted names of the injected sets. The result is never nil.
 func setNames(injections pod.Sidecars) []string { return sets.List(sets.KeySet(injections)) }
 
-// needsNewPodForRetry reports whether only a new pod can get the sets with which the release of its workload is tried again.
+// needsNewPodForRetry reports whether a pod must be replaced to retry its workload's release. That is the case if the release
+// adds or removes a set, and that set cannot be added to or removed from a running pod.
 func (s *sidecars) needsNewPodForRetry(instance *podmanager.Instance) bool {
 	if !s.workloads.actionOf(instance.Desired).RetriesSets || instance.Suspended != nil {
 		return false
@@ -102,19 +109,21 @@ func (s *sidecars) needsNewPodForRetry(instance *podmanager.Instance) bool {
 	return slices.ContainsFunc(wanted, gains) || slices.ContainsFunc(setNames(instance.Sidecars), loses)
 }
 
-// restoreSidecarSets gives a pod that is down the sets of its revision.
+// restoreSidecarSets gives an unready pod the SidecarSets of the good revision that the pod starts from. If it only has to
+// remove sets that were added to the running pod, it removes them in place. Otherwise it replaces the pod.
 func (m *Manager) restoreSidecarSets(instance *podmanager.Instance) {
 	if instance.IsReady() || !instance.IsObserved() || instance.Suspended != nil {
 		return
 	}
 	pinned := m.sidecars.pinnedSets(instance.Desired)
 	gained, lost := pinned.Changes(setNames(instance.Sidecars))
-	// A new pod would lack a set whose revisions are unreadable too.
+	// Ignore a missing set whose revisions could not be read, because a new pod would not get that set either.
 	lost = slices.DeleteFunc(lost, func(name string) bool { return m.sidecars.histories[name] == nil })
 	if len(gained)+len(lost) == 0 {
 		return
 	}
-	// A set that came with the pod may have run init containers, or replaced one of the pod's own.
+	// A set that was injected when the pod was created cannot be removed in place. It may have run init containers, or replaced one
+	// of the pod's own containers.
 	cameWithPod := func(name string) bool { return !instance.Sidecars[name].IntoRunningPod }
 	remaining := maps.Clone(instance.Sidecars)
 	maps.DeleteFunc(remaining, func(name string, _ pod.Injection) bool { return pinned.Excludes(name) })

@@ -29,16 +29,17 @@ func (s *sidecars) setsToAdvance(diskErr error, now pod.Timestamp) (names []stri
 	return slices.Sorted(maps.Keys(s.histories)), true
 }
 
-// retryLater requests another rollout step, for an obstacle whose removal may cause no event.
+// retryLater schedules another rollout step. It is for an obstacle that may go away without any event that would trigger a step.
 func (s *sidecars) retryLater(now pod.Timestamp) {
 	s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
 }
 
-// stepRollout returns the decision for a set, and adds the images that it needs to images.
+// stepRollout returns the next decision for a set. It adds the images that the set's rollout needs to the map images, so that
+// they are pulled in advance.
 func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions, now pod.Timestamp) sidecarset.Decision {
 	s.discardOutdated()
 	if completed := s.completed[name]; completed != nil && !completed.WakeAt.Reached(now) {
-		s.wakeAt = pod.Earliest(s.wakeAt, completed.WakeAt) // the end of a trial
+		s.wakeAt = pod.Earliest(s.wakeAt, completed.WakeAt) // for example, the end of a trial
 		return completed.Decision
 	}
 	delete(s.completed, name)
@@ -47,7 +48,7 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions
 	decision := sidecarset.Decide(in)
 	s.wakeAt = pod.Earliest(s.wakeAt, decision.WakeAt)
 	if decision.UsedHotUpgradeVersion && !s.hotUpgradeVersions.use(in.HotUpgradeVersion) {
-		decision.PodUpdates = nil // decided again once the hot-upgrade version is stored
+		decision.PodUpdates = nil // a later step decides them again, once the hot-upgrade version is stored
 	}
 	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameHistory) {
 		s.storeGroups(name, decision.Groups)
@@ -95,7 +96,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		in.PullingImages = s.node.IsPulling(injection.Images(set))
 	}
 	for _, instance := range s.pods.Live() {
-		if instance.Key.Cluster { // never matches, and a local pod may have its name
+		if instance.Key.Cluster { // no set matches a cluster's pod, and a local pod may have the same name
 			continue
 		}
 		state := s.podState(name, instance, now)
@@ -107,7 +108,8 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 				state.BlockReason = s.startBlockReason(name, instance, state.ConfigHashes, now)
 			}
 		}
-		if state.Injection != nil { // other pods do not invalidate a completed rollout
+		// Only pods that have the set count, because a change to another pod does not discard the set's cached decision.
+		if state.Injection != nil {
 			in.StabilizationPeriod = max(in.StabilizationPeriod, minready.StabilizationPeriod(instance.StartLatency()))
 		}
 		in.Pods = append(in.Pods, state)
@@ -115,8 +117,8 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 	return in
 }
 
-// startBlockReason returns why the newest revision of a set cannot start in a working pod, or "".
-// hashes is the configuration that the pod would get with it.
+// startBlockReason returns why the containers of a set's latest revision cannot start in a working pod, or "" if they can.
+// hashes identifies the configuration that the pod would get with that revision.
 func (s *sidecars) startBlockReason(name string, instance *podmanager.Instance, hashes pod.ConfigHashes, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	containers := s.disruptiveContainers(latest, instance, hashes)
@@ -134,7 +136,8 @@ func (s *sidecars) startBlockReason(name string, instance *podmanager.Instance, 
 	return why
 }
 
-// disruptiveContainers returns the containers of a revision that keep a working pod unready until they run.
+// disruptiveContainers returns the containers of the latest revision whose start would make a working pod unready until they
+// run. Those are the containers of a set that is being added to the pod, and the containers that get a cold upgrade.
 func (s *sidecars) disruptiveContainers(
 	latest sidecarset.Revision, instance *podmanager.Instance, hashes pod.ConfigHashes,
 ) []corev1.Container {
@@ -172,7 +175,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		out.Required = !s.selects(name, instance.Desired) &&
 			(pinned.Requires(name) || s.awaitsSuccessor(name, instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.Release = s.pendingRelease(instance.Desired)
-		out.HeldDown = !instance.IsReady() && s.workloads.holds(instance)
+		out.DownByWorkload = !instance.IsReady() && s.workloads.holds(instance)
 		out.OthersOnTrial = s.othersOnTrial(name, instance)
 		out.Describe = func(container string) revision.Container { return s.describeSidecar(instance, container) }
 	}
@@ -180,7 +183,8 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 	return out
 }
 
-// latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
+// latestConfigHashes returns the hashes of the configuration that the sidecars of a set's latest revision would read in a pod.
+// It covers only the sidecars that restart when their configuration changes.
 func (s *sidecars) latestConfigHashes(name string, desired *corev1.Pod, injections pod.Sidecars) pod.ConfigHashes {
 	latest, _ := s.histories[name].Latest()
 	if !s.revisions.MayRestartOnChange(desired, injections, latest.Set) || !injection.Matches(latest.Set, desired, s.node.Namespaces) {
@@ -232,7 +236,8 @@ func (s *sidecars) finishPodUpdate(name string, instance *podmanager.Instance, u
 	return out
 }
 
-// recordCompletion records the completion of a rollout once.
+// recordCompletion returns the event RolloutComplete when a rollout has completed. It returns the event only once for each
+// rollout.
 func (s *sidecars) recordCompletion(name string, p sidecarset.Progress) []podmanager.Effect {
 	if s.startedRollouts[name] == "" || p.State != sidecarset.StateUpdated {
 		return nil
@@ -242,7 +247,8 @@ func (s *sidecars) recordCompletion(name string, p sidecarset.Progress) []podman
 	return []podmanager.Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", message)}
 }
 
-// addPrePulls adds the images of a set, as each of its pods would pull them.
+// addPrePulls adds the images of a set to the map images, with the pull options and credentials of each pod that the set
+// selects.
 func (s *sidecars) addPrePulls(images map[string]pod.PrePullOptions, set *kruise.SidecarSet) {
 	for _, instance := range s.pods.Live() {
 		if !injection.Matches(set, instance.Desired, s.node.Namespaces) {

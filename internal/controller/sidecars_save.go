@@ -12,11 +12,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// hotUpgradeVersions issues unique SIDECARSET_VERSION values for hot-upgrade containers. Each is stored before it is used.
+// hotUpgradeVersions issues unique SIDECARSET_VERSION values for hot-upgrade containers. Each value is stored before it is used.
 type hotUpgradeVersions struct {
-	requested int64 // a rollout step waits for this one to be stored
-	reserved  int64 // the highest one in the state file
-	used      int64 // the highest one that a container has got
+	requested int64 // a rollout step waits for this value to be stored
+	reserved  int64 // the highest value in the state file
+	used      int64 // the highest value that a container has been given
 }
 
 // next returns an unused number. Deriving it from the clock keeps it unique if the state file is lost.
@@ -58,7 +58,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 		sidecarset.SortHistory(h)
 	}
 	s.editHistories(func(state *historyState) { state.histories = histories })
-	// A declared set may have been rejected. Only those with a revision were active.
+	// A declared set may have been rejected. Only the sets that have a revision were active before the restart.
 	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
 			s.active = append(s.active, latest.Set)
@@ -67,7 +67,8 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	return errors.Join(failed...)
 }
 
-// editHistories modifies the histories. Pods can then refer to their revisions, and the next save stores them.
+// editHistories modifies the histories, and updates the index of revisions. Pods can then refer to the new revisions, and the
+// next save stores those revisions.
 func (s *sidecars) editHistories(modify func(*historyState)) {
 	state := &s.historyState
 	modify(state)
@@ -86,9 +87,11 @@ func (s *sidecars) hasUnsaved() bool {
 	return s.stored.hasUnsaved() || s.hotUpgradeVersions.isUnsaved()
 }
 
-// save returns the unsaved changes, or nil. Unlike workloads, SidecarSets inject and update nothing after a failed save,
-// which only the periodic check retries: a pod must never start a revision that a restarted agent would not find.
-// Adoption continues, because it starts nothing.
+// save returns the unsaved changes, or nil if there is nothing to save now.
+//
+// After a failed save, SidecarSets inject nothing and update nothing, because a pod must never start a revision that a restarted
+// agent would not find. Workloads differ in this: they continue after a failed save. Only the periodic check retries the save.
+// Running pods are still adopted in the meantime, because adoption starts no container.
 func (s *sidecars) save() *SaveSidecarSets {
 	retryDue := s.changes.take(stepRetrySidecarSave)
 	awaitsRetry := s.stored.failed && !retryDue

@@ -29,8 +29,8 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 	}
 	s.manager.Apply(t0, podmanager.RuntimePodsListed{})
 	deliver(s.manager, objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}})
-	_, refused := s.syncSets(nil, t0)
-	require.Empty(t, refused)
+	_, rejected := s.syncSets(nil, t0)
+	require.Empty(t, rejected)
 	return s
 }
 
@@ -41,7 +41,7 @@ func TestSidecarsInjectNewPod(t *testing.T) {
 		containers int
 	}{
 		"injects into a matching pod":              {"web", nil, 2},
-		"refuses an unsaved revision":              {"web", errDisk, 0},
+		"does not inject an unsaved revision":      {"web", errDisk, 0},
 		"leaves other pods alone, even if unsaved": {"db", errDisk, 1},
 	} {
 		t.Run(name, func(t *testing.T) {

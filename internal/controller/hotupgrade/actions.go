@@ -86,8 +86,8 @@ func (s *Sidecar) do(a action, cause string) {
 	}
 }
 
-// startNew gives the standby slot the wanted revision. Each slot learns the other's version in the same update, so
-// that the programs agree on which of them is newer.
+// startNew gives the standby slot the wanted revision. Each slot gets the other slot's version in the same update, so that the
+// two programs agree on which of them is newer.
 func (s *Sidecar) startNew() {
 	next := pod.Slot{Revision: s.wanted, Version: s.UnusedVersion, AltVersion: s.servingSlot().Version}
 	if s.standbySlot().ForceRestartVersion != 0 { // the container that once served in this slot may still be running
@@ -112,7 +112,7 @@ func (s *Sidecar) switchSlots() {
 	s.Slots.ProbeRound++
 
 	old := s.standbySlot()
-	old.Revision = s.servingSlot().Revision // which names the empty image and the drain time
+	old.Revision = s.servingSlot().Revision // the new revision defines the empty image and the drain time
 	old.Empty = true
 	old.NoHooksOrProbes = true
 	old.Version = 0
@@ -121,7 +121,7 @@ func (s *Sidecar) switchSlots() {
 func (s *Sidecar) startProbeRound() {
 	s.Slots.Since = s.Now
 	s.Slots.ProbeRound++
-	if s.serving().healthy() { // otherwise it keeps its startup allowance
+	if s.serving().healthy() { // a container that is still starting up keeps its startupAllowance
 		s.Slots.ReadyRestarts = s.serving().Restarts
 	}
 }
@@ -138,8 +138,8 @@ func (s *Sidecar) emptyNew() {
 	}
 }
 
-// restorePrevious starts the previous revision in the slot that has failed, not in the old one, which may still be
-// draining. It has no peer, so it serves without a handover.
+// restorePrevious starts the previous revision in the slot that has failed. It does not use the old slot, whose container may
+// still be draining. The restored container has no peer, so it serves without a handover.
 func (s *Sidecar) restorePrevious(cause string) {
 	s.RestoreCause = cause + " after it took over"
 	s.eventf(corev1.EventTypeWarning, ReasonFailed, "Container %s %s with revision %s; starting revision %s again",
@@ -161,8 +161,8 @@ func (s *Sidecar) eventf(eventType, reason, format string, args ...any) {
 	s.Events = append(s.Events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
-// rememberSuperseded runs before an edit, and notes the version that runs in the new slot. That container stays until
-// the image of the edit is pulled, and may become ready meanwhile.
+// rememberSuperseded records which version runs in the new slot, before an edit replaces the slot's spec. The container of that
+// version keeps running until the edit's image is pulled, and may become ready and take over in the meantime.
 func (s *Sidecar) rememberSuperseded() {
 	switch {
 	case !AwaitsNewSlot(s.Slots.State):
@@ -172,15 +172,15 @@ func (s *Sidecar) rememberSuperseded() {
 	}
 }
 
-// forgetSuperseded drops that note once the container has been replaced.
+// forgetSuperseded clears the version that rememberSuperseded recorded, once the container of that version has been replaced.
 func (s *Sidecar) forgetSuperseded() {
 	if AwaitsNewSlot(s.Slots.State) && s.standby().RunsCurrentSpec {
 		s.Slots.SupersededVersion = 0
 	}
 }
 
-// checkInvariants panics if the slots are inconsistent. That is a bug in this package, and the next step could stop the
-// serving container.
+// checkInvariants panics if the slots are inconsistent. Inconsistent slots are a bug in this package, and with them the next
+// step could stop the serving container.
 func (s *Sidecar) checkInvariants() {
 	switch standby := s.standbySlot(); {
 	case s.servingSlot().Empty:

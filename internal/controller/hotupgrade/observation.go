@@ -11,14 +11,14 @@ import (
 // This file turns the state of a pod's containers into the facts that the transitions in states.go read.
 
 const (
-	// maxRestarts is the number of restarts of the new container at which a hot upgrade fails.
+	// maxRestarts is the number of restarts of the new container at which a hot upgrade fails, unless the revision is on trial.
 	maxRestarts = 3
-	// startupAllowance is how long an unproven slot may fail its probe after a restart that was not a crash, such as a
-	// reboot.
+	// startupAllowance is how long the new slot may fail the handover probe after a restart that was not a crash, such as a reboot.
 	startupAllowance = 30 * time.Second
 )
 
-// observe returns the facts about a sidecar. It also schedules a decision for each time at which one of them changes.
+// observe returns the facts about a sidecar. Some facts change as time passes, so it also schedules a decision for each of those
+// times.
 func (s *Sidecar) observe(r *Rollout) observation {
 	o := observation{
 		newHealthy:     s.working().healthy(),
@@ -37,17 +37,18 @@ func (s *Sidecar) observeStart(r *Rollout) startFacts {
 	overdue := r.DeadlinePassed(r.AssignedAt)
 	// Any restart counts, including one that a reboot caused, and the replacement of the empty image.
 	keepsRestarting := newSlot.RunsCurrentSpec && newSlot.Restarts-s.Slots.StartRestarts >= maxRestarts
-	// Nobody will fix the revision of an unmanaged pod, so an error such as a failed pull is final.
+	// No corrected revision will reach an unmanaged pod, so an error such as a failed pull is final.
 	stuck := r.Unmanaged && newSlot.Problem != ""
 
-	// These limits are for upgrades that are no trial, such as a way back. A trial fails by the rule for all revisions.
+	// The three limits above apply to an upgrade that is not a trial, such as an upgrade back to the good revision. For a trial,
+	// package revision decides whether the revision has failed.
 	failed := overdue || keepsRestarting || stuck
 	if r.OnTrial {
 		failed = r.TrialFailed
 	}
 	return startFacts{
 		startFailed: failed,
-		// It takes a crash, because both slots are also unready while the pod starts after a reboot.
+		// An unready old slot alone is not an outage, because both slots are also unready while the pod starts after a reboot.
 		outage:          newSlot.Crashed && !oldSlot.Ready,
 		policyRollsBack: r.Options.OnFailure != kruise.FailHold || r.Unmanaged,
 	}
@@ -64,13 +65,13 @@ func (s *Sidecar) observeHandover(r *Rollout, o observation) (facts handoverFact
 		facts.newFailedProbe = !startingUp
 	}
 
-	facts.needsNoProof = newSlot.Probe == nil && r.ProofPeriod == 0
+	facts.needsNoVerification = newSlot.Probe == nil && r.VerificationPeriod == 0
 	switch {
-	case !awaitsProof(s.Slots.State): // the remaining facts would only schedule needless inspections
+	case !isVerifying(s.Slots.State): // the remaining facts would only schedule needless inspections
 	case !newSlot.Ready || probe != pod.Passed:
-		facts.proofOverdue = r.DeadlinePassed(s.Slots.Since)
+		facts.verificationOverdue = r.DeadlinePassed(s.Slots.Since)
 	case o.standbyEmptied && o.newHealthy:
-		facts.newProven = r.WasReadyFor(s.Slots.Since, r.ProofPeriod)
+		facts.newVerified = r.WasReadyFor(s.Slots.Since, r.VerificationPeriod)
 	}
 	return facts
 }
@@ -80,8 +81,8 @@ func (s *Sidecar) observeRollback() rollbackFacts {
 	hasNetworkProbe := oldSlot.Probe != nil && oldSlot.Probe.Exec == nil
 	restartForced := s.servingSlot().ForceRestartVersion != 0
 	return rollbackFacts{
-		// A container that was not running when the rollback began may have been created already, with the newer peer in
-		// its environment. Its start then proves nothing.
+		// A restart counts only if the old container was running when the rollback began. Otherwise the container may have been
+		// created before the rollback, with the newer peer in its environment, and so may start without taking the traffic.
 		oldRestarted:      !s.Slots.OldRun.NotRunning && oldSlot.Restarts != s.Slots.OldRun.Restarts,
 		oldCanBeProbed:    oldSlot.Ready && hasNetworkProbe,
 		oldProbe:          oldSlot.handoverResult(s.Slots.ProbeRound),
@@ -90,7 +91,8 @@ func (s *Sidecar) observeRollback() rollbackFacts {
 	}
 }
 
-// supersededIsReady reports whether the standby slot runs a ready container of a version that a later edit has replaced.
+// supersededIsReady reports whether the standby slot still runs the container of a superseded version, and that container is
+// ready. A version is superseded when a later edit has given its slot another spec.
 func (s *Sidecar) supersededIsReady() bool {
 	return s.Slots.SupersededVersion != 0 && !s.standby().RunsCurrentSpec && s.standby().Ready
 }
@@ -111,7 +113,8 @@ func (s *Sidecar) observeEdit(r *Rollout, justRestored bool) edit {
 	}
 }
 
-// newMayServe reports whether the new container has started with a postStart hook, and has not crashed.
+// newMayServe reports whether the new container may have taken the traffic before it became ready. That is possible if the
+// container has a postStart hook, has started, and has not crashed.
 func (s *Sidecar) newMayServe(r *Rollout) bool {
 	set, newSlot := r.Revisions[s.standbySlot().Revision.Name], s.standby()
 	if set == nil || !newSlot.RunsCurrentSpec || newSlot.Crashed {
@@ -121,14 +124,15 @@ func (s *Sidecar) newMayServe(r *Rollout) bool {
 	return spec != nil && pod.HookOf(spec, pod.PostStart) != nil
 }
 
-// oldMayNotServe reports whether the old container has started since the upgrade began, or has yet to start.
+// oldMayNotServe reports whether the old container may be without traffic because it has seen a newer peer at its start. That is
+// possible if the container has started since the upgrade began, or has yet to start.
 func (s *Sidecar) oldMayNotServe() bool {
 	run := s.serving().run()
 	return run.NotRunning || run != s.Slots.OldRun
 }
 
-// EmptyingBlocksEdits reports whether a sidecar that is emptying a slot must finish before it gets another revision.
-// It need not if it is stuck, because that revision may be the fix.
+// EmptyingBlocksEdits reports whether the sidecar is emptying a slot, and must finish that before it gets another revision. A
+// sidecar that is stuck does not block an edit, because the next revision may be the fix.
 func (s *Sidecar) EmptyingBlocksEdits() bool {
 	standby := s.standby()
 	switch {
@@ -154,7 +158,7 @@ func (c ContainerState) run() pod.ContainerRun {
 	return pod.ContainerRun{Restarts: c.Restarts}
 }
 
-// handoverResult returns the result of a round of the Handover probe. A container without probes passes.
+// handoverResult returns the container's result in the given round of the handover probe. A container without probes passes.
 func (c ContainerState) handoverResult(round int32) pod.ProbeResult {
 	switch {
 	case c.Probe == nil:

@@ -20,70 +20,76 @@ type ContainerState struct {
 	Ready  bool
 	// Started is the start time of the attempt that Probed applies to.
 	Started pod.Timestamp
-	// Crashed means that its last exit was a crash.
+	// Crashed means that the container's last exit was a crash.
 	Crashed bool
-	// Probe is the probe that verifies a hot-upgrade handover, nil if it has no probes. Probed holds the results for
-	// the latest attempt.
-	Probe  *corev1.Probe
+	// Probe is the probe that verifies the handover of a hot upgrade. It is nil if the container has no probes.
+	Probe *corev1.Probe
+	// Probed holds the probe results of the container's latest attempt.
 	Probed pod.ProbeResults
-	// ConfigHash is the hash of its ConfigMap and Secret data, if it restarts on changes. ConfigOutdated means that a
-	// restart would change the hash.
-	ConfigHash     string
+	// ConfigHash is the hash of the ConfigMap and Secret data that the container reads. It is set only for a container that
+	// restarts when that data changes.
+	ConfigHash string
+	// ConfigOutdated means that the data has changed since the container started, so a restart would change ConfigHash.
 	ConfigOutdated bool
 	Restarts       int32
 	ImageID        string
-	// Problem is the error that the container is waiting on, or "". UpdateBlocked means that its in-place update waits
-	// for those of other containers.
-	Problem       string
+	// Problem is the error that keeps the container waiting, such as a failed pull. It is "" if there is no error.
+	Problem string
+	// UpdateBlocked means that the container's in-place update waits for the updates of other containers.
 	UpdateBlocked bool
 }
 
 // ReasonFailed is the reason of the event for an upgrade that has failed.
 const ReasonFailed = "SidecarUpgradeFailed"
 
-// Rollout is what the state machine must know of a sidecar's pod, and of the rollout of its set.
+// Rollout holds what the state machine must know about a sidecar's pod, and about the rollout of the sidecar's set.
 type Rollout struct {
 	Timers
 	Options   kruise.Extension
 	Revisions injection.RevisionIndex
-	// AssignedAt is when the pod got its revision, and Observable means that the state of its containers is current.
+	// AssignedAt is when the pod got its revision. The progress deadline runs from that time.
 	AssignedAt pod.Timestamp
+	// Observable means that the reported state of the pod's containers is current, and that the pod is not suspended.
 	Observable bool
-	// Unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
+	// Unmanaged means that the set was deleted or no longer selects the pod, so no corrected revision will reach the pod.
 	Unmanaged bool
-	// OnTrial means that the rule for all revisions judges the new one, and TrialFailed is its verdict.
-	OnTrial, TrialFailed bool
-	// ProofPeriod is how long the new container must stay ready after the old one is gone.
-	ProofPeriod time.Duration
+	// OnTrial means that no pod of the group has been available with the new revision yet. Package revision then decides whether
+	// the upgrade has failed, by the same rules as for any other revision.
+	OnTrial bool
+	// TrialFailed means that package revision has stopped the rollout of the new revision. It is read only if OnTrial is set.
+	TrialFailed bool
+	// VerificationPeriod is how long the new container must stay ready after the old one is gone.
+	VerificationPeriod time.Duration
 }
 
-// Timers report whether a time has come, and otherwise schedule a decision for it.
+// Timers report whether a period has passed. If it has not, they schedule another decision for the end of the period.
 type Timers interface {
 	Elapsed(since pod.Timestamp, period time.Duration) bool
 	DeadlinePassed(start pod.Timestamp) bool
 	WasReadyFor(since pod.Timestamp, period time.Duration) bool
 }
 
-// Sidecar is one hot-upgrade sidecar of a pod during a decision. Its steps change Slots, from which package injection derives
-// the two containers. The pod's worker then swaps them like any other.
+// Sidecar is one hot-upgrade sidecar of a pod during a decision. Its methods change Slots, from which package injection derives
+// the specs of the two containers. The pod's worker then swaps those containers like any other container whose spec has changed.
 type Sidecar struct {
-	Name       string // in the set
+	Name       string // the name of the container in the set
 	Slots      pod.Slots
 	Containers [2]ContainerState // as observed, by slot
 	Now        pod.Timestamp
 	// UnusedVersion is the SIDECARSET_VERSION for a container that starts now.
 	UnusedVersion int64
 
-	// The results of the steps, besides Slots.
+	// Besides changing Slots, the methods leave their results in the following fields.
 	Events            []plan.Event
-	Started           bool   // the standby slot got UnusedVersion
-	RestoreCause      string // if not empty, the serving slot got UnusedVersion and the previous revision, for this reason
-	RollbackRequested bool
+	Started           bool   // a new container with UnusedVersion was assigned to the standby slot
+	RestoreCause      string // why the serving slot got its previous revision back, with UnusedVersion; "" if it did not
+	RollbackRequested bool   // the caller must roll back all of the set's containers in the pod
 
-	wanted pod.SidecarRevision // of an edit
+	wanted pod.SidecarRevision // the revision that the current edit assigns
 }
 
-// Advance takes one step after a report of the pod. The next one depends on how the containers respond.
+// Advance takes one step after the pod's worker has reported the state of the containers. It takes only one step, because the
+// next step depends on how the containers respond.
 func (s *Sidecar) Advance(r *Rollout) {
 	if isStable(s.Slots.State) {
 		return
@@ -95,10 +101,11 @@ func (s *Sidecar) Advance(r *Rollout) {
 	s.apply(onObservation(s.Slots.State, s.observe(r)))
 }
 
-// HandOver makes a ready new slot the serving one. The caller waits until all new slots of the set have stayed ready.
+// HandOver makes a ready new slot the serving slot. The caller must wait until all new slots of the set have stayed ready.
 func (s *Sidecar) HandOver() { s.apply(onAllReady(s.Slots.State)) }
 
-// Assign gives the sidecar a revision. justRestored means that it has got its previous one back in this decision.
+// Assign gives the sidecar a revision. justRestored means that the sidecar got its previous revision back earlier in this
+// decision.
 func (s *Sidecar) Assign(revision pod.SidecarRevision, r *Rollout, justRestored bool) {
 	s.wanted = revision
 	s.rememberSuperseded()
@@ -111,7 +118,8 @@ func (s *Sidecar) AbandonRollback() {
 	s.apply(onRollbackAbandoned(s.Slots.State, s.oldMayNotServe()))
 }
 
-// Replay gives a stable sidecar the state of an upgrade that is found running in an adopted pod.
+// Replay puts a stable sidecar into the state of an upgrade from the revision serving to the revision next. It is used when the
+// agent adopts a pod in which it finds that upgrade in progress.
 func (s *Sidecar) Replay(serving, next pod.SidecarRevision) {
 	s.servingSlot().Revision = serving
 	s.wanted, s.UnusedVersion = next, s.servingSlot().Version+1

@@ -4,15 +4,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file is the state machine of one hot-upgrade sidecar. Each function named on… takes a state and what has
-// happened, and returns the next state and the actions to apply. No other code chooses a state.
-// observation.go gathers the facts, actions.go carries out the actions, and doc.go draws the states.
+// This file is the state machine of one hot-upgrade sidecar. Each function whose name begins with "on" takes a state and the
+// facts about what has happened, and returns the next state and the actions to apply. No other code chooses a state.
+// observation.go gathers the facts, actions.go carries out the actions, and doc.go explains the states.
 
 // transition is the result of one step of the state machine.
 type transition struct {
 	next    pod.HotState
 	actions []action // in order
-	// cause is how the new container has failed, for restorePrevious.
+	// cause describes how the new container has failed. The action restorePrevious records and reports it.
 	cause string
 }
 
@@ -20,29 +20,29 @@ func to(next pod.HotState, actions ...action) transition {
 	return transition{next: next, actions: actions}
 }
 
-// action is a change to the slots or a report.
+// action is a change to the slots, a request to the caller, or an event to report.
 type action int
 
 const (
-	// The way to the handover.
+	// These actions lead up to the handover.
 	beginUpgrade      action = iota // remember the old slot's run, to detect a restart later
 	startNew                        // assign the wanted revision and an unused version to the standby slot
 	forceNewContainer               // recreate the standby slot even if the container that drains there has the same spec
 	retryNew                        // count the crashes of the new slot from zero again
-	markReady                       // note that the new slot may have taken over, and start its ready time again
-	markSuperseded                  // note that a superseded version in the new slot may have taken over
-	markTakeover                    // note that the old slot may be without traffic, although the new one was never ready
-	handOver                        // make the new slot the serving one, and empty the old one
-	promoteNew                      // make the new slot the serving one, so that the old one can get the next revision
+	markReady                       // record that the new slot may have taken over, and count its time as ready from now
+	markSuperseded                  // record that a superseded version in the new slot may have taken over
+	markTakeover                    // record that the old slot may be without traffic, although the new slot was never ready
+	handOver                        // make the new slot the serving slot, and empty the old slot
+	promoteNew                      // make the new slot the serving slot, so that the old slot can get the next revision
 
-	// The ways to the stable state.
-	startProbeRound // probe the serving slot again, and start its ready time again
+	// These actions lead to the stable state, after a handover or in a rollback.
+	startProbeRound // discard the serving slot's probe results, and count its time as ready from now
 	emptyNew        // return the new slot to the empty image
 	restartOld      // recreate the serving slot, which then starts without a newer peer
 	restorePrevious // recreate the serving slot with the previous revision
-	finish          // drop what only an upgrade in progress needs
+	finish          // clear the fields that only an upgrade in progress needs
 
-	// A slot that already has the wanted container only changes the name of its revision.
+	// If a slot already has the container that the wanted revision defines, these actions only record the new revision in the slot.
 	relabelServing
 	relabelStandby
 
@@ -53,45 +53,45 @@ const (
 	reportReverted
 )
 
-// observation holds the facts about both slots. "New" is the slot with the newest version, and "old" the one that
-// served before the upgrade.
+// observation holds the facts about both slots. The "new" slot has the newest version, and the "old" slot served before the
+// upgrade.
 type observation struct {
 	newHealthy     bool // the new container runs its current spec and is ready
-	newRestarted   bool // it has restarted since it was last noted as ready
+	newRestarted   bool // the new container has restarted since it was last recorded as ready
 	standbyEmptied bool // the standby slot runs the empty image
 
-	// Each state reads only one of these.
+	// Each state reads only one of these groups of facts.
 	startFacts
 	handoverFacts
 	rollbackFacts
 }
 
-// startFacts apply before the handover, while the new slot is the standby one.
+// startFacts apply before the handover, while the new slot is the standby slot.
 type startFacts struct {
 	startFailed     bool // the revision has failed; see observeStart
-	outage          bool // the new container has crashed, and the old one is not ready
+	outage          bool // the new container has crashed, and the old container is not ready
 	policyRollsBack bool // on-failure is not Hold, or the set no longer manages the pod
 }
 
-// handoverFacts apply after the handover, when the new slot is the serving one.
+// handoverFacts apply after the handover, when the new slot is the serving slot.
 type handoverFacts struct {
-	newCrashed     bool // the new container has crashed since it was last noted as ready
-	newFailedProbe bool // it has failed the probe, and is not just starting up after a reboot
-	proofOverdue   bool // it is unready or has not passed the probe, one progress deadline after the round began
-	newProven      bool // it has passed this round of the probe, and has stayed ready for long enough
-	needsNoProof   bool // it has no probe, and need not stay ready for any time
+	newCrashed          bool // the new container has crashed since it was last recorded as ready
+	newFailedProbe      bool // the new container has failed the probe, and is not just starting up after a reboot
+	verificationOverdue bool // a progress deadline after the probe round began, the new container is unready or has not passed
+	newVerified         bool // the new container has passed this round of the probe, and has stayed ready for long enough
+	needsNoVerification bool // the new container has no probe, and the verification period is zero
 }
 
 // rollbackFacts apply in a rollback, when the old revision is in the serving slot.
 type rollbackFacts struct {
 	oldRestarted      bool            // the old container has restarted since the rollback began
-	oldCanBeProbed    bool            // it is ready and has a network probe; an exec probe may pass without traffic
-	oldProbe          pod.ProbeResult // its result in this round
-	oldConfigOutdated bool            // a restart would give it other values, as of a rotated Secret
+	oldCanBeProbed    bool            // the old container is ready and has a network probe; an exec probe may pass without traffic
+	oldProbe          pod.ProbeResult // the old container's result in this round of the probe
+	oldConfigOutdated bool            // a restart would give the old container other values, such as a rotated Secret
 	restartPending    bool            // a forced restart of the serving slot has neither happened nor hit an error
 }
 
-// onObservation takes one step after a current report of the pod.
+// onObservation takes one step, based on a current report of the pod's containers.
 //
 //nolint:cyclop,gocognit,funlen // the transition table
 func onObservation(state pod.HotState, o observation) transition {
@@ -119,7 +119,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		}
 
 	case pod.HotReady:
-		// See onAllReady for the way forward.
+		// The handover does not happen here, because it depends on the set's other sidecars. See onAllReady.
 		switch {
 		case !o.newHealthy:
 			return to(pod.HotStartingAfterTakeover)
@@ -128,7 +128,8 @@ func onObservation(state pod.HotState, o observation) transition {
 		}
 
 	case pod.HotStartingAfterTakeover:
-		// As HotStarting, except that an outage overrides the policy: after a takeover, the upgrade may have caused it.
+		// This state is like HotStarting, except that an outage causes a rollback even under the policy Hold. After a takeover, the
+		// upgrade may be the cause of the outage.
 		switch {
 		case o.newHealthy:
 			return to(pod.HotReady, markReady)
@@ -147,18 +148,18 @@ func onObservation(state pod.HotState, o observation) transition {
 		}
 
 	case pod.HotDraining:
-		// Both slots share the pod's network, so the old one may have answered the new one's probes. The new one is proven
-		// only by a round that begins after the old one is gone (INV-41).
+		// Both slots share the pod's network, so the old container may have answered the new container's probes. Only a round of the
+		// probe that begins after the old container is gone can verify the new container (INV-41).
 		switch {
 		case o.newCrashed:
 			return restore("exited")
 		case o.newFailedProbe:
 			return restore("failed its probe")
-		case o.standbyEmptied && o.newHealthy && o.needsNoProof:
+		case o.standbyEmptied && o.newHealthy && o.needsNoVerification:
 			return to(pod.HotStable, finish, reportUpgraded)
 		case o.standbyEmptied:
 			return to(pod.HotVerifying, startProbeRound)
-		case o.newHealthy && o.newRestarted: // as after a reboot: probes that failed during its startup do not count
+		case o.newHealthy && o.newRestarted: // for example after a reboot; probes that failed during the startup do not count
 			return to(state, startProbeRound)
 		}
 
@@ -168,13 +169,13 @@ func onObservation(state pod.HotState, o observation) transition {
 			return restore("exited")
 		case o.newFailedProbe:
 			return restore("failed its probe")
-		case o.proofOverdue:
+		case o.verificationOverdue:
 			return restore("missed the progress deadline")
-		case o.standbyEmptied && o.newHealthy && o.needsNoProof:
+		case o.standbyEmptied && o.newHealthy && o.needsNoVerification:
 			return to(pod.HotStable, finish, reportUpgraded)
 		case o.newHealthy && o.newRestarted: // as in HotDraining
 			return to(state, startProbeRound)
-		case o.standbyEmptied && o.newHealthy && o.newProven:
+		case o.standbyEmptied && o.newHealthy && o.newVerified:
 			return to(pod.HotStable, finish, reportUpgraded)
 		}
 
@@ -186,12 +187,12 @@ func onObservation(state pod.HotState, o observation) transition {
 
 	case pod.HotRevertingAfterTakeover:
 		switch {
-		case !o.standbyEmptied: // wait: the new container may hold a port or a lock that the old one needs for a restart
-		case o.oldRestarted: // it has started without a newer peer, so it serves
+		case !o.standbyEmptied: // wait: the new container may hold a port or a lock that the old container needs to restart
+		case o.oldRestarted: // the old container has started without a newer peer, so it serves
 			return finishRollback(state, o)
 		case o.oldCanBeProbed:
 			return to(pod.HotProbingOld, startProbeRound)
-		case o.oldConfigOutdated: // wait for an edit: it would restart with the values that have just failed
+		case o.oldConfigOutdated: // wait for an edit: the old container would restart with the values that have just failed
 		default:
 			return to(pod.HotReverting, restartOld)
 		}
@@ -208,7 +209,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		}
 
 	case pod.HotReverting, pod.HotRestartingOld, pod.HotRestoring:
-		// These differ only in their workerOverrides.
+		// These states have the same transitions. They differ only in the overrides that the pod's worker gets (workerOverrides).
 		if o.standbyEmptied {
 			return finishRollback(state, o)
 		}
@@ -224,7 +225,7 @@ func restore(cause string) transition {
 	return transition{next: pod.HotRestoring, actions: []action{restorePrevious, rollBackPod}, cause: cause}
 }
 
-// finishRollback ends a rollback as soon as the serving slot has its final container, whether or not that is ready.
+// finishRollback ends a rollback as soon as the serving slot has its final container, whether or not that container is ready.
 func finishRollback(state pod.HotState, o observation) transition {
 	if o.restartPending {
 		return to(state)
@@ -232,8 +233,9 @@ func finishRollback(state pod.HotState, o observation) transition {
 	return to(pod.HotStable, finish, reportReverted)
 }
 
-// onSupersededReady handles a container that became ready in the new slot after a later edit had replaced its spec,
-// as when the later image cannot be pulled. It is not the wanted version, but it may have taken over.
+// onSupersededReady handles a container that became ready in the new slot after a later edit had replaced the slot's spec. That
+// happens, for example, when the later edit's image cannot be pulled. The container does not run the wanted version, but it may
+// have taken over the traffic.
 func onSupersededReady(state pod.HotState) transition {
 	switch state {
 	case pod.HotStarting, pod.HotStartingAfterTakeover:
@@ -257,13 +259,13 @@ func onAllReady(state pod.HotState) transition {
 // edit holds the facts for giving the sidecar another revision.
 type edit struct {
 	servingMatches bool // the serving slot already has the container that the revision defines
-	standbyMatches bool // so has the standby slot, and it is not empty
+	standbyMatches bool // the standby slot already has that container, and is not empty
 	newHealthy     bool // a current report shows that the new container runs its spec and is ready
-	// oldMayNotServe means that the old container has started since the upgrade began, or has yet to. It then sees a newer
-	// peer, and does not take the traffic.
+	// oldMayNotServe means that the old container has started since the upgrade began, or has yet to start. A container that starts
+	// during an upgrade sees a newer peer, and so does not take the traffic.
 	oldMayNotServe bool
 	newMayServe    bool // the new container may have taken the traffic in its postStart hook, before it was ready
-	oldCanBeProbed bool // a check of the old slot needs no restart
+	oldCanBeProbed bool // a probe can show whether the old slot serves, so the slot may not need a restart
 	justRestored   bool // restorePrevious has run in this step
 }
 
@@ -279,7 +281,8 @@ func onEdit(state pod.HotState, e edit) transition {
 		return to(pod.HotStarting, beginUpgrade, startNew)
 
 	case pod.HotRevertingAfterTakeover, pod.HotProbingOld:
-		// The old container may still be without traffic, so a rollback of the next upgrade must check it too.
+		// The old container may still be without traffic. If the next upgrade is rolled back, that rollback must check the old
+		// container too, so the upgrade starts as if a takeover had happened.
 		if e.servingMatches {
 			return to(state, relabelServing)
 		}
@@ -327,8 +330,8 @@ func onEdit(state pod.HotState, e edit) transition {
 		return to(pod.HotStartingAfterTakeover, startNew)
 
 	case pod.HotReady:
-		// A healthy new container probably has the traffic, so it must not be stopped. Even the old revision comes back by
-		// another hot upgrade, in the old slot.
+		// A healthy new container probably has the traffic, so it must not be stopped. Even a return to the old revision is therefore
+		// another hot upgrade, which starts that revision in the old slot.
 		switch {
 		case e.servingMatches && !e.newHealthy:
 			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
@@ -344,8 +347,8 @@ func onEdit(state pod.HotState, e edit) transition {
 	}
 }
 
-// onRollbackAbandoned empties a failed slot when the pod has no revision left to return to. The wanted revision is that
-// of the serving slot.
+// onRollbackAbandoned empties a failed slot when the pod has no revision left to return to. It acts like an edit to the revision
+// that the serving slot already has.
 func onRollbackAbandoned(state pod.HotState, oldMayNotServe bool) transition {
 	if !HasFailed(state) {
 		return to(state)
@@ -353,7 +356,7 @@ func onRollbackAbandoned(state pod.HotState, oldMayNotServe bool) transition {
 	return onEdit(state, edit{servingMatches: true, oldMayNotServe: oldMayNotServe})
 }
 
-// Phase groups the states. The status of a set shows it.
+// Phase is a group of states. The status of a set shows the phase instead of the state.
 type Phase string
 
 const (
@@ -389,7 +392,7 @@ func unknownState(state pod.HotState) string {
 }
 
 func isStable(state pod.HotState) bool    { return state == pod.HotStable }
-func awaitsProof(state pod.HotState) bool { return state == pod.HotVerifying }
+func isVerifying(state pod.HotState) bool { return state == pod.HotVerifying }
 
 // HasFailed reports whether the new slot has failed, and still has its container.
 func HasFailed(state pod.HotState) bool { return PhaseOf(state) == phaseFailed }
@@ -402,7 +405,8 @@ func AwaitsNewSlot(state pod.HotState) bool {
 	return PhaseOf(state) == phaseStarting || PhaseOf(state) == phaseFailed
 }
 
-// IsEmptyingSlot reports whether the standby slot has had a real image, and the sidecar is not stable yet.
+// IsEmptyingSlot reports whether the sidecar is past its handover or in a rollback, and is not stable yet. In those states the
+// standby slot is being returned to the empty image, or has just been.
 func IsEmptyingSlot(state pod.HotState) bool {
 	return PhaseOf(state) == phaseResetting || PhaseOf(state) == phaseReverting
 }
@@ -412,7 +416,7 @@ func mustCheckOldSlot(state pod.HotState) bool {
 	return state == pod.HotRevertingAfterTakeover || state == pod.HotProbingOld
 }
 
-// FailedSlot returns the slot in which the new version ran, during a rollback.
+// FailedSlot returns the index of the slot in which the failed version ran. It is meaningful only during a rollback.
 func FailedSlot(slots pod.Slots) int {
 	if slots.State == pod.HotRestoring {
 		return slots.Serving
@@ -430,7 +434,7 @@ func InProgress(inj pod.Injection) bool {
 	return AnySidecar(inj, func(state pod.HotState) bool { return !isStable(state) })
 }
 
-// AnySidecar reports whether some hot-upgrade sidecar of a set is in a matching state.
+// AnySidecar reports whether the predicate is true for the state of any hot-upgrade sidecar that a pod has from a set.
 func AnySidecar(inj pod.Injection, is func(pod.HotState) bool) bool {
 	for _, slots := range inj.HotUpgrades {
 		if is(slots.State) {

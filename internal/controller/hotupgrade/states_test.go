@@ -67,7 +67,8 @@ func allSteps(state pod.HotState) iter.Seq[step] {
 	}
 }
 
-// TestEveryTransition passes every input to every state. Each must have a result, and only these changes of state exist.
+// TestEveryTransition passes every input to every state. It checks that each input has a safe result, and that the state changes
+// only in the ways that the table lists.
 func TestEveryTransition(t *testing.T) {
 	want := map[pod.HotState]map[string][]pod.HotState{
 		pod.HotStable: {"edit": {pod.HotStarting}},
@@ -128,7 +129,7 @@ func unsafeStep(s step) string {
 	switch {
 	case does(markReady) && !o.newHealthy, does(promoteNew) && !s.edit.newHealthy:
 		return "an unhealthy slot is trusted"
-	case does(reportUpgraded) && (!o.newHealthy || !o.newProven && !o.needsNoProof):
+	case does(reportUpgraded) && (!o.newHealthy || !o.newVerified && !o.needsNoVerification):
 		return "the upgrade finishes without proof"
 	case (does(finish) || does(restartOld)) && !o.standbyEmptied:
 		return "the standby slot is not empty yet"
@@ -140,8 +141,8 @@ func unsafeStep(s step) string {
 	return ""
 }
 
-// TestSlotsMatchTheirState applies the actions of every sequence of transitions, and checks that the slots have the data
-// which their state promises. The state file relies on that.
+// TestSlotsMatchTheirState applies the actions of every sequence of transitions, and checks that the slots then have exactly the
+// fields set that belong to their state. The state file relies on that, because it infers the state from those fields.
 func TestSlotsMatchTheirState(t *testing.T) {
 	old, next := pod.SidecarRevision{Name: "old"}, pod.SidecarRevision{Name: "next"}
 	stable := pod.Slots{Slot: [2]pod.Slot{{Revision: old, Version: 1}, {Revision: old, Empty: true, AltVersion: 1}}}

@@ -13,7 +13,7 @@ import (
 // ContainerLookup looks up the latest attempt of a pod's container by name.
 type ContainerLookup func(name string) (pod.Container, bool)
 
-// Has reports whether the pod has any container of a set. One is enough, because the others may be waiting for their
+// Has reports whether the pod has any container of a set. One container is enough, because the others may be waiting for their
 // images.
 func (lookup ContainerLookup) Has(set *kruise.SidecarSet) bool {
 	exists := func(name string) bool {
@@ -29,9 +29,9 @@ func (lookup ContainerLookup) Has(set *kruise.SidecarSet) bool {
 	})
 }
 
-// slotRoles inspects the two containers (slots) of a hot-upgrade sidecar. It returns their images, and the indexes of
-// the working slot, which has the newest image, and the serving slot, which handles traffic. They differ only during a
-// hot upgrade. A cold-upgrade container uses only index 0.
+// slotRoles inspects the two containers (slots) of a hot-upgrade sidecar. It returns their images and two indexes. working is
+// the slot that has the newest image, and serving is the slot that handles the traffic. The two indexes differ only during a hot
+// upgrade. For a cold-upgrade container, only index 0 is used.
 func (lookup ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		observed, _ := lookup(c.Name)
@@ -56,7 +56,7 @@ func (lookup ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, 
 	return images, 0, 0
 }
 
-// slotContainers returns the state of a sidecar's slots, on the assumption that they run what they should.
+// slotContainers returns the state of a sidecar's slots. It assumes that both containers run their current specs.
 func (lookup ContainerLookup) slotContainers(sidecarName string) (out [2]hotupgrade.ContainerState) {
 	for i, name := range kruise.SlotNames(sidecarName) {
 		observed, _ := lookup(name)
@@ -65,9 +65,10 @@ func (lookup ContainerLookup) slotContainers(sidecarName string) (out [2]hotupgr
 	return out
 }
 
-// Adopt reconstructs the injection state of a running pod whose checkpoint is lost. It assumes the latest revision with the
-// running images, and adds that to the history as an older revision, so that the update strategy decides when to update
-// the pod. Other fields cannot be recovered: a container that differs in them is recreated.
+// Adopt reconstructs the injection state of a running pod whose checkpoint is lost. It assumes that the pod has the latest
+// revision, except for the images, which it takes from the running containers. It adds the result to the history as an older
+// revision, so that the update strategy decides when to update the pod. Fields other than the image cannot be recovered, so a
+// container that differs from the latest revision in such a field is recreated.
 func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod.Injection) {
 	latest, _ := h.Latest()
 	workingSet, servingSet := running.runningSets(latest.Set)
@@ -93,10 +94,11 @@ func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod
 	return h, inj
 }
 
-// runningSets returns copies of a set with the images of the pod's working containers, and of its serving ones.
+// runningSets returns two copies of a set. workingSet has the images of the pod's working slots, and servingSet has the images
+// of its serving slots (see slotRoles).
 func (lookup ContainerLookup) runningSets(set *kruise.SidecarSet) (workingSet, servingSet *kruise.SidecarSet) {
 	workingSet = set.DeepCopy()
-	workingSet.Spec.CustomVersion = "" // it names the latest revision
+	workingSet.Spec.CustomVersion = "" // the custom version names only the latest revision
 	servingSet = workingSet.DeepCopy()
 	for _, name := range injection.LongRunningNames(set) {
 		images, working, serving := lookup.slotRoles(kruise.FindContainer(set, name))

@@ -224,7 +224,7 @@ func TestStoppedPodDoesNotBlockRollout(t *testing.T) {
 	require.Equal(t, "app=app:1 fixed=f:1 log=v2", w.images("p1"))
 }
 
-// A pod is not updated until its pre-update gate opens, and blocks the others until its post-update gate does.
+// A pod is not updated until its pre-update gate opens. It then blocks the other pods until its post-update gate opens.
 func TestGates(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationPreGate, "drained=yes")

@@ -11,8 +11,9 @@ import (
 // With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of a pod's revision, and
 // a change of values is an update like any other.
 
-// trackConfigHashes records the configuration hashes of containers that have none yet, without restarting them. If the
-// set no longer manages the pod, it drops all hashes, and the pod worker handles configuration changes itself.
+// trackConfigHashes records the configuration hash of each container whose hash is not recorded yet, without restarting the
+// container. If the set no longer manages the pod, it drops all hashes, and the pod's worker then handles configuration changes
+// itself.
 func (s *podStep) trackConfigHashes() (changed bool) {
 	inj := &s.injection
 	if !s.pod.StatusCurrent || hotupgrade.InProgress(*inj) {
@@ -41,7 +42,8 @@ func (s *podStep) trackConfigHashes() (changed bool) {
 	return true
 }
 
-// unrecordedConfigHashes returns the hashes of running sidecars that the pod's revision lacks, as in a new pod.
+// unrecordedConfigHashes returns the configuration hashes of the running sidecars for which the pod's revision has no hash yet,
+// as in a new pod.
 func (s *podStep) unrecordedConfigHashes() pod.ConfigHashes {
 	out := pod.ConfigHashes{}
 	revision := s.injection.Revision

@@ -23,8 +23,9 @@ import (
 // Input is the desired and observed state of one SidecarSet.
 type Input struct {
 	Name string
-	// History holds the set's revisions, newest last. Deleted means that no source declares the set.
-	History    History
+	// History holds the set's revisions, newest last.
+	History History
+	// Deleted means that no source declares the set any more.
 	Deleted    bool
 	Revisions  injection.RevisionIndex
 	Pods       []PodState
@@ -33,21 +34,24 @@ type Input struct {
 	PullingImages bool
 	// BlockedSince is when the latest revision became blocked for some pod, or zero.
 	BlockedSince pod.Timestamp
-	// StabilizationPeriod is how long the first pod of a new revision must stay ready, and the new hot-upgrade container
-	// (slot) in every pod.
+	// StabilizationPeriod is how long the first pod of a new revision must stay ready. In a hot upgrade, the new slot of every pod
+	// must also stay ready for this long before the handover.
 	StabilizationPeriod time.Duration
 	// HotUpgradeVersion is an unused SIDECARSET_VERSION for the hot-upgrade containers that start in this step.
 	HotUpgradeVersion int64
 	Now               pod.Timestamp
 
-	// These may be nil. Values returns today's values of a pod's containers.
+	// The following functions may be nil.
+	//
+	// Values returns the current ConfigMap and Secret values that a pod's containers read.
 	Values func(*corev1.Pod) pod.Inputs `json:"-"`
-	// Neighbours is the field of [revision.Input].
+	// Neighbours describes the pods of the other workloads that are declared in the same file as a pod. Package revision does not
+	// count the pod's crashes while one of those pods is still starting.
 	Neighbours func(of types.NamespacedName) revision.Neighbours `json:"-"`
-	// GroupExists reports whether a group without pods may get some again.
+	// GroupExists reports whether a group that has no pods now may get pods again. If so, the group's history is kept.
 	GroupExists func(key string) bool `json:"-"`
-	// Spare returns how many more pods of a pod's workload may be taken down. limited is false if this one is down already,
-	// or has no workload.
+	// Spare returns how many more pods of a pod's workload may be taken down. limited is false if no limit applies to the given
+	// pod, because the pod is down already, has no workload, or its workload sets no limit.
 	Spare func(*corev1.Pod) (pods int, limited bool) `json:"-"`
 }
 
@@ -59,16 +63,18 @@ type Decision struct {
 	// UsedHotUpgradeVersion means that Input.HotUpgradeVersion was assigned to a container.
 	UsedHotUpgradeVersion bool
 	minready.Requeue
-	// Groups is to be stored in the newest revision. FailedGroups lists those in which it has failed in this decision.
-	Groups       Groups
+	// Groups holds the updated history of each group. The caller must store it in the latest revision.
+	Groups Groups
+	// FailedGroups lists the groups in which this decision found that the latest revision has failed.
 	FailedGroups []string
 	Status       kruise.Status
 	PodStatuses  []PodUpdateStatus
 	Progress     Progress
 }
 
-// Decide reconciles one set with all pods of the node. It judges the revisions, advances the updates in progress, and
-// selects the next pods. Each pod takes at most one step, because the next one depends on the observed result.
+// Decide reconciles one set with all pods of the node. It decides whether the latest revision has failed, advances the updates
+// in progress, and selects the next pods to update. Each pod takes at most one step, because its next step depends on the
+// observed result.
 func Decide(in Input) Decision {
 	latest, ok := in.History.Latest()
 	if !ok {
@@ -106,12 +112,12 @@ type decider struct {
 	latest    Revision
 	options   kruise.Extension              // of the latest revision
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
-	hashes    map[*kruise.SidecarSet]string // cached
-	// awaitsProof means that a ready pod has yet to become available with a new revision.
-	awaitsProof bool
+	hashes    map[*kruise.SidecarSet]string // the cache of the method hash
+	// notAvailableYet means that some pod is ready with a new revision, but has not been ready for long enough to be available.
+	notAvailableYet bool
 	// awaitsFailedRelease means that some pod gets the latest revision only when its workload has been corrected.
 	awaitsFailedRelease bool
-	// workloadFailure is that of a workload which has gone back to running without the set.
+	// workloadFailure is the failure of a workload that has been rolled back to running without the set, or nil.
 	workloadFailure *apps.RevisionFailure
 	out             Decision
 }
@@ -163,7 +169,7 @@ func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
 		return RolloutPod{}, false
 	}
 
-	// A hot upgrade in progress is brought to its end even in a pod that the set no longer manages.
+	// A hot upgrade in progress is finished or rolled back even in a pod that the set no longer manages.
 	step := d.newPodStep(p, managed)
 	if step.advance() {
 		d.addPodUpdate(p, &step.injection, step.events...)
@@ -201,7 +207,8 @@ func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
 	return out, true
 }
 
-// syncExcluded handles a pod whose workload keeps the set out. A failure uses up maxUnavailable, so that it does not spread.
+// syncExcluded handles a pod that runs without the set because its workload's good revision lacks the set. If the workload has
+// failed with the set, the pod counts against maxUnavailable, so that the set does not break one workload after another.
 func (d *decider) syncExcluded(p *PodState) (out RolloutPod, counts bool) {
 	status := PodUpdateStatus{Key: p.key(), State: StateNotInjected, Error: p.Excluded.Reason}
 	out = newRolloutPod(p)
@@ -213,8 +220,8 @@ func (d *decider) syncExcluded(p *PodState) (out RolloutPod, counts bool) {
 	return out, out.RolledBack
 }
 
-// removeSidecars removes the sidecars from a pod that the set no longer manages, if its delete policy requires that or
-// they are abandoned.
+// removeSidecars removes the sidecars from a pod that the set no longer manages. It does so if the set's on-delete policy is
+// Remove, or if the sidecars keep the pod down (abandoned; see [podStep.isAbandoned]).
 func (d *decider) removeSidecars(p *PodState, abandoned bool) {
 	busy := d.hasUpdate[p.key()] || hotupgrade.InProgress(*p.Injection)
 	requested := d.optionsFor(p).OnDelete == kruise.DeleteRemove && !p.Required
@@ -229,8 +236,8 @@ func (d *decider) addPodUpdate(p *PodState, injection *pod.Injection, events ...
 	d.hasUpdate[p.key()] = true
 }
 
-// targetRevision returns the revision that a pod should get: the latest one, with the pod's current configuration.
-// Deleting a ConfigMap or Secret does not change it.
+// targetRevision returns the revision that a pod should get: the latest revision, with the pod's current configuration. If a
+// ConfigMap or Secret has been deleted, the sidecar keeps the hash that it has, so the deletion starts no update.
 func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
 	hashes := maps.Clone(p.ConfigHashes)
 	for sidecarName, hash := range hashes {
@@ -241,14 +248,14 @@ func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
 	return pod.SidecarRevision{Name: d.latest.Name}.WithConfigHashes(hashes)
 }
 
-// isNewest reports whether a revision runs the same containers with the same configuration as the one that a pod should get.
-// Their names may differ, as after an edit of patchPodMetadata.
+// isNewest reports whether the revision r has the same containers and the same configuration as the pod's target. The names of
+// the two revisions may still differ, for example after an edit of patchPodMetadata.
 func (d *decider) isNewest(p *PodState, r pod.SidecarRevision) bool {
 	target, set := d.targetRevision(p), d.Revisions.Of(r)
 	return r.Equal(target) || set != nil && maps.Equal(r.ConfigHashes, target.ConfigHashes) && d.hash(set) == d.hash(d.latest.Set)
 }
 
-// hash caches Hash: a set has few revisions and many pods.
+// hash returns the hash of a set's containers. It caches the result, because a set has few revisions and many pods.
 func (d *decider) hash(set *kruise.SidecarSet) string {
 	if _, known := d.hashes[set]; !known {
 		d.hashes[set] = injection.Hash(set)
@@ -256,8 +263,8 @@ func (d *decider) hash(set *kruise.SidecarSet) string {
 	return d.hashes[set]
 }
 
-// optionsFor returns the extension annotations that apply to an injected pod: those of the latest revision or, once the
-// set is deleted, those of the pod's own.
+// optionsFor returns the extension annotations that apply to a pod that has the set. They come from the latest revision. Once
+// the set is deleted, they come from the revision that the pod has.
 func (d *decider) optionsFor(p *PodState) kruise.Extension {
 	if d.Deleted {
 		return kruise.ExtensionOf(d.Revisions.Of(p.Injection.Revision))

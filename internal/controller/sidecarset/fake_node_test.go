@@ -249,7 +249,7 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	return m
 }
 
-// describe returns the state by which a container's revision is judged.
+// describe returns the state of a container, in the form that package revision reads.
 func (w *fakeNode) describe(p *fakePod, container string) revision.Container {
 	out := revision.Container{Name: container, NameInPod: container}
 	c, _ := pod.Find(&p.effective.Spec, container)

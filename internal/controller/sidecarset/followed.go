@@ -13,10 +13,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// followedAnnotation holds the [tags.State] of a set. Like the restart token, it is stored with the latest revision.
+// followedAnnotation is the annotation in which a set that follows its image tags stores its [tags.State]: the build that each
+// moved tag now points to, and the builds that have failed. Like the restart token, the annotation is stored with the latest
+// revision.
 const followedAnnotation = "nodelet.dev/followed-builds"
 
-// FollowedOf returns the builds that replace the tags of a set, which may be nil.
+// FollowedOf returns the builds that replace the image tags of a set, and the builds that have failed. set may be nil.
 func FollowedOf(set *kruise.SidecarSet) (state tags.State) {
 	if set != nil && set.Annotations[followedAnnotation] != "" {
 		_ = json.Unmarshal([]byte(set.Annotations[followedAnnotation]), &state) // WithFollowed has written it
@@ -24,7 +26,8 @@ func FollowedOf(set *kruise.SidecarSet) (state tags.State) {
 	return state
 }
 
-// WithFollowed returns a set with the builds of state in place of its tags, and of the builds that it had.
+// WithFollowed returns a set in which each image tag is replaced with the build that state has for the tag. Builds that an
+// earlier call put into the set are replaced too.
 func WithFollowed(set *kruise.SidecarSet, state tags.State) *kruise.SidecarSet {
 	if set.Annotations[followedAnnotation] == "" && len(state.Builds)+len(state.Failed) == 0 {
 		return set
@@ -54,7 +57,8 @@ func (g Groups) KnownBuilds() tags.Known {
 	return tags.KnownOf(histories...)
 }
 
-// WithBuildsOf returns a declared set with the builds of its latest revision. An edit leaves the failed ones behind.
+// WithBuildsOf returns a declared set in which the image tags are replaced with the builds that the latest revision uses. If the
+// set has been edited since that revision, the good builds take the place of any failed builds.
 func WithBuildsOf(set *kruise.SidecarSet, latest Revision) *kruise.SidecarSet {
 	state := FollowedOf(latest.Set)
 	same := WithFollowed(set, state)

@@ -15,14 +15,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Groups holds a history of package revision for each group of pods: those of one workload, or the bare Pods of one
-// namespace. Groups read different ConfigMaps, and a sidecar that works beside one application may break another.
+// Groups holds a [revision.History] for each group of pods. A group is the pods of one workload, or the bare Pods of one
+// namespace. Each group has its own history because groups read different ConfigMaps, and because a sidecar that works beside
+// one application may break another application.
 type Groups map[string]revision.History
 
 // GroupOf returns the key of a pod's group.
 func GroupOf(p *corev1.Pod) string { return p.Namespace + "/" + p.Annotations[pod.WorkloadAnnotation] }
 
-// GroupOfWorkload is GroupOf for the pods of a workload.
+// GroupOfWorkload returns the key of the group that a workload's pods form.
 func GroupOfWorkload(key apps.Key) string { return key.Namespace + "/" + key.Kind + "/" + key.Name }
 
 // NamespaceOfGroup returns the namespace of a group's pods.
@@ -31,7 +32,8 @@ func NamespaceOfGroup(key string) string {
 	return namespace
 }
 
-// historyFor returns the history of a pod's group. A new group inherits one, preferably from its own namespace.
+// historyFor returns the history of a pod's group. A new group inherits the good revisions of another group, preferably of a
+// group in the same namespace.
 func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	if own, exists := g[GroupOf(p)]; exists {
 		return own
@@ -52,8 +54,8 @@ func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	return inherited
 }
 
-// progress returns whether the rollout may give the latest revision to a group. A template that has failed in one group is
-// not tried in another.
+// progress returns Reached if the rollout may give the latest revision to the group with the history own, and otherwise Pending.
+// A template that has failed in one group is not tried in a group that has not tried it yet.
 func (g Groups) progress(own *revision.History, latest string) revision.Progress {
 	if own.Failure != nil || own.Release.WasAvailable || own.IsProven(latest) {
 		return revision.Reached
@@ -66,13 +68,15 @@ func (g Groups) progress(own *revision.History, latest string) revision.Progress
 	return revision.Reached
 }
 
-// templateFailed reports whether the failure of a group concerns more than its own values.
+// templateFailed reports whether a group has failed with a template that is not known to work in the group. The failure may then
+// affect other groups too. If the template is known to work, the cause is more likely the group's own ConfigMap or Secret
+// values.
 func templateFailed(h revision.History) bool {
 	return h.Published() != nil && !h.IsProven(h.Desired.Template)
 }
 
-// proves reports whether a pod of some group has been available with a revision and its configuration.
-func (g Groups) proves(r pod.SidecarRevision) bool {
+// isVerified reports whether a pod of some group has been available with a revision and its configuration.
+func (g Groups) isVerified(r pod.SidecarRevision) bool {
 	for _, h := range g {
 		if slices.ContainsFunc(h.Proven(), func(proven revision.Revision) bool { return isRevision(proven, r) }) {
 			return true
@@ -90,7 +94,8 @@ func isRevision(stored revision.Revision, r pod.SidecarRevision) bool {
 	return stored.Template == r.Name
 }
 
-// declare returns the groups after the set has got another revision. The next decision adds its values.
+// declare returns the groups with latest as their desired revision. Each group keeps its ConfigMap and Secret values until the
+// next decision looks up the values that the new revision reads.
 func (g Groups) declare(latest Revision, now pod.Timestamp) Groups {
 	out := maps.Clone(g)
 	for key, h := range out {
@@ -99,7 +104,8 @@ func (g Groups) declare(latest Revision, now pod.Timestamp) Groups {
 	return out
 }
 
-// Pins returns the pins for the containers that a set has injected into a pod. It needs no observed state.
+// Pins returns the pins for the containers that a set has injected into a pod. A pin makes a container start from the image and
+// the ConfigMap values of a stored revision. Pins does not read the observed state in p.
 func (h History) Pins(p *PodState, revisions injection.RevisionIndex) pod.Pins {
 	latest, _ := h.Latest()
 	group := latest.Groups.historyFor(p.Pod)
@@ -116,7 +122,9 @@ func (h History) Pins(p *PodState, revisions injection.RevisionIndex) pod.Pins {
 	})
 }
 
-// RetainedPins is Pins for a pod that the set no longer selects. Nothing would roll back a start from other values.
+// RetainedPins returns the pins for a pod that keeps the set's containers although the set no longer selects the pod. The
+// containers stay pinned to the images and values that have worked, because nothing would roll them back if they failed with
+// other values.
 func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions injection.RevisionIndex) pod.Pins {
 	latest, _ := h.Latest()
 	history := latest.Groups.historyFor(p)
@@ -124,21 +132,23 @@ func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions inject
 	return mergePins(revisions, inj, func(r pod.SidecarRevision) pod.Pins { return group.ActionFor(p.Name, r.Name, revision.Pending).Pins })
 }
 
-// Retained returns the revision for such a pod if its workload requires the set: the last good one, unless the pod is held.
+// Retained returns the revision to inject into a new pod that the set no longer selects, but whose workload's good revision
+// requires the set. That is the last good revision, unless the pod must not be rolled back or the group has no good revision.
 // The history must not be empty.
 func (h History) Retained(p *corev1.Pod) injection.Version {
 	chosen := h.choose(p, revision.Pending)
 	return injection.Version{Set: chosen.Set, Revision: chosen.Name}
 }
 
-// mergePins gives each container of an injection the pin of its own revision, because the slots of a hot upgrade differ.
+// mergePins returns the pins for all containers of an injection. Each container gets the pin of its own revision, because the
+// two slots of a sidecar have different revisions during a hot upgrade.
 func mergePins(index injection.RevisionIndex, inj pod.Injection, pinsOf func(pod.SidecarRevision) pod.Pins) (out pod.Pins) {
 	if index.Of(inj.Revision) == nil {
 		return out
 	}
 	whole := pinsOf(inj.Revision)
 	out.Mounted = whole.Mounted
-	if !hotupgrade.InProgress(inj) { // otherwise the old slot serves, and the state machine replaces containers
+	if !hotupgrade.InProgress(inj) { // during a hot upgrade the old slot serves, and only the state machine replaces containers
 		out.Outdated, out.Unproven = whole.Outdated, whole.Unproven
 	}
 	out.Containers = map[string]pod.Inputs{}

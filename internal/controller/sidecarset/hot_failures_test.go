@@ -72,8 +72,7 @@ func TestTwoHotSidecarsAcceptFix(t *testing.T) {
 	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
-// A rollback returns to the serving revision, even if that was not ready for long enough to be marked as good.
-// finishHandover is runUntilStable for the slots alone.
+// finishHandover is like runUntilStable, but syncs only the slots, and not the pod's other containers.
 func (w *fakeNode) finishHandover(name string) {
 	for len(w.decide().PodUpdates) > 0 {
 		for _, slot := range kruise.SlotNames(setName) {
@@ -82,6 +81,7 @@ func (w *fakeNode) finishHandover(name string) {
 	}
 }
 
+// A rollback returns to the serving revision, even if that revision was not ready for long enough to be marked as good.
 func TestHotRollbackToServingRevision(t *testing.T) {
 	w := rolledOutNode(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	good := w.pods["p0"].sidecars[setName].LastReadyRevision
@@ -117,8 +117,8 @@ func TestHotRollbackRestoresRemovedContainer(t *testing.T) {
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=m1 mesh-2=empty", w.images("p0"))
 }
 
-// If the empty image cannot be pulled, the old container keeps running. It must not be mistaken for a new instance of
-// the same image: it has handed over, so neither hot-upgrade slot would serve.
+// If the empty image cannot be pulled, the old container keeps running. A later upgrade to the same image must not mistake that
+// container for its new container. The old container has given up the traffic, so neither slot would serve.
 func TestHotStuckReset(t *testing.T) {
 	for _, intermediateEdit := range []string{"", "unpullable image", "unpullable image, then revert"} {
 		t.Run(intermediateEdit, func(t *testing.T) {
@@ -207,8 +207,8 @@ func TestTwoHotRollbackFails(t *testing.T) {
 	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
-// After the handover, a new slot that neither crashes nor fails its probe has one progress deadline to prove itself.
-func TestUnprovenSlotIsRestoredAtDeadlineAfterHandover(t *testing.T) {
+// After the handover, a new slot that neither crashes nor fails its probe must still be verified within one progress deadline.
+func TestUnverifiedSlotIsRestoredAtDeadlineAfterHandover(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe string
 		stall func(w *fakeNode)
@@ -325,8 +325,8 @@ func TestHotRevertRestartsIdleProcess(t *testing.T) {
 	}
 }
 
-// A container can take over the traffic after its slot was assigned a newer image that cannot be pulled. A rollback
-// must then restart the slot that handed over to it.
+// A container can take over the traffic after its slot was assigned a newer image that cannot be pulled. A rollback must then
+// restart the old slot, which has given up the traffic.
 func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 	for _, tookOver := range []bool{true, false} {
 		w := rolledOutNode(t, hotSpec("m1"))
@@ -348,8 +348,8 @@ func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 	}
 }
 
-// A container reads its peer's version at creation. If it starts only after the rollback, it would stay idle, so it is
-// recreated.
+// A container gets its peer's version when it is created. If it was created during the upgrade and starts only after the
+// rollback, it would stay idle, so the rollback recreates it.
 func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 	for _, ended := range []bool{false, true} { // whether the runtime still has the previous instance
 		w := rolledOutNode(t, hotSpec("m1"))
@@ -413,8 +413,8 @@ func TestHotFixWithBlockedInPlaceUpdate(t *testing.T) {
 	require.Equal(t, "l3", c.Image)
 }
 
-// A healthy new slot is promoted when a further revision arrives. The restarts of the slot that then gets that revision
-// count from there, also if its old container had just exited.
+// A healthy new slot becomes the serving slot when a further revision arrives. The other slot gets that revision, and its
+// restarts are counted from that moment, even if its old container had just exited.
 func TestPromotionCountsRestartsAfresh(t *testing.T) {
 	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"))
 	for range 2 {

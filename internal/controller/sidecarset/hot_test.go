@@ -88,7 +88,7 @@ func TestHotRollback(t *testing.T) {
 
 // A bad revision stops at maxUnavailable, and its fix reuses the same slot.
 func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
-	// Waiting for an image fails nothing.
+	// A revision does not fail while it waits for an image.
 	for fault, state := range map[string]string{"never ready": "Failed", "no such image": "Updating"} {
 		t.Run(fault, func(t *testing.T) {
 			w := newFakeNode(t, 2, hotSpec("v1"))
@@ -287,8 +287,8 @@ func TestEmptySlot(t *testing.T) {
 	require.Equal(t, "1", next.Resources.Requests.Cpu().String(), "the resources change together with the image")
 }
 
-// An edit of the empty slot reaches running pods with the next image, and not when they are injected again for another
-// reason.
+// An edit of the annotation empty-slot reaches a running pod with the next image update. It does not reach the pod when the
+// pod's spec is derived again for another reason.
 func TestEmptySlotEdited(t *testing.T) {
 	w := newFakeNode(t, 0, hotSpec("v1"))
 	w.annotate(kruise.AnnotationStandbyOverrides, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)

@@ -30,7 +30,8 @@ func (d *decider) blockingFields(p *PodState, inj pod.Injection, next *kruise.Si
 	return append(fields, d.Revisions.ChangedVolumes(p.Pod, inj, next)...)
 }
 
-// newInitContainers lists the regular init containers of next that are not in known. Its sidecars may depend on them.
+// newInitContainers lists the regular init containers of next that are not in known. They block an update, because they cannot
+// run in a running pod, and the sidecars of next may depend on them.
 func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out []string) {
 	for _, c := range next.Spec.InitContainers {
 		if !kruise.IsNative(c) && !slices.ContainsFunc(known, func(k kruise.Container) bool { return k.Name == c.Name }) {
@@ -40,8 +41,8 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 	return out
 }
 
-// immutableChanges returns the changed fields that cannot be applied to a running pod, in spec order. The texts are
-// stored and compared, so rewording one repeats its event.
+// immutableChanges returns the changed fields that cannot be applied to a running pod, in spec order. The returned texts are
+// stored and compared with the next result, so rewording a text makes nodelet report its event again.
 func immutableChanges(current, next *kruise.SidecarSet, scope string) []string {
 	if scope == kruise.ScopeContainer {
 		return changedUpgradeTypes(current, next)
@@ -93,7 +94,8 @@ func fieldMap(c kruise.Container) map[string]any {
 	return out
 }
 
-// changedUpgradeTypes is immutableChanges for the scope Container, in which only the upgrade type is immutable.
+// changedUpgradeTypes lists the containers whose upgrade type differs between two versions of a set. With update-scope
+// Container, the upgrade type is the only immutable field of a container.
 func changedUpgradeTypes(current, next *kruise.SidecarSet) []string {
 	var out []string
 	for _, c := range slices.Concat(next.Spec.Containers, next.Spec.InitContainers) {

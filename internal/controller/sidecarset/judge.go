@@ -15,7 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file connects the decider to package revision.
+// This file passes the state of each group's pods to package revision, which decides whether the latest revision works in that
+// group.
 
 // judgeGroups updates the history of each group.
 func (d *decider) judgeGroups() {
@@ -26,7 +27,8 @@ func (d *decider) judgeGroups() {
 		}
 	}
 	for key, h := range d.latest.Groups {
-		// The failure of a template outlasts the pods that showed it, and a good revision the replacement of the only pod.
+		// The history of a group without pods is kept in two cases. A failed template must stay failed after the pods in which it
+		// failed are gone. And a group that will get pods again must keep its good revision, as when its only pod is being replaced.
 		if members[key] == nil && (templateFailed(h) || d.GroupExists == nil || d.GroupExists(key)) {
 			d.out.Groups[key] = h
 		}
@@ -40,8 +42,9 @@ func (d *decider) judgeGroups() {
 	}
 }
 
-// adoptUnmanagedGroups stores what serves in the workloads that the set lost before it had a good revision in them, as under
-// an earlier release. Nothing judges those sidecars, so they must keep their images.
+// adoptUnmanagedGroups records a good revision for each workload whose pods still run the set's sidecars, although the set
+// stopped managing them before it had a good revision there. That can happen under an earlier nodelet version. The good revision
+// is what a ready pod runs now. Nothing would roll those sidecars back, so they must keep their images.
 func (d *decider) adoptUnmanagedGroups() {
 	for i := range d.Pods {
 		p := &d.Pods[i]
@@ -60,7 +63,8 @@ func (d *decider) manages(p *PodState) bool {
 	return !d.Deleted && injection.Matches(d.latest.Set, p.Pod, d.Namespaces)
 }
 
-// isJudged reports whether a pod counts for its revision. The sidecars of a Job's pod are expected to exit.
+// isJudged reports whether a pod's health counts when package revision decides if the set's revision works. The pods of a Job do
+// not count, because their sidecars are expected to exit.
 func (d *decider) isJudged(p *PodState) bool {
 	if p.Injection == nil || p.Terminated || d.Revisions.Of(p.Injection.Revision) == nil {
 		return false
@@ -92,7 +96,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 	h.Urgent = h.Urgent || slices.ContainsFunc(members, func(p *PodState) bool { return p.Release.failedBefore(h.ConfiguredAt, d.Now) })
 	for i, p := range members {
 		switch {
-		case d.awaitsRelease(p, &h): // what the pod does says nothing about a revision that waits
+		case d.awaitsRelease(p, &h): // the pod must not get the latest revision yet, so its health does not count for that revision
 			in.Pods[i].Reached = false
 			in.Withdrawn = in.Withdrawn || p.Release.failed()
 		case d.targetWasRolledBack(p, *p.Injection) && !isRevision(h.Newest(), d.targetRevision(p)):
@@ -101,12 +105,13 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 	}
 	result := revision.Judge(h, in, &d.out.Requeue)
 	for _, p := range in.Pods {
-		d.awaitsProof = d.awaitsProof || !p.Down && (len(result.Good) == 0 || result.ActionFor(p.Key.Name, "", revision.Reached).Unproven)
+		d.notAvailableYet = d.notAvailableYet ||
+			!p.Down && (len(result.Good) == 0 || result.ActionFor(p.Key.Name, "", revision.Reached).Unproven)
 	}
 	return result
 }
 
-// desiredValues returns today's values of the latest revision in a pod.
+// desiredValues returns the current ConfigMap and Secret values that the containers of the latest revision would read in a pod.
 func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 	if d.Values == nil {
 		return pod.Inputs{}
@@ -114,7 +119,8 @@ func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 	return d.Values(injection.OnlySidecars(d.latest.Set, p))
 }
 
-// firstHistory returns the history of a new group, or of one that an earlier release has injected.
+// firstHistory returns the initial history of a group that has no stored history. Either the group is new, or an earlier nodelet
+// version injected its pods.
 func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revision.History {
 	var good []string
 	for _, r := range d.History {
@@ -143,7 +149,8 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		Reached:  d.isReached(p, inj.Revision),
 		MinReady: max(d.options.MinReady, d.StabilizationPeriod),
 		Down:     !p.Ready,
-		// A pod that was unready before says nothing. The time of its condition may lack the fraction of a second.
+		// If the pod was already unready before it got the revision, the revision is not the cause. The added second allows for the
+		// time of the Ready condition, which may be truncated to whole seconds.
 		OthersMayBeAtFault: p.OthersOnTrial || !p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
 		Containers:         Describe(d.Revisions, inj, p.Describe),
 
@@ -154,18 +161,19 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 	}
 	readySince := p.Since
 	for _, c := range out.Containers {
-		readySince = pod.Latest(readySince, c.RunningSince) // a quick restart may never show in the condition
+		readySince = pod.Latest(readySince, c.RunningSince) // a quick restart may never show in the Ready condition
 	}
 	if p.StatusCurrent && p.Ready && !hotupgrade.InProgress(inj) && d.runsCurrentSpec(p, inj) {
 		out.ReadySince = pod.FromWallTime(readySince, d.Now)
-		if readySince.After(d.Now.Wall.Add(pod.MinClockStep)) { // the clock was set back, so it is at least that old
+		if readySince.After(d.Now.Wall.Add(pod.MinClockStep)) { // the clock was set back, so count the pod as ready for long enough
 			out.MinReady = 0
 		}
 	}
 	return out
 }
 
-// Describe returns the state of the containers that a pod has from a set, without the idle slots.
+// Describe returns the state of the containers that a pod has from a set. For a hot-upgrade sidecar, it describes only the slot
+// that has the newest version.
 func Describe(index injection.RevisionIndex, inj pod.Injection, describe func(string) revision.Container) (out []revision.Container) {
 	for _, name := range judgedNames(index, inj) {
 		nameInPod := name
@@ -180,8 +188,8 @@ func Describe(index injection.RevisionIndex, inj pod.Injection, describe func(st
 	return out
 }
 
-// judgedNames returns the set's names for the containers that a pod has from its revision. An update does not replace
-// regular init containers.
+// judgedNames returns the names, as the set spells them, of the containers that a pod has from its current revision. An update
+// does not replace regular init containers, so those are included only if the pod was created with that revision.
 func judgedNames(index injection.RevisionIndex, inj pod.Injection) (names []string) {
 	set := index.Of(inj.Revision)
 	for _, c := range set.Spec.InitContainers {
@@ -192,7 +200,8 @@ func judgedNames(index injection.RevisionIndex, inj pod.Injection) (names []stri
 	return append(names, injection.LongRunningNames(set)...)
 }
 
-// isReached is isNewest, except that a new pod, whose configuration is not recorded yet, has today's.
+// isReached reports whether a pod with the revision r has its target. Unlike isNewest, it assumes that a sidecar whose
+// configuration hash is not recorded yet, as in a new pod, has the current configuration.
 func (d *decider) isReached(p *PodState, r pod.SidecarRevision) bool {
 	complete := pod.SidecarRevision{Name: r.Name, ConfigHashes: d.targetRevision(p).ConfigHashes}
 	return d.isNewest(p, complete.WithConfigHashes(r.ConfigHashes))
@@ -203,7 +212,7 @@ func isRetried(h *revision.History, inj pod.Injection) bool {
 	return !h.HasStopped() && !h.Observed.Since.IsZero() && inj.AssignedAt.Before(h.Observed.Since)
 }
 
-// hotFailure describes a hot upgrade that the state machine has just rolled back.
+// hotFailure returns the failure of a hot upgrade that the state machine has just rolled back in a pod.
 func (d *decider) hotFailure(p *PodState) *revision.Failure {
 	inj := p.Injection
 	var failed revision.Container

@@ -10,7 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Injectable returns the revisions that new pods can get: the latest, the good ones, and the one that set is pinned to.
+// Injectable returns the revisions that new pods can get: the latest revision, the good revisions, and the revision that the
+// injection strategy of set pins.
 func (h History) Injectable(set *kruise.SidecarSet) (out []*kruise.SidecarSet) {
 	for i, r := range h {
 		if i == len(h)-1 || h.isGood(r.Name) {
@@ -35,7 +36,8 @@ func ColdUpgradedContainers(index injection.RevisionIndex, current, target pod.S
 	return out
 }
 
-// TakesDown reports whether a pod has yet to stay ready after a cold upgrade, or after it got the set while it ran.
+// TakesDown reports whether the set's rollout has taken a pod down. A cold upgrade takes a pod down, and so does adding the set
+// to a running pod. The pod counts as down until it has been available with the new revision.
 func TakesDown(index injection.RevisionIndex, inj pod.Injection) bool {
 	switch {
 	case stayedReady(inj) || index.Of(inj.Revision) == nil:

@@ -30,7 +30,7 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 	for i := range d.Pods {
 		states[d.Pods[i].key()] = &d.Pods[i]
 	}
-	// With a post-update gate, the user must approve the revision in one pod.
+	// With a post-update gate, the target counts as verified only after the user has opened the gate in one updated pod.
 	approved := d.options.PostGate == nil || slices.ContainsFunc(matched, func(p RolloutPod) bool { return p.Updated && p.Available })
 	for i := range matched {
 		d.addVerification(&matched[i], states[matched[i].Key])
@@ -45,12 +45,13 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 	}
 }
 
-// addVerification adds to a pod's rollout state what is known about its revisions and its workload.
+// addVerification completes a pod's rollout state. It sets whether the pod's revision and its target are verified, whether the
+// pod's group may get the target now, and how many pods the pod's workload can spare.
 func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
 	group := d.out.Groups.historyFor(p.Pod)
-	out.CurrentVerified = p.Injection == nil || d.out.Groups.proves(p.Injection.Revision)
-	out.TargetVerified = d.out.Groups.proves(target)
+	out.CurrentVerified = p.Injection == nil || d.out.Groups.isVerified(p.Injection.Revision)
+	out.TargetVerified = d.out.Groups.isVerified(target)
 	if group.HasStopped() || d.out.Groups.progress(&group, d.latest.Name) != revision.Reached {
 		out.Updatable = false
 	}
@@ -71,8 +72,8 @@ func (d *decider) injectRunningPod(p *PodState) {
 	d.addPodUpdate(p, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
 }
 
-// updatePod assigns a pod its target revision. That forgets an earlier rollback, so a later return to the revision that
-// failed tries it again.
+// updatePod assigns a pod its target revision. It also clears the record of an earlier rollback, so that the failed revision is
+// tried again if the set later returns to it.
 func (d *decider) updatePod(p *PodState) {
 	step := d.newPodStep(p, true)
 	step.assignRevision(d.targetRevision(p))

@@ -19,32 +19,41 @@ type PodState struct {
 	revision.View
 	// Pod is the pod as declared.
 	Pod *corev1.Pod
-	// Describe returns the state of a container for package revision.
+	// Describe returns the state of one of the pod's containers, in the form that package revision reads.
 	Describe func(container string) revision.Container `json:"-"`
 	// Injection is nil if the set is not injected into the pod.
 	Injection *pod.Injection
-	// StatusCurrent means that this agent observed the fields below after the pod's latest change.
+	// StatusCurrent means that the running agent has observed the pod since the pod's latest change, so the observed fields below
+	// are up to date.
 	StatusCurrent bool
 	// Containers holds all containers by name, including injected ones.
 	Containers map[string]hotupgrade.ContainerState
-	// ConfigHashes is the result of ConfigHashesFor for the newest revision.
+	// ConfigHashes holds, by sidecar, the hash of the ConfigMap and Secret values that the sidecar would read in this pod with the
+	// latest revision. It covers only the sidecars that restart when those values change. The hashes are part of the pod's target,
+	// so a change of the values starts an update. A hash is "" if its ConfigMap or Secret is missing.
 	ConfigHashes pod.ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
-	// Required keeps the set in a pod that it no longer selects, and Excluded keeps it out of one that it does.
+	// Required means that the pod must keep the set although the set no longer selects the pod.
 	Required bool
+	// Excluded is set if the pod must run without the set even if the set selects the pod.
 	Excluded *Exclusion
-	// Release is nil unless the pod has the set, and its workload has a release that the pod does not get yet.
+	// Release is the release of the pod's workload that the pod does not get for now, because the rollout has not reached the pod
+	// or the release has failed. It is nil if there is no such release, or if the pod does not have the set.
 	Release *Release
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
-	// OthersOnTrial means that the pod has a new version of its own, or of another set.
+	// OthersOnTrial means that the pod is unready, and that something other than this set may be the cause: no pod has been
+	// available yet with the pod's own revision, or with its revision of another set.
 	OthersOnTrial bool
-	// HeldDown means that its workload has failed in it, and holds it. It then says nothing about the set.
-	HeldDown bool
+	// DownByWorkload means that the pod is unready, and keeps a revision of its workload that has failed. The pod's unreadiness is
+	// then not blamed on the set.
+	DownByWorkload bool
 	// SandboxCreated is when the pod last started.
 	SandboxCreated pod.Timestamp
-	// Phase and Ready come from the pod status. Since is the last transition time of Ready.
+	// Phase is the phase in the pod's status.
+	// Ready is the value of the pod's Ready condition.
+	// Since is when that condition last changed.
 	Phase    corev1.PodPhase
 	Ready    bool
 	Since    time.Time
@@ -52,7 +61,7 @@ type PodState struct {
 	Created  time.Time
 }
 
-// Exclusion is why a pod that a set selects runs without it.
+// Exclusion explains why a pod runs without a set that selects it.
 type Exclusion struct {
 	Reason string
 	// Failure is set if the pod's workload has failed with the set.
@@ -61,7 +70,8 @@ type Exclusion struct {
 
 func (p *PodState) key() types.NamespacedName { return pod.KeyOf(p.Pod) }
 
-// isObservable reports whether the state of the pod's containers says anything about their revision.
+// isObservable reports whether the state of the pod's containers shows how their revision behaves. It does not if the status is
+// out of date, or if the pod is suspended.
 func (p *PodState) isObservable() bool { return p.StatusCurrent && !p.Suspended }
 
 // slotContainers returns the state of the two containers (slots) of a hot-upgrade sidecar.
@@ -102,7 +112,8 @@ const (
 type PodUpdateStatus struct {
 	Key   types.NamespacedName `json:"pod"`
 	State string               `json:"state"`
-	// From and To are revisions. From is empty unless an update is in progress.
+	// From is the revision that the pod is being updated from. It is empty unless an update is in progress.
+	// To is the revision that the pod has or is being updated to.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
 	// Slots maps each hot-upgrade container to its serving slot and, during an upgrade, the phase.

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// podStatus returns a pod's entry in the set's status. inj is its injection state after its step.
+// podStatus returns a pod's entry in the set's status. inj is the pod's injection state after its step in this decision.
 func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	status := PodUpdateStatus{Key: p.key(), To: inj.Revision.Name, Since: inj.AssignedAt.Wall, Error: p.BlockReason, Slots: describeSlots(inj)}
 	if inj.LastReadyRevision.Name != status.To {
@@ -49,7 +49,9 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	return status
 }
 
-// failureState returns the state of a pod that is held, or in which the latest revision has failed. It is "" for any other.
+// failureState returns the state of a pod whose group has stopped the rollout after a failure. The state is StateFailed if the
+// pod keeps the failed revision, and StateRolledBack if the revision failed in this pod and the group is back at its good
+// revision. For any other pod, the result is "".
 func (d *decider) failureState(p *PodState) string {
 	group := d.out.Groups[GroupOf(p.Pod)]
 	switch {
@@ -62,7 +64,8 @@ func (d *decider) failureState(p *PodState) string {
 	return ""
 }
 
-// describeSlots returns the value of [PodUpdateStatus.Slots].
+// describeSlots returns, for each hot-upgrade sidecar, the name of the serving slot and the phase of any upgrade in progress.
+// The set's status shows the result.
 func describeSlots(inj pod.Injection) map[string]string {
 	if len(inj.HotUpgrades) == 0 {
 		return nil
@@ -77,7 +80,8 @@ func describeSlots(inj pod.Injection) map[string]string {
 	return out
 }
 
-// waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade container that drains.
+// waitMessage describes what a pod's sidecars wait for: the first error of a sidecar, or else a hot-upgrade slot that is
+// draining. It returns "" if there is neither.
 func (d *decider) waitMessage(p *PodState, inj pod.Injection) string {
 	for _, name := range d.containerNames(inj) {
 		if problem := p.Containers[name].Problem; problem != "" {

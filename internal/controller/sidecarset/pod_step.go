@@ -19,16 +19,16 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// podStep is one step of one injected pod. It changes a copy of the pod's injection state.
+// podStep computes one step of one pod that has the set. It changes a copy of the pod's injection state.
 type podStep struct {
 	decider *decider
 	pod     *PodState
 	options kruise.Extension
-	group   revision.History // of the pod's group, after this decision
-	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
+	group   revision.History // the history of the pod's group, as this decision has updated it
+	// unmanaged means that the set was deleted or no longer selects the pod, so no corrected revision will reach the pod.
 	unmanaged bool
 
-	injection pod.Injection // the new value
+	injection pod.Injection // the pod's injection state after the step
 	events    []plan.Event
 	// rollbackRequested means that a hot-upgrade sidecar has asked for a rollback of the pod.
 	rollbackRequested bool
@@ -54,7 +54,7 @@ func (s *podStep) advance() (changed bool) {
 	if s.unmanaged {
 		return changed
 	}
-	changed = changed || s.followChoice()
+	changed = changed || s.returnToGoodOrRetry()
 	changed = s.trackAvailability() || changed
 	return s.trackImmutableChanges() || changed
 }
@@ -79,20 +79,20 @@ func (s *podStep) advanceHotUpgrades() (changed bool) {
 	return !reflect.DeepEqual(before, s.injection.HotUpgrades)
 }
 
-// hotRollout describes the pod to the state machine.
+// hotRollout returns the facts about the pod and the rollout that the hot-upgrade state machine needs.
 func (s *podStep) hotRollout() *hotupgrade.Rollout {
 	r := &hotupgrade.Rollout{
 		Timers: s, Options: s.options, Revisions: s.decider.Revisions,
 		AssignedAt: s.injection.AssignedAt, Observable: s.pod.isObservable(), Unmanaged: s.unmanaged,
 		OnTrial: !s.unmanaged && s.action().Unproven, TrialFailed: s.group.HasStopped(),
 	}
-	if !s.decider.out.Groups.proves(s.injection.Revision) { // only the first pod of a revision has to wait
-		r.ProofPeriod = s.decider.StabilizationPeriod
+	if !s.decider.out.Groups.isVerified(s.injection.Revision) { // only the first pod of a revision has to wait
+		r.VerificationPeriod = s.decider.StabilizationPeriod
 	}
 	return r
 }
 
-// newSlotsStayedReady reports whether every new slot that has yet to get the handover has been ready for long enough.
+// newSlotsStayedReady reports whether every new slot that still waits for its handover has been ready for long enough.
 func (s *podStep) newSlotsStayedReady(sidecars []*hotupgrade.Sidecar) bool {
 	all := true
 	period := max(s.options.MinReady, s.decider.StabilizationPeriod)
@@ -107,7 +107,8 @@ func (s *podStep) newSlotsStayedReady(sidecars []*hotupgrade.Sidecar) bool {
 	return all
 }
 
-// hotSidecars joins slots with the observed state of their containers. The result is sorted by name.
+// hotSidecars combines the slots of each hot-upgrade sidecar with the observed state of their containers. The result is sorted
+// by name.
 func (s *podStep) hotSidecars(all map[string]pod.Slots) (out []*hotupgrade.Sidecar) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		out = append(out, &hotupgrade.Sidecar{
@@ -121,7 +122,8 @@ func (s *podStep) hotSidecars(all map[string]pod.Slots) (out []*hotupgrade.Sidec
 	return out
 }
 
-// collect makes the given sidecars those of the pod, and takes over the results of their actions.
+// collect stores the slots of the given sidecars in the pod's injection state, in place of all earlier slots. It also collects
+// the events and other results of the sidecars' actions.
 func (s *podStep) collect(sidecars []*hotupgrade.Sidecar) {
 	s.injection.HotUpgrades = nil
 	if len(sidecars) > 0 {
@@ -140,8 +142,8 @@ func (s *podStep) collect(sidecars []*hotupgrade.Sidecar) {
 	}
 }
 
-// assignRevision starts the update of the pod to a revision, and a new progress deadline. Cold-upgrade sidecars follow
-// the injection's revision directly.
+// assignRevision starts the update of the pod to a revision, and starts a new progress deadline. Only hot-upgrade sidecars need
+// to be told, because the specs of cold-upgrade sidecars are derived directly from the injection's revision.
 func (s *podStep) assignRevision(revision pod.SidecarRevision) {
 	inj := &s.injection
 	before, after := s.decider.Revisions.Of(inj.Revision), s.decider.Revisions.Of(revision)
@@ -177,7 +179,8 @@ func coldImageChanges(inj pod.Injection, before, after *kruise.SidecarSet) (name
 	return names
 }
 
-// recordLastImages remembers the images of containers that are about to be replaced, for AnnotationInPlace.
+// recordLastImages records the image IDs of containers that are about to be replaced. The pod's annotation AnnotationInPlace
+// publishes them.
 func (s *podStep) recordLastImages(containers []string) {
 	images := map[string]string{}
 	maps.Copy(images, s.injection.LastImages)
@@ -192,11 +195,12 @@ func (s *podStep) recordLastImages(containers []string) {
 // stayedReady reports whether a pod has been available with the revision that it has now.
 func stayedReady(inj pod.Injection) bool { return inj.LastReadyRevision.Equal(inj.Revision) }
 
-// trackAvailability records that the pod has been available with its revision, to which a hot upgrade can then return. It also
-// reports a pod that holds up the rollout although no revision fails, as in a first install.
+// trackAvailability records that the pod has become available with its revision, so that a later hot upgrade can be rolled back
+// to that revision. It also marks the pod as failed, and reports an event, if the pod misses the progress deadline. That covers
+// a pod that blocks the rollout although package revision fails no revision, as in a first install.
 func (s *podStep) trackAvailability() (changed bool) {
 	d, inj := s.decider, &s.injection
-	if stayedReady(*inj) || s.pod.Suspended || s.pod.HeldDown || hotupgrade.InProgress(*inj) || !d.slotsConsistent(*inj) {
+	if stayedReady(*inj) || s.pod.Suspended || s.pod.DownByWorkload || hotupgrade.InProgress(*inj) || !d.slotsConsistent(*inj) {
 		return false
 	}
 	state := *s.pod
@@ -206,7 +210,7 @@ func (s *podStep) trackAvailability() (changed bool) {
 	case !readySince.IsZero() && s.WasReadyFor(readySince, s.minReady()):
 		inj.LastReadyRevision, inj.Failed = inj.Revision, false
 		return true
-	case readySince.IsZero() && !inj.Failed && !s.awaitsVerdict() && s.DeadlinePassed(inj.AssignedAt):
+	case readySince.IsZero() && !inj.Failed && !s.deadlineIsPending() && s.DeadlinePassed(inj.AssignedAt):
 		inj.Failed = true
 		s.warnf(hotupgrade.ReasonFailed, "The pod did not become ready with revision %s of SidecarSet %s within the progress deadline",
 			inj.Revision, d.Name)
@@ -215,12 +219,13 @@ func (s *podStep) trackAvailability() (changed bool) {
 	return false
 }
 
-// minReady returns how long the pod must be ready before the rollout continues. The stabilization period is for the first pod
-// in which a revision replaces something, and the annotation overrides it.
+// minReady returns how long the pod must be ready before the rollout continues. The first pod in which a revision replaces
+// something that was running must be ready for the stabilization period. All other pods must be ready for min-ready-seconds. If
+// the set has the annotation min-ready-seconds, its value applies to the first pod too.
 func (s *podStep) minReady() time.Duration {
 	d, inj := s.decider, s.injection
 	replaces := inj.IntoRunningPod || !inj.LastReadyRevision.IsZero()
-	isFirst := s.action().Unproven || replaces && !d.out.Groups.proves(inj.Revision)
+	isFirst := s.action().Unproven || replaces && !d.out.Groups.isVerified(inj.Revision)
 	if isFirst && d.latest.Set.Annotations[kruise.AnnotationMinReady] == "" {
 		return d.StabilizationPeriod
 	}
@@ -231,8 +236,9 @@ func (s *podStep) action() revision.Action {
 	return s.group.ActionFor(s.pod.Pod.Name, "", revision.Reached)
 }
 
-// awaitsVerdict reports whether the deadline of the revision has yet to pass. It begins only when the containers start.
-func (s *podStep) awaitsVerdict() bool {
+// deadlineIsPending reports whether package revision has yet to decide if the revision meets its deadline. That deadline begins
+// only when the containers start, so it may end later than the deadline that runs from the assignment of the revision.
+func (s *podStep) deadlineIsPending() bool {
 	d := s.decider
 	aboutToStart := !d.runsCurrentSpec(s.pod, s.injection) && d.waitMessage(s.pod, s.injection) == ""
 	return !s.group.HasStopped() && (s.group.DeadlineRuns() || aboutToStart && s.action().OnTrial)
@@ -254,8 +260,8 @@ func (s *podStep) trackImmutableChanges() (changed bool) {
 	return true
 }
 
-// WasReadyFor reports whether the pod is confirmed to have been ready for the given time, and otherwise schedules the
-// decision or the inspection that can confirm it.
+// WasReadyFor reports whether an inspection has confirmed that the pod has been ready for the given time. If not, it schedules
+// the decision or the inspection that can confirm it.
 func (s *podStep) WasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
 	readiness := minready.Readiness{Pod: pod.KeyOf(s.pod.Pod), ReadySince: readySince, InspectedAt: s.pod.InspectedAt}
 	return s.decider.out.WasReadyFor(readiness, wait, s.decider.Now)
@@ -265,7 +271,7 @@ func (s *podStep) WasReadyFor(readySince pod.Timestamp, wait time.Duration) bool
 // starts the deadline again, because a stopped pod cannot become ready.
 func (s *podStep) DeadlinePassed(start pod.Timestamp) bool {
 	sandbox := s.pod.SandboxCreated
-	// A time from an earlier boot counts as earlier even if the clock was set back.
+	// A start time from an earlier boot always precedes the sandbox, even if the clock has been set back since.
 	if !sandbox.IsZero() && (start.BootID != sandbox.BootID || start.Before(sandbox)) {
 		start = sandbox
 	}

@@ -31,8 +31,9 @@ func weight(terms []kruise.WeightTerm, podLabels map[string]string) int64 {
 	return sum
 }
 
-// byKeys orders pods by the first of the keys that they have, and then by the descending numeric suffix of its value.
-// Pods with none of the keys come first.
+// byKeys compares two pods by their labels. Each pod is ranked by the first key in terms that it has as a label. Among pods with
+// the same key, the pod whose label value ends in the higher number comes first. Pods with none of the keys come before all
+// others.
 func byKeys(terms []kruise.OrderTerm, a, b map[string]string) int {
 	level := func(podLabels map[string]string) (int, int64) {
 		for i, t := range terms {

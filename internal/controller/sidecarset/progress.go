@@ -14,24 +14,27 @@ import (
 
 // Progress summarizes the rollout of the newest revision.
 type Progress struct {
-	// State is one of the pod states. StateUpdated includes a completed partition, and StateOld means that updates are
-	// disabled.
+	// State is one of the constants that also describe a pod, such as StateUpdating. StateUpdated includes a rollout that has
+	// updated all pods outside its partition. StateOld means that the remaining pods are not being updated: the strategy is paused
+	// or NotUpdate, the pods are stopped, or they wait for a release of their workload that has failed.
 	State   string
 	Message string
 	// Pod is the pod that failed or that the rollout waits for.
 	Pod types.NamespacedName
 	// Failure is set while the newest revision has failed.
 	Failure *apps.RevisionFailure
-	// FailedGroup is the key of the group in which the revision has failed, and History is the history of that group. They are
-	// zero if Failure belongs to a workload that has gone back to running without the set.
+	// FailedGroup is the key of the group in which the revision has failed.
+	// History is the history of that group.
+	// Both fields are zero if Failure is the failure of a workload that has been rolled back to running without the set.
 	FailedGroup string
 	History     *revision.History
 }
 
-// stateStopped blocks a rollout, because a stopped pod cannot become ready with the new revision.
+// stateStopped is the rollout state of a stopped pod that is not updated yet. The rollout cannot complete, because a stopped pod
+// cannot become ready with the new revision.
 const stateStopped = "Stopped"
 
-// progress describes the rollout by its worst pod.
+// progress summarizes the rollout. The pod in the worst state determines the state of the rollout.
 func (d *decider) progress(matched []RolloutPod) Progress {
 	if failed := d.failedProgress(); failed.State != "" {
 		return failed
@@ -61,7 +64,9 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 	if slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == StateNotInjected }) {
 		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
-	if d.awaitsProof { // the next release would have nothing to return to
+	// The rollout is not complete until a pod is available. If the user applied the next revision now, that revision could not be
+	// rolled back to this revision.
+	if d.notAvailableYet {
 		return Progress{State: StateUpdating, Message: message}
 	}
 	return Progress{State: StateUpdated, Message: message}
@@ -85,7 +90,8 @@ func (d *decider) progressAt(state string, status PodUpdateStatus, message strin
 	return out
 }
 
-// failedProgress describes the first group in which the latest revision has failed. It is zero if there is none.
+// failedProgress describes the first group in which the latest revision has failed. The result is zero if there is no such
+// group.
 func (d *decider) failedProgress() Progress {
 	for _, key := range slices.Sorted(maps.Keys(d.out.Groups)) {
 		report, status := ReportOf(d.latest.Set, d.out.Groups[key]), d.out.Status
@@ -113,8 +119,9 @@ func stateOf(report revision.Report) string {
 	return StateRolledBack
 }
 
-// waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress
-// deadline, but the rollout continues when the pod is no longer blocked.
+// waitingState returns the state of a rollout that has yet to update the given pod. If the pod has been blocked for a whole
+// progress deadline, the state is StateFailed, so that clients stop waiting. The rollout still continues when the pod is no
+// longer blocked.
 func (d *decider) waitingState(status PodUpdateStatus) string {
 	blocked := status.Error != "" && !d.BlockedSince.IsZero()
 	if blocked && d.BlockedSince.Since(d.Now) >= d.options.Deadline {
@@ -123,13 +130,13 @@ func (d *decider) waitingState(status PodUpdateStatus) string {
 	return StateUpdating
 }
 
-// rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
-// Its own state, podState, may still show the failure of an earlier revision.
+// rolloutState returns the state of a pod with regard to the latest revision, or "" if the rollout does not wait for the pod.
+// podState is the state in the pod's own status entry, which may still show the failure of an earlier revision.
 func (p *RolloutPod) rolloutState(strategy *kruise.UpdateStrategy, podState string) string {
 	switch {
 	case p.RolledBack:
 		return StateRolledBack
-	case p.Updated && (p.Available || p.Suspended || p.HeldDown):
+	case p.Updated && (p.Available || p.Suspended || p.DownByWorkload):
 		return ""
 	case p.Updated && podState == StateFailed, podState == StateNotUpgradable:
 		return podState

@@ -6,26 +6,32 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A sidecar's configuration is often made for one version of the application, as a proxy's is for its port, and no probe
-// need show a mismatch. While a release of the workload is in progress or has failed, new configuration therefore stays out of
-// the pods that do not have that release. The set has not failed: it only waits. A new image alone never waits, and nor does
-// configuration that is edited after the failure.
+// A sidecar's configuration is often written for one version of the application. For example, a proxy's configuration names the
+// application's port. If the two do not match, the probes may still pass. So while a release of a workload is in progress or has
+// failed, a set's new configuration is kept out of the pods that do not have that release. The set's revision has not failed in
+// that case: it only waits.
+//
+// Two kinds of edit never wait: an edit that changes only images, and an edit of the configuration that was made after the
+// release failed.
 
-// Release is an unfinished or failed release of a workload, for a pod that starts from the good revision instead.
+// Release is a workload's release that is unfinished or has failed. It is set for a pod that starts from the workload's good
+// revision instead of that release.
 type Release struct {
 	Workload string
-	// FailedAt is zero unless it has failed.
+	// FailedAt is when the release failed. It is zero if the release has not failed.
 	FailedAt pod.Timestamp
 }
 
 func (r *Release) failed() bool { return !r.FailedAt.IsZero() }
 
-// failedBefore reports whether an edit of this boot followed the failure. r may be nil. The wall clock cannot order two boots.
+// failedBefore reports whether the release failed before an edit. Only an edit in the current boot counts, because the wall
+// clock cannot order the times of two earlier boots. r may be nil.
 func (r *Release) failedBefore(edit, now pod.Timestamp) bool {
 	return r != nil && r.failed() && edit.BootID == now.BootID && (r.FailedAt.BootID != now.BootID || r.FailedAt.Before(edit))
 }
 
-// progress returns Pending if the latest revision of a group waits for a release, which may be nil.
+// progress returns Pending if a pod must get its workload's release before it gets the set's latest revision. Otherwise it
+// returns Reached. release may be nil.
 func (h History) progress(release *Release, group *revision.History, podName string) revision.Progress {
 	switch {
 	case release == nil, group.Urgent:
@@ -36,7 +42,8 @@ func (h History) progress(release *Release, group *revision.History, podName str
 	return revision.Reached
 }
 
-// reconfigures reports whether the latest revision differs from another in more than its images.
+// reconfigures reports whether the latest revision differs from the revision other in more than its images: in a ConfigMap
+// value, or in another field of the set.
 func (h History) reconfigures(group *revision.History, other revision.Revision) bool {
 	for _, start := range other.Containers {
 		if len(group.Desired.Values.ChangedConfigMaps(start.Inputs)) > 0 {

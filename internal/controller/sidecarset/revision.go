@@ -21,9 +21,12 @@ import (
 
 // Revision is a stored version of the fields that a set injects, like a ControllerRevision.
 type Revision struct {
-	// Groups is set only in the latest revision.
+	// Groups records, for each group of pods, which revision is good and whether the latest revision has failed. It is set only in
+	// the latest revision, and moves to the next revision when the set is edited.
 	Groups Groups `json:"groups,omitempty"`
-	// Fallback and FailedConfigs are how releases before Groups stored a failure. They are only read.
+	// Fallback and FailedConfigs are how earlier nodelet versions, which had no Groups, stored a failure. They are only read.
+	// Fallback names the revision that new pods got instead of this failed revision.
+	// FailedConfigs lists the combinations of revision and configuration that had failed.
 	Fallback      string                `json:"fallback,omitempty"`
 	FailedConfigs []pod.SidecarRevision `json:"failedValues,omitempty"`
 
@@ -32,7 +35,7 @@ type Revision struct {
 	Number        int64     `json:"number"`
 	CustomVersion string    `json:"customVersion,omitempty"`
 	Created       time.Time `json:"created"`
-	// Set is the last defaulted SidecarSet that had this revision.
+	// Set is the most recent SidecarSet, with its defaults applied, that had this revision.
 	Set *kruise.SidecarSet `json:"set"`
 }
 
@@ -41,12 +44,13 @@ func (r Revision) Version() injection.Version {
 	return injection.Version{Set: r.Set, Revision: r.Name, CustomVersion: r.CustomVersion}
 }
 
-// desired describes the revision to package revision.
+// desired returns the revision as the desired revision for package revision. values holds the ConfigMap and Secret values that
+// its containers read.
 func (r Revision) desired(values pod.Inputs) revision.Desired {
 	return revision.Desired{Template: r.Name, Values: values, Configuration: injection.ConfigurationHash(r.Set)}
 }
 
-// History is the revisions of a set, the newest last.
+// History holds the revisions of a set, with the newest revision last.
 type History []Revision
 
 // Latest returns the newest revision.
@@ -62,14 +66,17 @@ func (h History) index(name string) int {
 	return slices.IndexFunc(h, func(r Revision) bool { return r.Name == name })
 }
 
-// Revise returns the history with set as its latest revision. An equal older revision is reused.
+// Revise returns the history with set as its latest revision. If the history already has an equal revision, that revision is
+// reused and moves to the end.
 func (h History) Revise(set *kruise.SidecarSet, now pod.Timestamp) History {
 	name := injection.RevisionName(set)
 	next := Revision{Name: name, Number: 1, CustomVersion: set.Spec.CustomVersion, Created: now.Wall, Set: set}
 	out := slices.Clone(h)
 	if at := h.index(name); at >= 0 {
 		next.Created = out[at].Created
-		if at == len(out)-1 { // an edit that injects nothing else, such as of the strategy, does not retry a failed revision
+		// An edit that changes no injected field, such as an edit of the strategy, keeps the latest revision. It therefore does
+		// not retry a revision that has failed.
+		if at == len(out)-1 {
 			out[at].CustomVersion, out[at].Set = next.CustomVersion, set
 			return out
 		}
@@ -83,8 +90,8 @@ func (h History) Revise(set *kruise.SidecarSet, now pod.Timestamp) History {
 	return append(out, next)
 }
 
-// Trim drops the oldest revisions beyond revisionHistoryLimit, except the latest, those in use and those that new pods
-// can get.
+// Trim drops the oldest revisions that exceed revisionHistoryLimit. It always keeps the latest revision, the revisions in used,
+// and the revisions that new pods can get.
 func (h History) Trim(used map[string]bool) History {
 	latest, ok := h.Latest()
 	if !ok {
@@ -141,8 +148,9 @@ func (h History) CheckPinned() error {
 	return err
 }
 
-// RevisionForNewPod returns the revision to inject into a new pod. A percentage partition splits pods by a hash of their names, so
-// that every attempt has the same result. release may be nil.
+// RevisionForNewPod returns the revision to inject into a new pod. If the partition is a percentage, a hash of the pod's name
+// decides whether the pod gets the pinned revision, so that every attempt to create the pod has the same result. release is the
+// workload's release that the pod does not get yet, and may be nil.
 func (h History) RevisionForNewPod(p *corev1.Pod, release *Release) (injection.Version, error) {
 	latest, ok := h.Latest()
 	if !ok {
@@ -169,7 +177,8 @@ func (h History) newestUsable(p *corev1.Pod, release *Release) Revision {
 	return h.choose(p, latest.Groups.progress(&group, latest.Name))
 }
 
-// choose returns the revision that package revision chooses for a new pod. The history must not be empty.
+// choose returns the revision that package revision chooses for a new pod: the last good revision of the pod's group, or the
+// latest revision. The history must not be empty.
 func (h History) choose(p *corev1.Pod, progress revision.Progress) Revision {
 	latest := h[len(h)-1]
 	group := latest.Groups.historyFor(p)
@@ -179,7 +188,7 @@ func (h History) choose(p *corev1.Pod, progress revision.Progress) Revision {
 	return latest
 }
 
-// isGood reports whether some group can return to the named revision.
+// isGood reports whether the named revision is a good revision or the candidate in some group, so that a rollback may need it.
 func (h History) isGood(name string) bool {
 	for _, group := range h[len(h)-1].Groups {
 		if group.IsProven(name) {
@@ -189,14 +198,15 @@ func (h History) isGood(name string) bool {
 	return false
 }
 
-// WillUpdate reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
+// WillUpdate reports whether the set's rollout is certain to update a pod from the given version of the set to the latest
+// revision.
 func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet, release *Release) bool {
 	latest, _ := h.Latest()
 	strategy := &latest.Set.Spec.UpdateStrategy
 	switch {
 	case strategy.Type == kruise.NotUpdate, strategy.Paused, h.newestUsable(p, release).Name != latest.Name: // the rollout is not running
 		return false
-	case !inRollout(strategy, p.Labels), Partition(strategy.Partition, 1) > 0: // it may skip this pod
+	case !inRollout(strategy, p.Labels), Partition(strategy.Partition, 1) > 0: // the rollout may skip this pod
 		return false
 	}
 	return len(immutableChanges(from, latest.Set, kruise.ExtensionOf(latest.Set).Scope)) == 0

@@ -14,10 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A pod goes back when package revision chooses the good revision for it, or when its hot upgrade fails.
+// A pod is rolled back in two cases: package revision chooses the good revision for the pod, or a hot upgrade fails in the pod.
 
-// followChoice returns a pod to the last good revision, and allows the retry of a failed hot upgrade.
-func (s *podStep) followChoice() (changed bool) {
+// returnToGoodOrRetry carries out what package revision has chosen for the pod. If the revision of a failed hot upgrade is to be
+// tried again, it clears the pod's record of that rollback. If the pod is to start from the last good revision, it assigns that
+// revision, or requests a new pod where an update in place is impossible.
+func (s *podStep) returnToGoodOrRetry() (changed bool) {
 	d, inj := s.decider, &s.injection
 	if !inj.RolledBackRevision.IsZero() && isRetried(&s.group, *inj) {
 		inj.RolledBackRevision, inj.Cause = pod.SidecarRevision{}, ""
@@ -47,14 +49,14 @@ func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 	switch {
 	case d.Revisions.Of(good) == nil, !s.pod.StatusCurrent:
 		return false
-	case hotupgrade.InProgress(inj): // the state machine rolls it back
+	case hotupgrade.InProgress(inj): // the hot-upgrade state machine does the rollback
 		return false
 	case s.pod.Ready && !hasFailed, s.group.RunsGood(new(d.podToJudge(s.pod))):
 		return false
-	case good.Equal(inj.Revision): // pins restore its images and values
+	case good.Equal(inj.Revision): // the pod already has the good template, and pins restore the images and values
 		return false
 	}
-	// A hot upgrade to the good revision can fail too, and is then not repeated at once.
+	// The update to the good revision can fail too. It is then repeated only after another progress deadline.
 	failedBefore := inj.RolledBackRevision.Equal(good) || inj.Failed && !d.isReached(s.pod, inj.Revision)
 	return !failedBefore || s.Elapsed(inj.AssignedAt, s.options.Deadline)
 }
@@ -68,7 +70,9 @@ func (s *podStep) lastGoodRevision() pod.SidecarRevision {
 	return pod.SidecarRevision{Name: good.Template}.WithConfigHashes(hashes)
 }
 
-// canReturnInPlace is false if the pod was created with the failed revision, and has parts of it that no update changes.
+// canReturnInPlace reports whether an update in place can return the pod to the good revision. It cannot if the pod was created
+// with the failed revision, and that revision differs in parts that no update changes, such as regular init containers. It also
+// cannot if such a pod's set has the strategy NotUpdate.
 func (s *podStep) canReturnInPlace(good *kruise.SidecarSet) bool {
 	d, inj := s.decider, s.injection
 	if inj.Base.Name != inj.Revision.Name {
@@ -81,8 +85,8 @@ func (s *podStep) canReturnInPlace(good *kruise.SidecarSet) bool {
 	return sameInits && d.updatesPods() && len(d.blockingFields(s.pod, inj, good)) == 0
 }
 
-// isAbandoned reports whether an unproven revision keeps a pod down that its set no longer manages. Neither a rollback nor a
-// fix would ever reach it.
+// isAbandoned reports whether a pod that the set no longer manages is kept down by a revision that has never worked or is still
+// on trial. Neither a rollback nor a fix would ever reach such a pod, so the caller removes the sidecars.
 func (s *podStep) isAbandoned() bool {
 	d := s.decider
 	group, wasJudged := d.latest.Groups[GroupOf(s.pod.Pod)]
@@ -108,7 +112,7 @@ func (s *podStep) rollBackHotUpgrade() {
 
 	s.recordHotFailure(failed, serving)
 
-	// The fields that block the latest revision have been reported already.
+	// assignRevision clears the fields that block the latest revision. Keep them, so that they are not reported a second time.
 	immutableChanges, immutableSince := inj.ImmutableChanges, inj.ImmutableSince
 	s.assignRevision(serving)
 	inj.ImmutableChanges = immutableChanges
@@ -118,26 +122,27 @@ func (s *podStep) rollBackHotUpgrade() {
 	inj.Failed = failed.Equal(inj.LastReadyRevision) || !d.slotsConsistent(*inj)
 }
 
-// recordHotFailure decides whether the rollout may try a revision again whose hot upgrade has failed.
+// recordHotFailure records whether the rollout may give the pod a revision again after the hot upgrade to that revision has
+// failed.
 func (s *podStep) recordHotFailure(failed, serving pod.SidecarRevision) {
 	inj := &s.injection
 	if !failed.Equal(inj.LastReadyRevision) { // the ordinary case: a new revision
 		s.markRolledBack(failed)
 		return
 	}
-	// The way back has failed: a rollback, or a revert by the user. That revision has worked before, so it is tried again,
-	// unless it failed after the handover. Each try would then be an outage.
+	// The failed upgrade was a return to the last ready revision, by a rollback or by a user's revert. That revision has worked
+	// before, so it is tried again. The exception is a failure after the handover, because each further attempt would be an outage.
 	if len(s.restored) > 0 && failed.Equal(s.decider.targetRevision(s.pod)) {
 		s.markRolledBack(failed)
 		return
 	}
-	// If the pod keeps the revision that it was meant to leave, that no longer counts as rolled back.
+	// If the pod now stays at the revision that it was being rolled back from, that revision no longer counts as rolled back.
 	if inj.RolledBackRevision.Equal(serving) {
 		inj.RolledBackRevision = pod.SidecarRevision{}
 	}
 }
 
-// abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
+// abandonRollback gives up after a rollback has failed too. The serving slots keep running, although they belong to different
 // revisions. The pod is not updated again until the set has a new revision.
 func (s *podStep) abandonRollback() {
 	s.markRolledBack(s.injection.Revision)
@@ -149,21 +154,22 @@ func (s *podStep) abandonRollback() {
 	s.collect(sidecars)
 }
 
-// markRolledBack records that the pod did not become ready with a revision. A mark for the pod's target revision is never
-// overwritten, because it keeps the rollout from trying that revision again.
+// markRolledBack records that the pod did not become ready with a revision. If the pod's target is already recorded as rolled
+// back, that record is kept, because it stops the rollout from trying the target again.
 func (s *podStep) markRolledBack(revision pod.SidecarRevision) {
 	if !s.decider.targetWasRolledBack(s.pod, s.injection) {
 		s.injection.RolledBackRevision = revision
 	}
 }
 
-// targetWasRolledBack reports whether the revision that a pod should get has been rolled back in it.
+// targetWasRolledBack reports whether the pod has already been rolled back from the revision that it should get.
 func (d *decider) targetWasRolledBack(p *PodState, inj pod.Injection) bool {
 	return inj.RolledBackRevision.Equal(d.targetRevision(p))
 }
 
-// servingRevision returns a revision that all serving slots of a pod match. That is the last ready one, unless a newer
-// one has had its handover since. If the slots match no common revision, it returns the last ready one too.
+// servingRevision returns a revision that all serving slots of a pod match. That is the last ready revision, unless a newer
+// revision has had its handover since. If the slots match no common revision, it also returns the last ready revision, or the
+// pod's first revision if the pod was never available.
 func (d *decider) servingRevision(inj pod.Injection) pod.SidecarRevision {
 	candidates := []pod.SidecarRevision{inj.LastReadyRevision, inj.Base}
 	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
@@ -181,8 +187,8 @@ func (d *decider) servingRevision(inj pod.Injection) pod.SidecarRevision {
 	return inj.LastReadyRevision
 }
 
-// slotsConsistent reports whether all hot-upgrade sidecars of a pod run its revision or are being updated to it. That
-// is false after abandonRollback.
+// slotsConsistent reports whether all hot-upgrade sidecars of a pod run the pod's revision or are being updated to it. The slots
+// are inconsistent after abandonRollback.
 func (d *decider) slotsConsistent(inj pod.Injection) bool {
 	return d.slotsMatch(inj.HotUpgrades, inj.Revision, pod.Slots.Working)
 }

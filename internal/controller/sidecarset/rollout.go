@@ -58,32 +58,32 @@ func inRollout(strategy *kruise.UpdateStrategy, podLabels labels.Set) bool {
 	return strategy.Selector == nil || injection.Selects(strategy.Selector, podLabels)
 }
 
-// isExemptFromBudget reports whether a pod is updated regardless of maxUnavailable. Unavailable pods are, so that a fix
-// reaches all broken pods at once. The exception is an update from a verified revision to an unverified one: that pod
-// may only be restarting, and might never recover (INV-32).
+// isExemptFromBudget reports whether a pod is updated regardless of maxUnavailable. An unavailable pod is exempt, so that a fix
+// reaches all broken pods at once. The exception is an update from a verified revision to an unverified revision. Such a pod may
+// only be restarting, and might never recover with the unverified revision (INV-32).
 func (p *RolloutPod) isExemptFromBudget() bool {
 	risksGoodRevision := p.CurrentVerified && !p.TargetVerified
 	return !p.Available && !risksGoodRevision
 }
 
-// usesBudget reports whether a pod counts against maxUnavailable. A pod that is unavailable with an older, verified
-// revision never does, because the rollout did not cause that.
+// usesBudget reports whether a pod counts against maxUnavailable. A pod that is unavailable with an older, verified revision
+// does not count, because the rollout did not make it unavailable.
 func (p *RolloutPod) usesBudget() bool {
 	switch {
 	case p.RolledBack: // so that the revision does not fail in one pod after another
 		return true
-	case p.HeldDown:
+	case p.DownByWorkload:
 		return false
-	case p.TargetVerified: // the ordinary rule
+	case p.TargetVerified: // the ordinary rule: an updated pod counts until it is available
 		return p.Updated && !p.Available && !p.Suspended
 	}
-	// Until the target is verified, every pod that tries it counts, even a stopped one. So does a pod that an earlier
-	// revision broke, or each new attempt would break more pods.
+	// Until the target is verified, every unavailable pod that has the target counts, even a stopped pod. A pod that an earlier
+	// revision broke also counts, because otherwise each new revision would break more pods.
 	return !p.Available && (p.Updated || !p.CurrentVerified)
 }
 
-// Partition returns how many of n matched pods keep their revision. A percentage is rounded up. Below 100%, at least
-// one pod is updated; above 0%, at least one is not.
+// Partition returns how many of n matched pods keep their revision. A percentage is rounded up. If there are several pods, a
+// percentage below 100% updates at least one pod, and a percentage above 0% keeps at least one pod at its revision.
 func Partition(p *intstr.IntOrString, n int) int {
 	if p == nil {
 		return 0

@@ -21,26 +21,30 @@ type RolloutPod struct {
 	Updated bool
 	// Updatable means that the pod can be updated in place now.
 	Updatable bool
-	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
-	// unavailable.
+	// RolledBack means that the latest revision failed in this pod. The rollout does not give the pod that revision again, and
+	// counts the pod as unavailable.
 	RolledBack bool
-	// Suspended means that the pod must not run now, which does not count as unavailable.
+	// Suspended means that the pod must not run now. Being suspended does not make a pod count as unavailable.
 	Suspended bool
-	// HeldDown is [PodState.HeldDown]. The pod is updated, but the rollout does not wait for it.
-	HeldDown bool
+	// DownByWorkload means that the pod is unready, and keeps a failed revision of its workload. The rollout updates such a pod,
+	// but does not wait for the pod to become available.
+	DownByWorkload bool
 	// Available means that the pod is running and ready, its sidecars run their assigned revision, and no hot upgrade is
 	// in progress. An updated pod must also have stayed ready, and have passed the post-update gate.
 	Available bool
 
-	// CurrentVerified and TargetVerified tell whether the pod's revision and its target are verified. They are only set
-	// when there are pods to update, because they are costly.
+	// CurrentVerified means that the revision that the pod has is verified.
+	// TargetVerified means that the revision that the pod should get is verified.
+	// Both fields are costly to compute, so they are set only when there are pods to update.
 	CurrentVerified bool
 	TargetVerified  bool
 
-	// Workload is set if the update would take down a pod of that workload, which can lose Spare more pods.
+	// Workload identifies the pod's workload if the update would take the pod down, and the workload limits how many pods may be
+	// down. Otherwise it is "".
 	Workload string
-	Spare    int
-	// The remaining fields order the pods.
+	// Spare is how many more pods of that workload may be taken down.
+	Spare int
+	// The remaining fields decide the order in which the pods are updated.
 	ReadySince time.Time
 	Phase      corev1.PodPhase
 	Restarts   int32
@@ -50,32 +54,34 @@ type RolloutPod struct {
 // newRolloutPod returns the part of a pod's rollout state that does not depend on its sidecars.
 func newRolloutPod(p *PodState) RolloutPod {
 	return RolloutPod{
-		Key:        p.key(),
-		Labels:     p.Pod.Labels,
-		Suspended:  p.Suspended,
-		HeldDown:   p.HeldDown,
-		ReadySince: p.Since,
-		Phase:      p.Phase,
-		Restarts:   p.Restarts,
-		Created:    p.Created,
+		Key:            p.key(),
+		Labels:         p.Pod.Labels,
+		Suspended:      p.Suspended,
+		DownByWorkload: p.DownByWorkload,
+		ReadySince:     p.Since,
+		Phase:          p.Phase,
+		Restarts:       p.Restarts,
+		Created:        p.Created,
 	}
 }
 
-// rolloutPod returns the rollout state of an injected pod, whose injection state after its step is inj.
+// rolloutPod returns the rollout state of a pod that has the set. inj is the pod's injection state after its step in this
+// decision.
 func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
-	// The report says nothing about a step that has just been decided.
+	// If this decision has just changed the pod, the worker's report does not reflect that change yet.
 	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
 	waits := d.awaitsRelease(p, new(d.out.Groups.historyFor(p.Pod)))
 
 	out := newRolloutPod(p)
 	out.Updated = !waits && d.isUpdated(p, inj)
-	// A pod whose retry is just being allowed keeps its share of the budget, so that no other pod takes its place.
+	// The state from before the step counts too. A pod whose retry this decision allows thus keeps its share of maxUnavailable, and
+	// no other pod is updated in its place.
 	out.RolledBack = d.targetWasRolledBack(p, inj) || d.targetWasRolledBack(p, *p.Injection) || d.failureState(p) == StateRolledBack
 	out.Updatable = !waits && reportIsCurrent && d.acceptsRevision(p, inj)
 
 	serves := p.Ready && p.Phase == corev1.PodRunning
 	settled := reportIsCurrent && d.runsCurrentSpec(p, inj) && !hotupgrade.InProgress(inj)
-	// An updated pod releases its share of maxUnavailable only when it has verified the revision.
+	// An updated pod counts against maxUnavailable until it has stayed ready with the revision and has passed the post-update gate.
 	onTrial := out.Updated && (!stayedReady(inj) || !d.postGateOpen(p))
 	out.Available = serves && settled && !onTrial
 	return out
@@ -86,7 +92,7 @@ func (d *decider) isUpdated(p *PodState, inj pod.Injection) bool {
 	return d.isNewest(p, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
-// acceptsRevision reports whether nothing in a pod keeps it from getting the latest revision now.
+// acceptsRevision reports whether a pod can get the latest revision now, as far as the pod's own state is concerned.
 func (d *decider) acceptsRevision(p *PodState, inj pod.Injection) bool {
 	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 {
 		return false
@@ -94,8 +100,9 @@ func (d *decider) acceptsRevision(p *PodState, inj pod.Injection) bool {
 	return !mustFinishHotUpgrade(p, inj) && d.preGateOpen(p)
 }
 
-// mustFinishHotUpgrade reports whether a hot upgrade in progress postpones the next revision. It does while a slot is
-// being emptied, and once all new slots are ready. A new slot that is not ready may need that revision as its fix.
+// mustFinishHotUpgrade reports whether a hot upgrade in progress must finish before the pod gets the next revision. The upgrade
+// must finish if a slot is being emptied, or if all new slots are ready. While a new slot is not ready, the next revision does
+// not wait, because it may be the fix.
 func mustFinishHotUpgrade(p *PodState, inj pod.Injection) bool {
 	for name, slots := range inj.HotUpgrades {
 		h := hotupgrade.Sidecar{Name: name, Slots: slots, Containers: p.slotContainers(name)}

@@ -6,11 +6,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// wildcardValue is the wildcard value of a scatter term.
+// wildcardValue is the value of a scatter term that matches every value of the term's label.
 const wildcardValue = "*"
 
-// scatter spreads the pods of each term evenly among the others, term by term. It preserves the relative order within
-// both groups.
+// scatter reorders the pods so that those that match a term are spread evenly among the others. It applies one term after
+// another. For each term, the matching pods keep their relative order, and so do the other pods.
 func scatter(terms []kruise.ScatterTerm, list []RolloutPod) {
 	for _, t := range expandWildcards(terms, list) {
 		spread(list, func(p RolloutPod) bool {

@@ -115,7 +115,7 @@ func TestConfigChangeUpdatesOnlyAffectedPods(t *testing.T) {
 	require.Equal(t, []string{"p1 SidecarUpdate", "p1 ResetContainerSucceed", "p2 SidecarUpdate", "p2 ResetContainerSucceed"}, w.events)
 }
 
-// A container with the empty image keeps the probes and environment that an earlier release stored, so it is not
+// A container with the empty image keeps the probes and environment that an earlier nodelet version stored, so it is not
 // restarted.
 func TestStoredEmptyContainerIsUnchanged(t *testing.T) {
 	w := rolledOutNode(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
@@ -130,7 +130,7 @@ func TestStoredEmptyContainerIsUnchanged(t *testing.T) {
 	require.Zero(t, w.runUntilStable())
 }
 
-func TestStoppedPodsHoldTheRollout(t *testing.T) {
+func TestStoppedPodsBlockTheRollout(t *testing.T) {
 	w := rolledOutNode(t, hotSpec("v1"))
 	w.pods["p0"].suspended = true
 	w.edit(hotSpec("v2"))

@@ -11,7 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// PodView is a worker's report, with what is needed to interpret it.
+// PodView is a worker's report about a pod, with the current time and the hash function that [PodState.Observe] needs to
+// interpret the report.
 type PodView struct {
 	*containerstate.Report
 	ConfigHash pod.ConfigHashFunc
@@ -81,7 +82,8 @@ func (v PodView) observeHealth(spec *corev1.Container, observed pod.Container, o
 	}
 }
 
-// observeConfigHash compares the configuration of a running container with the current one.
+// observeConfigHash compares the configuration that a container started with to the current configuration, and records the
+// result in out.
 func (v PodView) observeConfigHash(name string, observed pod.Container, out *hotupgrade.ContainerState) {
 	if !slices.Contains(pod.RestartsOnChange(v.Pod), name) {
 		return
