@@ -224,6 +224,7 @@ func (pl *planner) currentProgress() []workload.Progress {
 		}
 		pl.progress[i] = workload.Progress{
 			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
+			HookMayNeedWorkload: p.HookMayNeedWorkload,
 		}
 	}
 	return pl.progress

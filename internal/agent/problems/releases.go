@@ -60,7 +60,8 @@ func DescribeFailedReleases(s *State) map[apps.Key]string {
 			if other.Status.Reason != apps.ReasonHookFailed {
 				continue
 			}
-			if out[other.Key] = out[w.Key]; strings.HasSuffix(other.Status.Message, workload.PostInstallAdvice) {
+			out[other.Key] = out[w.Key]
+			if other.HookMayNeedWorkload {
 				out[other.Key] += workload.PostInstallAdvice
 			}
 		}

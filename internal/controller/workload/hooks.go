@@ -86,6 +86,7 @@ func (d *Decision) describeHook(hooks Hooks) {
 			"), so the change is not applied; to retry, correct the release or run `nodelet restart` on a workload that waits"
 	}
 	if hooks.MayNeedWorkload {
+		d.HookMayNeedWorkload = true
 		d.Status.Message += PostInstallAdvice
 	}
 }

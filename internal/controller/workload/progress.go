@@ -16,6 +16,9 @@ type Progress struct {
 	Status    apps.Status
 	State     State
 	OwnedPods map[string]OwnedPod
+	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
+	// A reader that replaces the message of Status must then append [PostInstallAdvice] to its own message.
+	HookMayNeedWorkload bool
 }
 
 // Replicas returns the counts of the Kubernetes API. They include the surge pod and omit terminating pods. Unlike in

@@ -113,6 +113,9 @@ type Decision struct {
 	WaitingVersion string
 	// HookIsSlow means that the run of a hook has crashed, or has lasted for a minute.
 	HookIsSlow bool
+	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
+	// The message of Status then ends with [PostInstallAdvice].
+	HookMayNeedWorkload bool
 	// Paused means that the strategy updates no existing pod.
 	Paused     bool
 	Disruption Disruption
