@@ -86,9 +86,9 @@ func (m *Manager) applySnapshot(e podmanager.SourceUpdated) {
 }
 
 func (m *Manager) syncSidecarSets() {
-	effects, refused := m.sidecars.syncSets(m.whitelist, m.now)
+	effects, rejected := m.sidecars.syncSets(m.whitelist, m.now)
 	m.pods.Emit(effects...)
-	m.pods.ReportProblems(sidecarSetProblemsKey, refused)
+	m.pods.ReportProblems(sidecarSetProblemsKey, rejected)
 }
 
 func (e SidecarSetsSaved) handle(m *Manager) { m.sidecars.finishSave(e.Err) }

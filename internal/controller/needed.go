@@ -39,7 +39,7 @@ func (m *Manager) InUseWith(next objects.Set) objects.InUse {
 type referenceCollector struct {
 	objects.InUse
 	declared   map[apps.Key]objects.Object // the owners that have a manifest
-	held       map[apps.Key]bool           // those whose manifest is only the last good version of an invalid one
+	rejected   map[apps.Key]bool           // those whose manifest is only the last good version of an invalid one
 	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
 }
 
@@ -53,12 +53,12 @@ func collectReferences(from *podmanager.Sources, pods *podmanager.Table, w *work
 			HasUnknownPods:  pods.HasOrphans(),
 		},
 		declared:   map[apps.Key]objects.Object{},
-		held:       map[apps.Key]bool{},
+		rejected:   map[apps.Key]bool{},
 		namespaces: map[string]bool{},
 	}
 	for _, snapshot := range from.Sorted() {
 		c.addManifests(&snapshot.Set)
-		c.addHeld(snapshot.Problems)
+		c.addRejected(snapshot.Problems)
 	}
 	c.addPods(pods)
 	c.addRevisions(w)
@@ -99,17 +99,17 @@ func (c *referenceCollector) addManifests(snapshot *objects.Set) {
 	}
 }
 
-// addHeld finds the owners whose manifest is invalid. The same release may have removed their objects from another file.
-func (c *referenceCollector) addHeld(problems []objects.Problem) {
+// addRejected finds the owners whose manifest is invalid. The same release may have removed their objects from another file.
+func (c *referenceCollector) addRejected(problems []objects.Problem) {
 	origins := map[string]bool{}
 	for _, p := range problems {
 		if p.KeptLastGood {
-			origins[p.Origin], c.held[apps.Key{Kind: p.Kind, NamespacedName: p.Object}] = true, true
+			origins[p.Origin], c.rejected[apps.Key{Kind: p.Kind, NamespacedName: p.Object}] = true, true
 		}
 	}
 	for owner, o := range c.declared {
 		if origins[pod.Origin(o)] {
-			c.held[owner] = true
+			c.rejected[owner] = true
 		}
 	}
 }
@@ -367,7 +367,7 @@ func (c *referenceCollector) normalizeUsers(users []objects.Referrer) []objects.
 		// The pods of a deleted workload terminate, but the sidecars of a deleted SidecarSet keep running.
 		deletedSidecarSet := u.Owner.Kind == kruise.Kind && c.deleted(u.Owner)
 		ownerActive := c.declared[u.Owner] != nil || deletedSidecarSet
-		users[i].Superseded = ownerActive && (!inManifest[u.Owner] || c.held[u.Owner]) && u.Use != objects.Injected
+		users[i].Superseded = ownerActive && (!inManifest[u.Owner] || c.rejected[u.Owner]) && u.Use != objects.Injected
 	}
 	return users
 }

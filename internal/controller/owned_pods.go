@@ -74,7 +74,7 @@ func (pl *planner) addContainers(instance *podmanager.Instance, out *workload.Ow
 	if instance.Desired != out.Pod || instance.Pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 		return
 	}
-	out.Sets, out.Sidecars = setNames(instance.Sidecars), pl.sidecars.unjudged(instance)
+	out.Sets, out.Sidecars = setNames(instance.Sidecars), pl.sidecars.judgedWithWorkload(instance)
 	report := pl.containerReport(instance)
 	for _, c := range ownContainers(instance.Desired, instance.Pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))

@@ -53,8 +53,8 @@ func (s *sidecars) actionOf(name string, desired *corev1.Pod) revision.Action {
 	return group.ActionFor(desired.Name, "", revision.Reached)
 }
 
-// unjudged returns the value of [revision.Pod.Sidecars].
-func (s *sidecars) unjudged(instance *podmanager.Instance) (out []revision.Container) {
+// judgedWithWorkload returns the value of [revision.Pod.Sidecars].
+func (s *sidecars) judgedWithWorkload(instance *podmanager.Instance) (out []revision.Container) {
 	for _, name := range setNames(instance.Sidecars) {
 		inj := instance.Sidecars[name]
 		if !s.selects(name, instance.Desired) || s.revisions.Of(inj.Revision) == nil {
@@ -85,8 +85,8 @@ func (s *sidecars) hasUnproven(instance *podmanager.Instance, except string) boo
 // othersOnTrial is [sidecarset.PodState.OthersOnTrial]. A first install and a bare Pod are on trial until they have been ready.
 func (s *sidecars) othersOnTrial(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
-	unjudged := len(s.workloads.history(owner).Good) == 0
-	return !instance.IsReady() && (s.hasUnproven(instance, name) || unjudged && !instance.WasReady)
+	hasNoGoodRevision := len(s.workloads.history(owner).Good) == 0
+	return !instance.IsReady() && (s.hasUnproven(instance, name) || hasNoGoodRevision && !instance.WasReady)
 }
 
 // versionsFor returns [revision.Input.SetVersion] for a workload. The generation covers the selectors.

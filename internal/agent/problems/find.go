@@ -88,8 +88,8 @@ type Source struct {
 type Finding struct {
 	agentapi.Problem
 	Grace time.Duration
-	// IsPassing means that the state is expected to change soon, as during a retry. A message about it would be outdated at once.
-	IsPassing bool
+	// IsTransient means that the state is expected to change soon, as during a retry. A message about it would be outdated at once.
+	IsTransient bool
 }
 
 type findings []Finding

@@ -80,8 +80,8 @@ func stoppedPods(w *workload.Progress) (n int) {
 // readiness is how many of the desired pods are ready. It is measured on the pods, whatever their controller intends.
 type readiness struct {
 	ready, desired int
-	// strandedService names a Service that reaches none of the ready pods, because it selects only the pods of a newer template.
-	strandedService string
+	// serviceWithoutPods names a Service that reaches none of the ready pods, because it selects only the pods of a newer template.
+	serviceWithoutPods string
 }
 
 func readinessOf(pods []*corev1.Pod, desired int) readiness {
@@ -102,7 +102,7 @@ func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
 		}
 		selectsTemplate := service.Namespace == w.Key.Namespace && selector.Matches(labels.Set(apis.TemplateOf(w.Object).Labels))
 		if selectsTemplate && !slices.ContainsFunc(in.Pods, isEndpoint) {
-			r.strandedService = objects.RefOf(service).String()
+			r.serviceWithoutPods = objects.RefOf(service).String()
 			break
 		}
 	}
@@ -119,7 +119,7 @@ func isInitializing(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodPending && slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning)
 }
 
-func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 || r.strandedService != "" }
+func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 || r.serviceWithoutPods != "" }
 
 // What a customer notices. The description of a workload's problem begins with one of these.
 const (
@@ -134,8 +134,8 @@ func (r readiness) describe(serving string) string {
 	switch {
 	case r.desired == 0:
 		return ""
-	case r.strandedService != "":
-		return fmt.Sprintf("%s (%s selects none of its ready pods)", applicationIsDown, r.strandedService)
+	case r.serviceWithoutPods != "":
+		return fmt.Sprintf("%s (%s selects none of its ready pods)", applicationIsDown, r.serviceWithoutPods)
 	case r.isDown():
 		serving = applicationIsDown
 	}

@@ -133,7 +133,7 @@ func TestTracker(t *testing.T) {
 			tracker := NewTracker(map[bool][]agentapi.Problem{true: {problem}}[tt.wasConfirmed], now)
 			var listed, confirmed strings.Builder
 			for _, c := range tt.measured {
-				f := Finding{Problem: problem, Grace: tt.grace, IsPassing: c == 'r'}
+				f := Finding{Problem: problem, Grace: tt.grace, IsTransient: c == 'r'}
 				f.Down, f.Release = c == 'D' || c == 'r', cmp.Or(map[rune]int{'2': 2}[c], 1)
 				found := []Finding{f, {Problem: problem}}
 				if c == '.' || c == '?' {

@@ -29,8 +29,8 @@ type failedRelease struct {
 	// effect is what a customer notices, and isDown means that the effect is an outage.
 	effect string
 	isDown bool
-	// isPassing is [Finding.IsPassing].
-	isPassing bool
+	// isTransient is [Finding.IsTransient].
+	isTransient bool
 	// number is 0 if the history no longer has the release.
 	number int
 	image  string
@@ -94,7 +94,7 @@ func (r *failedRelease) describeWith(cause string) string {
 func (f *findings) addFailedRelease(r *failedRelease) {
 	cause, _, _ := strings.Cut(r.cause, ": ")
 	cause += strings.Repeat(")", max(0, strings.Count(cause, "(")-strings.Count(cause, ")")))
-	*f = append(*f, Finding{IsPassing: r.isPassing, Problem: agentapi.Problem{
+	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(cause), Remedy: r.remedy,
 		Down: r.isDown, Release: r.number,
 	}})
@@ -161,13 +161,13 @@ func newFailedRevision(
 		serving = previousIsServing
 	}
 	// A retry restarts the pods. A failed version that is ready again either crashes soon, or ends the failure.
-	isPassing := measured.ready == 0 && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
+	isTransient := measured.ready == 0 && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
 	advice := "correct or revert the release"
 	if h.KeepsFailedPods() { // the previous version may be unable to read the data
 		advice = "correct the release"
 	}
 	return &failedRelease{
-		object: object, effect: measured.describe(serving), isDown: measured.isDown(), isPassing: isPassing,
+		object: object, effect: measured.describe(serving), isDown: measured.isDown(), isTransient: isTransient,
 		cause: f.Summary(), changes: f.Changes, remedy: advice + "; nodelet status " + object.String() + " shows the log",
 	}
 }

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// badNewsDelay is how long a new problem or an outage must last before a notification reports it.
-	badNewsDelay = time.Minute
-	// passingDelay replaces badNewsDelay for a state that is expected to pass.
-	passingDelay = 5 * time.Minute
-	// goodNewsDelay is how long a problem or an outage must be absent to have ended. Until then the periods of a problem add up,
+	// confirmDelay is how long a new problem or an outage must last before a notification reports it.
+	confirmDelay = time.Minute
+	// transientDelay replaces confirmDelay for a state that is expected to pass.
+	transientDelay = 5 * time.Minute
+	// resolveDelay is how long a problem or an outage must be absent to have ended. Until then the periods of a problem add up,
 	// because a crashing pod is ready between its crashes.
-	goodNewsDelay = 5 * time.Minute
+	resolveDelay = 5 * time.Minute
 )
 
 // Key identifies a problem.
@@ -103,7 +103,7 @@ func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now tim
 		if !seen[k] {
 			e.observeAbsence(whyUndecided(k), now)
 		}
-		if now.Sub(e.seenAt) >= goodNewsDelay {
+		if now.Sub(e.seenAt) >= resolveDelay {
 			delete(t.entries, k)
 		}
 	}
@@ -120,7 +120,7 @@ func (e *entry) observe(f Finding, now time.Time) {
 		e.lasted, e.downFor = e.lasted+elapsed, e.downFor+elapsed
 	case e.holds:
 		e.lasted += elapsed
-	case f.IsPassing: // the outages of several retries do not add up
+	case f.IsTransient: // the outages of several retries do not add up
 		e.downFor = 0
 	}
 	if f.Down {
@@ -147,9 +147,9 @@ func (e *entry) isPresent() bool { return e.holds || e.whyUndecided != "" }
 // confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed during
 // a short outage, such as that of a retry, because its message would be outdated within seconds.
 func (e *entry) confirms(f Finding, now time.Time) bool {
-	delay := badNewsDelay
-	if f.IsPassing {
-		delay = passingDelay
+	delay := confirmDelay
+	if f.IsTransient {
+		delay = transientDelay
 	}
 	outageHasLasted := e.downFor >= delay
 	switch {
@@ -160,7 +160,7 @@ func (e *entry) confirms(f Finding, now time.Time) bool {
 	case f.Down:
 		return outageHasLasted
 	}
-	return now.Sub(e.downAt) >= goodNewsDelay
+	return now.Sub(e.downAt) >= resolveDelay
 }
 
 // Notices returns the problems for notifications, the most urgent first. It includes the problems that have ended only recently, so

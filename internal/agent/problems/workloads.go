@@ -92,7 +92,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addOutdated(s)
 	}
 	// An update takes down some pods by design, and a first install has none while it waits for a hook.
-	if isShort := s.ready == 0 || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; isShort && len(s.pods) > 0 {
+	if lacksPods := s.ready == 0 || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; lacksPods && len(s.pods) > 0 {
 		if len(history.Good) > 0 { // ReleaseFailed reports a later release that fails too, which it cannot for a first install
 			s.release = 0
 		}
@@ -122,7 +122,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
 	row := status.RowOf(p)
-	*f = append(*f, Finding{Grace: grace, IsPassing: isRetrying, Problem: agentapi.Problem{
+	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
 		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row.Why)),
 		Remedy: "see nodelet status " + s.name + " and nodelet logs " + s.name, Detail: row.Why,

@@ -39,8 +39,8 @@ type Known struct {
 	// HasFailed means that the declared revision has failed, and FailedID is the image of the container at fault, if known.
 	HasFailed bool
 	FailedID  string
-	// IsHeld means that some pod must not go back, as after a migration.
-	IsHeld bool
+	// ForbidsRollback means that some pod must not go back, as after a migration.
+	ForbidsRollback bool
 }
 
 // KnownOf returns what the histories of a workload or a SidecarSet know, which is all but Running.
@@ -52,7 +52,7 @@ func KnownOf(histories ...revision.History) Known {
 		for _, name := range slices.Sorted(maps.Keys(containers)) {
 			known.Good[pod.TagOf(containers[name].Image)] = Build{ID: containers[name].ImageID, Name: containers[name].Image}
 		}
-		known.IsHeld = known.IsHeld || len(h.Migrated) > 0 || h.KeepsFailedPods()
+		known.ForbidsRollback = known.ForbidsRollback || len(h.Migrated) > 0 || h.KeepsFailedPods()
 		if h.Published() != nil {
 			known.HasFailed, known.FailedID = true, h.Failure.ImageID
 		}
@@ -101,7 +101,7 @@ func (s State) Next(found map[string]Build, k Known) (next State, updated []stri
 func (s State) WithoutFailed(k Known) State {
 	s.Builds = maps.Clone(s.Builds)
 	for tag, build := range s.Builds {
-		if good := k.Good[tag]; good.ID != "" && !k.IsHeld && slices.Contains(s.Failed, build.ID) {
+		if good := k.Good[tag]; good.ID != "" && !k.ForbidsRollback && slices.Contains(s.Failed, build.ID) {
 			s.Builds[tag] = good
 		}
 	}

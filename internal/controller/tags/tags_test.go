@@ -72,6 +72,6 @@ func TestEditLeavesFailedBuildBehind(t *testing.T) {
 	r.Failed = []string{"a2"}
 	require.Equal(t, "a", r.WithoutFailed(r.Known).NameOf("a"))
 	require.Equal(t, "a@a2", r.Restarted(true).WithoutFailed(r.Known).NameOf("a"), "a restart tries it again")
-	r.IsHeld = true
+	r.ForbidsRollback = true
 	require.Equal(t, "a@a2", r.WithoutFailed(r.Known).NameOf("a"), "it may have migrated data")
 }

@@ -32,8 +32,8 @@ func (r *reconciler) judgeRevisions() {
 		followed.Failed = followed.FailedIDs(tags.KnownOf(rollout.History))
 	}
 
-	returns := !r.in.State.ManifestRemovedAt.IsZero()
-	if rollout.Declared != r.declared.id || result.Resumed || returns {
+	manifestIsBack := !r.in.State.ManifestRemovedAt.IsZero()
+	if rollout.Declared != r.declared.id || result.Resumed || manifestIsBack {
 		r.startRollout()
 	}
 	if result.Failed {
@@ -97,7 +97,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
 
-			HasDesiredValues: r.restores() && r.hasDeclaredValues(rep),
+			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
 		}
 		if rep.RunsCurrentSpec {
 			p.ReadySince = rep.ReadySince
@@ -158,7 +158,7 @@ func (r *reconciler) keepGoodTemplates() {
 	if last := templates[r.rollout.History.LastGood().Template]; last != nil {
 		r.good = r.in.version(last)
 	}
-	if r.onTrial(r.current.id) { // it has failed after it had reached all pods
+	if r.isUnverifiedUpdate(r.current.id) { // it has failed after it had reached all pods
 		r.setCurrent(r.good)
 	}
 }
@@ -212,7 +212,7 @@ func (r *reconciler) chooseTarget() {
 		r.good = r.declared // other images and values of the same template need only pins
 		return
 	}
-	if !r.withheld() {
+	if !r.needsGoodRevision() {
 		return
 	}
 	r.good = r.good.withStopRequestOf(r.declared)

@@ -42,17 +42,19 @@ type Rollout struct {
 // verified reports whether a template is that of a revision with which a pod has been available, and which has not failed since.
 func (r *reconciler) verified(id string) bool { return r.rollout.History.IsProven(id) }
 
-// onTrial reports whether a template has never been available, while another one has.
-func (r *reconciler) onTrial(id string) bool { return !r.verified(id) && r.verified(r.good.id) }
+// isUnverifiedUpdate reports whether a template has never been available, while another one has.
+func (r *reconciler) isUnverifiedUpdate(id string) bool {
+	return !r.verified(id) && r.verified(r.good.id)
+}
 
 // failed reports whether the declared revision has failed.
 func (r *reconciler) failed() bool { return r.rollout.History.Failure != nil }
 
-// restores reports whether the good revision stands in for it.
-func (r *reconciler) restores() bool { return r.rollout.History.StartsFromGood() }
+// startsFromGood reports whether the good revision stands in for it.
+func (r *reconciler) startsFromGood() bool { return r.rollout.History.StartsFromGood() }
 
-// withheld reports whether the good revision stands in for the declared one, or that waits for a Helm hook.
-func (r *reconciler) withheld() bool { return r.restores() || r.awaitsHook }
+// needsGoodRevision reports whether the good revision stands in for the declared one, or that waits for a Helm hook.
+func (r *reconciler) needsGoodRevision() bool { return r.startsFromGood() || r.awaitsHook }
 
 // startRollout forgets the deadline and the events of the previous rollout.
 func (r *reconciler) startRollout() {
@@ -125,7 +127,7 @@ func (r *reconciler) trackCompletion() {
 	// A verified target becomes current even if some pod never becomes available. One that no pod has run does not.
 	if rolledOut || (allUpdated && r.verified(r.target.id)) {
 		rollout.Replicas = r.replicas
-		if !r.onTrial(r.target.id) {
+		if !r.isUnverifiedUpdate(r.target.id) {
 			r.setCurrent(r.target)
 		}
 	}
@@ -145,7 +147,7 @@ func (r *reconciler) stabilized() bool {
 // that waited for the target, so that deleting the pod brings it back with a revision that can start.
 func (r *reconciler) trackPostponement() {
 	switch {
-	case !r.onTrial(r.target.id) || r.anyRegular(r.updated):
+	case !r.isUnverifiedUpdate(r.target.id) || r.anyRegular(r.updated):
 		r.rollout.Postponed = false
 	case r.anyRegular(isPostponed):
 		r.rollout.Postponed = true

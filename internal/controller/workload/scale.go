@@ -48,7 +48,7 @@ func (r *reconciler) progressOfMissingPod(i int) revision.Progress {
 		return revision.Pending // the target cannot start
 	case r.recreate:
 		return revision.Reached // two revisions must not run together
-	case !r.onTrial(r.target.id) || r.rollout.Replicas == 0:
+	case !r.isUnverifiedUpdate(r.target.id) || r.rollout.Replicas == 0:
 		return revision.Reached // it is verified, or no pod served before
 	case i < r.rollout.Replicas:
 		return revision.Pending // deleting pods must not spread an update that may be bad

@@ -47,7 +47,7 @@ func (r *reconciler) addSurgePod() {
 	switch {
 	case r.surgeCoversReplica():
 		// Updating or removing it would take down the pod that serves.
-	case r.withheld() && r.surge.exists && r.choose(r.surge.Pod.Name, revision.Reached) == revision.UseDesired:
+	case r.needsGoodRevision() && r.surge.exists && r.choose(r.surge.Pod.Name, revision.Reached) == revision.UseDesired:
 		// It is held, and stays for inspection.
 	case r.rolloutNeedsSurge():
 		r.surge.assign(r.surgePod(), r.target.id)

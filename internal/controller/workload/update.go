@@ -27,7 +27,7 @@ func (r *reconciler) updatePods() {
 		switch {
 		case r.updated(rep):
 			// At most its metadata changes, which costs nothing.
-		case r.heldByPostponement(rep), r.rollout.History.KeepsFailedPods():
+		case r.keepsRevisionWhilePostponed(rep), r.rollout.History.KeepsFailedPods():
 			continue
 		case r.exemptFromBudget(rep):
 			remaining.updates--
@@ -115,9 +115,9 @@ func (r *reconciler) awaitsEarlierUpdate(rep *replica) bool {
 	return !r.updated(rep) && !rep.RunsCurrentSpec && r.serves(rep)
 }
 
-// heldByPostponement reports whether a pod keeps its working revision because the target cannot start. The pod manager
+// keepsRevisionWhilePostponed reports whether a pod keeps its working revision because the target cannot start. The pod manager
 // postpones the update of an admitted pod by itself, but would give any other pod the target unchecked.
-func (r *reconciler) heldByPostponement(rep *replica) bool {
+func (r *reconciler) keepsRevisionWhilePostponed(rep *replica) bool {
 	return r.rollout.Postponed && !rep.Admitted && r.verified(rep.revision)
 }
 
@@ -131,7 +131,7 @@ func (r *reconciler) exemptFromBudget(rep *replica) bool {
 	if r.onlyLabelsDiffer(rep) {
 		return true // nothing restarts
 	}
-	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.withheld() {
+	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.needsGoodRevision() {
 		return !r.serves(rep) // the target is known to work
 	}
 	return !rep.ready() && !r.verified(rep.revision) // there is nothing to lose
