@@ -27,8 +27,8 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 		out.State.FirstSeen = in.Now.Wall
 		out.State.Created = in.Now
 	}
-	// A forward clock jump must not trigger runs that predate the CronJob, and a backward jump must undo that
-	// correction.
+	// If the clock jumps forward, the creation time moves with it, so that no run starts for a time before the CronJob existed. If
+	// the clock jumps back again, that correction is undone.
 	if created := &out.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
 		created.Wall = pod.Latest(out.State.FirstSeen, created.Wall.Add(created.Stepped(in.Now)))
 	}
@@ -49,7 +49,8 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 			} else {
 				out.State.Missed.recordSuccess(in.Now)
 			}
-			out.wakeAt(in.Now) // once the result is stored, history is pruned and a run that Forbid held back begins
+			// Decide again once the result is stored, to prune the history and to start a run that the policy Forbid has delayed.
+			out.wakeAt(in.Now)
 		}
 	}
 	out.Status = c.status()
@@ -66,7 +67,7 @@ type cronJob struct {
 	object *batchv1.CronJob
 	// next is the next scheduled time, or zero.
 	next time.Time
-	// warning is set while the clock is behind.
+	// warning says why no run can start: the clock is behind, or the time zone cannot be read. It is "" otherwise.
 	warning string
 }
 
@@ -82,8 +83,8 @@ func jobOf(object *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.
 	return j
 }
 
-// dueTime returns the most recent scheduled time since the last run, or zero. It also sets c.next, and schedules a
-// reconcile for it.
+// dueTime returns the most recent scheduled time since the last run, or zero. It also sets c.next, and schedules a reconcile for
+// c.next.
 func (c *cronJob) dueTime() time.Time {
 	schedule, err := cron.ParseStandard(c.object.Spec.Schedule)
 	if err != nil {
@@ -143,7 +144,7 @@ func (c *cronJob) startDueRun() {
 	c.out.recordEvent(corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+name)
 }
 
-// activeRunsMax is the number of active runs at which a CronJob refuses a manual one.
+// activeRunsMax is the number of active runs at which a CronJob rejects a request for a manual run.
 const activeRunsMax = 100
 
 // CheckManualRun returns an error if a run of a CronJob cannot start outside its schedule. As with kubectl, suspend and
@@ -160,7 +161,8 @@ func (s *State) CheckManualRun(object *batchv1.CronJob) error {
 	return nil
 }
 
-// StartRun adds a run of a CronJob. It gets the declared template, unless that waits for a Helm hook.
+// StartRun adds a run of a CronJob. The run gets the template in the manifest or, while that template waits for a Helm hook, the
+// previous template. With the concurrencyPolicy Replace, StartRun removes the active runs.
 func (s *State) StartRun(object *batchv1.CronJob, name string, now pod.Timestamp) {
 	runs := map[string]Run{name: {Spec: s.JobTemplate.Spec, Started: now}}
 	for other, run := range s.Runs {
@@ -171,7 +173,7 @@ func (s *State) StartRun(object *batchv1.CronJob, name string, now pod.Timestamp
 	s.Runs = runs
 }
 
-// DeleteRun removes a run of a CronJob. Its scheduled time is not repeated.
+// DeleteRun removes a run of a CronJob. No new run starts for the scheduled time of the removed run.
 func (s *State) DeleteRun(name string) {
 	s.Runs = maps.Clone(s.Runs)
 	delete(s.Runs, name)
@@ -219,7 +221,7 @@ func (c *cronJob) pruneHistory() {
 	c.dropOldest(failed, int(*c.object.Spec.FailedJobsHistoryLimit))
 }
 
-// dropOldest drops the named runs, except for the newest limit.
+// dropOldest drops the oldest of the named runs, so that at most limit of them remain.
 func (c *cronJob) dropOldest(names []string, limit int) {
 	runs := c.in.State.Runs
 	slices.SortFunc(names, func(a, b string) int { return runs[a].Started.Wall.Compare(runs[b].Started.Wall) })

@@ -6,8 +6,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// trackDeadline starts and stops the progress deadline of the status. As in Kubernetes, it also runs while the
-// rollout waits for something, so it fails no revision.
+// trackDeadline starts and stops the progress deadline that the status reports. As in Kubernetes, this deadline also runs while
+// the rollout waits for something, such as an image. Missing it therefore does not fail a revision; package revision has its own
+// deadline for that.
 func (r *reconciler) trackDeadline() {
 	rollout := r.rollout
 	switch {
@@ -17,7 +18,8 @@ func (r *reconciler) trackDeadline() {
 		// A reboot starts the deadline again, because downtime of the node says nothing about the revision.
 		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
 	case !rollout.Tried && r.target.id != r.current.id && r.anyRegular(r.updated):
-		// So does the first update of a regular pod, which may have waited long for an image or an object.
+		// The first update of a regular pod also starts the deadline again, because that update may have waited a long time for an
+		// image or an object.
 		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
 		rollout.Tried = true
 	}
@@ -31,11 +33,12 @@ func (r *reconciler) deadlineApplies() bool {
 	return !r.paused && !r.anyRegular(isStopped)
 }
 
-// deadlineExceeded reports whether no pod of the target has become available within the progress deadline. If the
-// deadline lies ahead, it schedules a reconcile for it.
+// deadlineExceeded reports whether no pod of the target has become available within the progress deadline. If the deadline is
+// still in the future, deadlineExceeded schedules a reconcile for that time.
 func (r *reconciler) deadlineExceeded() bool {
 	lastProgress := r.rollout.Started
-	if lastProgress.IsZero() || r.rollout.History.DeadlineRuns() { // a running revision is reported when it fails
+	// While the deadline of package revision runs, the status reports a missed deadline as the failure of the revision.
+	if lastProgress.IsZero() || r.rollout.History.DeadlineRuns() {
 		return false
 	}
 	for _, rep := range r.all() {
@@ -57,7 +60,7 @@ func (r *reconciler) deadlineExceeded() bool {
 // becomingAvailable reports whether a pod is ready with the target, but not yet for long enough.
 func (r *reconciler) becomingAvailable(rep *replica) bool {
 	if rep.Postponed || !rep.RunsCurrentSpec {
-		return false // its readiness is that of an earlier version
+		return false // if the pod is ready, it is ready with an earlier version
 	}
 	return r.updatedButUnavailable(rep) && rep.ready()
 }

@@ -1,23 +1,26 @@
-// Package workload implements Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs for one node. It is
+// Package workload implements Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs for one node. The package is
 // pure: [Decide] computes the desired pods from a workload, its existing pods, its stored [State] and the time.
 //
-// Jobs and CronJobs follow their Kubernetes controllers (job.go, cronjob.go). All other kinds share one reconciler,
-// which differs between them only by a strategy (strategy.go). Their pods have stable names, such as web-0 and web-1
-// for the Deployment web, so there is no ReplicaSet per revision: updating a pod means returning another version of it
-// under the same name. The pod manager then applies that version in place or replaces the pod.
+// Jobs and CronJobs follow their Kubernetes controllers (job.go, cronjob.go). All other kinds share one reconciler, and differ
+// only in their strategy (strategy.go). Their pods have stable names, such as web-0 and web-1 for the Deployment web, so there is
+// no ReplicaSet per revision. To update a pod, the reconciler returns another version of the pod under the same name. The pod
+// manager then applies that version in place or replaces the pod.
 //
 // # Revisions
 //
-// Package revision judges revisions and chooses between the declared and the last good one. This package stores their
-// templates, each identified by [RevisionOf], and sets the pace. A reconcile works with four:
+// Package revision decides whether a revision works, and whether a pod starts from the desired revision or from the last good
+// revision. This package stores the templates of the revisions, each identified by [apps.RevisionOf], and decides how many pods
+// are updated at a time. A reconcile works with four revisions, which are fields of the reconciler:
 //
-//	declared  what the manifest and the latest restart request ask for
-//	good      that of the revision which stands in after a failure
-//	current   the last verified one that reached all pods, which paused and partitioned pods keep; initially the first
-//	target    what pods are updated to: the declared one or, while that is rolled back or waits for a Helm hook, the good one
+//	declared  the desired revision, which the manifest and the latest restart request ask for
+//	good      the last good revision, which the pods return to if the desired revision fails
+//	current   the last verified revision that reached all pods, or at first the workload's initial revision;
+//	          the pods of a paused workload, and the pods below a partition, keep this revision
+//	target    the revision that pods are updated to; this is the desired revision, except that it is the good
+//	          revision while the desired revision is rolled back, is postponed or waits for a Helm hook
 //
-// A template is verified once a pod has been available with it. Until then it reaches no more pods than the strategy
-// allows, whatever happens to the other pods (INV-32).
+// A template is verified once a pod has been available with that template. An unverified template reaches no more pods than the
+// strategy allows, whatever happens to the other pods (INV-32).
 //
 // # Steps of a reconcile
 //
@@ -33,7 +36,8 @@
 //
 // # Surge
 //
-// With a maxUnavailable of 0, one extra pod, web-surge, starts with the target. While it is available, the regular
-// pods are updated one at a time, and then it is removed. If it cannot run next to them, because of a host port for
-// example, the rollout continues without it as if maxUnavailable were 1 ([Rollout.InPlace]).
+// With a maxUnavailable of 0, one extra pod starts with the target. This is the surge pod, named web-surge for the Deployment
+// web. While the surge pod is available, the regular pods are updated one at a time. Afterwards the surge pod is removed. If the
+// surge pod cannot run next to the regular pods, because of a host port for example, the rollout continues without a surge pod,
+// as if maxUnavailable were 1 ([Rollout.InPlace]).
 package workload

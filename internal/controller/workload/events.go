@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// Reasons of rollout events, besides those of apps.Status.
+// The reasons of rollout events. Other rollout events use a reason of [apps.Status].
 const (
 	eventStarted  = "RolloutStarted"
 	eventComplete = "RolloutComplete"
@@ -38,13 +38,13 @@ func (r *reconciler) recordEvents() {
 		r.recordOnce(corev1.EventTypeWarning, apps.ReasonProgressDeadlineExceeded, "%s", status.Message)
 	case status.Reason == apps.ReasonPartitioned:
 		r.recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", r.declared.hash, status.Message)
-	case rollout.Complete && len(rollout.RecordedEvents) > 0: // a rollout that an earlier release completed has none
+	case rollout.Complete && len(rollout.RecordedEvents) > 0: // the list is empty if an earlier nodelet version completed the rollout
 		r.recordOnce(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", r.declared.hash)
 		rollout.RecordedEvents = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
 	}
 }
 
-// recordOnce records an event, unless the rollout already has one with this reason.
+// recordOnce records an event, unless the rollout has already recorded an event with this reason.
 func (r *reconciler) recordOnce(eventType, reason, format string, args ...any) {
 	if r.rollout.hasRecorded(reason) {
 		return

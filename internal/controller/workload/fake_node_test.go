@@ -31,7 +31,7 @@ type fakeNode struct {
 	lines    []string
 	events   []string // event reasons
 
-	// startDelay is how long a pod takes to become ready, and stopDelay how long to terminate.
+	// startDelay is how long a pod takes to become ready. stopDelay is how long a pod takes to terminate.
 	startDelay, stopDelay time.Duration
 	// jobDuration is how long a Job's pod runs, and fails decides whether it fails.
 	jobDuration time.Duration
@@ -82,7 +82,7 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 	return out
 }
 
-// describe returns the state of a pod's container. One that crashes exits every second.
+// describe returns the state of a pod's container. A container that crashes exits every second.
 func (n *fakeNode) describe(p *fakePod) revision.Container {
 	spec := &p.pod.Spec.Containers[0]
 	c := revision.Container{
@@ -128,7 +128,7 @@ func (n *fakeNode) step() {
 	n.state, n.status = d.State, d.Status
 	for _, e := range d.Events {
 		n.events = append(n.events, e.Reason)
-		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents covers those
+		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents covers the rollout events
 			n.log("%s: %s", e.Reason, e.Message)
 		}
 	}

@@ -14,39 +14,48 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// A Helm hook delays any change of a workload's version. A version is the template of the manifest with the ConfigMap values that it
-// reads and the builds of its followed tags, so a restart and a rotated Secret do not wait. An undo has no hook to wait for.
+// When the version of a workload changes, the new version waits for the Helm hooks in the workload's manifest. In this file, a
+// version consists of the template in the manifest, the ConfigMap values that the template reads, and the builds of its followed
+// tags. A restart request or a rotated Secret does not change the version, and so does not wait. An undo does not wait either,
+// because it runs no hook.
 
 const (
-	// maxReleased is the length of [State.Released].
+	// maxReleased is the maximum length of [State.Released].
 	maxReleased = 10
-	// slowHook is how long a pre-install hook may run before the status suggests that it waits for a workload of its chart.
+	// slowHook is how long a pre-install hook may run before the status suggests that the hook is waiting for a workload of its own
+	// chart.
 	slowHook = time.Minute
 )
 
-// PostInstallAdvice ends the message of a workload whose pre-install hook may be waiting for that workload.
+// PostInstallAdvice is appended to the status message of a workload that waits for a pre-install hook, if that hook may in turn
+// be waiting for the workload.
 const PostInstallAdvice = "; if the hook needs this workload, such as a database, change its pre-install to post-install"
 
 // Hooks is what a decision needs to know of the Helm hooks in the workload's manifest.
 type Hooks struct {
-	// Pending is the first hook that precedes the workload and has not succeeded, if any. Failure is why it has failed, or "".
+	// Pending is the first hook that must run before the workload and has not succeeded, if there is such a hook. Failure is why the
+	// pending hook has failed, or "" if it has not failed.
 	Pending apps.Key
 	Failure string
-	// MayNeedWorkload means that Pending is a pre-install hook with [Decision.HookIsSlow].
+	// MayNeedWorkload means that Pending is a pre-install hook that has crashed or is slow ([Decision.HookIsSlow]). The cause may be
+	// that the hook needs this workload, such as a database, which does not start before the hook has succeeded.
 	MayNeedWorkload bool
-	// Rollout is the first workload whose rollout a post-upgrade hook waits for, if any.
+	// Rollout is set for a post-upgrade hook. It is the first workload whose rollout the hook still waits for, if any.
 	Rollout apps.Key
 
-	// IsHook means that the workload is a Job and a hook itself. Waiting then identifies the versions that wait for it, if any,
-	// and Restarts the restart requests for its manifest. A change of either gives a failed hook another run.
+	// IsHook means that the workload is itself a hook, of the kind Job. The next two fields are set only for such a hook.
+	// Waiting identifies the versions of the workloads that wait for the hook, and is "" if no workload waits. Restarts identifies
+	// the restart requests for the workloads in the hook's manifest. A failed hook gets another run when Waiting changes or, if no
+	// workload waits, when Restarts changes.
 	IsHook            bool
 	Waiting, Restarts string
 }
 
-// retryToken returns the value for [Run.Waiting].
+// retryToken returns the value that is stored in [Run.Waiting]. A change of this value gives a failed hook another run.
 func (h Hooks) retryToken() string { return cmp.Or(h.Waiting, h.Restarts) }
 
-// retries reports whether a failed hook gets another run. The run of an earlier nodelet has no token unless a version waited.
+// retries reports whether a failed hook gets another run, because its retry token has changed. An earlier nodelet version stored
+// no token unless a workload waited for the hook. A missing token therefore counts as a change only if a workload waits now.
 func (h Hooks) retries(run *Run, object *batchv1.Job) bool {
 	return h.IsHook && run.hasFailed() && !run.isUndone(object) && h.retryToken() != run.Waiting && (h.Waiting != "" || run.Waiting != "")
 }
@@ -59,8 +68,9 @@ func (d *Decision) manifestVersion(in *Input) string {
 	return version
 }
 
-// awaitsHook reports whether the declared version must wait, and otherwise records its release. hasStarted means that it
-// runs already, as after an upgrade of nodelet.
+// awaitsHook reports whether the manifest's version must wait for a hook or for another workload's rollout. If the version need
+// not wait, awaitsHook adds it to [State.Released]. hasStarted means that the version is running already, as after an upgrade of
+// nodelet. Such a version never waits.
 func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	version, released := d.manifestVersion(in), d.State.Released
 	isReleased := !in.Hooks.IsHook && len(released) > 0 && released[len(released)-1] == version
@@ -73,7 +83,8 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	return false
 }
 
-// describeHook replaces the reason of a workload that waits for a hook.
+// describeHook replaces the reason and the message in the status of a workload that waits for a hook, or of a hook that waits for
+// a rollout.
 func (d *Decision) describeHook(hooks Hooks) {
 	d.Status.Stabilizing = false
 	d.Status.Reason, d.Status.Message = apps.ReasonWaitingForHook, "waiting for the Helm hook "+hooks.Pending.String()
@@ -91,8 +102,8 @@ func (d *Decision) describeHook(hooks Hooks) {
 	}
 }
 
-// decideSkippedHook returns the pods of a hook that must not start. A pod that is at work may finish, because it may be migrating
-// data. The run gets no new pod.
+// decideSkippedHook returns the pods of a hook that is marked as skipped, and so must not start. The hook gets no new pod. A pod
+// that is already working may finish, because it may be migrating data.
 func decideSkippedHook(in Input, object *batchv1.Job) Decision {
 	out := Decision{State: in.State}
 	run, started := in.State.Runs[object.Name]
@@ -133,7 +144,7 @@ func (j *job) describeHookRun() {
 	case j.run.isUndone(j.object):
 		j.out.Status.Reason = apps.ReasonSuperseded
 		j.out.Status.Message = fmt.Sprintf("the hook has failed for release %d, which has been undone", j.run.Release)
-	case j.run.Result != nil && !j.run.isFor(j.object): // it has just finished, and runs again for a later release
+	case j.run.Result != nil && !j.run.isFor(j.object): // this run has finished, but a later release needs another run
 		j.out.Status.Reason, j.out.Status.Message = apps.ReasonRunning, ""
 		j.out.wakeAt(j.in.Now)
 	}
@@ -141,7 +152,8 @@ func (j *job) describeHookRun() {
 	j.out.HookIsSlow = hasCrashed || j.run.Result == nil && j.out.reached(j.run.Started.Expiry(slowHook, j.in.Now), j.in.Now)
 }
 
-// HookResult reports whether what follows a hook may go on, or else why the hook has failed, if it has.
+// HookResult reports whether the workloads and hooks that wait for a hook may start. If they may not, failure is the reason why
+// the hook has failed, or "" if the hook has not finished yet.
 func (s *State) HookResult(object *batchv1.Job) (passed bool, failure string) {
 	switch run := s.Runs[object.Name]; {
 	case apps.IsSkippedHook(object):
@@ -161,7 +173,9 @@ func (s *State) IsFinishingHook(object *batchv1.Job) bool {
 	return started && run.Result == nil && run.hasTemplate(&object.Spec.Template) && !run.isFor(object)
 }
 
-// isFor reports whether a run is the one that a Job declares. An install hook that has succeeded never runs again.
+// isFor reports whether a run satisfies the Job's present manifest, so that no new run is needed. The run must have the Job's
+// template and, for an upgrade hook, must belong to the Job's release. An install hook that has succeeded never runs again, so
+// its run satisfies any manifest.
 func (r *Run) isFor(object *batchv1.Job) bool {
 	if r.Result != nil && r.Result.Complete && apis.IsInstallHook(object.Annotations) {
 		return true
@@ -172,7 +186,9 @@ func (r *Run) isFor(object *batchv1.Job) bool {
 
 func (r *Run) hasFailed() bool { return r.Result != nil && !r.Result.Complete }
 
-// isUndone reports whether a run has failed for an upgrade that was undone under an earlier nodelet, which marked no hook as skipped.
+// isUndone reports whether a hook's run has failed for an upgrade that the user has since undone under an earlier nodelet
+// version. That nodelet version did not mark hooks as skipped, so the undo shows only in that the hook no longer has a release
+// number.
 func (r *Run) isUndone(object *batchv1.Job) bool {
 	return r.hasFailed() && r.Release > 0 && apps.HookRelease(object) == 0
 }

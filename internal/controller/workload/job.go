@@ -20,8 +20,8 @@ const (
 	retryDelayMax = 10 * time.Minute
 )
 
-// decideJob returns the pods of a Job. The run is stored so that it is never repeated. A changed template starts a new
-// run, and so does another release of a hook.
+// decideJob returns the pods of a Job. The run is stored so that it is never repeated. A changed template starts a new run. If
+// the Job is a Helm hook, a new release also starts a new run.
 func decideJob(in Input, object *batchv1.Job) Decision {
 	if in.Hooks.IsHook && apps.IsSkippedHook(object) {
 		return decideSkippedHook(in, object)
@@ -35,11 +35,12 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	case waits && !started:
 		out.Status = newJob(&in, &out, object, run).status()
 		return out
-	case waits: // the previous run goes on
+	case waits: // the previous run continues while the new version waits
 		object = jobOfRun(object, run)
 	case !continues:
 		run = Run{Started: in.Now, Release: apps.HookRelease(object)}
-		// The new run continues the ordinals, which tells its pods from those of earlier runs.
+		// The ordinals of the new run follow the ordinals of the existing pods, which distinguishes its pods from the pods of earlier
+		// runs.
 		for _, owned := range in.OwnedPods {
 			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(owned.Pod)+1)
 		}
@@ -76,7 +77,7 @@ type job struct {
 	nextOrdinal int        // ordinal of the next pod
 
 	active, succeeded, failed []OwnedPod
-	// terminating are terminating pods that podReplacementPolicy does not allow to replace yet.
+	// terminating are the terminating pods that must not be replaced yet, because of the podReplacementPolicy.
 	terminating []OwnedPod
 }
 
@@ -84,7 +85,7 @@ func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
 	j := &job{in: in, out: out, object: object, run: run, nextOrdinal: run.FirstOrdinal}
 	for _, owned := range in.OwnedPods {
 		if nameOfJob(owned.Pod) != object.Name {
-			continue // of another Job of the same CronJob
+			continue // the pod belongs to another Job of the same CronJob
 		}
 		ordinal := ordinalOf(owned.Pod)
 		j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
@@ -232,7 +233,7 @@ func (j *job) keepFinished() {
 		if stored && at.Until(j.in.Now) == 0 {
 			return
 		}
-		if j.in.StatePersisted { // otherwise the deadline changes nothing, and a successful save causes the next decision
+		if j.in.StatePersisted { // while saves fail, the pods stay even after the TTL; the next successful save causes a decision
 			j.out.wakeAt(at)
 		}
 	}
@@ -244,8 +245,8 @@ func (j *job) keepFinished() {
 	}
 }
 
-// Failure returns the result of the failed run that a pod belongs to, or nil. Such a pod stays in
-// [Decision.Pods] for its logs, so the caller has to terminate it.
+// Failure returns the result of a pod's run if that run has failed, and otherwise nil. The pods of a failed run stay in
+// [Decision.Pods] so that their logs are kept. The caller must therefore stop such a pod if it is still running.
 func (s *State) Failure(p *corev1.Pod) *Result {
 	if result := s.Runs[nameOfJob(p)].Result; result != nil && !result.Complete {
 		return result

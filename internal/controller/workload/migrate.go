@@ -7,16 +7,17 @@ import (
 	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
-// earlierRollout is what releases before [Rollout.History] stored in its place. It is only read.
+// earlierRollout has the fields that earlier nodelet versions stored instead of [Rollout.History]. initHistory converts and
+// clears them.
 type earlierRollout struct {
-	// Unverified lists the revisions that have never been available. All others count as working.
+	// Unverified lists the revisions that have never been available. All other revisions count as working.
 	Unverified []string `json:"unproven,omitempty"`
-	// Failed means that the declared revision has failed, and FailedPod is the pod that was rolled back, if any.
+	// Failed means that the desired revision has failed, and FailedPod is the pod that was rolled back, if any.
 	Failed    bool   `json:"failed,omitempty"`
 	FailedPod string `json:"failedPod,omitempty"`
 }
 
-// initHistory creates the history of a workload that is new, or whose state an earlier release has written.
+// initHistory creates the history of a workload that is new, or whose state an earlier nodelet version has written.
 func (r *reconciler) initHistory() {
 	rollout, earlier := r.rollout, r.rollout.earlierRollout
 	rollout.earlierRollout = earlierRollout{}
@@ -36,7 +37,7 @@ func (r *reconciler) initHistory() {
 			}
 		}
 	}
-	// The first releases stored revision IDs without the part for labels.
+	// The first nodelet versions stored revision IDs without the part for labels.
 	if rollout.Declared == apps.WithoutLabels(r.declared.id) {
 		rollout.Declared = r.declared.id
 	}

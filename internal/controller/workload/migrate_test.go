@@ -11,7 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// downgradeState rewrites the state as d3eb601 stored it. In fields, %[2]q is the declared revision.
+// downgradeState rewrites the state into the form that nodelet stored at commit d3eb601. In the format string fields, %[2]q
+// stands for the ID of the desired revision.
 func (n *fakeNode) downgradeState(fields string) {
 	current, err := json.Marshal(n.state.Rollout.Current)
 	require.NoError(n.t, err)

@@ -33,7 +33,8 @@ func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod
 func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]OwnedPod) map[apps.Key]string {
 	suffixes := map[apps.Key]string{}
 	taken := map[types.NamespacedName]bool{}
-	// take gives a workload the suffix if it has none and the resulting names are free. It reports whether it has one now.
+	// take assigns the suffix to a workload, if the workload has no suffix yet and the resulting pod names are free. It reports
+	// whether the workload has been assigned a suffix, by this call or an earlier call.
 	take := func(key apps.Key, suffix string) bool {
 		if _, done := suffixes[key]; done {
 			return true
@@ -46,9 +47,10 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 		taken[prefix] = true
 		return true
 	}
-	// The pods of a CronJob have the time of their run in the name.
+	// A CronJob needs no suffix, because the names of its pods contain the time of their run.
 	keys := slices.DeleteFunc(slices.Clone(declared), func(k apps.Key) bool { return k.Kind == "CronJob" })
-	// Clients depend most on the names of a StatefulSet's pods, and least on those of a Job's.
+	// A StatefulSet chooses first, because clients depend on the names of its pods. A Job chooses last, because its pod names matter
+	// least.
 	precedence := map[string]int{"StatefulSet": -1, "Job": 1}
 	slices.SortFunc(keys, func(a, b apps.Key) int {
 		return cmp.Or(cmp.Compare(precedence[a.Kind], precedence[b.Kind]), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
@@ -59,7 +61,7 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 			take(key, SuffixOf(key, ownedPods[key]))
 		}
 	}
-	// A Job that was started by hand can have any name.
+	// A Job that the user has started from a CronJob can have any name, so reserve the names of these Jobs.
 	for key, pods := range ownedPods {
 		if key.Kind == "CronJob" {
 			for _, owned := range pods {
@@ -70,7 +72,8 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 	for _, key := range keys {
 		take(key, "")
 	}
-	// The rest append their kind, repeatedly if another workload is named app-job.
+	// The remaining workloads use their kind as the suffix. If that name is taken too, as by a workload named app-job, the kind is
+	// appended again.
 	for _, key := range keys {
 		kind := "-" + strings.ToLower(key.Kind)
 		suffix := kind

@@ -21,11 +21,11 @@ type Progress struct {
 	HookMayNeedWorkload bool
 }
 
-// Replicas returns the counts of the Kubernetes API. They include the surge pod and omit terminating pods. Unlike in
-// Status, a ready pod is updated only once it runs the desired revision: during an in-place update the old container
-// is still ready, and kubectl would consider the rollout complete.
+// Replicas returns the pod counts that the Kubernetes API reports. The counts include the surge pod and omit terminating pods.
+// Unlike in Status, a ready pod counts as updated only once its containers run the desired revision. The reason is that the old
+// container is still ready during an in-place update, so kubectl would consider the rollout complete.
 //
-// It hashes every pod, so it is left to readers and not called on the sync loop.
+// Replicas hashes every pod. It is therefore called by the readers of the status, and not on the sync loop.
 func (p *Progress) Replicas() (status appsv1.DeploymentStatus) {
 	for _, owned := range p.OwnedPods {
 		if owned.Terminating {
@@ -45,7 +45,7 @@ func (p *Progress) Replicas() (status appsv1.DeploymentStatus) {
 
 func (p *Progress) countsAsUpdated(owned OwnedPod) bool {
 	if owned.ready() && !owned.RunsCurrentSpec {
-		return false // its old containers are the ready ones
+		return false // the pod is ready only because its old containers still run
 	}
 	declared := p.State.Rollout.Declared
 	return declared != "" && apps.RevisionOf(owned.Pod) == declared

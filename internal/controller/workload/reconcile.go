@@ -16,9 +16,9 @@ type reconciler struct {
 	out     *Decision
 	rollout *Rollout // points into out
 
-	// See the package comment. good is the current version until some revision is good.
+	// The package comment explains these four revisions. As long as the workload has no good revision, good equals current.
 	declared, current, good, target version
-	// awaitsHook means that no pod may get the declared version yet; see hooks.go.
+	// awaitsHook means that no pod may get the desired revision yet, because the workload waits for a Helm hook; see hooks.go.
 	awaitsHook bool
 	// regular holds the replicas by ordinal, without the surge pod.
 	regular []*replica
@@ -81,8 +81,8 @@ func newReconciler(in *Input, out *Decision) *reconciler {
 	return r
 }
 
-// startedWithoutRecord reports whether the declared revision may be running although no release is recorded: an earlier
-// release of nodelet has started it, or the state file was lost.
+// startedWithoutRecord reports whether the desired revision may already be running although [State.Released] is empty. That
+// happens if an earlier nodelet version has started the pods, or if the state file was lost.
 func (r *reconciler) startedWithoutRecord() bool {
 	return r.anyRegular(func(rep *replica) bool {
 		orphanRuns, _ := r.in.RunsAsOrphan(r.declared.pod(rep.ordinal))
@@ -93,17 +93,17 @@ func (r *reconciler) startedWithoutRecord() bool {
 // all returns the surge replica and the regular ones.
 func (r *reconciler) all() []*replica { return slices.Concat([]*replica{r.surge}, r.regular) }
 
-// anyRegular reports whether a regular replica matches. It stops at the first that does.
+// anyRegular reports whether a regular replica matches. It stops at the first match.
 func (r *reconciler) anyRegular(matches func(*replica) bool) bool {
 	return slices.ContainsFunc(r.regular, matches)
 }
 
-// allRegular reports whether all regular replicas match, which is true if there are none.
+// allRegular reports whether all regular replicas match. It returns true if there are no regular replicas.
 func (r *reconciler) allRegular(matches func(*replica) bool) bool {
 	return !r.anyRegular(func(rep *replica) bool { return !matches(rep) })
 }
 
-// updated reports whether a replica has been assigned the target. Its containers may not run it yet.
+// updated reports whether a replica has been assigned the target. The replica's containers may not run the target yet.
 func (r *reconciler) updated(rep *replica) bool { return rep.revision == r.target.id }
 
 // outdated reports whether the rollout has yet to update a replica.
@@ -117,7 +117,7 @@ func (r *reconciler) updatedButUnavailable(rep *replica) bool {
 type replica struct {
 	OwnedPod
 	ordinal int
-	// revision is the ID of the revision of Pod. It is empty until a missing pod is assigned one.
+	// revision is the ID of the revision of Pod. For a missing pod, it is empty until assign has chosen a revision.
 	revision string
 	// exists means that the pod existed before this reconcile, and is not terminating.
 	exists bool
@@ -127,8 +127,8 @@ type replica struct {
 	servesOldVersion bool
 	// updateDisabled means that the strategy does not update the pod.
 	updateDisabled bool
-	// awaitsPredecessors means that the pod is not created until its predecessors are available or a Helm hook has succeeded,
-	// so it cannot test a revision.
+	// awaitsPredecessors means that the pod is not created yet, because it waits for the pods with lower ordinals to become
+	// available or for a Helm hook to succeed. Such a pod cannot show whether its revision works.
 	awaitsPredecessors bool
 }
 

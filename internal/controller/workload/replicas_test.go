@@ -47,7 +47,7 @@ func TestDeployment(t *testing.T) {
 	require.Equal(t, lines("  20  web-0 ends", "  21  web-0 is gone"), w.run(5))
 }
 
-// A revision that never becomes ready stops at maxUnavailable, and the next one updates the broken pods first.
+// A revision that never becomes ready stops at maxUnavailable, and the next revision updates the broken pods first.
 func TestBrokenVersion(t *testing.T) {
 	w := newFakeNode(t, deployment(4, "a:1", "1"))
 	w.broken = "a:2"

@@ -14,7 +14,8 @@ import (
 
 // This file connects the reconciler to package revision.
 
-// judgeRevisions updates the history, and starts a rollout if another revision is declared or a failed one is retried.
+// judgeRevisions updates the history. It starts a rollout if the desired revision has changed, if a failed revision is tried
+// again, or if a removed manifest is back.
 func (r *reconciler) judgeRevisions() {
 	rollout := r.rollout
 	if rollout.History.Desired.Template == "" {
@@ -107,7 +108,9 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 	return pods
 }
 
-// hasDeclaredValues is [revision.Pod.HasDesiredValues].
+// hasDeclaredValues reports whether a pod's containers have started from the desired ConfigMap and Secret values, and the pod's
+// template differs from the desired template only in the hashes of those values. The result becomes
+// [revision.Pod.HasDesiredValues].
 func (r *reconciler) hasDeclaredValues(rep *replica) bool {
 	hashes := r.declared.spec.Annotations[pod.ConfigHashAnnotation]
 	if hashes == "" {
@@ -131,21 +134,22 @@ func (r *reconciler) hasOldPods() bool {
 	return false
 }
 
-// verifyLabelChange spares the declared revision its trial if it restarts nothing. It then works as well as the pod's
-// revision, even if no pod is ready.
+// verifyLabelChange marks the desired revision as verified, without a trial, if it differs from a pod's verified revision only in
+// labels that restart no container. The same containers keep running, so the desired revision works as well as the pod's revision
+// does, even if no pod is ready.
 func (r *reconciler) verifyLabelChange() {
 	if r.awaitsHook {
 		return
 	}
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
-			history := r.rollout.History.Declare(r.desired(), r.in.Now) // which makes a candidate good
+			history := r.rollout.History.Declare(r.desired(), r.in.Now) // this makes the candidate, if any, a good revision
 			r.rollout.History = history.WithAlias(rep.revision, r.declared.id)
 		}
 	}
 }
 
-// keepGoodTemplates stores the template of each proven revision, and finds the good one.
+// keepGoodTemplates stores the templates of the good revisions and of the candidate, and sets r.good to the last good revision.
 func (r *reconciler) keepGoodTemplates() {
 	var templates map[string]*corev1.PodTemplateSpec
 	r.good = r.current
@@ -158,7 +162,7 @@ func (r *reconciler) keepGoodTemplates() {
 	if last := templates[r.rollout.History.LastGood().Template]; last != nil {
 		r.good = r.in.version(last)
 	}
-	if r.isUnverifiedUpdate(r.current.id) { // it has failed after it had reached all pods
+	if r.isUnverifiedUpdate(r.current.id) { // the current revision has failed after it had reached all pods
 		r.setCurrent(r.good)
 	}
 }
@@ -201,15 +205,18 @@ func withTemplate(all map[string]*corev1.PodTemplateSpec, id string, t *corev1.P
 func (r *reconciler) choose(name string, progress revision.Progress) revision.Choice {
 	history := &r.rollout.History
 	if r.recreate && (len(history.Migrated) > 0 || history.KeepsFailedPods()) {
-		return revision.UseDesired // two revisions must not run together, so one held pod holds all
+		// With Recreate, two revisions must not run together. If one pod must not be rolled back, no pod is rolled back.
+		return revision.UseDesired
 	}
 	return history.ActionFor(name, "", progress).From
 }
 
-// chooseTarget makes the last good revision the target while the declared one is withheld. That is the whole rollback.
+// chooseTarget makes the last good revision the target while the desired revision is rolled back, is postponed, or waits for a
+// Helm hook. A rollback needs no further code in this package: the pods get the good revision through an ordinary update.
 func (r *reconciler) chooseTarget() {
 	if r.good.id == r.declared.id && (!r.awaitsHook || r.verified(r.good.id)) {
-		r.good = r.declared // other images and values of the same template need only pins
+		// Both revisions have the same template. Pins restore the good images and values, so the target need not change.
+		r.good = r.declared
 		return
 	}
 	if !r.needsGoodRevision() {
@@ -223,12 +230,12 @@ func (r *reconciler) chooseTarget() {
 			r.awaitsHook && rep.exists && r.onFailure() == apps.OnFailureHold:
 			rep.updateDisabled = true
 		case rep.exists && !r.verified(rep.revision):
-			rep.updateDisabled = false // no strategy keeps a pod from going back
+			rep.updateDisabled = false // a pod is rolled back even if the strategy would not update it
 		}
 	}
 }
 
-// ActionFor returns what the containers that a pod has from its workload start from.
+// ActionFor returns the revision and the pins from which a pod's own containers start. Injected sidecars are not covered.
 func (r *Rollout) ActionFor(p *corev1.Pod) revision.Action {
 	if r.History.FollowsManifests() {
 		return revision.Action{}
@@ -240,7 +247,7 @@ func (r *Rollout) ActionFor(p *corev1.Pod) revision.Action {
 	return r.History.ActionFor(p.Name, id, progress)
 }
 
-// report explains why the pods do not run the declared revision.
+// report explains why the pods do not run the desired revision.
 func (r *reconciler) report() revision.Report {
 	return r.rollout.History.Report(RestartCommand(r.in.Workload))
 }

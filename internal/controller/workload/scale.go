@@ -8,14 +8,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// assignMissingPods chooses the revision of each missing pod. updatePods can still move it to the target.
+// assignMissingPods chooses the revision of each missing pod. updatePods can still update such a pod to the target afterwards.
 func (r *reconciler) assignMissingPods() {
 	for i, rep := range r.regular {
 		if rep.exists {
 			continue
 		}
-		// After the loss of the state file, a missing pod can in fact be running. It neither goes back from the target
-		// nor waits for its predecessors, because both would stop it.
+		// After the loss of the state file, a pod that seems to be missing can in fact be running. If such a pod runs the target, it
+		// keeps the target. It also does not wait for its predecessors. Another revision or a wait would stop the running pod.
 		orphanRuns, orphanHasTarget := r.in.RunsAsOrphan(r.target.pod(rep.ordinal))
 		chosen := r.target
 		if !orphanHasTarget {
@@ -49,11 +49,12 @@ func (r *reconciler) progressOfMissingPod(i int) revision.Progress {
 	case r.recreate:
 		return revision.Reached // two revisions must not run together
 	case !r.isUnverifiedUpdate(r.target.id) || r.rollout.Replicas == 0:
-		return revision.Reached // it is verified, or no pod served before
+		return revision.Reached // the target is verified or is a first install, or no pod served before
 	case i < r.rollout.Replicas:
 		return revision.Pending // deleting pods must not spread an update that may be bad
 	case apps.KindOf(r.in.Workload) == "Deployment":
-		return revision.Pending // in a scale-up during a trial, only a Deployment adds old pods, as it does in Kubernetes
+		// As in Kubernetes, a Deployment that is scaled up during an update adds pods with the old revision. Other kinds do not.
+		return revision.Pending
 	}
 	return revision.Reached
 }
@@ -89,8 +90,8 @@ func (r *reconciler) addSurplusPods() {
 	}
 }
 
-// findSubstitutePods keeps one serving surplus pod for each regular pod that is unavailable. A scale-down removes the
-// highest ordinals, which could otherwise be the only pods that work.
+// findSubstitutePods keeps one serving surplus pod for each regular pod that is unavailable. A scale-down removes the pods with
+// the highest ordinals, and those may be the only pods that work.
 func (r *reconciler) findSubstitutePods() {
 	if apps.KindOf(r.in.Workload) == "StatefulSet" {
 		return // its pods are not interchangeable
@@ -118,7 +119,7 @@ func (r *reconciler) canSubstitute(owned OwnedPod) bool {
 	}
 	id := apps.RevisionOf(owned.Pod)
 	if r.recreate && id != r.target.id {
-		return false // an old pod would keep the new ones from starting
+		return false // a pod with an old revision would keep the new pods from starting
 	}
 	return r.verified(id)
 }

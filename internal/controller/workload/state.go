@@ -10,8 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// State is the persistent state of a workload. Its save precedes the changes to pods that follow from it, but only the
-// deletion of a finished Job's pods waits until that save has succeeded.
+// State is the persistent state of a workload. The controller requests a save of the state before it changes the pods according
+// to that state. The changes to pods do not depend on the success of the save, with one exception: the pods of a finished Job are
+// deleted only after the Job's result has been saved.
 type State struct {
 	// Restart is the token of the latest restart request, if any.
 	Restart string `json:"restart,omitempty"`
@@ -19,21 +20,25 @@ type State struct {
 	Rollout Rollout `json:"rollout,omitzero"`
 	// Runs holds the runs of a Job or CronJob by Job name.
 	Runs map[string]Run `json:"runs,omitempty"`
-	// FirstSeen is when a CronJob was first seen, and Scheduled its last schedule time.
+	// FirstSeen is when nodelet first saw a CronJob. Scheduled is the last scheduled time for which a run was started or dropped.
 	FirstSeen time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
-	// LastFailure is why the run of a CronJob that finished last has failed, or "". It outlasts the history limits.
+	// LastFailure is the reason why the most recently finished run of a CronJob has failed, or "" if that run has succeeded. The
+	// reason is kept even after the history limits have removed the run.
 	LastFailure string `json:"lastFailure,omitempty"`
 	// Missed records the runs of a CronJob that have not taken place.
 	Missed MissedRuns `json:"missed,omitzero"`
-	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
+	// Created is the same moment as FirstSeen, but corrected for jumps of the wall clock during the boot in which the CronJob was
+	// first seen. It is zero in a state that an earlier nodelet version has stored.
 	Created pod.Timestamp `json:"created,omitzero"`
-	// Followed has the builds that replace the tags of the template. FollowsTags is stored, because pods start before their
-	// source has been read.
+	// Followed has the image builds that replace the followed tags in the template. FollowsTags means that the manifest asks nodelet
+	// to follow its tags. FollowsTags is stored because a restarted agent starts pods before it has read their manifests.
 	Followed    tags.State `json:"followed,omitzero"`
 	FollowsTags bool       `json:"followsTags,omitempty"`
-	// Released lists the last versions that no Helm hook has held back, newest last. Only the newest counts, but an earlier nodelet
-	// needs the others for an undo. JobTemplate is the newest version of a CronJob.
+	// Released lists the last versions of the workload that no longer had to wait for a Helm hook, newest last. This nodelet version
+	// uses only the newest entry. The other entries are kept because an earlier nodelet version needs them for an undo.
+	// JobTemplate is the template for the next run of a CronJob. It is the newest template that has not had to wait for a hook, or
+	// whose hooks have succeeded.
 	Released    []string                 `json:"released,omitempty"`
 	JobTemplate *batchv1.JobTemplateSpec `json:"jobTemplate,omitempty"`
 	// ManifestRemovedAt is when the manifest disappeared, zero while a source declares the workload.
@@ -63,9 +68,10 @@ type Run struct {
 	Started pod.Timestamp   `json:"started"`
 	// FirstOrdinal is the ordinal of the run's first pod.
 	FirstOrdinal int `json:"first,omitempty"`
-	// Release is the upgrade for which a hook has run, if any.
+	// Release is the number of the release for which an upgrade hook has run, or 0 for any other run.
 	Release int `json:"release,omitempty"`
-	// Waiting is the last value of [Hooks.Waiting], or else of [Hooks.Restarts].
+	// Waiting is the retry token that a Helm hook last had: the value of [Hooks.Waiting] or, if that was empty, the value of
+	// [Hooks.Restarts]. A failed hook gets another run when the token changes.
 	Waiting string `json:"waiting,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`

@@ -74,7 +74,8 @@ func (r *reconciler) replicaCounts() apps.Status {
 	}
 }
 
-// describeWait reports what an unfinished rollout waits for. Each reason overrides the ones before it.
+// describeWait sets the reason and the message that say what an unfinished rollout waits for. If several reasons apply, the
+// reason that is assigned last wins.
 func (r *reconciler) describeWait(status *apps.Status, progress string) {
 	status.Reason = apps.ReasonStarting
 	status.Message = fmt.Sprintf("%d of %d pods available", status.Available, status.Replicas)
@@ -102,7 +103,8 @@ func (r *reconciler) unavailablePods() []*replica {
 	return slices.DeleteFunc(all, func(rep *replica) bool { return rep.available || rep.Pod == nil })
 }
 
-// podToReport prefers an existing pod of the target, because clients show its failure and its logs.
+// podToReport chooses the unavailable pod that the status names. It prefers an existing pod with the target, because clients show
+// the failure and the logs of the named pod.
 func (r *reconciler) podToReport(waiting []*replica) *replica {
 	for _, rep := range waiting {
 		if rep.exists && r.updated(rep) {

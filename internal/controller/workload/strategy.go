@@ -19,20 +19,22 @@ import (
 // strategy holds the replica and update settings that all long-running workload kinds share.
 type strategy struct {
 	spec *corev1.PodTemplateSpec
-	// firstOrdinal is the ordinal of the first pod.
+	// firstOrdinal is the ordinal of the first pod. replicas is the desired number of pods.
 	firstOrdinal, replicas int
 	// partition is how many pods, counted from the first, keep their revision.
 	partition int
 	// maxUnavailable limits the pods that an update takes down. A value of 0 needs a surge pod.
 	maxUnavailable int
 	minReady       time.Duration
-	// With paused or onDelete, no existing pod is updated. With recreate, all are updated at once.
+	// paused means that spec.paused is set, so no existing pod is updated. onDelete means that a pod is updated only when the user
+	// deletes it. recreate means that all pods are updated at once.
 	paused, onDelete, recreate bool
 	// ordered pods start and stop one after another.
 	ordered bool
-	// ownClaims means that each pod has claims of its own.
+	// ownClaims means that each pod has its own PersistentVolumeClaims, from a StatefulSet's volumeClaimTemplates.
 	ownClaims bool
-	// deadline is how long a rollout may go without progress before the status reports that, zero for no limit.
+	// deadline is how long a rollout may go without progress before the status reports ProgressDeadlineExceeded. Zero means no
+	// limit.
 	deadline time.Duration
 	// nodeMismatch is why a DaemonSet has no pod on this node.
 	nodeMismatch string

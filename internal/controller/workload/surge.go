@@ -8,7 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
-// admissionCheckPeriod is how often a surge pod that has not started is checked again: another pod may have taken its resources.
+// admissionCheckPeriod is how often the reconciler checks again that a surge pod which has not started yet can still run. Another
+// pod may have taken the resources in the meantime.
 const admissionCheckPeriod = 5 * time.Second
 
 // usesSurge reports whether updates wait for a surge pod.
@@ -46,9 +47,9 @@ func (r *reconciler) checkSurge() {
 func (r *reconciler) addSurgePod() {
 	switch {
 	case r.surgeCoversReplica():
-		// Updating or removing it would take down the pod that serves.
+		// The surge pod serves in place of a regular pod, so it must be neither updated nor removed.
 	case r.needsGoodRevision() && r.surge.exists && r.choose(r.surge.Pod.Name, revision.Reached) == revision.UseDesired:
-		// It is held, and stays for inspection.
+		// The surge pod has failed and must not be rolled back. It stays so that the user can inspect it.
 	case r.rolloutNeedsSurge():
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
@@ -58,7 +59,7 @@ func (r *reconciler) addSurgePod() {
 	r.out.Pods = append(r.out.Pods, r.surge.Pod)
 }
 
-// surgeCoversReplica reports whether the surge pod stands in for an unavailable regular pod.
+// surgeCoversReplica reports whether the surge pod has a verified revision and is needed in place of an unavailable regular pod.
 func (r *reconciler) surgeCoversReplica() bool {
 	if !r.surge.exists || !r.verified(r.surge.revision) {
 		return false

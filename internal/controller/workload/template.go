@@ -20,7 +20,7 @@ type template struct {
 	// hash is the value of the pod-template-hash or controller-revision-hash label. Unlike the ID of a revision, it
 	// covers neither restart requests nor the values of ConfigMaps and Secrets.
 	hash string
-	// suffix is [Input.PodNameSuffix].
+	// suffix follows the workload's name in the names of its pods. It is "" unless the names would collide; see [PodNameSuffixes].
 	suffix string
 }
 

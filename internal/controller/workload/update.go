@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// budget limits the updates of one reconcile. Kubernetes has a single limit, and replaces unready pods for free. But
-// after a reboot no pod is ready, so a bad revision would reach all of them. Replacing such a pod causes no downtime
-// but is still a risk, and therefore has a limit of its own (INV-32).
+// budget limits the updates of one reconcile. Kubernetes has a single limit, and does not count the replacement of an unready pod
+// against that limit. But after a reboot no pod is ready, so under that rule a bad revision would reach all pods. Replacing an
+// unready pod causes no downtime but is still a risk, so the budget has a second limit for that case (INV-32).
 type budget struct {
 	// downtime is how many more pods may become unavailable.
 	downtime int
@@ -26,7 +26,7 @@ func (r *reconciler) updatePods() {
 	for _, rep := range r.updateQueue() {
 		switch {
 		case r.updated(rep):
-			// At most its metadata changes, which costs nothing.
+			// At most the pod's metadata changes, which uses no budget.
 		case r.keepsRevisionWhilePostponed(rep), r.rollout.History.KeepsFailedPods():
 			continue
 		case r.exemptFromBudget(rep):
@@ -42,7 +42,7 @@ func (r *reconciler) updatePods() {
 			continue
 		}
 		if !r.updated(rep) {
-			rep.awaitsPredecessors = false // an updated pod, like a replaced one, ignores the start order
+			rep.awaitsPredecessors = false // a pod that is being updated does not wait for the pods before it
 		}
 		rep.assign(r.targetFor(rep), r.target.id)
 	}
@@ -63,7 +63,7 @@ func (r *reconciler) totalBudget() budget {
 	return budget{} // wait for the surge pod
 }
 
-// remainingBudget returns the total budget, less what unavailable pods already use.
+// remainingBudget returns the total budget minus the part that unavailable pods already use.
 func (r *reconciler) remainingBudget() budget {
 	remaining := r.totalBudget()
 	if r.ordered && len(r.surplus()) > 0 {
@@ -89,7 +89,7 @@ func (r *reconciler) updateQueue() []*replica {
 	return queue
 }
 
-// rank orders pods by what a failed update would lose, least first.
+// rank orders the pods by how much would be lost if their update failed. The pod with the least to lose has the lowest rank.
 func (r *reconciler) rank(rep *replica) int {
 	switch {
 	case !r.verified(rep.revision):
@@ -104,8 +104,8 @@ func (r *reconciler) rank(rep *replica) int {
 	return 4
 }
 
-// serves reports whether updating a pod would take a working one down. Readiness alone is not enough: without a probe, a
-// program that is about to crash is ready.
+// serves reports whether a pod is working, so that updating it would cause downtime. Readiness alone does not show that: without
+// a readiness probe, a program that is about to crash is ready. The pod's revision must therefore be verified too.
 func (r *reconciler) serves(rep *replica) bool {
 	return rep.ready() && r.verified(rep.revision) && !rep.SidecarsUpdating
 }
@@ -115,8 +115,9 @@ func (r *reconciler) awaitsEarlierUpdate(rep *replica) bool {
 	return !r.updated(rep) && !rep.RunsCurrentSpec && r.serves(rep)
 }
 
-// keepsRevisionWhilePostponed reports whether a pod keeps its working revision because the target cannot start. The pod manager
-// postpones the update of an admitted pod by itself, but would give any other pod the target unchecked.
+// keepsRevisionWhilePostponed reports whether a pod keeps its working revision because the target cannot start. This only
+// concerns pods that are not admitted. The pod manager postpones the update of an admitted pod by itself, but it would give any
+// other pod the target without checking that the target can start.
 func (r *reconciler) keepsRevisionWhilePostponed(rep *replica) bool {
 	return r.rollout.Postponed && !rep.Admitted && r.verified(rep.revision)
 }
@@ -161,9 +162,9 @@ func (r *reconciler) targetFor(rep *replica) *corev1.Pod {
 
 // Disruption is the budget that a workload shares with its SidecarSets.
 type Disruption struct {
-	// Max is how many pods they may take down together, or 0 for no limit.
+	// Max is how many pods the workload and its SidecarSets may take down together, or 0 for no limit.
 	Max int
-	// Pods names those that the workload's own rollout has taken down, or will once their updates can start.
+	// Pods names the pods that the workload's own rollout has taken down, or will take down once their updates can start.
 	Pods []string
 }
 

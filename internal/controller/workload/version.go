@@ -15,11 +15,12 @@ const restartedAt = "kubectl.kubernetes.io/restartedAt"
 // version is the template of a revision.
 type version struct {
 	template
-	// id is the result of [RevisionOf] for each of the pods.
+	// id identifies the revision. [apps.RevisionOf] returns this ID for every pod that is generated from the template.
 	id string
 }
 
-// declare finds the declared version. An edit leaves the failed builds of followed tags behind.
+// declare sets r.declared to the desired revision. If the user has edited the workload, the failed builds of its followed tags
+// are replaced by the good builds, so that the edit is not rolled out together with a build that is known to fail.
 func (r *reconciler) declare() {
 	state, history := &r.out.State, r.rollout.History
 	r.declared = r.declaredRevision(state.withFollowedBuilds(r.spec))
@@ -29,7 +30,8 @@ func (r *reconciler) declare() {
 	}
 }
 
-// withFollowedBuilds returns a template with the builds that its tags have moved to, and forgets those of other tags.
+// withFollowedBuilds returns a template in which each followed tag that has moved is replaced by the name of its new build. It
+// also removes from the state the builds of tags that the template no longer has.
 func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplateSpec {
 	if len(s.Followed.Builds) == 0 {
 		return t
@@ -44,8 +46,11 @@ func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplat
 	return t
 }
 
-// declaredRevision returns the revision that the manifest and the latest restart request ask for. A revision of nodelet 0.1.0 does not
-// cover mounted ConfigMaps. It stays the declared revision until its template or a value is edited, so an upgrade starts no rollout.
+// declaredRevision returns the revision that the manifest and the latest restart request ask for.
+//
+// nodelet 0.1.0 did not include mounted ConfigMaps in a revision, so it computed another ID for the same manifest. If the latest
+// rollout has such an ID, that revision stays the desired revision until the user edits the template or a value. An upgrade of
+// nodelet therefore starts no rollout.
 func (r *reconciler) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	declared := r.in.revisionFor(spec, r.in.ConfigHash)
 	desired := r.rollout.History.Desired
@@ -87,7 +92,7 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	return t
 }
 
-// version returns the version for a template from templateFrom.
+// version adds the revision ID and the hash to a template that templateFrom has returned.
 func (in *Input) version(spec *corev1.PodTemplateSpec) version {
 	t := template{owner: in.Workload, spec: spec, suffix: in.PodNameSuffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
 	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
@@ -96,8 +101,9 @@ func (in *Input) version(spec *corev1.PodTemplateSpec) version {
 	return version{template: t, id: apps.RevisionOf(t.pod(0))}
 }
 
-// withRefreshedAnnotations refreshes a pod's source annotations without changing its revision. It returns p itself unless its
-// manifest has moved or it predates ConfigHashAnnotation.
+// withRefreshedAnnotations updates the annotations that say where a pod's manifest is, and adds ConfigHashAnnotation to a pod
+// that was created before that annotation existed. The pod's revision does not change. If no annotation changes, the result is p
+// itself.
 func (in *Input) withRefreshedAnnotations(p *corev1.Pod) *corev1.Pod {
 	annotations := in.Workload.GetAnnotations()
 	configHashes := p.Annotations[pod.ConfigHashAnnotation]
@@ -117,7 +123,8 @@ func (in *Input) withRefreshedAnnotations(p *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// withStopRequestOf returns a stored version with the declared one's request to stop, which is no part of a revision.
+// withStopRequestOf returns a copy of a stored version with the StoppedAnnotation of the desired revision. A request to stop is
+// not part of a revision, so it also applies to pods that are rolled back.
 func (v version) withStopRequestOf(declared version) version {
 	v.spec = new(*v.spec)
 	v.spec.Annotations = apps.WithoutKeys(v.spec.Annotations, pod.StoppedAnnotation)

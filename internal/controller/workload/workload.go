@@ -20,37 +20,43 @@ import (
 // OwnedPod is an existing pod of a workload.
 type OwnedPod struct {
 	revision.View
-	// Pod is the last desired version. Decisions return the same pointer until the rollout reaches the pod.
+	// Pod is the version of the pod that was last desired. Decisions return the same pointer until the rollout reaches the pod.
 	Pod *corev1.Pod
-	// RunsCurrentSpec means that all containers run this version, and that the fields below were observed since.
+	// RunsCurrentSpec means that all containers run the version in Pod, and that the fields below were observed after the containers
+	// got that version.
 	RunsCurrentSpec bool
 	// Terminating means that the pod is terminating because it is no longer desired.
 	Terminating bool
 	// Admitted means that the pod has a worker and is not being deleted.
 	Admitted bool
-	// AwaitsAdmission means that nothing but admission keeps the pod from getting a worker.
+	// AwaitsAdmission means that the pod has no worker yet, and only needs to be admitted to get a worker.
 	AwaitsAdmission bool
 	// Stopped means that a user or a shutdown keeps the pod from running.
 	Stopped bool
 	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
 	SidecarsUpdating bool
-	// Postponed means that a later version is desired and cannot start yet. Pod is then the version that runs.
+	// Postponed means that a later version of the pod is desired but cannot start yet. Pod is then the version that still runs.
 	Postponed bool
-	// ReadySince is zero for a pod that is not ready.
+	// ReadySince is when the pod became ready. It is zero for a pod that is not ready.
 	ReadySince pod.Timestamp
-	// StartLatency is how long the runtime took to start its slowest container.
+	// StartLatency is how long the runtime took to start the pod's slowest container.
 	StartLatency time.Duration
-	// Phase is PodSucceeded or PodFailed for a pod that terminated, at FinishedAt.
+	// Phase is the phase that the pod's worker has reported, or "" before the first report. Created is when the agent first accepted
+	// the pod. FinishedAt is when a pod in the phase PodSucceeded or PodFailed terminated.
 	Phase               corev1.PodPhase
 	Created, FinishedAt pod.Timestamp
 	// Interrupted means that a drain or a shutdown is the reason why the pod has failed.
 	Interrupted bool
 	// Working means that a container other than a sidecar is running or has succeeded.
 	Working bool
-	// Restarts is the sum of its containers' restart counts.
+	// Restarts is the sum of the restart counts of the pod's containers.
 	Restarts int32
 
-	// These are the fields of [revision.Pod]. They are zero unless a worker runs this version.
+	// The following fields are passed to package revision, which judges the pod's revision by them. They are set while a worker runs
+	// the version in Pod. Sets is also set for a pod that awaits admission.
+	//
+	// Containers has the state of the containers from the workload's template. Sidecars has the state of the injected containers
+	// that are judged together with the workload. Sets names the SidecarSets in the pod.
 	Containers, Sidecars []revision.Container
 	Sets                 []string
 }
@@ -69,9 +75,9 @@ func (p *OwnedPod) finished() bool {
 // Input is the desired and observed state of one workload.
 type Input struct {
 	Workload apps.Object
-	// OwnedPods are its pods, by name.
+	// OwnedPods are the existing pods of the workload, by name.
 	OwnedPods map[string]OwnedPod
-	// State is that of the previous decision. StatePersisted is false while saves of workload states fail.
+	// State is the state that the previous decision returned. StatePersisted is false while saves of workload states fail.
 	State          State
 	StatePersisted bool
 	// Node is matched against a DaemonSet's scheduling constraints.
@@ -79,23 +85,27 @@ type Input struct {
 	Now  pod.Timestamp
 	// PodNameSuffix follows the name of the workload in the names of its pods. See [PodNameSuffixes].
 	PodNameSuffix string
-	// Values are those that the declared template reads today.
+	// Values identifies the ConfigMap and Secret values that the manifest's template would read if a pod started now.
 	Values pod.Inputs
 	Hooks  Hooks
-	// HookBuilds are the builds that the workloads of a hook's manifest declare. The tag on the node has a proven one.
+	// HookBuilds is set for a Helm hook. It has the image builds that the workloads in the hook's manifest declare for their
+	// followed tags. The hook's pods get these builds by name, because the tag on the node refers to a build that has already
+	// worked, not to the new build.
 	HookBuilds tags.State
-	// These are the fields of [revision.Input].
+	// Neighbours describes the pods of the other workloads in a pod's manifest file. SetVersion identifies the desired revision of a
+	// SidecarSet. Both functions are only passed on to package revision.
 	Neighbours func(of types.NamespacedName) revision.Neighbours
 	SetVersion func(name string) string
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
 	ConfigHash pod.ConfigHashFunc
-	// LoadZone returns a time zone, or nil if that is not available yet.
+	// LoadZone returns the named time zone, or nil if the time zone cannot be read yet.
 	LoadZone func(name string) *time.Location
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
-	// RestartsContainers reports whether updating the pod of this name to next would restart a container.
+	// RestartsContainers reports whether updating the existing pod with next's name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool
-	// RunsAsOrphan reports whether a pod of this name is running without stored state, and whether it has this version.
+	// RunsAsOrphan looks for a pod with the given pod's name that is running although the agent has no stored state for it. runs
+	// means that there is such a pod, and same means that it runs the given version.
 	RunsAsOrphan func(*corev1.Pod) (runs, same bool)
 }
 
@@ -107,11 +117,12 @@ type Decision struct {
 	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
-	// Failed means that the declared revision has failed in this reconcile.
+	// Failed means that the desired revision has failed in this reconcile.
 	Failed bool
-	// WaitingVersion identifies the declared version while it waits for a Helm hook.
+	// WaitingVersion identifies the manifest's version of the workload while that version waits for a Helm hook or, if the workload
+	// is a hook, for a rollout. Otherwise it is "". hooks.go defines what a version is.
 	WaitingVersion string
-	// HookIsSlow means that the run of a hook has crashed, or has lasted for a minute.
+	// HookIsSlow means that the workload is a Helm hook whose run has crashed, or is still active after a minute.
 	HookIsSlow bool
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	// The message of Status then ends with [PostInstallAdvice].
