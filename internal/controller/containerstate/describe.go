@@ -22,14 +22,15 @@ import (
 // Report is a worker's latest report, with the version of the pod that the worker has been given.
 type Report struct {
 	podsync.Report
-	// Current is false until the worker has reported on that version. Its errors may then concern the previous one.
+	// Current is false until the worker has reported on the version of the pod that it was last given. While Current is false, the
+	// errors in the report may concern the previous version.
 	Current bool
-	// Objects may be nil.
+	// Objects provides the ConfigMaps and Secrets that the containers read. It may be nil.
 	Objects values.Objects
 	HashKey values.Key
 }
 
-// Describe returns the state of a container, by which its revision is judged.
+// Describe returns the state of the named container, in the form that package revision needs to judge the container's revision.
 func (r *Report) Describe(name string) revision.Container {
 	out := revision.Container{Name: name, NameInPod: name}
 	spec, kind := pod.Find(&r.Pod.Spec, name)
@@ -44,7 +45,8 @@ func (r *Report) Describe(name string) revision.Container {
 	r.addInstance(spec, &out)
 
 	record := r.Record.Container(name)
-	// A failure stays in the record until the next attempt. Only its back-off shows that it concerns this version.
+	// A failure stays in the record until the next attempt, so it may stem from a previous version of the pod. It concerns this
+	// version only if the worker reports that the container is in back-off for that failure.
 	if f := record.Failure; r.Current && cannotBeCreated(f) && r.waitsFor(name, f.Reason, f.Message) {
 		out.CreateError = record.Failure.Message
 	}
@@ -55,7 +57,8 @@ func (r *Report) Describe(name string) revision.Container {
 		out.StartingSibling = r.startingSibling(name)
 	}
 	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
-		// No instance shows what the container is trying to start from, and the earlier ones say nothing about that.
+		// The container cannot start, so no instance shows which image and values it is trying to start from. Earlier instances may
+		// have had other inputs. Describe the next instance instead.
 		out.ID, out.LongestRun, out.MayHaveCompleted = "", 0, false
 		out.Inputs = out.Next
 		out.TagLost = r.hasLostTag(spec)
@@ -66,8 +69,10 @@ func (r *Report) Describe(name string) revision.Container {
 	return out
 }
 
-// hasLostTag is false if a pin would bring back a revoked Secret along with the image. With the pull policy Always, the
-// pull fallback decides instead.
+// hasLostTag reports whether a container cannot start because its tag cannot be pulled, and pinning the good revision's image
+// could help. It is false if the container already has a pinned image. It is false if the pod reads a removed Secret, because the
+// pin would bring back the revoked Secret along with the image. It is also false with the pull policy Always, where the fallback
+// to the local image decides instead.
 func (r *Report) hasLostTag(spec *corev1.Container) bool {
 	return plan.IsPullFailureOf(r.Record.Container(spec.Name).Failure, spec.Image) && pod.PinOf(r.Pod, spec.Name).ImageID == "" &&
 		spec.ImagePullPolicy != corev1.PullAlways && (r.Objects == nil || !values.ReadsRemovedSecrets(r.Pod, r.Objects))
@@ -87,7 +92,8 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 	return values.Inputs(r.Pod, spec, r.Objects, r.HashKey)
 }
 
-// addExits adds the recorded exits that have the container's spec, and the inputs of its latest instance.
+// addExits adds to out what the container's last two recorded exits show. It skips an exit whose instance had another spec than
+// the present one, or other inputs than the latest instance.
 func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
 	latest, _ := r.Observed.Latest(spec.Name)
@@ -98,7 +104,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
 		out.Started = r.inLiveSandbox(exit.SandboxID)
 		out.Ready = out.Started && out.Init && exit.ExitCode == 0
-		// A reboot hides how a run has ended.
+		// After a reboot the exit code of an interrupted run is unknown, so the init container may have completed.
 		out.MayHaveCompleted = out.MayHaveCompleted || out.Init && (exit.ExitCode == 0 || exit.Reason == pod.ReasonStatusUnknown)
 		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
@@ -128,7 +134,8 @@ func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
 	}
 }
 
-// AnyCrashed reports whether the last exit of some container was a crash, or it is still in back-off from an earlier sandbox.
+// AnyCrashed reports whether the last exit of some container was a crash, or whether some container is still in back-off. The
+// back-off covers a crash in an earlier sandbox.
 func (r *Report) AnyCrashed() bool {
 	inBackoff := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
 	return inBackoff || slices.ContainsFunc(slices.Collect(pod.Containers(&r.Pod.Spec)), r.Crashed)
@@ -140,8 +147,13 @@ func (r *Report) Crashed(spec *corev1.Container) bool {
 	return exit != nil && r.isCrash(exit, spec)
 }
 
-// isCrash is the one definition of a crash: an exit with the current spec, or a kill for memory or by a probe, whatever its
-// code. What the node has caused is none: an update, a stop, an eviction, a reboot or a fault of the runtime.
+// isCrash is the only definition of a crash. Any exit of an instance with the container's present spec is a crash, whatever the
+// exit code. That includes a kill for lack of memory or after a failed probe. There are two exceptions. An init container that
+// exits with code 0 has completed. An exit that the node has caused does not count as a crash either: an update, a stop, an
+// eviction, a reboot or a fault of the runtime.
+//
+// An unforced exit with code 0 is marked as [revision.Crash.Clean]. Package revision does not count such an exit once a pod has
+// been available with the revision.
 func (r *Report) isCrash(exit *pod.Exit, spec *corev1.Container) bool {
 	stopping := r.Record.Suspension != nil || r.Record.Stop != nil
 	lost := !r.inLiveSandbox(exit.SandboxID) || exit.Reason == pod.ReasonStatusUnknown || exit.Reason == "Unknown"
@@ -150,7 +162,9 @@ func (r *Report) isCrash(exit *pod.Exit, spec *corev1.Container) bool {
 	return r.hasSpec(exit.Hash, spec) && !byNode && !completed
 }
 
-// startingSibling returns the value of [revision.Container.StartingSibling].
+// startingSibling names another container of the pod that is still starting: it runs, has not been ready yet, and has not
+// crashed. It returns "" if there is no such container. The container named by of may be crashing only because it needs that
+// sibling.
 func (r *Report) startingSibling(of string) string {
 	ready := podutil.GetPodReadyCondition(*r.Status)
 	for spec := range pod.Containers(&r.Pod.Spec) {

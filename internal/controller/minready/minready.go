@@ -11,9 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// StabilizationPeriod returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
-// readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded node
-// that takes seconds, about as long as the start did.
+// StabilizationPeriod returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without
+// a readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded node that
+// report takes seconds, about as long as the start of the container took. The period therefore grows with startLatency.
 func StabilizationPeriod(startLatency time.Duration) time.Duration {
 	return min(3*time.Second+3*startLatency, 30*time.Second)
 }
@@ -43,8 +43,9 @@ func (r *Requeue) Elapsed(since pod.Timestamp, period time.Duration, now pod.Tim
 	return false
 }
 
-// WasReadyFor reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
-// stays ready while the runtime is unreachable: an inspection after the wait must confirm it.
+// WasReadyFor reports whether a pod has been ready for the given time. It is not enough that the time has passed, because a pod's
+// status stays ready while the runtime is unreachable. An inspection of the runtime after the wait must confirm that the pod is
+// still ready. If the result is false, WasReadyFor schedules a decision for the end of the wait, or requests that inspection.
 func (r *Requeue) WasReadyFor(readiness Readiness, wait time.Duration, now pod.Timestamp) bool {
 	if wait == 0 {
 		return true

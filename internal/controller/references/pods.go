@@ -16,10 +16,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// manifests are the objects on one side of an edit.
+// manifests are the objects either before or after an edit.
 type manifests struct {
 	byRef map[objects.Ref]objects.Object
-	// refs has all objects in their given order, and owners the workloads and Pods among them.
+	// refs lists all objects, in the order in which they were given. owners lists only the workloads and Pods.
 	refs, owners []objects.Ref
 	sidecarSets  []*kruise.SidecarSet
 	namespaces   injection.Namespaces
@@ -52,8 +52,9 @@ func (e edit) podsAfter(owner objects.Ref) []*corev1.Pod {
 	return e.after.podsOf(owner, e.distinctPods(owner))
 }
 
-// distinctPods returns how many pods of an owner to judge. Only those of a StatefulSet differ in their labels. Both sides get the
-// larger number, so that scaling breaks nothing.
+// distinctPods returns how many pods of an owner must be checked. One pod is enough, except for a StatefulSet, whose pods differ
+// in their labels. For a StatefulSet, the result is the larger of the replica counts before and after the edit, so that scaling
+// never counts as breaking a reference.
 func (e edit) distinctPods(owner objects.Ref) int {
 	n := 1
 	for _, o := range []objects.Object{e.before.byRef[owner], e.after.byRef[owner]} {

@@ -1,7 +1,8 @@
-// Package references finds the edits that disconnect a working application although no pod fails, so that no rollback would
-// follow. It is pure, and judges only the pods that manifests would create.
+// Package references finds the edits that disconnect a working application although no pod fails. An example is a Service whose
+// new selector matches no pod. Because no pod fails, no rollback would follow such an edit. The package is pure: it examines the
+// pods that the manifests would create, not the pods that run.
 //
-// Rejecting a correct edit is a fault too, so every doubt counts in favour of the edit.
+// Rejecting a correct edit is a fault too. If it is uncertain whether an edit breaks a reference, the edit is therefore accepted.
 package references
 
 import (
@@ -12,12 +13,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// AllowAnnotation allows an edit to break a reference, if either end has it with the value "true".
+// AllowAnnotation allows an edit to break a reference. It must have the value "true" on the referring object or on the referenced
+// object.
 const AllowAnnotation = "nodelet.dev/allow-broken-references"
 
-// Broken returns the references that resolve among the objects before an edit, and no longer resolve after it although both
-// ends are still declared. It also warns of a removed Service that an Ingress names. Only the first of several objects with
-// one name counts.
+// Broken returns the references that resolve before an edit and no longer resolve after the edit, although both the referring and
+// the referenced object are still declared. It also returns a warning for a removed Service that an Ingress still names. If
+// several objects have the same kind, namespace and name, only the first object counts.
 func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 	e := newEdit(before, after)
 	for _, ref := range e.after.refs {
@@ -46,10 +48,11 @@ func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 	return slices.Compact(broken)
 }
 
-// edit has the objects before and after a change. Those that it removes are in neither, so a removal breaks nothing.
+// edit has the objects before and after a change. The objects that the change removes are left out of before as well, so removing
+// an object never counts as breaking a reference.
 type edit struct {
 	before, after *manifests
-	// changedOwners are the workloads and Pods of before whose pods may differ now.
+	// changedOwners are the workloads and Pods that existed before the edit, and whose pods the edit may have changed.
 	changedOwners []objects.Ref
 	removed       map[objects.Ref]bool
 }
@@ -68,7 +71,8 @@ func newEdit(before, after []objects.Object) edit {
 	return e
 }
 
-// changes compares pointers, which unchanged objects keep. It only spares work.
+// changes reports whether the edit may have changed an object. It compares pointers, because an unchanged object keeps its
+// pointer. The result is only used to skip checks, so a false positive is harmless.
 func (e edit) changes(ref objects.Ref) bool { return e.before.byRef[ref] != e.after.byRef[ref] }
 
 func (e edit) allows(ref objects.Ref) bool {

@@ -35,7 +35,8 @@ func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 	was := slices.DeleteFunc(selected(old, e.before.owners, e.podsBefore), func(p endpoint) bool {
 		return apps.RunsToCompletion(p.owner.Kind) || !e.needsReferences(p.owner)
 	})
-	// A chart's Jobs often have the labels of its server, and would hide the loss of that.
+	// A chart's Jobs often have the same labels as its server. If their pods counted as endpoints, the check would not notice that
+	// the Service no longer selects the server.
 	now := slices.DeleteFunc(selected(next, e.after.owners, e.podsAfter), func(p endpoint) bool {
 		isHook := apis.IsHook(e.after.byRef[p.owner].GetAnnotations())
 		return p.owner.Kind == "Job" && (isHook || e.mayHaveFinished(p.owner))
@@ -47,7 +48,8 @@ func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 	return e.checkPorts(ref, was, now)
 }
 
-// checkPorts finds the target ports of a Service that would match no container port. was and now are its pods before and after.
+// checkPorts finds the target ports of a Service that would match no container port. was has the pods that the Service selects
+// before the edit, and now has the pods that it selects after the edit.
 func (e edit) checkPorts(ref objects.Ref, was, now []endpoint) (broken []objects.BrokenReference) {
 	old, _ := e.before.byRef[ref].(*corev1.Service)
 	next, _ := e.after.byRef[ref].(*corev1.Service)
@@ -55,7 +57,9 @@ func (e edit) checkPorts(ref objects.Ref, was, now []endpoint) (broken []objects
 		earlier, existed := earlierPort(old, port)
 		i := slices.IndexFunc(was, func(p endpoint) bool { return existed && declares(p.pod, earlier) })
 		if i >= 0 && !slices.ContainsFunc(now, func(p endpoint) bool { return mayServe(p.pod, port) }) {
-			// A number needs no containerPort, which authors let go stale. It is surely wrong only if the program cannot have moved.
+			// A numeric targetPort works without a matching containerPort, and authors often leave containerPort outdated. The edit is
+			// therefore certainly wrong only if it changes the targetPort and changes nothing that could make the program listen on
+			// another port. In the other cases a numeric targetPort only gets a warning.
 			mayWork := targetOf(port).Type == intstr.Int &&
 				(targetOf(port) == targetOf(earlier) || slices.ContainsFunc(slices.Concat(was, now), e.reconfigures))
 			broken = append(broken, objects.BrokenReference{From: ref, To: was[i].owner, IsWarning: mayWork, Message: fmt.Sprintf(
@@ -134,7 +138,8 @@ func declares(p *corev1.Pod, port corev1.ServicePort) bool {
 	return false
 }
 
-// mayServe is like declares, but a pod whose own containers declare no port may listen on any number.
+// mayServe reports whether a pod may accept connections on the target of a port. That is the case if the pod declares the target.
+// If the pod's own containers declare no port at all, the pod may also listen on any numeric target.
 func mayServe(p *corev1.Pod, port corev1.ServicePort) bool {
 	hasPorts := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return len(c.Ports) > 0 && !pod.Injected(&c) })
 	return declares(p, port) || targetOf(port).Type == intstr.Int && !hasPorts
@@ -173,7 +178,8 @@ func (e edit) checkRemovedBackends(ref objects.Ref) (warnings []objects.BrokenRe
 	return warnings
 }
 
-// pathsOf returns the paths that lead to a Service. A malformed Ingress, which an earlier release may have stored, has none.
+// pathsOf returns the paths of an Ingress that lead to a Service. It returns no paths for a malformed Ingress, which an earlier
+// nodelet version may have stored.
 func pathsOf(o objects.Object) (paths []ingressPath) {
 	var spec networkingv1.IngressSpec
 	if stored, is := o.(*apis.StoredOnlyObject); !is || json.Unmarshal(stored.Fields["spec"], &spec) != nil {
