@@ -61,25 +61,29 @@ func stepsAfter(c podmanager.Change) step {
 	case podmanager.CheckPeriodElapsed:
 		return stepRetrySidecarSave | stepRollOutIfPostponed
 	case podmanager.SuspensionsChanged, podmanager.PodQueued, podmanager.PodRemoved, podmanager.ResourcesChanged:
-		return 0 // PodChanged says all that matters here
+		return 0 // the controllers learn all that they need from the calls of PodChanged
 	}
 	panic(fmt.Sprintf("unknown change %d", c))
 }
 
 type podKeys = sets.Set[pod.ObjectKey]
 
-// changes implements [podmanager.Watcher]. It holds the steps that are due and their work queues, so that an event visits only
-// what it concerns.
+// changes implements [podmanager.Watcher]. It holds the steps that are due and their work queues, so that handling an event
+// visits only the pods and workloads that the event concerns.
 type changes struct {
 	due step
 
+	// toRollOut has the changed pods that may reopen the completed rollout of a SidecarSet. toPin has the pods whose pins must be
+	// recomputed.
 	toRollOut, toPin podKeys
-	// manifests are the workloads with a changed manifest, owners those with a changed pod, and ownersOfDroppedPods those with
-	// a pod that is no longer desired.
+	// manifests has the workloads whose manifest has changed. owners has the workloads with a pod that has changed.
+	// ownersOfDroppedPods has the workloads with a pod that is no longer desired.
 	manifests, owners, ownersOfDroppedPods sets.Set[apps.Key]
-	// objects is for the workloads, whose templates can reference an object before any pod does.
+	// objects has the objects, such as ConfigMaps, that have changed. The planner needs them in addition to the changed pods,
+	// because a workload's template can reference an object before any pod does.
 	objects sets.Set[objects.Ref]
-	// described holds the state of a pod's sidecars until the pod or one of its objects changes.
+	// described caches the results of describeSidecar, by pod and container name. A pod's entry is dropped when the pod, or an
+	// object that the pod references, changes.
 	described map[pod.ObjectKey]map[string]revision.Container
 }
 

@@ -13,7 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// CheckCaches is [podmanager.Manager.CheckCaches] for the pod manager and the controllers. It is meant for tests.
+// CheckCaches recomputes what the pod manager and the controllers maintain incrementally, and returns an error if a cached value
+// is stale. See [podmanager.Manager.CheckCaches] for the argument. It is meant for tests.
 func (m *Manager) CheckCaches(published map[pod.ObjectKey]podmanager.PodProgress) error {
 	if err := m.pods.CheckCaches(published); err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 
 // The effects of the controllers.
 type (
-	// SaveSidecarSets stores revisions by name, and the last issued SIDECARSET_VERSION unless it is zero. Its result is
-	// SidecarSetsSaved.
+	// SaveSidecarSets stores and deletes SidecarSet revisions, by name. If HotUpgradeVersion is not zero, it is stored as the last
+	// issued SIDECARSET_VERSION. The result of this effect is the event SidecarSetsSaved.
 	SaveSidecarSets struct {
 		podmanager.ControllerEffect
 		Put               map[string][]byte
@@ -26,10 +26,12 @@ type (
 		Put  map[string][]byte
 		Drop []string
 	}
-	// ReadFailureLog reads the end of a failed container's log before a rollback removes it. Its result is FailureLogRead.
+	// ReadFailureLog reads the end of a failed container's log before a rollback removes the log. The result of this effect is the
+	// event FailureLogRead.
 	ReadFailureLog struct {
 		podmanager.ControllerEffect
-		// Owner is a workload or a SidecarSet. For the latter, Group is the key in [sidecarset.Groups].
+		// Owner is the workload or the SidecarSet whose revision has failed. For a SidecarSet, Group is the key of the failed group of
+		// pods in [sidecarset.Groups]. Path is the log file.
 		Owner       apps.Key
 		Group, Path string
 	}
@@ -38,7 +40,8 @@ type (
 		podmanager.ControllerEffect
 		Err error
 	}
-	// Publish updates the published status through [Status.Apply]: BarePods has only the changes.
+	// Publish updates the published status. The receiver must merge it with [Status.Apply], because BarePods has only the entries
+	// that have changed.
 	Publish struct {
 		podmanager.ControllerEffect
 		Status

@@ -17,7 +17,8 @@ type event interface {
 	handle(m *Manager)
 }
 
-// The events, besides those of CronJobs and followed tags.
+// The events of the controllers. The events for CronJobs are in run_cronjob.go, the event for followed tags is in
+// followed_tags.go, and FailureLogRead is in revisions.go.
 type (
 	// StateRecovered is the state that the previous agent stored.
 	StateRecovered struct {
@@ -38,7 +39,8 @@ type (
 		podmanager.ControllerEvent
 		Name, Token string
 	}
-	// ForgetWorkload drops the state of a workload that no source declares, so that it is new when it is applied again.
+	// ForgetWorkload drops the state of a workload that no source declares. If the workload is applied again, it starts as a new
+	// workload.
 	ForgetWorkload struct {
 		podmanager.ControllerEvent
 		Key apps.Key
@@ -59,7 +61,7 @@ type (
 type SavedSidecarSets struct {
 	// Desired holds the SidecarSets that sources delivered.
 	Desired []*kruise.SidecarSet
-	// Revisions are encoded, by name.
+	// Revisions holds the encoded SidecarSet revisions, by name.
 	Revisions map[string][]byte
 	// HotUpgradeVersion is the highest SIDECARSET_VERSION issued to a hot-upgrade container.
 	HotUpgradeVersion int64
@@ -71,7 +73,8 @@ func (m *Manager) recover(e StateRecovered) {
 	}
 }
 
-// applySnapshot activates the SidecarSets before any pod is reconciled, so that a pod gets the sidecars that arrive with it.
+// applySnapshot applies a source update. It activates the SidecarSets before any pod is reconciled, so that a pod gets the
+// sidecars of the sets that arrive in the same update.
 func (m *Manager) applySnapshot(e podmanager.SourceUpdated) {
 	before, synced := m.pods.Sources.Latest(e.Snapshot.Source)
 	labels := m.pods.Node.Namespaces

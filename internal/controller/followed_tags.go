@@ -23,15 +23,17 @@ import (
 type Follower struct {
 	Key      apps.Key
 	Schedule string
-	// Tags says how to pull each tag. Running has the digests of its running containers, sorted.
+	// Tags has the options for pulling each tag. Running has the sorted digests of the images of the running containers, by tag.
 	Tags    map[string]pod.PrePullOptions
 	Running map[string][]string
-	// Failed lists the IDs of the builds that have failed, and Good has the last good build of each tag.
+	// Failed lists the image IDs of the builds that have failed. Good has the last good build of each tag.
 	Failed []string
 	Good   map[string]tags.Build
 }
 
-// followedTags returns [pod.Pins.Followed]. A tag counts once it has had a good build, so a first start pulls as the pod asks.
+// followedTags returns the tags of a pod and its sidecars whose new builds arrive through scheduled checks. The result becomes
+// [pod.Pins.Followed], which affects the pull policy. A tag is listed only once a pod has been available with one of its builds,
+// so a first start uses the pull policy in the pod's spec.
 func (p *pinner) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
 	add := func(h revision.History) {
 		for _, c := range h.Newest().Containers {
@@ -120,12 +122,13 @@ type TagsChecked struct {
 	podmanager.ControllerEvent
 	Key    apps.Key
 	Builds map[string]tags.Build
-	// HooksFollow means that the next event is a source update with the hooks for these builds. The plan waits for that.
+	// HooksFollow means that the next event is a source update with the Helm hooks that must run for these builds. The workloads are
+	// then not planned until that update arrives.
 	HooksFollow bool
 }
 
-// follower returns the workload or SidecarSet that is to get the builds of a check, or nil. A CronJob needs none: its next run gets
-// the tag that the check has pulled.
+// follower returns the workload or SidecarSet that must get the builds that a check has found, or nil. It returns nil for a
+// CronJob, whose template need not change: the next run uses the tag, and the check has already pulled that tag.
 func (m *Manager) follower(key apps.Key) objects.Object {
 	switch set, p := m.sidecars.find(key.Name), m.workloads.plans[key]; {
 	case key.Kind == kruise.Kind && set != nil && apps.FollowsTags(set):
@@ -159,8 +162,9 @@ func (e TagsChecked) handle(m *Manager) {
 	}
 }
 
-// NewBuilds returns the origin of the follower of a check, and the name of each build that the check will declare, by tag. The
-// name is "" for a return to the good build.
+// NewBuilds predicts what handling a check will change, without changing anything. It returns the origin of the checked object's
+// manifest, and the name of the new build for each tag that will be updated. The name is "" for a tag that returns to its good
+// build.
 func (m *Manager) NewBuilds(e TagsChecked) (origin string, builds map[string]string) {
 	o := m.follower(e.Key)
 	if o == nil {
@@ -183,7 +187,8 @@ func (e TagsChecked) describe(tag string) string {
 	return fmt.Sprintf("Updating to a new build of image %q: %s", tag, e.Builds[tag].Name)
 }
 
-// followedBuilds returns the state of a workload or a SidecarSet, and the builds of its histories and its pods.
+// followedBuilds returns the stored state of the followed tags of a workload or a SidecarSet. It also returns the builds that are
+// known from the object's histories and from its pods.
 func (m *Manager) followedBuilds(key apps.Key) (tags.State, tags.Known) {
 	state, known := m.workloads.states[key].Followed, tags.KnownOf(*m.workloads.history(key))
 	if key.Kind == kruise.Kind {

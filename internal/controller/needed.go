@@ -29,8 +29,8 @@ func (m *Manager) InUse() objects.InUse {
 	return collectReferences(m.pods.Sources, m.pods.Pods, m.workloads, m.sidecars)
 }
 
-// InUseWith is like InUse, but includes a source snapshot that is not applied yet. Objects that the snapshot removes
-// must be retained before its pods are updated.
+// InUseWith is like InUse, but includes a source snapshot that is not applied yet. The caller needs the result in advance,
+// because objects that the snapshot removes but that are still in use must be retained before the pods are updated.
 func (m *Manager) InUseWith(next objects.Set) objects.InUse {
 	return collectReferences(m.pods.Sources.With(next), m.pods.Pods, m.workloads, m.sidecars)
 }
@@ -39,8 +39,8 @@ func (m *Manager) InUseWith(next objects.Set) objects.InUse {
 type referenceCollector struct {
 	objects.InUse
 	declared   map[apps.Key]objects.Object // the owners that have a manifest
-	rejected   map[apps.Key]bool           // those whose manifest is only the last good version of an invalid one
-	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
+	rejected   map[apps.Key]bool           // the owners whose latest manifest was rejected, so an earlier version is in force
+	namespaces map[string]bool             // the namespaces in which a SidecarSet could find pods or objects
 }
 
 func collectReferences(from *podmanager.Sources, pods *podmanager.Table, w *workloads, injector *sidecars) objects.InUse {
@@ -99,7 +99,9 @@ func (c *referenceCollector) addManifests(snapshot *objects.Set) {
 	}
 }
 
-// addRejected finds the owners whose manifest is invalid. The same release may have removed their objects from another file.
+// addRejected records the owners whose latest manifest was rejected, so that its last good version is still in force. The same
+// release may have removed the objects of these owners from another file, which was accepted. normalizeUsers therefore marks
+// their references as superseded, like the references of any other earlier version.
 func (c *referenceCollector) addRejected(problems []objects.Problem) {
 	origins := map[string]bool{}
 	for _, p := range problems {
@@ -160,7 +162,7 @@ func (c *referenceCollector) addPods(pods *podmanager.Table) {
 		}
 		user := objects.Referrer{Owner: objects.OwnerOf(instance.Desired), Use: objects.InPod, Pod: instance.Pod.Name}
 		for _, observed := range instance.Report.Observed.Containers {
-			if observed.Live() || observed.Kind == pod.KindInit { // these may yet become a good revision
+			if observed.Live() || observed.Kind == pod.KindInit { // the values of these containers may yet be part of a good revision
 				c.addVersions(user, instance.Key.Namespace, observed.Inputs.ConfigMaps)
 			}
 		}
@@ -173,11 +175,12 @@ func (c *referenceCollector) addPods(pods *podmanager.Table) {
 	}
 }
 
-// reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
+// reconstructed reports whether a pod was rebuilt from runtime labels. The labels omit volumes, so the references of such a pod
+// are unknown. Every other pod has had its defaults applied, and therefore has a DNS policy.
 func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 
-// addRevisions adds the good revisions of each workload, even of a removed one that is remembered, and the runs of Jobs and
-// CronJobs.
+// addRevisions adds the good revisions of each workload, and the runs of Jobs and CronJobs. It includes the good revisions of a
+// removed workload for as long as that workload's state is kept.
 func (c *referenceCollector) addRevisions(w *workloads) {
 	for owner := range w.states {
 		state := w.states[owner]
@@ -202,7 +205,7 @@ func (c *referenceCollector) addRevisions(w *workloads) {
 
 func (c *referenceCollector) addStoredSpec(user objects.Referrer, spec corev1.PodSpec) {
 	owner := user.Owner
-	if c.deleted(owner) { // its claims are released, so that the user can delete them
+	if c.deleted(owner) { // a deleted workload does not keep its claims in use, so that the user can delete them
 		spec.Volumes = slices.DeleteFunc(slices.Clone(spec.Volumes), func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
 	}
 	if stateful, is := c.declared[owner].(*appsv1.StatefulSet); is {
@@ -232,8 +235,8 @@ func (c *referenceCollector) addVersions(user objects.Referrer, namespace string
 	}
 }
 
-// addSidecarSets adds the declared SidecarSets, the revisions that new pods can get, and those that pods run or can
-// roll back to. It must run after all namespaces were collected.
+// addSidecarSets adds the declared SidecarSets, the revisions that new pods can get, and the revisions that existing pods run or
+// can roll back to. It must run after all namespaces were collected.
 func (c *referenceCollector) addSidecarSets(from *podmanager.Sources, s *sidecars) {
 	for _, snapshot := range from.Sorted() {
 		for _, set := range snapshot.SidecarSets {
@@ -352,7 +355,8 @@ func imagesOf(spec *corev1.PodSpec) (images []string) {
 	return images
 }
 
-// normalizeUsers sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
+// normalizeUsers sorts the users of one image or object, and keeps only the first use by each pod. It marks a user as superseded
+// if only an earlier version of the user's owner needs the image or object.
 func (c *referenceCollector) normalizeUsers(users []objects.Referrer) []objects.Referrer {
 	inManifest := map[apps.Key]bool{}
 	for _, u := range users {

@@ -191,7 +191,7 @@ func TestReferences(t *testing.T) {
 	}
 }
 
-// Objects of a cluster, and of namespaces that a SidecarSet does not select, are not needed. Their images are.
+// Objects of a cluster, and of namespaces that a SidecarSet does not select, are not needed. The images are needed anyway.
 func TestNeededImagesOfEveryKind(t *testing.T) {
 	p, blocked, set := podReferencing("main"), podReferencing("blocked"), setReferencing("sidecar")
 	fromCluster(p)

@@ -11,7 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// neighbours is [revision.Input.Neighbours]. It names the same starting pod every time, because that name is stored.
+// neighbours describes the pods that come from the same manifest file as the given pod but have another owner. Package revision
+// needs them because a pod may crash only because a neighbour, such as its database, is still starting. If several neighbours are
+// starting, the result names the alphabetically first. The name is stored, so it must not vary between calls.
 func (w *workloads) neighbours(key types.NamespacedName) (out revision.Neighbours) {
 	self := w.pods.Entries[pod.ObjectKey{NamespacedName: key}]
 	of := self.Active
@@ -29,7 +31,7 @@ func (w *workloads) neighbours(key types.NamespacedName) (out revision.Neighbour
 	return out
 }
 
-// hasCrashed reports whether a pod has crashed before it was ready, or has been rolled back.
+// hasCrashed reports whether a pod has crashed before it was ready, or belongs to a workload whose desired revision has failed.
 func (w *workloads) hasCrashed(e *podmanager.Entry) bool {
 	if plan := w.plans[e.Owner()]; plan != nil && plan.Status.Failure != nil {
 		return true
@@ -42,7 +44,9 @@ func isStarting(e *podmanager.Entry) bool {
 	return isUnfinished(e) && slices.ContainsFunc(e.Active.Report.Observed.Containers, pod.Container.Live) && e.Active.Suspended == nil
 }
 
-// isUnfinished reports whether the active pod has not been ready. A Job's pod must complete instead.
+// isUnfinished reports whether the active pod has yet to finish starting, which means that it has never been ready. The pod of a
+// Job always counts as unfinished, because it must complete rather than become ready. The pod of a CronJob never counts as
+// unfinished.
 func isUnfinished(e *podmanager.Entry) bool {
 	instance, kind := e.Active, e.Owner().Kind
 	if instance == nil || instance.Report.Status == nil {

@@ -29,11 +29,11 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		Pod:         e.LastDesired(),
 		Terminating: e.Desired == nil,
 		Admitted:    live,
-		// An eviction may be the fault of the pod's revision, so it does not excuse the pod from a rollout.
+		// An evicted pod does not count as stopped, because its revision may have caused the eviction.
 		Stopped: suspended != nil && suspended.Reason != podmanager.ReasonEvicted,
 	}
 	out.AwaitsAdmission = instance == nil && len(e.Terminating) == 0 && suspended == nil && pl.pods.RuntimeListed
-	if out.AwaitsAdmission && e.Desired != nil { // a new set may be why it waits
+	if out.AwaitsAdmission && e.Desired != nil { // the pod may be waiting because of a new SidecarSet
 		out.Sets = pl.sidecars.setsForNewPod(e.Desired)
 	}
 	if instance != nil && instance.Report.Status != nil {
@@ -69,7 +69,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	}
 }
 
-// addContainers adds what the pod's revision is judged by.
+// addContainers adds the state of the pod's containers and sidecars, which package revision needs to judge the pod's revision.
 func (pl *planner) addContainers(instance *podmanager.Instance, out *workload.OwnedPod) {
 	if instance.Desired != out.Pod || instance.Pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 		return

@@ -15,10 +15,10 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// planner generates the pods of each workload, which count as declared by the workload's source.
+// planner generates the pods of each workload. These pods count as declared by the source that declares the workload.
 type planner struct {
 	*workloads
-	sidecars *sidecars // they update the same pods, so a decision needs to know what they do
+	sidecars *sidecars // SidecarSets update the same pods, so a workload's decision depends on their rollouts
 	loadZone func(name string) *time.Location
 }
 
@@ -72,13 +72,14 @@ func (pl *planner) plan(now pod.Timestamp) {
 	pl.stopFailedJobs(keys)
 }
 
-// refreshInputs brings the inputs of all decisions up to date, and returns the workloads whose inputs have changed. No
-// other code discards a decision.
+// refreshInputs brings the inputs of all decisions up to date, and returns the workloads whose inputs have changed. The last
+// decision of every other workload is reused, unless decideHookDependents finds that the state of its Helm hooks has changed.
 func (pl *planner) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Timestamp) sets.Set[apps.Key] {
 	outdated := podmanager.TakeAll(&pl.changes.manifests)
 	plansChanged := pl.readManifests(outdated)
 	maps.Copy(outdated, podmanager.TakeAll(&pl.editedStates))
-	// The last decision may predate the dropped pod. Its pods then look unchanged, and it would request that pod again.
+	// A workload with a dropped pod must always decide again. Its last decision may have been made before that pod existed. The
+	// workload's pods then look unchanged, and reusing the decision would request the dropped pod again.
 	maps.Copy(outdated, podmanager.TakeAll(&pl.changes.ownersOfDroppedPods))
 
 	// The contents of ConfigMaps and Secrets are part of a revision.
@@ -93,7 +94,8 @@ func (pl *planner) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Times
 	all := pl.changes.take(stepPlanAllWorkloads) || pl.clockJumped(now)
 	for _, p := range pl.order {
 		lostHook := p.hooks != workload.Hooks{} && pl.charts[p.origin()] == nil
-		// The trial of an edited set must not wait, or clients would see the old failure.
+		// If the workload has failed with a SidecarSet that has since been edited, a new trial must begin at once. Otherwise clients
+		// would still see the old failure.
 		editedSet := p.State.Rollout.History.HasEditedSet(pl.sidecars.versionsFor(p))
 		if all || lostHook || editedSet || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
 			outdated.Insert(p.key)
@@ -141,8 +143,8 @@ func (pl *planner) readManifests(changed sets.Set[apps.Key]) (plansChanged bool)
 	return plansChanged
 }
 
-// refreshOwnedPods reads the pods of some workloads again. It returns the workloads whose pods differ, and whether that
-// may affect pod name suffixes.
+// refreshOwnedPods reads the pods of some workloads again. It returns the workloads whose pods have changed, and reports whether
+// those changes may affect the suffixes of pod names.
 func (pl *planner) refreshOwnedPods(keys sets.Set[apps.Key]) (changed []apps.Key, suffixesAffected bool) {
 	for key := range keys {
 		if pl.plans[key] == nil {

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// podView is what each controller has of the pod manager.
+// podView gives a controller access to the pod manager and its state. Each controller embeds a podView.
 type podView struct {
 	manager *podmanager.Manager
 	node    *podmanager.Node
@@ -29,14 +29,15 @@ func (v podView) podsOf(owner apps.Key) []*podmanager.Instance {
 	return v.pods.LiveByKeys(podmanager.SortedKeys(v.pods.ByOwner[owner]))
 }
 
-// containerReport returns a pod's report in the form that judges containers.
+// containerReport wraps the latest report of a pod's worker for package containerstate, which describes the pod's containers.
 func (v podView) containerReport(i *podmanager.Instance) *containerstate.Report {
 	out := &containerstate.Report{Report: i.Report, Current: i.Report.Pod == i.Pod, Objects: v.node.Objects, HashKey: v.node.HashKey}
 	out.Pod = i.Pod
 	return out
 }
 
-// describeSidecar returns the state of an injected container. Each decision of a SidecarSet needs it for all pods.
+// describeSidecar returns the state of an injected container. The result is cached, because each decision of a SidecarSet needs
+// this state for all of the set's pods.
 func (v podView) describeSidecar(i *podmanager.Instance, name string) revision.Container {
 	described := v.changes.described[i.Key]
 	if described == nil {
@@ -49,7 +50,7 @@ func (v podView) describeSidecar(i *podmanager.Instance, name string) revision.C
 	return described[name]
 }
 
-// valuesOf returns today's values of a pod's containers.
+// valuesOf identifies the ConfigMap and Secret values that a pod's containers would get if they started now.
 func (v podView) valuesOf(p *corev1.Pod) pod.Inputs {
 	if v.node.Objects == nil {
 		return pod.Inputs{}

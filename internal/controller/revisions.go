@@ -17,14 +17,15 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// This file has the facts about the whole node that the judgement of a revision needs, and stores its results.
+// This file connects the controllers to package revision. It gathers the facts that involve more than one workload or SidecarSet,
+// and stores the histories and failure logs that result.
 
 // history returns a copy of the history of a workload, which is empty for a Job or an unknown key.
 func (w *workloads) history(key apps.Key) *revision.History {
 	return new(w.states[key].Rollout.History)
 }
 
-// actionOf returns the action for the containers that a pod has from its workload.
+// actionOf returns the revision and the pins from which a pod's own containers start. Injected sidecars are not covered.
 func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 	if !pod.FromWorkload(desired) {
 		return revision.Action{}
@@ -34,26 +35,30 @@ func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 	return rollout.ActionFor(desired)
 }
 
-// HasServed implements [podmanager.Controllers].
+// HasServed reports whether some pod of the same workload has been available with this pod's revision. It implements
+// [podmanager.Controllers].
 func (w *workloads) HasServed(desired *corev1.Pod) bool {
 	owner, _ := apps.OwnerOf(desired)
 	return w.history(owner).IsProven(apps.RevisionOf(desired))
 }
 
-// holds reports whether a pod keeps a revision of its workload that has failed.
+// holds reports whether a pod still has its workload's desired revision although that revision has failed.
 func (w *workloads) holds(instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
 	return w.history(owner).HasStopped() && w.actionOf(instance.Desired).Unproven
 }
 
-// actionOf returns the action for the containers that a pod has from a set, without its pins.
+// actionOf returns the revision from which the sidecars that the named set has injected into a pod start. The result has no pins
+// for the containers.
 func (s *sidecars) actionOf(name string, desired *corev1.Pod) revision.Action {
 	latest, _ := s.histories[name].Latest()
 	group := latest.Groups[sidecarset.GroupOf(desired)]
 	return group.ActionFor(desired.Name, "", revision.Reached)
 }
 
-// judgedWithWorkload returns the value of [revision.Pod.Sidecars].
+// judgedWithWorkload returns the state of the sidecars whose failure counts as a failure of the pod's workload. The result
+// becomes [revision.Pod.Sidecars]. It omits a set that is on trial itself, a set with the failure policy Hold, and a set that no
+// longer selects the pod.
 func (s *sidecars) judgedWithWorkload(instance *podmanager.Instance) (out []revision.Container) {
 	for _, name := range setNames(instance.Sidecars) {
 		inj := instance.Sidecars[name]
@@ -72,7 +77,8 @@ func (s *sidecars) judgedWithWorkload(instance *podmanager.Instance) (out []revi
 	return out
 }
 
-// hasUnproven reports whether a pod has an unproven revision of its workload, or of a set other than the named one.
+// hasUnproven reports whether a pod has a revision with which no pod has been available yet. That may be the revision of the
+// pod's workload, or the revision of any SidecarSet other than except.
 func (s *sidecars) hasUnproven(instance *podmanager.Instance, except string) bool {
 	for name := range instance.Sidecars {
 		if name != except && s.actionOf(name, instance.Desired).Unproven {
@@ -82,14 +88,18 @@ func (s *sidecars) hasUnproven(instance *podmanager.Instance, except string) boo
 	return s.workloads.actionOf(instance.Desired).Unproven
 }
 
-// othersOnTrial is [sidecarset.PodState.OthersOnTrial]. A first install and a bare Pod are on trial until they have been ready.
+// othersOnTrial reports whether a pod is not ready and something other than the named set may be the cause: a new revision of the
+// pod's workload, or a new revision of another set. A first install and a bare Pod have no good revision, so they count as new
+// until the pod has been ready. The result becomes [sidecarset.PodState.OthersOnTrial].
 func (s *sidecars) othersOnTrial(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
 	hasNoGoodRevision := len(s.workloads.history(owner).Good) == 0
 	return !instance.IsReady() && (s.hasUnproven(instance, name) || hasNoGoodRevision && !instance.WasReady)
 }
 
-// versionsFor returns [revision.Input.SetVersion] for a workload. The generation covers the selectors.
+// versionsFor returns a function that identifies the desired revision of a SidecarSet in a workload's pods. Package revision uses
+// it as [revision.Input.SetVersion] to notice that a set was edited after a failure. The result includes the set's generation, so
+// that an edit of the set's selectors counts too.
 func (s *sidecars) versionsFor(p *workloadPlan) func(name string) string {
 	return func(name string) string {
 		set := s.find(name)
@@ -103,7 +113,7 @@ func (s *sidecars) versionsFor(p *workloadPlan) func(name string) string {
 
 func sameHistory(a, b revision.History) bool { return reflect.DeepEqual(a, b) }
 
-// storeGroups stores the histories of a set with its latest revision.
+// storeGroups stores the histories of a set, one for each group of pods. They are saved as part of the set's latest revision.
 func (s *sidecars) storeGroups(name string, groups sidecarset.Groups) {
 	s.editHistories(func(state *historyState) {
 		history := state.histories[name]
@@ -112,7 +122,8 @@ func (s *sidecars) storeGroups(name string, groups sidecarset.Groups) {
 	})
 }
 
-// groupExists is [sidecarset.Input.GroupExists].
+// groupExists reports whether the workload or the Pod that forms a SidecarSet's group of pods still exists. If so, a group
+// without pods may get pods again. It is passed as [sidecarset.Input.GroupExists].
 func (s *sidecars) groupExists(key string) bool {
 	for owner := range s.workloads.states {
 		if key == sidecarset.GroupOfWorkload(owner) {

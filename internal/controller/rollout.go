@@ -11,7 +11,8 @@ import (
 // rolloutRetry is the delay before retrying a step that lacked node resources or could not be stored.
 const rolloutRetry = 10 * time.Second
 
-// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need.
+// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that those updates and SidecarSets
+// need.
 func (m *Manager) rollOut(diskErr error) {
 	m.changes.take(stepRollOut)
 	m.changes.schedule(stepPublish)

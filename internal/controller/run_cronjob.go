@@ -24,8 +24,8 @@ type RunCronJob struct {
 
 func (e RunCronJob) key() apps.Key { return apps.Key{Kind: "CronJob", NamespacedName: e.CronJob} }
 
-// NewJobName returns an unused name for RunCronJob. It counts seconds, so it differs from the names of scheduled Jobs,
-// which count minutes.
+// NewJobName returns an unused name for RunCronJob. The name ends with the Unix time in seconds, so it differs from the names of
+// scheduled Jobs, which end with the Unix time in minutes.
 func (m *Manager) NewJobName(cronJob types.NamespacedName, now time.Time) string {
 	for n := now.Unix(); ; n++ {
 		if name := cronJob.Name + "-" + strconv.FormatInt(n, 10); m.userOfJobName(cronJob.Namespace, name) == "" {
@@ -34,7 +34,8 @@ func (m *Manager) NewJobName(cronJob types.NamespacedName, now time.Time) string
 	}
 }
 
-// userOfJobName names an object that a Job of this name or its pods would be confused with, or returns "".
+// userOfJobName returns the workload or pod whose name would conflict with a Job of the given name or with that Job's pods. It
+// returns "" if the name is free.
 func (m *Manager) userOfJobName(namespace, name string) string {
 	for _, p := range m.workloads.order {
 		if p.key.Namespace != namespace {
@@ -83,7 +84,7 @@ type DeleteJob struct {
 	Job types.NamespacedName
 }
 
-// CronJobOf returns the CronJob that has a Job, whether that is active or in its history.
+// CronJobOf returns the CronJob that a Job belongs to. The Job may be active, or finished and still in the CronJob's history.
 func (m *Manager) CronJobOf(job types.NamespacedName) (key apps.Key, found bool) {
 	for _, p := range m.workloads.order {
 		if _, isRun := m.workloads.states[p.key].Runs[job.Name]; isRun && p.key.Kind == "CronJob" && p.key.Namespace == job.Namespace {

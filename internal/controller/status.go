@@ -53,7 +53,7 @@ func (m *Manager) schedulePublish(e podmanager.Event) {
 		}
 	case podmanager.Tick, podmanager.RuntimeStatusChanged, podmanager.WorkerFinished, podmanager.ImagesPulled,
 		WorkloadsSaved, SidecarSetsSaved:
-		// These are frequent, and change the status only through a plan, a rollout step or a later report.
+		// These events are frequent, and change the status only through a plan, a rollout step or a later report.
 	default:
 		m.changes.schedule(stepPublish)
 	}

@@ -11,11 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// storedCollection tracks whether a collection in the state file is current. A rollout saves its state before it acts on
-// it, because a restarted agent must find every revision that a pod runs, and the result of every Job whose pods are gone.
+// storedCollection tracks which entries of a collection in the state file are up to date. A rollout saves its state before it
+// acts on that state, because a restarted agent must find every revision that a pod runs, and the result of every Job whose pods
+// are gone.
 //
-// The owner calls put and drop as its state changes, emits the result of beginSave, and passes the outcome to finishSave.
-// Changes that could not be saved stay unsaved, and are part of the next save.
+// The owner calls put and drop as its state changes, emits the result of beginSave, and passes the outcome to finishSave. Changes
+// that could not be saved stay unsaved, and are part of the next save.
 type storedCollection struct {
 	desired map[string][]byte
 	saved   map[string][]byte
@@ -53,7 +54,7 @@ func (c *storedCollection) drop(name string) { c.put(name, nil) }
 // revert discards the unsaved change of an entry.
 func (c *storedCollection) revert(name string) { c.put(name, c.saved[name]) }
 
-// replaceAll makes entries the whole collection.
+// replaceAll replaces the whole collection with the given entries.
 func (c *storedCollection) replaceAll(entries map[string][]byte) {
 	for name := range c.desired {
 		if entries[name] == nil {
@@ -76,7 +77,8 @@ func (c *storedCollection) compare(name string) {
 
 func (c *storedCollection) hasUnsaved() bool { return len(c.unsaved) > 0 }
 
-// skipSave records that nothing needs saving. That ends a failure too: the change that failed has been reverted.
+// skipSave records that nothing needs saving. If the last save has failed, the change that could not be saved must have been
+// reverted since. skipSave then clears the failure, and returns true.
 func (c *storedCollection) skipSave() (endedFailure bool) {
 	endedFailure = c.failed
 	c.failed = false

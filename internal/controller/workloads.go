@@ -21,15 +21,15 @@ import (
 type workloads struct {
 	podView
 
-	states       map[apps.Key]workload.State // may outlast the manifest
-	editedStates sets.Set[apps.Key]          // since the last plan, by something other than a decision
-	stored       *storedCollection           // states by Key.String
+	states       map[apps.Key]workload.State // a state may outlast its workload's manifest
+	editedStates sets.Set[apps.Key]          // the states that editState has changed since the last plan
+	stored       *storedCollection           // the encoded states, by Key.String
 
-	plans     map[apps.Key]*workloadPlan                // of the declared workloads
-	order     []*workloadPlan                           // the same, by source and key
-	charts    map[string]*chart                         // the same, by origin, if that has Helm hooks
+	plans     map[apps.Key]*workloadPlan                // one plan for each declared workload
+	order     []*workloadPlan                           // the plans, sorted by source and key
+	charts    map[string]*chart                         // the plans of each manifest that has Helm hooks, by origin
 	ownedPods map[apps.Key]map[string]workload.OwnedPod // each workload's pods, as of the last plan
-	progress  []workload.Progress                       // as last published; nil if a plan has changed it since
+	progress  []workload.Progress                       // the last published progress; nil if it is outdated
 	plannedAt pod.Timestamp                             // time of the last plan
 	wakeAt    pod.Timestamp                             // deadline for the next plan
 }
@@ -40,9 +40,9 @@ type workloadPlan struct {
 	key           apps.Key
 	source        *podmanager.Snapshot
 	object        apps.Object
-	refs          []objects.Ref // of its template
+	refs          []objects.Ref // the objects that the template references
 	podNameSuffix string
-	hooks         workload.Hooks // as of the last decision
+	hooks         workload.Hooks // the state of the Helm hooks that the last decision saw
 	justDecided   bool           // the last plan recomputed the decision
 	workload.Decision
 }
@@ -62,7 +62,7 @@ func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {
 	}
 }
 
-// recover loads the stored states. An unreadable one does not affect the others.
+// recover loads the stored states. If one state is unreadable, the other states are still loaded.
 func (w *workloads) recover(saved map[string][]byte) error {
 	var errs []error
 	for name, raw := range saved {
@@ -101,7 +101,8 @@ func (w *workloads) storeState(key apps.Key, state workload.State) {
 	}
 }
 
-// editState modifies the state of a workload, if it has one. The next plan decides on the result.
+// editState modifies the state of a workload, and makes the next plan decide again for that workload. It does nothing if the
+// workload has no state.
 func (w *workloads) editState(key apps.Key, modify func(*workload.State)) {
 	if state, known := w.states[key]; known {
 		modify(&state)
@@ -110,7 +111,9 @@ func (w *workloads) editState(key apps.Key, modify func(*workload.State)) {
 	}
 }
 
-// PodSuperseded drops the rollout state of a pod's workload, which is then derived from the manifest and the pods.
+// PodSuperseded is called if the runtime has a successor of a stored pod that the state file does not know. The stored rollout
+// state of the pod's workload is then outdated, so PodSuperseded drops it. The next decision derives that state from the manifest
+// and the pods.
 func (w *workloads) PodSuperseded(p *corev1.Pod) {
 	owner, _ := apps.OwnerOf(p)
 	w.editState(owner, func(state *workload.State) { state.Rollout = workload.Rollout{} })
@@ -145,8 +148,8 @@ func (w *workloads) save() []podmanager.Effect {
 	return []podmanager.Effect{SaveWorkloads{Put: put, Drop: drop}}
 }
 
-// finishSave records the result of save. Unlike SidecarSets, workloads keep rolling out after a failure, and only keep
-// the pods of finished Jobs. Every plan retries the save.
+// finishSave records the result of save. Unlike SidecarSets, workloads keep rolling out after a failed save. The only consequence
+// is that the pods of finished Jobs are not deleted. Every plan retries the save.
 func (w *workloads) finishSave(err error, now pod.Timestamp) {
 	failedBefore := w.stored.failed
 	w.stored.finishSave(err)

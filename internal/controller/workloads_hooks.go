@@ -22,13 +22,13 @@ import (
 // chart holds the workloads of a manifest that has Helm hooks.
 type chart struct {
 	all   []*workloadPlan
-	hooks []hook // in the order in which Helm runs those of one event
+	hooks []hook // sorted as Helm sorts the hooks of one event, such as pre-install
 }
 
 type hook struct {
 	apis.Hook
 	plan *workloadPlan
-	job  *batchv1.Job // nil for another kind, which nothing waits for
+	job  *batchv1.Job // nil if the hook is not a Job; nothing waits for such a hook
 }
 
 func (p *workloadPlan) origin() string { return pod.Origin(p.object) }
@@ -42,7 +42,8 @@ func (p *workloadPlan) asHook() (h hook, isHook bool) {
 
 func (p *workloadPlan) isHook() bool { return apis.IsHook(p.object.GetAnnotations()) }
 
-// isPreHookJob reports whether a plan is one that the others of its chart may wait for.
+// isPreHookJob reports whether a workload is a Job and a pre-install or pre-upgrade hook. The other workloads of its chart may
+// have to wait for such a Job.
 func (p *workloadPlan) isPreHookJob() bool {
 	h, _ := p.asHook()
 	return h.job != nil && h.IsPre()
@@ -67,7 +68,7 @@ func findCharts(plans []*workloadPlan) map[string]*chart {
 	}
 	for _, c := range charts {
 		slices.SortStableFunc(c.hooks, func(a, b hook) int {
-			// At equal weights the Jobs come last, because they may need the others.
+			// Among hooks of equal weight the Jobs come last, because a Job may need the hooks of other kinds.
 			return cmp.Or(
 				cmp.Compare(a.Weight, b.Weight), pod.CompareBool(a.job != nil, b.job != nil), cmp.Compare(a.plan.key.Name, b.plan.key.Name),
 			)
@@ -76,15 +77,17 @@ func findCharts(plans []*workloadPlan) map[string]*chart {
 	return charts
 }
 
-// isUpgrade reports whether the hooks of a chart are those of an upgrade.
+// isUpgrade reports whether a chart is being upgraded, as opposed to installed for the first time. That is the case if a hook has
+// a release number, or if a workload already has a good revision.
 func (w *workloads) isUpgrade(c *chart) bool {
 	return slices.ContainsFunc(c.all, func(p *workloadPlan) bool {
 		return apps.HookRelease(p.object) > 0 || !p.isHook() && len(w.history(p.key).Good) > 0
 	})
 }
 
-// when reports whether a hook runs before the workloads, or with them. A common one is post-install,pre-upgrade, because it needs
-// the database of its chart. A hook that is only for upgrades is not in force before the first of them.
+// when reports whether a hook runs before the workloads of its chart, or together with them. The answer can differ between an
+// install and an upgrade: many hooks are annotated post-install,pre-upgrade, because they need the database of their chart. A
+// hook that is only for upgrades is not in force before the first upgrade, so it is always treated as in an upgrade.
 func (h hook) when(isUpgrade bool) (before, with bool) {
 	if isUpgrade || !h.PreInstall && !h.PostInstall {
 		return h.PreUpgrade, h.PostUpgrade && !h.PreUpgrade
@@ -92,8 +95,10 @@ func (h hook) when(isUpgrade bool) (before, with bool) {
 	return h.PreInstall, h.PostInstall && !h.PreInstall
 }
 
-// followsRollout reports whether a hook waits until the workloads of its chart have rolled out. A hook that is also post-install may
-// be the only migration, for which the new pods wait. So it starts with the workloads, unless a pre-upgrade hook can be that migration.
+// followsRollout reports whether a hook waits until the workloads of its chart have rolled out. A post-upgrade hook normally
+// waits. But if the hook is also a post-install hook, it may be the chart's only migration, and the new pods may not become ready
+// without that migration. Such a hook therefore starts together with the workloads, unless the chart has a pre-upgrade Job that
+// can be the migration.
 func (c *chart) followsRollout(h hook) bool {
 	if h.job == nil || h.PreUpgrade || apps.HookRelease(h.job) == 0 {
 		return false
@@ -101,8 +106,8 @@ func (c *chart) followsRollout(h hook) bool {
 	return !h.PostInstall || slices.ContainsFunc(c.hooks, func(other hook) bool { return other.job != nil && other.PreUpgrade })
 }
 
-// pendingRollout returns the first workload of a chart that has not rolled out, if any. It passes over Jobs, CronJobs, and the workloads
-// whose rollout the user holds back.
+// pendingRollout returns the first workload of a chart that has not rolled out, if any. It skips hooks, Jobs and CronJobs. It
+// also skips the workloads that the user has paused or stopped, unless their release has failed.
 func (w *workloads) pendingRollout(c *chart) apps.Key {
 	// A drain or a shutdown stops pods too, but their rollout continues afterwards.
 	isInterrupted := func(p *corev1.Pod) bool {
@@ -143,7 +148,7 @@ func (c *chart) predecessors(p *workloadPlan, isUpgrade bool) []hook {
 	return pre
 }
 
-// hooksOf returns what a workload's decision depends on.
+// hooksOf returns the state of the Helm hooks in a workload's manifest, as far as the workload's decision depends on that state.
 func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 	c := w.charts[p.origin()]
 	if c == nil {
@@ -172,7 +177,8 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 	return out
 }
 
-// finishingHook returns a pre-upgrade hook that still runs for an earlier release, if any. A backup must not run beside it.
+// finishingHook returns a pre-upgrade hook that still runs for an earlier release, if any. The pre-upgrade hooks of the new
+// release wait for it, so that a backup, for example, does not run during the earlier release's migration.
 func (w *workloads) finishingHook(c *chart) apps.Key {
 	for _, h := range c.hooks {
 		if state := w.states[h.plan.key]; h.job != nil && h.PreUpgrade && state.IsFinishingHook(h.job) {
@@ -182,7 +188,9 @@ func (w *workloads) finishingHook(c *chart) apps.Key {
 	return apps.Key{}
 }
 
-// waitingFor returns the value of [workload.Hooks.Waiting]. It covers the hook's own values, because they may be the fix.
+// waitingFor returns a hash of the workload versions that wait for a hook, or "" if no workload waits. The result becomes
+// [workload.Hooks.Waiting], so a failed hook runs again when the hash changes. The hash also covers the ConfigMap and Secret
+// values that the hook reads, because an edit of those values may be the fix for the failure.
 func (w *workloads) waitingFor(hook *workloadPlan, c *chart) string {
 	var versions []string
 	for _, p := range c.all {
@@ -197,7 +205,8 @@ func (w *workloads) waitingFor(hook *workloadPlan, c *chart) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, versions, values.ValuesHash, values.SecretsHash)))
 }
 
-// restartsOf returns the value of [workload.Hooks.Restarts].
+// restartsOf joins the tokens of the latest restart requests for the workloads of a chart. The result becomes
+// [workload.Hooks.Restarts], so that restarting any of these workloads gives a failed hook another run.
 func (w *workloads) restartsOf(c *chart) string {
 	var tokens []string
 	for _, p := range c.all {
@@ -206,7 +215,9 @@ func (w *workloads) restartsOf(c *chart) string {
 	return "restart " + strings.Join(tokens, "")
 }
 
-// buildsOf returns the value of [workload.Input.HookBuilds]. Of two followers of a tag, one that waits has been checked last.
+// buildsOf returns the builds that the workloads of a chart declare for their followed tags. The chart's hooks run these builds
+// ([workload.Input.HookBuilds]). If two workloads follow the same tag, the build of a workload that waits for a hook wins,
+// because that workload's tag was checked more recently.
 func (w *workloads) buildsOf(c *chart) tags.State {
 	builds := map[string]tags.Build{}
 	for _, p := range c.all {
@@ -219,7 +230,8 @@ func (w *workloads) buildsOf(c *chart) tags.State {
 	return tags.State{Builds: builds}
 }
 
-// decideHookDependents repeats the decisions that a decision on another workload of the same chart has outdated.
+// decideHookDependents decides again for each workload whose [workload.Hooks] have changed since its last decision. They change
+// through the decisions on the other workloads of the same chart, for example when a hook succeeds.
 func (pl *planner) decideHookDependents(in workload.Input) (out []podmanager.Effect) {
 	update := func(p *workloadPlan) {
 		if pl.hooksOf(p) != p.hooks {
@@ -243,8 +255,9 @@ func (pl *planner) decideHookDependents(in workload.Input) (out []podmanager.Eff
 	return out
 }
 
-// hooksLast orders the decisions on a chart. A post-upgrade hook needs the progress of the workloads, and a hook that precedes others
-// needs the versions of all that wait for it.
+// hooksLast compares two workloads for the order of their decisions. Ordinary workloads come first, because a post-upgrade hook
+// needs their progress. Pre-install and pre-upgrade Jobs come last, because such a hook needs the versions of all workloads and
+// hooks that wait for it.
 func (w *workloads) hooksLast(a, b apps.Key) int {
 	rank := func(key apps.Key) int {
 		switch p := w.plans[key]; {
@@ -258,23 +271,25 @@ func (w *workloads) hooksLast(a, b apps.Key) int {
 	return cmp.Compare(rank(a), rank(b))
 }
 
-// AwaitsHook implements [release.Workloads].
+// AwaitsHook reports whether a workload of a manifest waits for one of that manifest's hooks. It implements [release.Workloads].
 func (m *Manager) AwaitsHook(origin string) bool {
 	c := m.workloads.charts[origin]
 	return c != nil && slices.ContainsFunc(c.all, func(p *workloadPlan) bool { return p.WaitingVersion != "" && !p.isHook() })
 }
 
-// HookIsRunning implements [release.Workloads].
+// HookIsRunning reports whether a Job has a run that has not finished. It implements [release.Workloads].
 func (m *Manager) HookIsRunning(job apps.Key) bool {
 	run, started := m.workloads.states[job].Runs[job.Name]
 	return started && run.Result == nil
 }
 
-// HookHasSucceeded implements [release.Workloads].
+// HookHasSucceeded reports whether the last run of a Job was for the given release and has succeeded. It implements
+// [release.Workloads].
 func (m *Manager) HookHasSucceeded(job apps.Key, release int) bool {
 	run := m.workloads.states[job].Runs[job.Name]
 	return run.Result != nil && run.Result.Complete && run.Release == release
 }
 
-// WasReleased implements [release.Workloads].
+// WasReleased reports whether some version of a workload has been allowed to start, because no hook was pending for that version.
+// It implements [release.Workloads].
 func (m *Manager) WasReleased(key apps.Key) bool { return len(m.workloads.states[key].Released) > 0 }

@@ -7,7 +7,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
+// stopFailedJobs stops the remaining pods of the failed Jobs among the given workloads. Kubernetes would delete these pods, and
+// their logs with them. nodelet only stops the pods, so that the logs stay readable.
 func (w *workloads) stopFailedJobs(among []apps.Key) {
 	for _, owner := range among {
 		for _, instance := range w.podsOf(owner) {

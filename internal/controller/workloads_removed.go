@@ -10,12 +10,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A manifest that disappears may come back, as when a delivery removes the files before it copies the new ones. A finished Job
-// must then not run again over live data, and another workload must still have its good revision.
+// The state of a workload is kept for a while after its manifest has disappeared, because the manifest may come back. For
+// example, a deployment tool may remove the old files before it copies the new files. A finished Job must then not run again over
+// live data, and a workload of any other kind must still have its good revision.
 const (
 	rememberJobsFor      = 7 * 24 * time.Hour
 	rememberRevisionsFor = time.Hour
-	// rememberedMax limits each of the two. Those that have been absent longest are forgotten first.
+	// rememberedMax limits the number of remembered Jobs and, separately, the number of other remembered workloads. The workloads
+	// whose manifests have been absent longest are forgotten first.
 	rememberedMax = 1000
 )
 
