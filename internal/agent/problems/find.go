@@ -1,5 +1,6 @@
-// Package problems turns the agent's published state into the list of things that need a person. It has no clock, goroutine or I/O.
-// [Find] has all rules, and a [Tracker] adds the times.
+// Package problems turns the agent's published state into the list of problems that need a person. The package has no clock,
+// goroutine or I/O. [Find] has the rules that detect a condition, such as a workload without a ready pod. A [Tracker] measures
+// how long each condition lasts, and so decides when the condition becomes a problem and when the problem ends.
 package problems
 
 import (
@@ -31,11 +32,12 @@ const (
 	stuckJobGrace     = 10 * time.Minute
 	unreadableGrace   = 15 * time.Minute
 	unreachableGrace  = 15 * time.Minute
-	// onlyIfListed is the grace period of a condition that prolongs a problem, but never begins a problem.
+	// onlyIfListed is a grace period that never ends. A condition with this grace period keeps an existing problem listed, but never
+	// begins a new problem.
 	onlyIfListed time.Duration = math.MaxInt64
 )
 
-// refusalsMax is the number of notifications in a row that a receiver must refuse to raise a problem.
+// refusalsMax is how many notifications in a row the receiver must answer with a 4xx status before nodelet reports a problem.
 const refusalsMax = 3
 
 // State is what the agent has published.
@@ -43,9 +45,11 @@ type State struct {
 	controller.Status
 	Now  time.Time
 	Pods []corev1.Pod
-	// ReleaseAt returns the number of the release of an origin that was the latest at a time, or 0 if that is not known.
+	// ReleaseAt returns the number of the release that was the latest release of an origin at the given time, or 0 if that is not
+	// known.
 	ReleaseAt func(origin string, at time.Time) int
-	// MemoryKills says how long ago each container of each pod was killed for its memory, oldest kill first.
+	// MemoryKills says how long ago each container was killed for lack of memory, by pod UID and container name. The oldest kill
+	// comes first.
 	MemoryKills map[types.UID]map[string][]time.Duration
 	// Outdated names the running containers of each pod that would get other variables or subPath files if they restarted.
 	Outdated map[types.UID][]string
@@ -78,7 +82,7 @@ type Delivery struct {
 	Refusals int
 }
 
-// Source is a source with its current messages.
+// Source is a source of manifests, with the errors and warnings that it currently reports.
 type Source struct {
 	Name, Origin string
 	Problems     []objects.Problem
@@ -88,7 +92,8 @@ type Source struct {
 type Finding struct {
 	agentapi.Problem
 	Grace time.Duration
-	// IsTransient means that the state is expected to change soon, as during a retry. A message about it would be outdated at once.
+	// IsTransient means that the condition is expected to change soon, as during a retry. A notification about the condition would
+	// be outdated at once, so the notification waits longer.
 	IsTransient bool
 }
 
@@ -217,14 +222,16 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 	}
 }
 
-// mayHaveMoved reports whether a file in a subdirectory, or its directory, has the name of a removed application. Nothing reads
-// such a file, so its name is all that is known.
+// mayHaveMoved reports whether a file in a subdirectory may be a removed manifest that the user has moved there. That is assumed
+// if the file or its directory has the name of the removed application. nodelet does not read files in subdirectories, so it can
+// only compare the names.
 func mayHaveMoved(removed, file string) bool {
 	name := apps.ApplicationOf(removed)
 	return name == apps.ApplicationOf(file) || name == path.Base(path.Dir(file))
 }
 
-// nameOfOrigin names no URL, because its path may be a token.
+// nameOfOrigin returns the name by which a problem refers to a source. For a URL it returns the name of the application instead,
+// because the path of the URL may contain a token.
 func nameOfOrigin(source Source) string {
 	if source.Name == pod.ClusterSource {
 		return source.Name

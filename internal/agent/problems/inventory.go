@@ -38,7 +38,7 @@ func newInventory(s *State) *inventory {
 	return in
 }
 
-// applicationOf returns the workloads of the file that has a workload.
+// applicationOf returns all workloads that come from the same manifest file as w, including w.
 func (in *inventory) applicationOf(w *workload.Progress) (all []*workload.Progress) {
 	for i := range in.Workloads {
 		if other := &in.Workloads[i]; pod.Origin(other.Object) == pod.Origin(w.Object) {
@@ -61,7 +61,8 @@ func (in *inventory) releaseOf(w *workload.Progress) int {
 	return in.ReleaseAt(pod.Origin(w.Object), since.Wall)
 }
 
-// isIdle reports whether the user has stopped, paused or suspended a workload, or has taken back the release of a hook.
+// isIdle reports whether the user does not expect a workload to run or to roll out: the workload is stopped, paused, suspended or
+// scaled to zero, or it is a hook whose release was superseded. An idle workload has no problems.
 func isIdle(w *workload.Progress) bool {
 	deployment, isDeployment := w.Object.(*appsv1.Deployment)
 	return isDeployment && deployment.Spec.Paused || w.Status.Reason == apps.ReasonScaledDown || w.Status.Reason == apps.ReasonSuspended ||
@@ -81,6 +82,7 @@ func stoppedPods(w *workload.Progress) (n int) {
 type readiness struct {
 	ready, desired int
 	// serviceWithoutPods names a Service that reaches none of the ready pods, because it selects only the pods of a newer template.
+	// It is "" if there is no such Service.
 	serviceWithoutPods string
 }
 
@@ -88,8 +90,9 @@ func readinessOf(pods []*corev1.Pod, desired int) readiness {
 	return readiness{ready: min(len(readyPods(pods)), desired), desired: desired}
 }
 
-// readinessOfWorkload also looks at the Services of an unfinished rollout. A rollback does not restore a Service, so the previous pods
-// are ready but unreachable if the release has changed their labels together with the Service's selector.
+// readinessOfWorkload counts the ready pods of a workload. If the rollout is unfinished, it also checks that the workload's
+// Services still select a ready pod. A release may have changed the labels of the pods together with the selector of a Service. A
+// rollback does not restore the Service, so the previous pods are then ready but unreachable.
 func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
 	r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
 	if r.ready == 0 || w.Status.Reason == apps.ReasonAvailable {
@@ -121,7 +124,7 @@ func isInitializing(p *corev1.Pod) bool {
 
 func (r readiness) isDown() bool { return r.desired > 0 && r.ready == 0 || r.serviceWithoutPods != "" }
 
-// What a customer notices. The description of a workload's problem begins with one of these.
+// These phrases say what a customer notices. The description of a workload's problem begins with one of them.
 const (
 	applicationIsDown    = "the application is down"
 	applicationIsServing = "the application is serving"
@@ -129,7 +132,8 @@ const (
 	failedIsServing      = "the new version is serving for now"
 )
 
-// describe returns the beginning of a problem's description, or "" if no pod is desired. serving applies unless no pod is ready.
+// describe returns the beginning of a problem's description, or "" if no pod is desired. If the application is down, the result
+// says so. Otherwise the result begins with the phrase in serving.
 func (r readiness) describe(serving string) string {
 	switch {
 	case r.desired == 0:

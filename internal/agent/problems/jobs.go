@@ -13,7 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// successInterval is how long a CronJob whose runs overlap may go without a success. It allows a daily run an hour of delay.
+// successInterval is how long a CronJob whose runs overlap may go without a successful run before that is a problem. It is an
+// hour longer than a day, so that a daily run may be an hour late.
 const successInterval = 25 * time.Hour
 
 // hasFailed reports whether a workload is a Job whose own run has failed.

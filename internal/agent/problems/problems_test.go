@@ -96,8 +96,14 @@ func TestAwaitedQuotesOnlyNames(t *testing.T) {
 	}
 }
 
-// A timeline has a character for every 30 seconds. The condition is absent (.), holds (x), holds with an outage (D), holds with the
-// outage of a retry (r), holds for a later release (2), or is absent but undecided (?).
+// A timeline has one character for every 30 seconds:
+//
+//	.  the condition is absent
+//	x  the condition is present
+//	D  the condition is present, with an outage
+//	r  the condition is present, with the outage of a retry
+//	2  the condition is present for a later release
+//	?  the condition is absent, but undecided
 func TestTracker(t *testing.T) {
 	problem := agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Detail: "private", Release: 1}
 	for name, tt := range map[string]struct {

@@ -26,17 +26,18 @@ import (
 // of releases all use its wording.
 type failedRelease struct {
 	object apps.Key
-	// effect is what a customer notices, and isDown means that the effect is an outage.
+	// effect is what a customer notices, such as "the application is down". isDown means that the effect is an outage.
 	effect string
 	isDown bool
-	// isTransient is [Finding.IsTransient].
+	// isTransient means that the effect is expected to change soon, as during a retry, so that a notification should wait longer.
 	isTransient bool
-	// number is 0 if the history no longer has the release.
+	// number is the number of the release, or 0 if the history of releases no longer has the release.
 	number int
 	image  string
-	// cause may end with a message of the runtime, which follows a colon and may quote a command.
+	// cause says why the release has failed. It may end with a colon and a message of the runtime. That message may quote a command,
+	// so addFailedRelease removes it from the text that notifications send.
 	cause string
-	// next says what happens next, and changes what distinguishes the release from the last good revision.
+	// next says what happens next. changes lists how the release differs from the last good revision.
 	next    string
 	changes []string
 	remedy  string
@@ -74,7 +75,7 @@ func DescribeFailedReleases(s *State) map[apps.Key]string {
 	return out
 }
 
-// description returns the full text, which stays on the machine.
+// description returns the full text, including the runtime's message and the changes. This text is never sent in a notification.
 func (r *failedRelease) description() string {
 	text := r.describeWith(r.cause)
 	if len(r.changes) > 0 {
@@ -160,7 +161,8 @@ func newFailedRevision(
 	if slices.ContainsFunc(readyPods(pods), func(p *corev1.Pod) bool { return !slices.Contains(h.Unproven, p.Name) }) {
 		serving = previousIsServing
 	}
-	// A retry restarts the pods. A failed version that is ready again either crashes soon, or ends the failure.
+	// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
+	// failed revision are ready, they will soon either crash again or become available, which ends the failure.
 	isTransient := measured.ready == 0 && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
 	advice := "correct or revert the release"
 	if h.KeepsFailedPods() { // the previous version may be unable to read the data
@@ -172,7 +174,8 @@ func newFailedRevision(
 	}
 }
 
-// newFailedHook describes a failed hook by the state of the other workloads of its file.
+// newFailedHook describes the failure of a hook. A hook serves no customer itself, so the effect is measured on the other
+// workloads in the hook's manifest file.
 func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	name := hook.Key.String()
 	out := &failedRelease{
@@ -189,7 +192,8 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 		if apps.RunsToCompletion(w.Key.Kind) || isIdle(w) {
 			continue
 		}
-		// A workload without pods is new in this release. The others can serve without it.
+		// A workload without pods is new in this release. It does not count as an outage, because the other workloads can serve without
+		// it.
 		r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
 		all.ready, all.desired = all.ready+r.ready, all.desired+r.desired
 		if r.isDown() && len(in.podsOf[w.Key]) > 0 {
@@ -207,7 +211,7 @@ func imageOf(containers []corev1.Container, failed string) string {
 		return "unknown"
 	}
 	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == failed })
-	if i < 0 { // the slots of a hot upgrade have a suffix
+	if i < 0 { // the two containers of a hot-upgrade sidecar have the sidecar's name with a suffix
 		i = slices.IndexFunc(containers, func(c corev1.Container) bool { return strings.HasPrefix(failed, c.Name+"-") })
 	}
 	return containers[max(0, i)].Image

@@ -12,10 +12,10 @@ import (
 const (
 	// confirmDelay is how long a new problem or an outage must last before a notification reports it.
 	confirmDelay = time.Minute
-	// transientDelay replaces confirmDelay for a state that is expected to pass.
+	// transientDelay replaces confirmDelay for a condition that is expected to change soon, such as the outage during a retry.
 	transientDelay = 5 * time.Minute
-	// resolveDelay is how long a problem or an outage must be absent to have ended. Until then the periods of a problem add up,
-	// because a crashing pod is ready between its crashes.
+	// resolveDelay is how long a problem or an outage must be absent before it counts as ended. If a problem returns earlier, the
+	// periods in which it was present add up, because a crashing pod is ready between its crashes.
 	resolveDelay = 5 * time.Minute
 )
 
@@ -25,49 +25,57 @@ type Key struct{ Kind, Object string }
 // KeyOf returns the key of a problem.
 func KeyOf(p *agentapi.Problem) Key { return Key{p.Kind, p.Object} }
 
-// Notice is a problem that has lasted long enough for a notification. Neither of its versions has a Detail.
+// Notice is a problem that has lasted long enough for a notification. The field Detail is cleared in both Confirmed and Latest,
+// because the details must not leave the machine.
 type Notice struct {
 	// Confirmed is the last state of the problem that has lasted long enough to be worth a message.
 	Confirmed agentapi.Problem
-	// Latest is the state that was measured last. It has SeemsOver if the problem was absent.
+	// Latest is the state of the problem that was measured last. Its field SeemsOver is set if the problem was absent at that time.
 	Latest agentapi.Problem
-	// IsUndecided means that the problem is absent, but not known to be over. Latest then says why.
+	// IsUndecided means that the problem is absent, but is not known to be over. The Cause of Latest then says why that is not
+	// known.
 	IsUndecided bool
 }
 
 // IsChanging reports whether the latest state of a problem is not confirmed yet.
 func (n Notice) IsChanging() bool { return IsNews(&n.Confirmed, &n.Latest) }
 
-// IsNews reports whether two states of one problem differ in a way that deserves a message. Another cause alone does not, because
-// the cause changes with each crash.
+// IsNews reports whether two states of one problem differ in a way that deserves a message. A changed cause alone does not
+// deserve a message, because the cause changes with each crash.
 func IsNews(before, after *agentapi.Problem) bool {
 	return before.SeemsOver != after.SeemsOver || before.Down != after.Down || isLaterRelease(before, after)
 }
 
-// isLaterRelease is false for a problem without a release, as stored by nodelet 0.1.0.
+// isLaterRelease reports whether after concerns a later release than before. It is false if before has no release number, which
+// is the case for the problems that nodelet 0.1.0 has stored.
 func isLaterRelease(before, after *agentapi.Problem) bool {
 	return before.Release != 0 && after.Release > before.Release
 }
 
 // entry is the history of one condition.
 type entry struct {
-	// latest is the condition as it was last seen, at seenAt. holds means that the last update has seen it.
+	// latest is the condition as it was last found. seenAt is when the condition was last found or was last undecided. holds means
+	// that the most recent update has found the condition.
 	latest agentapi.Problem
 	seenAt time.Time
 	holds  bool
-	// whyUndecided is set if the condition has not been measured since it last held. See [State.WhyUndecided].
+	// whyUndecided says why the condition may not be over although it is absent, or is "". It is only set if the condition has been
+	// undecided ever since it was last found. See [State.WhyUndecided].
 	whyUndecided string
-	// lasted is the sum of the periods in which the condition has held. downFor is the part of it since the object last served.
+	// lasted is the sum of the periods in which the condition was present. downFor is how much of that time the object has been down
+	// since it last served.
 	lasted, downFor time.Duration
 	// downAt is when the object was last seen down.
 	downAt time.Time
-	// isListed means that the condition has outlasted its grace period. It is then a problem whenever it returns.
+	// isListed means that the condition has outlasted its grace period. If the condition disappears and returns before the entry is
+	// deleted, it is a problem again at once.
 	isListed bool
-	// confirmed is [Notice.Confirmed], or nil while the problem is too young for a notification.
+	// confirmed is the last state of the problem that has lasted long enough for a notification. It is nil until some state has
+	// lasted that long.
 	confirmed *agentapi.Problem
 }
 
-// Tracker remembers since when conditions hold.
+// Tracker remembers how long each condition has been present.
 type Tracker struct{ entries map[Key]*entry }
 
 // NewTracker returns a Tracker that continues the confirmed problems of the previous agent.
@@ -80,8 +88,9 @@ func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
 	return t
 }
 
-// Update takes the conditions that hold now, and returns the problems. Of the conditions with one kind and object, the first counts.
-// whyUndecided is [State.WhyUndecided].
+// Update takes the conditions that are present now, and returns the conditions that have lasted long enough to be problems. If
+// several conditions have the same kind and object, only the first counts. For a condition that has disappeared, whyUndecided
+// returns why the condition may not be over, or ""; callers pass [State.WhyUndecided].
 func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now time.Time) (current []agentapi.Problem) {
 	seen := map[Key]bool{}
 	for _, f := range found {
@@ -111,10 +120,11 @@ func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now tim
 	return current
 }
 
-// observe adds the time since the previous update.
+// observe records that the condition is present. If it was also present at the previous update, the time between the updates is
+// added to its duration.
 func (e *entry) observe(f Finding, now time.Time) {
 	switch elapsed := now.Sub(e.seenAt); {
-	case e.confirmed != nil && isLaterRelease(&e.latest, &f.Problem): // its failure is a new problem
+	case e.confirmed != nil && isLaterRelease(&e.latest, &f.Problem): // the failure of a later release is a new problem
 		e.lasted, e.downFor = 0, 0
 	case e.holds && e.latest.Down:
 		e.lasted, e.downFor = e.lasted+elapsed, e.downFor+elapsed
@@ -132,7 +142,8 @@ func (e *entry) observe(f Finding, now time.Time) {
 	e.latest, e.seenAt, e.holds, e.whyUndecided = f.Problem, now, true, ""
 }
 
-// observeAbsence postpones the end of a condition that is undecided. A condition that already seemed over does not return by that.
+// observeAbsence records that the condition was not found. While the condition is undecided, its end is postponed. But a
+// condition that already seemed to be over does not count as present again just because it has become undecided.
 func (e *entry) observeAbsence(whyUndecided string, now time.Time) {
 	if whyUndecided != "" {
 		e.seenAt = now
@@ -144,8 +155,8 @@ func (e *entry) observeAbsence(whyUndecided string, now time.Time) {
 
 func (e *entry) isPresent() bool { return e.holds || e.whyUndecided != "" }
 
-// confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed during
-// a short outage, such as that of a retry, because its message would be outdated within seconds.
+// confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed
+// during a short outage, such as the outage during a retry, because its message would be outdated within seconds.
 func (e *entry) confirms(f Finding, now time.Time) bool {
 	delay := confirmDelay
 	if f.IsTransient {
@@ -164,7 +175,7 @@ func (e *entry) confirms(f Finding, now time.Time) bool {
 }
 
 // Notices returns the problems for notifications, the most urgent first. It includes the problems that have ended only recently, so
-// that a problem which comes and goes is a single message.
+// that a problem which comes and goes causes a single message.
 func (t *Tracker) Notices() (out []Notice) {
 	for _, e := range t.entries {
 		if e.confirmed == nil {

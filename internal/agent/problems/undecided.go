@@ -10,7 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// WhyUndecided returns why the absence of a problem from the result of [Find] does not show that the problem is over, or "".
+// WhyUndecided is called for a problem that [Find] no longer returns. Usually that means that the problem is over, and the result
+// is "". Otherwise the result says why nodelet cannot tell yet, for example because the node is drained or a new attempt is still
+// running.
 func (s *State) WhyUndecided(k Key) string {
 	switch {
 	case !slices.Contains(apps.IgnorableProblemKinds(), k.Kind): // a problem of the node or of a file

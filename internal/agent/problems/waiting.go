@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// missingName matches the image or the object in nodelet's messages about a pod that cannot start. The rest of such a message may quote
-// a registry, and so stays on the machine.
+// missingName matches the name of the image or the object in nodelet's messages about a pod that cannot start. Only this name may
+// be sent in a notification, because the rest of such a message may quote the answer of a registry.
 var missingName = regexp.MustCompile(`image "[^"\s]+"|PriorityClass "[^"\s]+"|host path /[^\s:,]*|` +
 	`(?:key [\w.-]+ of )?(?:ConfigMap|Secret|PersistentVolumeClaim) [\w.-]+/[\w.-]*\w`)
 
@@ -45,7 +45,8 @@ func (f *findings) addWaiting(s subject, grace time.Duration, what, detail strin
 	})
 }
 
-// addWaitForHook gives a hook that runs more time than a hook that cannot start, as when it needs the same missing image.
+// addWaitForHook adds the condition of a workload that waits for a Helm hook. A running hook gets the longer hookGrace. A hook
+// whose pod cannot start, for example because its image is missing, only gets waitingGrace.
 func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
 	for _, hook := range s.applicationOf(w) {
 		if stuck := s.stuckPod(s.podsOf[hook.Key]); stuck != nil && hook.Key.Kind == "Job" && apis.IsHook(hook.Object.GetAnnotations()) {
@@ -57,7 +58,8 @@ func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
 	f.addWaiting(s, hookGrace, "a Helm hook", w.Status.Message)
 }
 
-// addBlockedUpdate looks for a pod whose update is postponed or, if isUpdating, for a new pod that cannot start.
+// addBlockedUpdate adds a condition for each pod whose update is postponed. If isUpdating is true, it also adds a condition for
+// each pod that cannot start. It adds nothing while an image is being downloaded.
 func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 	if s.Downloading {
 		return

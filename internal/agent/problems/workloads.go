@@ -23,8 +23,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// A container has a problem if it is killed for its memory memoryKillsMax times within memoryWindow. The problem lasts until a whole
-// memoryWindow has passed without a kill, or it would come and go between the kills of a slow leak.
+// A container has a problem if it is killed for lack of memory memoryKillsMax times within memoryWindow. The problem lasts until
+// a whole memoryWindow has passed without a kill. Otherwise the problem would come and go between the kills of a slow leak.
 const (
 	memoryKillsMax = 3
 	memoryWindow   = time.Hour
@@ -91,9 +91,12 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	if st.Reason == apps.ReasonAvailable {
 		f.addOutdated(s)
 	}
-	// An update takes down some pods by design, and a first install has none while it waits for a hook.
+	// Two cases of missing pods are expected. An update takes down some pods by design, and a first install has no pods while it
+	// waits for a hook.
 	if lacksPods := s.ready == 0 || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; lacksPods && len(s.pods) > 0 {
-		if len(history.Good) > 0 { // ReleaseFailed reports a later release that fails too, which it cannot for a first install
+		// A problem with a higher release number causes a new message. If there is a good revision, the problem ReleaseFailed
+		// already reports each release that fails. A first install never gets that problem, so it keeps its number here.
+		if len(history.Good) > 0 {
 			s.release = 0
 		}
 		f.addUnavailable(s, history.IsRetrying())
@@ -115,7 +118,7 @@ func (f *findings) addSidecarSet(in *inventory, set controller.SidecarSetView) {
 func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	p := s.pods[max(0, slices.IndexFunc(s.pods, func(p *corev1.Pod) bool { return !podutil.IsPodReady(p) }))]
 	if s.Downloading && p.Status.Phase == corev1.PodPending {
-		return // a first start
+		return // the pod may only be waiting for its image
 	}
 	grace := max(unavailableGrace, startupBudget(p))
 	if !s.isDown() && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
@@ -145,8 +148,8 @@ func whyUnready(p *corev1.Pod, message string) string {
 	return ""
 }
 
-// startupBudget returns the longest time that a startup probe allows a container which has not passed it yet. That time also covers
-// the init containers that run before the container.
+// startupBudget returns the longest time that a startup probe allows for its container to start, among the containers of a pod
+// that have not passed their startup probe yet. The same time also applies while the init containers before such a container run.
 func startupBudget(p *corev1.Pod) (longest time.Duration) {
 	statuses := slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
 	for c := range pod.Containers(&p.Spec) {
