@@ -56,7 +56,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	out.Created = instance.Report.Record.Started
 	out.FinishedAt = instance.EndedAt()
 	if out.Admitted {
-		out.SidecarsUpdating = pl.sidecars.takeDown(instance)
+		out.SidecarsUpdating = pl.sidecars.hasTakenDown(instance)
 		pl.addContainers(instance, out)
 		out.ReadySince = instance.ReadySince()
 		out.StartLatency = instance.StartLatency()

@@ -42,8 +42,8 @@ func (w *workloads) HasServed(desired *corev1.Pod) bool {
 	return w.history(owner).IsProven(apps.RevisionOf(desired))
 }
 
-// holds reports whether a pod still has its workload's desired revision although that revision has failed.
-func (w *workloads) holds(instance *podmanager.Instance) bool {
+// keepsFailedRevision reports whether a pod still has its workload's desired revision although that revision has failed.
+func (w *workloads) keepsFailedRevision(instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
 	return w.history(owner).HasStopped() && w.actionOf(instance.Desired).Unproven
 }

@@ -13,8 +13,8 @@ import (
 // A workload and its SidecarSets share one limit on how many of the workload's pods may be down. This file tells the workload
 // which pods the sets have taken down, and tells each set how many more pods it may take down.
 
-// takeDown reports whether a SidecarSet's rollout has taken a pod down, or is about to.
-func (s *sidecars) takeDown(instance *podmanager.Instance) bool {
+// hasTakenDown reports whether a SidecarSet's rollout has taken a pod down, or is about to.
+func (s *sidecars) hasTakenDown(instance *podmanager.Instance) bool {
 	for name, inj := range instance.Sidecars {
 		if sidecarset.TakesDown(s.revisions, inj) && s.selects(name, instance.Desired) {
 			return true
@@ -40,8 +40,8 @@ func (s *sidecars) spare(p *corev1.Pod) (pods int, limited bool) {
 	down := sets.New(plan.Disruption.Pods...)
 	for key := range s.pods.ByOwner[owner] {
 		switch instance := s.pods.ActiveInstance(key); {
-		case instance == nil, pod.IsSurge(instance.Desired) && s.workloads.holds(instance):
-		case instance.Suspended == nil && (s.takeDown(instance) || s.isRegularPodOnTrial(instance)):
+		case instance == nil, pod.IsSurge(instance.Desired) && s.workloads.keepsFailedRevision(instance):
+		case instance.Suspended == nil && (s.hasTakenDown(instance) || s.isRegularPodOnTrial(instance)):
 			down.Insert(key.Name)
 		case instance.IsPostponed() && !instance.Deleting: // its update cannot start yet, and the workload checks the limit again first
 			down.Delete(key.Name)

@@ -175,7 +175,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		out.Required = !s.selects(name, instance.Desired) &&
 			(pinned.Requires(name) || s.awaitsSuccessor(name, instance) || s.awaitsTrialOfRemoval(name, instance))
 		out.Release = s.pendingRelease(instance.Desired)
-		out.DownByWorkload = !instance.IsReady() && s.workloads.holds(instance)
+		out.DownByWorkload = !instance.IsReady() && s.workloads.keepsFailedRevision(instance)
 		out.OthersOnTrial = s.othersOnTrial(name, instance)
 		out.Describe = func(container string) revision.Container { return s.describeSidecar(instance, container) }
 	}

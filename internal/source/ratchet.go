@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Earlier nodelet versions accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not hold
-// back the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new or changed
+// Earlier nodelet versions accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not
+// block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new or changed
 // object, and only warn about an object that is unchanged from the version in force.
 
 // ratchetedObject is an object that fails a ratcheted check. Its value is nil if it cannot be stored.
