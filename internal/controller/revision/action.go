@@ -43,7 +43,7 @@ type Action struct {
 	Sets *SidecarSets
 	// Unproven means that the pod has the desired revision, and that no pod has been available with what this pod runs.
 	Unproven bool
-	// OnTrial means that the desired revision can still fail.
+	// OnTrial means that the release can still fail: this pod is Unproven, or there is a candidate that has not settled.
 	OnTrial bool
 	// RetriesSets means that the pod failed after it had gained or lost a SidecarSet, and that this change is now tried again.
 	RetriesSets bool
@@ -76,7 +76,8 @@ func (h *History) ActionFor(podName, template string, progress Progress) Action 
 // choose returns the revision that a pod starts from. The first case that applies decides.
 func (h *History) choose(podName string, progress Progress) (from Choice, reason string) {
 	switch {
-	// A pod that may have migrated its data never goes back, in any state.
+	// A pod that may have migrated its data does not go back, even if the rollout has not reached it. Migrated is empty if the user
+	// has allowed the rollback, and once a rollback has been decided.
 	case slices.Contains(h.Migrated, podName):
 		return UseDesired, ""
 	case progress == LeftOut:
@@ -116,7 +117,7 @@ func (j *judge) findOutdated() {
 		for _, c := range p.Containers {
 			switch {
 			case c.ID == "":
-			case slices.Contains(j.Outdated, c.ID), retries && j.isRestored(c), j.hasOtherInputs(p, c):
+			case slices.Contains(j.Outdated, c.ID), retries && j.wentBack(c), j.hasOtherInputs(p, c):
 				outdated = append(outdated, c.ID)
 			case slices.Contains(j.StartedEarlier, c.ID):
 				earlier = append(earlier, c.ID)
@@ -128,10 +129,11 @@ func (j *judge) findOutdated() {
 
 // awaitsRetry reports whether a pod went back to the good build or values, and must restart a container to try the release again.
 func (j *judge) awaitsRetry(p *Pod) bool {
-	return (j.State == Trial || j.State == Retry) && p.Reached && !p.Suspended && slices.ContainsFunc(p.Containers, j.isRestored)
+	return (j.State == Trial || j.State == Retry) && p.Reached && !p.Suspended && slices.ContainsFunc(p.Containers, j.wentBack)
 }
 
-func (j *judge) isRestored(c Container) bool {
+// wentBack reports whether a container has failed with the new build or values, and now runs pinned to those of the good revision.
+func (j *judge) wentBack(c Container) bool {
 	return c.PinHash != "" && slices.Contains(j.Release.RestoredContainers, c.Name)
 }
 

@@ -7,7 +7,12 @@
 // the containers read, and which SidecarSets the pod has. Secrets are never stored, so every container starts with the current
 // Secrets, also after a rollback.
 //
-// Each workload has a [History], and so has each SidecarSet within a workload. A History knows up to three revisions:
+// A release is a change of the template, or of a ConfigMap or Secret value that the containers read. If the pods restart on such a
+// change, their template contains hashes of the values, and so changes too. A pod is available when it has stayed ready for a few
+// seconds, or for minReadySeconds.
+//
+// Each workload has a [History], and so has each SidecarSet (a set of injected sidecar containers) within a workload. Three
+// revisions matter in a History:
 //
 //   - The desired revision is what the manifests declare.
 //   - The good revision is the last revision that worked. The node can start it without a manifest or a registry.
@@ -16,7 +21,10 @@
 //
 // When a container crashes, the node cannot know whether the release is at fault or something else, such as a database. So the node
 // finds out by trying: it runs the good revision for a while, and then the release again. As soon as a pod is available with the
-// release, the failure is over.
+// release, the failure is no longer reported. The release can still fail again until it has served for trialPeriod.
+//
+// A release has two retries, with two exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
+// If it has failed while the annotation on-failure was Hold, it gets no retry, even after the annotation is removed.
 //
 // # One call
 //
@@ -30,7 +38,8 @@
 // for which a failed release is not rolled back, and limits.go has every count and period.
 //
 // The caller then asks [History.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
-// gets the good template by an ordinary update, together with pins for the images and values of the good revision (INV-44).
+// gets the good template by an ordinary update, together with pins. A pin makes a container start from a stored image ID and stored
+// ConfigMap values. INV-44 in internal/INVARIANTS.md states what this guarantees.
 //
 // # An example
 //
@@ -57,10 +66,12 @@
 //     revisions alternate in this way, without using up a retry, until the database is back. If web:2 is running then, the event
 //     releaseBecameAvailable ends the failure, and after trialPeriod the event releasePassed settles it. If web:1 is running then, it
 //     serves for firstRetryDelay, and the Retry succeeds.
-//   - web:2 has a writable claim, and runs for migrationTime before it crashes. It may have migrated its data, which web:1 may be
-//     unable to read. The event is releaseFailedWithoutRollback, and the state is [NoRollback]. The pod keeps restarting with web:2.
-//   - The Deployment uses a surge pod. Then only that extra pod has web:2, and web:1 never stops serving. There is nothing to roll
-//     back, so the state is NoRollback too, and the surge pod keeps restarting.
+//   - The container can write to a claim, a hostPath or an NFS volume, and runs web:2 for migrationTime before it crashes. The new
+//     image may have migrated the data, which web:1 may be unable to read. The event is releaseFailedWithoutRollback, and the state
+//     is [NoRollback]. The pod keeps restarting with web:2. An init container that completes counts in the same way, however short
+//     its run. A container whose image is unchanged never counts, so a release that changes only a command is rolled back.
+//   - The Deployment first tries the release in an extra pod, the surge pod. Then only that pod has web:2, and web:1 never stops
+//     serving. There is nothing to roll back, so the state is NoRollback too, and the surge pod keeps restarting.
 //   - web:2 is not on the node, and the pod is down while it waits for that image. This is not the fault of the release. After
 //     maxBlockedTime the event is releaseCannotStart, and the state is [Postponed]. The pod runs web:1 meanwhile, and no retry is used.
 //     This case is rare, because a workload normally stops a working pod only when its replacement can start. Until then no pod is on

@@ -11,7 +11,8 @@ import (
 
 // This file derives the events of states.go from the health of the pods.
 
-// nextEvent returns what has happened in the current state. The first cases apply to every state.
+// nextEvent returns what has happened in the current state. A new release and a newly available pod take precedence
+// over what each state watches for.
 func (j *judge) nextEvent() event {
 	unproven := j.pods(j.isUnproven)
 	switch {
@@ -47,7 +48,7 @@ func (j *judge) nextEvent() event {
 // trialEvent returns what has happened to the release in a Trial or a Retry.
 func (j *judge) trialEvent() event {
 	if len(j.Good) == 0 {
-		return releaseFailedWithoutRollback // a first install has no trial, and waits in NoRollback until a pod is available
+		return firstInstallIsStarting // it waits in NoRollback until a pod is available
 	}
 	if returned := j.pods(j.hasReturned); len(returned) > 0 {
 		return j.failWith(new(*returned[0].Returned))
@@ -61,7 +62,7 @@ func (j *judge) trialEvent() event {
 	switch {
 	case serves && reachedAll && j.elapsed(j.Observed.AvailableSince, trialPeriod):
 		return releasePassed
-	case failure == nil:
+	case failure == nil: // the release still has time
 	case failure.Waiting:
 		if j.findNoRollbackReason() == rollbackAllowed { // otherwise the pod keeps waiting, and the trial continues
 			return j.failWith(failure)
@@ -89,10 +90,10 @@ func (j *judge) failWith(cause *Failure) event {
 // continues, because that pod may be about to start from the desired revision.
 func (j *judge) hasNothingToTry() bool {
 	if j.Failure == nil && j.Desired.Template == j.LastGood().Template {
-		return true
+		return true // only values have changed, and no container has started with them
 	}
 	if j.Failure != nil && len(j.Failure.SetVersions) > 0 && !j.elapsed(j.Observed.Since, injectionTime) {
-		return false
+		return false // the SidecarSet that is retried may not have reached the pods yet
 	}
 	running := j.pods(func(p *Pod) bool { return !p.Suspended })
 	return len(running) > 0 && !slices.ContainsFunc(running, func(p *Pod) bool { return !j.isAvailable(p) || j.awaitsRetry(p) })
@@ -132,8 +133,9 @@ func (h *History) waitingTime() time.Duration {
 // restoredEvent returns what has happened to the good revision since the rollback.
 func (j *judge) restoredEvent() event {
 	serves, failure := j.observe(j.pods(j.RunsGood))
-	// Normally the release runs again as soon as the good revision fails. A short outage does not justify a costly trial, though,
-	// nor leaving a good revision that has served for a whole trialPeriod since the rollback.
+	// Normally the pods get the release again as soon as the good revision fails. In two cases, they get it only after the good
+	// revision has been down for as long as a trial lasts: if another trial is costly, and if the good revision has worked for a
+	// long time since the rollback.
 	needsLongOutage := j.Release.TrialIsCostly || j.Release.GoodHasServed
 	downSince := cmp.Or(j.Observed.StartingSince, j.Observed.BlockedSince)
 	if failure != nil && (!needsLongOutage || j.elapsed(downSince, trialPeriod)) {

@@ -177,8 +177,8 @@ func (j *judge) updateGood() {
 	}
 }
 
-// confirm completes the record of a good revision from an available pod that runs it. An earlier nodelet version may have stored
-// only the template.
+// confirm completes the record of a good revision from an available pod that runs it, because an earlier nodelet version may have
+// stored only the template. It also removes the pod from MigratedIn.
 func (j *judge) confirm(p *Pod, good *Revision) {
 	containers := withStartsOf(p, good.Containers)
 	if maps.Equal(containers, good.Containers) && !slices.Contains(good.MigratedIn, p.name()) || !j.isAvailable(p) {

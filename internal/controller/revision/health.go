@@ -14,9 +14,9 @@ import (
 type health int
 
 const (
-	// idle means that the pod says nothing about its revision. It is stopped, is about to restart, or waits for a pull.
+	// idle means that the pod says nothing about its revision. It is stopped, is about to restart, or is still pulling its image.
 	idle health = iota
-	// blocked means that the pod is down, and waits for an image, an object or room on the node.
+	// blocked means that the pod is down, and cannot start: its pull has failed, an object is missing, or the node has no room.
 	blocked
 	// starting means that a container has started, and that the pod is not ready. The deadline is running.
 	starting
@@ -36,7 +36,8 @@ type crashCount struct {
 	Next uint32 `json:"next"`
 	// Times has the times of the latest crashes that count.
 	Times []pod.Timestamp `json:"times,omitempty"`
-	// Reason describes the last crash that counts. It is cleared when the pod is available again, but Times is kept.
+	// Reason describes the last crash that counts. It is cleared when the pod is available again. While it is "", the crashes in
+	// Times do not fail the revision, but they are counted together with the next crash.
 	Reason string `json:"reason,omitempty"`
 	// Uncounted has the latest crashes that did not count, since the last crash that did.
 	Uncounted []uncountedCrash `json:"excused,omitempty"`
@@ -96,8 +97,8 @@ func (j *judge) isNewCrash(c Container, crash Crash) bool {
 	return (!beforeState || beganTrial) && !byDesign && !slices.Contains(j.Outdated, crash.ContainerID)
 }
 
-// addCrash counts a crash, unless another container of the pod or another pod of the same file is still starting. The crashed
-// program may depend on that container or pod, as a server depends on its database.
+// addCrash counts a crash, unless something that the program may depend on is still starting: another container of the pod, or a
+// pod of another workload in the same file, such as a database. The other replicas of the workload do not matter.
 //
 // If that other pod crashes too, the uncounted crashes count after all. Otherwise two pods that one release breaks would keep each
 // other's crashes from counting, and each uncounted crash would double the restart back-off before the rollback.

@@ -20,8 +20,8 @@ type History struct {
 	Desired Desired `json:"desired,omitzero"`
 	// Since is when the release of the desired revision began.
 	Since pod.Timestamp `json:"since,omitzero"`
-	// ConfiguredAt is the time of the last edit that changed more than an image or a Secret. A SidecarSet uses it to decide whether
-	// its new configuration belongs to a release of the workload.
+	// ConfiguredAt is when the ConfigMap values were last edited, or a SidecarSet's template apart from its images. A SidecarSet
+	// uses it to decide whether its new configuration belongs to a release of the workload.
 	ConfiguredAt pod.Timestamp `json:"configuredAt,omitzero"`
 	// Urgent means that a SidecarSet was edited after the release of its workload had failed. The edit may be the correction, so it
 	// does not wait for that release.
@@ -59,9 +59,10 @@ type History struct {
 // release is what is known about the release of the desired revision. It outlasts changes of the state, and is reset when the
 // release settles or a new release begins.
 type release struct {
-	// Retries counts the retries that the release has used, of maxRetries.
+	// Retries is how many of the maxRetries retries are gone. planRetries also raises it to take away retries that the release must
+	// not get.
 	Retries int `json:"retries,omitempty"`
-	// Waits counts how often the release has been postponed.
+	// Waits counts the postponements of the release that have ended.
 	Waits int `json:"waits,omitempty"`
 	// WasAvailable means that a pod has been available with the release.
 	WasAvailable bool `json:"wasAvailable,omitempty"`
@@ -80,14 +81,14 @@ type release struct {
 	RestoredContainers []string `json:"restored,omitempty"`
 }
 
-// observation is what has been observed since the state began. It concerns the revision that the pods start from: the good revision
-// in the state Restored, and the desired revision otherwise.
+// observation is what has been observed since the state began. It concerns the good revision in the state Restored, and the release
+// in Trial and Retry. In the other states, only Since is used.
 type observation struct {
 	// Since is when the state began or the machine booted, whichever is later.
 	Since pod.Timestamp `json:"since,omitzero"`
 	// MinDuration is how long after TriedSince the release cannot fail. It is zero except after the good revision has failed too.
 	MinDuration time.Duration `json:"minLength,omitempty"`
-	// TriedSince is when a pod first ran the revision. Like the other timers, it is zero while it is stopped.
+	// TriedSince is when a pod first ran the revision. This timer and the next three are zero while they are not running.
 	TriedSince pod.Timestamp `json:"triedSince,omitzero"`
 	// StartingSince is since when some pod has run the revision while no pod has been available. The deadline counts from here.
 	StartingSince pod.Timestamp `json:"startingSince,omitzero"`
@@ -118,7 +119,7 @@ func (d Desired) ID() string {
 	return d.Template + " " + d.Values.ValuesHash + " " + d.Values.SecretsHash
 }
 
-// Failure is why the release has failed, or why it has been postponed.
+// Failure is why the release has failed. The same record describes a postponed release, which has not failed; Waiting is then set.
 type Failure struct {
 	apps.RevisionFailure
 	// At is when the release first failed. A failed retry does not change it.

@@ -132,9 +132,6 @@ func (j *judge) do(s step, ended observation) {
 // recordFailure stores the cause that this call has found. The release is no longer a candidate, even if it had been available.
 func (j *judge) recordFailure(ended observation) {
 	failure, good := j.cause, j.LastGood()
-	if failure == nil {
-		return // a first install reports no failure
-	}
 	failure.At = j.in.Now
 	if j.Failure != nil {
 		failure.At = j.Failure.At
@@ -163,7 +160,8 @@ func (j *judge) planRetries(ended observation) {
 	if failure.Overdue {
 		j.Release.Retries = max(j.Release.Retries, maxRetries-1)
 	}
-	// A retry that failed could not be rolled back, and so would keep a working pod down. No retry is left.
+	// Under Hold, a failing retry would not be rolled back, and so would keep a working pod down. The release loses its retries,
+	// and does not get them back if the annotation is removed.
 	if j.in.OnFailure == apps.OnFailureHold {
 		j.Release.Retries = maxRetries
 	}
@@ -179,13 +177,15 @@ func (j *judge) planRetries(ended observation) {
 	}
 }
 
-// isOnTrial reports whether a pod has the desired template, and runs something other than the good revision. That can be a new
-// template, a new build of the same tag, edited values, or other SidecarSets.
+// isOnTrial reports whether a pod runs the release: it has the desired template, and runs something other than the good revision.
+// That can be a new template, a new build of the same tag, edited values, or other SidecarSets. It does not depend on the state, so
+// a pod that has yet to go back after a failure is on trial too.
 func (j *judge) isOnTrial(p *Pod) bool {
 	return p.Reached && (!j.runs(p, j.LastGood()) || hasLostTag(p))
 }
 
-// isUnproven reports whether a pod is on trial, and no pod has been available with the revision that this pod runs.
+// isUnproven is narrower than isOnTrial. It also requires that no pod has been available with what this pod runs, so a pod that
+// runs the candidate is on trial, but not unproven.
 func (j *judge) isUnproven(p *Pod) bool {
 	return j.isOnTrial(p) && (j.Candidate == nil || !j.runs(p, *j.Candidate) || hasLostTag(p))
 }

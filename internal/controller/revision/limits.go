@@ -21,7 +21,8 @@ const (
 
 // When a failed release is tried again.
 const (
-	// maxRetries is the number of retries of one release. A release that has missed its deadline gets only the last retry.
+	// maxRetries is the number of retries of one release. A release that has missed its deadline gets only the second retry, and so
+	// waits for secondRetryDelay.
 	maxRetries = 2
 	// The good revision serves for firstRetryDelay before the first retry, and for secondRetryDelay before the second retry.
 	firstRetryDelay, secondRetryDelay = time.Minute, 10 * time.Minute
@@ -42,8 +43,8 @@ const (
 )
 
 const (
-	// migrationTime is how long a container must run in one go to have possibly migrated its data. Readiness says nothing about
-	// that, because databases migrate before they are ready.
+	// migrationTime is how long a container with a changed image must run in one go to have possibly migrated its data. Readiness
+	// says nothing about that, because databases migrate before they are ready.
 	migrationTime = 10 * time.Second
 	// reloadTime is how long edited files must have been mounted in running containers for the files to count as reloaded. They
 	// are then recorded in [Revision.Mounted].

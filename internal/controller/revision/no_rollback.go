@@ -31,10 +31,12 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 	switch {
 	case len(j.Good) == 0:
 		return isFirstInstall
+	// A failed hot upgrade has gone back inside its pod already, so no reason against a rollback applies.
 	case len(j.pods(j.hasReturned)) > 0:
 		return rollbackAllowed
 	case j.in.OnFailure == apps.OnFailureHold && len(onTrial) > 0:
 		return userForbids
+	// The reason also stays while the surge pod is being replaced, and so no pod is on trial. It does not arise after a rollback.
 	case onlySurge && !j.Release.WasAvailable && (len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod) && !j.StartsFromGood():
 		return onlySurgePod
 	case j.protectsData() && len(j.LastGood().MigratedIn) > 0:
@@ -46,8 +48,8 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 // protectsData reports whether a possible migration prevents a rollback. It does unless on-failure is Rollback.
 func (j *judge) protectsData() bool { return j.in.OnFailure != apps.OnFailureRollback }
 
-// canMigrate reports whether a pod has a container with a changed image and a writable volume, and is protected by that. If such a
-// container runs for migrationTime, the pod no longer goes back.
+// canMigrate reports whether a pod has a container with a changed image and a writable volume, and on-failure is not Rollback. If
+// such a container runs for migrationTime, the pod no longer goes back.
 func (j *judge) canMigrate(p *Pod) bool {
 	return j.protectsData() && slices.ContainsFunc(p.withChangedImage(new(j.LastGood())), func(c Container) bool { return c.HasData })
 }
@@ -55,7 +57,8 @@ func (j *judge) canMigrate(p *Pod) bool {
 func (j *judge) hasMigrated(p *Pod) bool { return slices.Contains(j.LastGood().MigratedIn, p.name()) }
 
 // trackMigrations records the pods in which a later revision may have migrated the data of the good revision. That takes a
-// container whose image has changed, so an edit of only a ConfigMap, a variable or a command never counts as a migration.
+// container with a changed image or a new sidecar, in this pod or in a pod that shares its volumes. An edit of only a ConfigMap, a
+// variable or a command never counts as a migration.
 //
 // The record belongs to the good revision, and outlasts the release that caused it. So if the next release fails too, that failure
 // does not bring back the old program either.

@@ -1,16 +1,19 @@
 package revision
 
-// State says how far the release of the desired revision has come. The guide on rollbacks explains the states to users, and a test
-// compares its table with [transitions].
+// State says how far the release of the desired revision has come. cmd/nodelet/help/rollbacks.md explains the states to users, and
+// a test compares its table with [transitions].
 type State string
 
-// The states. The pods that the rollout has reached start from the desired revision, except in Restored and Postponed.
+// The states. [History.ActionFor] decides what each pod starts from. As a rule, that is the good revision in Restored and
+// Postponed, and otherwise the desired revision once the rollout has reached the pod.
 const (
 	// Settled means that no release is on trial. Crashes cause no rollback.
 	Settled State = ""
 	// Trial means that the pods run a release that can still fail.
 	Trial State = "Trial"
-	// NoRollback means that the pods keep a release that has failed, or a first install that has not been available yet.
+	// NoRollback means that the pods that have the release keep it although it is not working. That may be an outage, or only a
+	// failed surge pod, or a first install that is still starting; no_rollback.go has the reasons. The other pods keep the good
+	// revision.
 	NoRollback State = "NoRollback"
 	// Restored means that the release has failed, and that the pods start from the good revision instead.
 	Restored State = "Restored"
@@ -41,9 +44,10 @@ const (
 	releasePassed                event = "the release passes its trial"
 	releaseFailed                event = "the release fails"
 	releaseFailedWithoutRollback event = "the release fails, and must not be rolled back"
+	firstInstallIsStarting       event = "the release is a first install, which has no trial"
 	releaseCannotStart           event = "the release cannot start yet"
 	rollbackBecameAllowed        event = "the reason against a rollback ends"
-	releaseMigratedLate          event = "the release may have migrated data before its pod went back"
+	releaseMigratedLate          event = "a pod that has yet to go back may have migrated data"
 	goodRevisionServed           event = "the good revision has served until the next retry is due"
 	goodRevisionFailed           event = "the good revision fails too"
 	postponementEnded            event = "the waiting time is over"
@@ -72,7 +76,8 @@ const (
 	endWait
 )
 
-// transition is the result of an event. If it changes the state, the crashes are counted from zero, and the timers start again.
+// transition is the result of an event. If it changes the state or begins a new release, the crashes are counted from zero, and the
+// timers start again.
 type transition struct {
 	next  State
 	steps []step
@@ -96,6 +101,7 @@ func transitions() map[stateAndEvent]transition {
 		{Trial, releasePassed}:                to(Settled, settle),
 		{Trial, releaseFailed}:                to(Restored, recordFailure),
 		{Trial, releaseFailedWithoutRollback}: to(NoRollback, recordFailure),
+		{Trial, firstInstallIsStarting}:       to(NoRollback),
 		{Trial, releaseCannotStart}:           to(Postponed, recordFailure),
 
 		{NoRollback, newRelease}:             to(Trial, beginRelease),
