@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -178,4 +179,50 @@ func TestShortOutageCausesNoCostlyTrial(t *testing.T) {
 			n.expectAfter(10*time.Minute, revision.Trial)
 		})
 	}
+}
+
+// The status says when the state began, which a reboot does not change, and what happens next.
+func TestStatusOfEachState(t *testing.T) {
+	n := firstInstall(t)
+	expect := func(state string, since time.Time, next string) {
+		t.Helper()
+		status := n.history.Status(n.OnFailure, "")
+		require.Equal(t, state, status.State)
+		require.Equal(t, since, status.Since)
+		require.Contains(t, status.Next, next)
+	}
+	expect("NoRollback", n.Now.Wall, "there is no good revision to return to")
+	n.serve(n.a)
+	n.serve(n.b)
+	settled := n.history.StateSince
+	n.wait(time.Hour)
+	expect("Settled", settled, "crashes cause no rollback")
+
+	n.release("v2")
+	expect("Trial", n.Now.Wall, "if it fails before, the last good revision serves instead")
+	n.OnFailure = apps.OnFailureHold
+	expect("Trial", n.Now.Wall, "if it fails before, it is not rolled back, because nodelet.dev/on-failure is Hold")
+	n.crash(3)
+	expect("NoRollback", n.Now.Wall, "the pods keep trying")
+
+	n.OnFailure = ""
+	n.release("v3")
+	n.a.Containers[0].Blocked = "no image"
+	n.wait(time.Second)
+	n.wait(15 * time.Second)
+	expect("Postponed", n.Now.Wall, "the next try comes at "+n.Now.Wall.Add(30*time.Second).Format(time.TimeOnly))
+
+	n.release("v4")
+	n.crash(3)
+	restored := n.Now.Wall
+	n.restore()
+	n.reboot()
+	expect("Restored", restored, "the next try comes when that revision has served for 1 min")
+	n.serve(n.a)
+	n.wait(time.Minute)
+	expect("Retry", n.Now.Wall, "retry 1 of 2 is running")
+	retry := n.Now.Wall
+	n.start(n.a, "v4", inputs("v4", "1"))
+	n.serve(n.a)
+	expect("Retry", retry, "at "+n.Now.Wall.Add(10*time.Minute).Format(time.TimeOnly)+" UTC at the earliest")
 }

@@ -370,8 +370,8 @@
 
 - name: revision/release-wins-after-outage
   file: internal/controller/revision/judge.go
-  old: 'min(2*j.Release.LastTurn, maxTurn)'
-  new: '10 * maxTurn'
+  old: 'min(2*j.Release.LastTrialDuration, maxExtendedTrial)'
+  new: '10 * maxExtendedTrial'
   test: TestBadReleasesStayRolledBackAfterOutages
 
 - name: revision/migrated-data-ignored
