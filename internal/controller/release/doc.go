@@ -13,9 +13,10 @@
 // succeeded. A release is then one of these (returns.go):
 //
 //   - An install is the first release. Only the install hooks run.
-//   - An upgrade has a version that has not passed. All upgrade hooks run.
+//   - An upgrade has a version that has not passed, or goes forward again to newer versions. All upgrade hooks run.
 //   - A return goes back to versions that have all passed, as after git revert. Like helm rollback, it runs no hook.
-//   - Any other release, such as a change of replicas, has the same versions as before, and runs no hook.
+//   - Any other release, such as a change of replicas, has the same versions as before, and runs no hook. The exception is an
+//     edit of a Secret or of another object that is no workload, while the hooks have not succeeded. It runs them again.
 //
 // This package starts no hook itself. A hook is desired state like everything else: its Job gets an annotation with the number of
 // the release for which it must run (hooks.go). Package workload runs the Job once for each number, and gives no pod a new version
@@ -33,7 +34,7 @@
 //  3. migrate succeeds, and web rolls out. Resume sees that no workload waits any longer. It adds the new version to Passed, and
 //     returns the objects with the new Service. [Stage.Observe] later records the outcome of the rollout for the history.
 //  4. The user reverts the file. That is release 3, and all its versions are in Passed, so it is a return. migrate does not run,
-//     because the old migration might refuse the newer schema. The version with image 2 is removed from Passed.
+//     because the old migration might not work with the newer schema. The version with image 2 is removed from Passed.
 //  5. The user applies image 2 again. That version is no longer in Passed, so release 4 is an upgrade, and migrate runs with the
 //     number 4.
 package release

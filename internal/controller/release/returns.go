@@ -48,7 +48,7 @@ func jobRefOf(hook objects.Object) objects.Ref {
 }
 
 // chooseHooks decides whether the latest release is an upgrade, a return or part of the install, and so which hooks run. before
-// has the versions of the previous release, and workloads has the versions of the latest release without those of its hooks.
+// has the versions of the previous release, and workloads has the versions of the latest release without the versions of its hooks.
 func (a *Application) chooseHooks(before, workloads []string, wasReleased bool) {
 	after := a.versionsAndBuilds()
 	newestReplaced, newestGained := a.newestOf(before, after), a.newestOf(after, before)
@@ -77,8 +77,8 @@ func (a *Application) chooseHooks(before, workloads []string, wasReleased bool) 
 	}
 }
 
-// newestOf considers the versions that are not among others, and returns the position in Passed of the newest of them. It returns
-// -1 if there is no such version, and len(Passed) if one of them has not passed.
+// newestOf returns the highest position in Passed of a version that is in versions, but not in others. It returns -1 if there is no
+// such version, and len(Passed) if such a version has not passed.
 func (a *Application) newestOf(versions, others []string) int {
 	newest := -1
 	for v := range sets.New(versions...).Delete(others...) {

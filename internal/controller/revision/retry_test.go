@@ -196,7 +196,7 @@ func TestStatusOfEachState(t *testing.T) {
 	n.serve(n.b)
 	settled := n.history.StateSince
 	n.wait(time.Hour)
-	expect("Settled", settled, "crashes cause no rollback")
+	expect("Settled", settled, "a trial begins with the next release")
 
 	n.release("v2")
 	expect("Trial", n.Now.Wall, "if it fails before, the last good revision serves instead")

@@ -7,7 +7,7 @@ type State string
 // The states. [History.ActionFor] decides what each pod starts from. As a rule, that is the good revision in Restored and
 // Postponed, and otherwise the desired revision once the rollout has reached the pod.
 const (
-	// Settled means that no release is on trial. Crashes cause no rollback.
+	// Settled means that no release is on trial. A crash of the good revision causes no rollback.
 	Settled State = ""
 	// Trial means that the pods run a release that can still fail.
 	Trial State = "Trial"

@@ -20,7 +20,7 @@ func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
 func (h *History) next(onFailure, restart string) string {
 	switch {
 	case h.State == Settled:
-		return "nothing is on trial, so crashes cause no rollback; the next release begins a trial"
+		return "a trial begins with the next release, or when a container starts with a new build or an edited ConfigMap"
 	case len(h.Good) == 0:
 		return "no pod has been available yet, so there is no good revision to return to; the first available pod makes its revision good"
 	case h.State == Postponed && h.Desired.Values.Incomplete:

@@ -90,7 +90,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Key:        pod.KeyOf(rep.Pod),
 			Template:   rep.revision,
 			Reached:    rep.revision == r.declared.id && !r.awaitsHook,
-			MinReady:   r.trialPeriod(rep),
+			MinReady:   r.firstReadyPeriod(rep),
 			Down:       !rep.ready(),
 			Unadmitted: rep.AwaitsAdmission && !awaitsOldPods,
 			Surge:      rep == r.surge,

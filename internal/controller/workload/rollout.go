@@ -37,7 +37,9 @@ type Rollout struct {
 	Tried bool `json:"tried,omitempty"`
 	// InPlace means that the rollout needed a surge pod that could not run, and therefore updates the pods without a surge pod.
 	InPlace bool `json:"inPlace,omitempty"`
-	// Postponed means that the target could not start when it was last checked. It is not stored, so a restarted agent checks again.
+	// Postponed means that the target could not start when it was last checked, so that the pods keep running their old revision.
+	// This is not the state [revision.Postponed], in which a pod was down. The field is not stored, so a restarted agent checks
+	// again.
 	Postponed bool `json:"-"`
 	// RecordedEvents lists the reasons of the rollout's events, so that a restarted agent does not repeat them.
 	RecordedEvents []string `json:"recorded,omitempty"`
@@ -90,13 +92,13 @@ func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 	if known && !r.rollout.History.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven {
 		return r.minReady
 	}
-	return r.trialPeriod(rep)
+	return r.firstReadyPeriod(rep)
 }
 
-// trialPeriod returns how long a pod must be ready before its revision counts as working. If the pod has only lost a sidecar, its
+// firstReadyPeriod returns how long a pod must be ready before its revision counts as working. If the pod has only lost a sidecar, its
 // containers keep running and stay ready until their readiness probes fail. The period then also includes the time that the
 // slowest readiness probe needs to fail.
-func (r *reconciler) trialPeriod(rep *replica) time.Duration {
+func (r *reconciler) firstReadyPeriod(rep *replica) time.Duration {
 	period := minready.StabilizationPeriod(rep.StartLatency)
 	good := r.rollout.History.Newest()
 	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {

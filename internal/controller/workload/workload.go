@@ -36,6 +36,7 @@ type OwnedPod struct {
 	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
 	SidecarsUpdating bool
 	// Postponed means that a later version of the pod is desired but cannot start yet. Pod is then the version that still runs.
+	// This is not the state [revision.Postponed], in which a pod was down.
 	Postponed bool
 	// ReadySince is when the pod became ready. It is zero for a pod that is not ready.
 	ReadySince pod.Timestamp
