@@ -26,7 +26,7 @@
 //   - minready decides when a pod has stayed ready for long enough to count as available.
 //   - references finds the edits that break a working reference, for the sources and for apply.
 //   - release numbers the releases of each application, and decides which of their objects are in force.
-//   - revision judges revisions, and chooses the one that a pod starts from.
+//   - revision judges revisions, and chooses the revision that a pod starts from.
 //   - sidecarset keeps the revisions of a SidecarSet, and decides the steps of its rollout.
 //   - tags decides which build of a followed image tag is declared.
 //   - workload expands Deployments, Jobs and the other workloads into pods, and decides the steps of their rollouts.

@@ -58,7 +58,7 @@ type Rollout struct {
 	OnTrial bool
 	// TrialFailed means that package revision has stopped the rollout of the new revision. It is read only if OnTrial is set.
 	TrialFailed bool
-	// VerificationPeriod is how long the new container must stay ready after the old one is gone.
+	// VerificationPeriod is how long the new container must stay ready after the old container is gone.
 	VerificationPeriod time.Duration
 }
 

@@ -132,7 +132,7 @@ func (j *judge) awaitsRetry(p *Pod) bool {
 	return (j.State == Trial || j.State == Retry) && p.Reached && !p.Suspended && slices.ContainsFunc(p.Containers, j.wentBack)
 }
 
-// wentBack reports whether a container has failed with the new build or values, and now runs pinned to those of the good revision.
+// wentBack reports whether a container has failed with the new build or values, and now runs pinned to the good revision.
 func (j *judge) wentBack(c Container) bool {
 	return c.PinHash != "" && slices.Contains(j.Release.RestoredContainers, c.Name)
 }

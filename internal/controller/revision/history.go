@@ -10,8 +10,8 @@ import (
 )
 
 // History is the stored state of the revisions of a workload, or of a SidecarSet in one workload. A copy shares its maps and slices
-// with the original, so only a clone may be modified. The JSON names of its fields are those of the first nodelet version that
-// stored them.
+// with the original, so only a clone may be modified. Each field keeps the JSON name under which nodelet first
+// stored it.
 type History struct {
 	State State `json:"state,omitempty"`
 	// StateSince is when the state began. It is only shown to users, and is zero if an earlier nodelet version entered the state.
