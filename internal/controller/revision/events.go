@@ -31,6 +31,11 @@ func (j *judge) nextEvent() event {
 	case j.StartsFromGood() && j.hasMigratedLate():
 		return releaseMigratedLate
 	}
+	return j.eventOfState()
+}
+
+// eventOfState returns the event that the current state watches for, if it has happened.
+func (j *judge) eventOfState() event {
 	switch j.State {
 	case Trial, Retry:
 		return j.trialEvent()
