@@ -30,6 +30,7 @@ GOLANGCI_VERSION   := v2.15.0
 APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
 DEADCODE_VERSION   := v0.52.0
 GOTESTSUM_VERSION  := v1.13.0
+VULNCHECK_VERSION  := v1.10.0
 NFPM_VERSION       := v2.47.0
 # The release of CRI's validation suite that belongs to the CRI API in go.mod.
 CRITEST_VERSION    := v1.37.0
@@ -216,6 +217,9 @@ api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make com
 
 deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
+
+vulncheck: $(TOOLS)/govulncheck ## look up the code's dependencies in Go's vulnerability database, which needs a network
+	$(TOOLS)/govulncheck ./cmd/...
 
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary,
 # which costs resident memory. The size limit catches the other large mistake, importing the full clientset.
@@ -464,6 +468,9 @@ $(TOOLS)/apidiff:
 $(TOOLS)/deadcode:
 	GOBIN=$(TOOLS) go install golang.org/x/tools/cmd/deadcode@$(DEADCODE_VERSION)
 
+$(TOOLS)/govulncheck:
+	GOBIN=$(TOOLS) go install golang.org/x/vuln/cmd/govulncheck@$(VULNCHECK_VERSION)
+
 $(TOOLS)/gotestsum:
 	GOBIN=$(TOOLS) go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 
@@ -474,6 +481,6 @@ help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
-.PHONY: check fmt vet lint arch compat surface api-baseline deadcode lean
+.PHONY: check fmt vet lint arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
 .PHONY: test-release record-kubelet sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	goruntime "runtime"
 	"runtime/debug"
 	"strings"
@@ -15,7 +16,7 @@ import (
 )
 
 // release is nodelet's version. packaging/version.sh reads it here, and adds the commit.
-const release = "0.1.0"
+const release = "0.2.0"
 
 // version is set by the build.
 var version = ""
@@ -46,16 +47,31 @@ For the version of the running agent, use nodelet status.`,
 			return out.print(cmd.OutOrStdout(), currentVersion())
 		}
 		v := currentVersion()
-		fmt.Fprintf(cmd.OutOrStdout(), "nodelet version %s\nstate format %d, configuration %s\n", versionText(), v.StateFormat, v.ConfigVersion)
+		fmt.Fprintf(cmd.OutOrStdout(), "nodelet version %s\nstate format %d, configuration %s\n", v.text(), v.StateFormat, v.ConfigVersion)
 		return nil
 	}
 	return cmd
 }
 
+// notRecorded is the value of a field of versionInfo that the build has not recorded.
+const notRecorded = "unknown"
+
+// commitInVersion matches the commit that packaging/version.sh appends, as in v0.2.0+1730.g5e2a91c.dirty.
+var commitInVersion = regexp.MustCompile(`\+\d+\.g([0-9a-f]+)(\.dirty)?$`)
+
 func currentVersion() versionInfo {
+	var settings []debug.BuildSetting
+	if info, ok := debug.ReadBuildInfo(); ok {
+		settings = info.Settings
+	}
+	return describeBuild(shortVersion(), settings)
+}
+
+// describeBuild takes the commit from Go's build settings. If the build has turned those off, it takes the commit from the version.
+func describeBuild(gitVersion string, settings []debug.BuildSetting) versionInfo {
 	v := versionInfo{
 		Info: apiversion.Info{
-			GitVersion: shortVersion(), GitCommit: "unknown", GitTreeState: "unknown", BuildDate: "unknown",
+			GitVersion: gitVersion, GitCommit: notRecorded, GitTreeState: notRecorded, BuildDate: notRecorded,
 			GoVersion: goruntime.Version(), Compiler: goruntime.Compiler, Platform: goruntime.GOOS + "/" + goruntime.GOARCH,
 		},
 		StateFormat: store.Format, ConfigVersion: config.APIVersion,
@@ -64,11 +80,10 @@ func currentVersion() versionInfo {
 		v.Major = major
 		v.Minor, _, _ = strings.Cut(rest, ".")
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return v
+	if match := commitInVersion.FindStringSubmatch(gitVersion); match != nil {
+		v.GitCommit, v.GitTreeState = match[1], cmp.Or(strings.TrimPrefix(match[2], "."), "clean")
 	}
-	for _, s := range info.Settings {
+	for _, s := range settings {
 		switch {
 		case s.Key == "vcs.revision":
 			v.GitCommit = s.Value
@@ -83,10 +98,16 @@ func currentVersion() versionInfo {
 	return v
 }
 
-// versionText is the version in one line, without the name of the program.
-func versionText() string {
-	v := currentVersion()
-	return fmt.Sprintf("%s (commit %s, %s, %s, %s)", v.GitVersion, v.GitCommit, v.BuildDate, v.GoVersion, v.Platform)
+// text returns the version in one line, without the name of the program, and without the fields that are not recorded.
+func (v versionInfo) text() string {
+	var details []string
+	if v.GitCommit != notRecorded {
+		details = append(details, "commit "+v.GitCommit)
+	}
+	if v.BuildDate != notRecorded {
+		details = append(details, v.BuildDate)
+	}
+	return fmt.Sprintf("%s (%s)", v.GitVersion, strings.Join(append(details, v.GoVersion, v.Platform), ", "))
 }
 
 func shortVersion() string {

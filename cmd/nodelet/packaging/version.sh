@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the version of the checkout that you stand in, such as v0.1.0+1730.g5e2a91c.
+# Prints the version of the checkout that you stand in, such as v0.2.0+1730.g5e2a91c.
 #
 # The number of commits grows with each one, so dpkg and rpm sort every later build higher. Tags play no part: a clone may lack them.
 set -euo pipefail

@@ -1,0 +1,38 @@
+# The checks and tests that need no root. The tests on containerd and kubeadm are in .ci/run.
+name: check
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 5 * * 1" # vulnerabilities are published without a commit
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: check, command: make check}
+          - {name: test, command: go test -timeout 45m ./...}
+          - {name: vulnerabilities, command: make vulncheck}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          fetch-depth: 0 # the version counts the commits
+          persist-credentials: false
+      - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
+        with:
+          go-version-file: go.mod
+      # Without root, the tests that mount or run an agent need a user namespace, which Ubuntu restricts.
+      - if: matrix.name == 'test'
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      # GitHub sets CI=true, with which a test that needs root would fail instead of skipping.
+      - run: CI=false ${{ matrix.command }}
