@@ -199,7 +199,8 @@ func TestRealGuideExamples(t *testing.T) {
 	n := readerNode(t)
 	for _, file := range files {
 		topic := strings.TrimSuffix(filepath.Base(file), ".md")
-		if guidesTestedElsewhere[topic] != "" {
+		isReference := topic == "glossary" || topic == "rollback-rules" // these pages have no commands
+		if guidesTestedElsewhere[topic] != "" || isReference {
 			continue
 		}
 		t.Log(file)
