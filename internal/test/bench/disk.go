@@ -26,7 +26,8 @@ func mountDisk(ctx context.Context, dir string, inMemory ...string) (disk, error
 	}
 	for _, args := range [][]string{
 		{"mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", image, "1G"}, // or the kernel would write them later
-		{"mount", "-o", "loop,noatime", image, dir},                                      // or the first read of each new directory would count as a write
+		// Without noatime, the first read of each new directory would count as a write.
+		{"mount", "-o", "loop,noatime", image, dir},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil { //nolint:gosec // fixed programs
 			return disk{}, fmt.Errorf("cannot run %s: %w: %s", args[0], err, out)
