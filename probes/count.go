@@ -37,6 +37,7 @@ func (r Result) String() string {
 }
 
 func (r Result) passes() bool { return r == Success || r == Warning }
+func (r Result) fails() bool  { return r == Failure || r == Timeout }
 
 // Counter counts the consecutive successes or failures of one probe of one container instance.
 type Counter struct {
@@ -78,8 +79,7 @@ func countsFirstRun(t *ProbeTarget, r Result) bool {
 // as its program listens. Exec probes are too expensive for that, and the pods of a cluster keep the kubelet's timing.
 func repeatsFirstRun(p *corev1.Pod, t *ProbeTarget, r Result) bool {
 	isStarting := t.Known == pod.NoResult && !t.Inherited
-	failed := r == Failure || r == Timeout
-	return t.Kind == pod.Readiness && t.Probe().Exec == nil && !pod.FromCluster(p) && isStarting && failed
+	return t.Kind == pod.Readiness && t.Probe().Exec == nil && !pod.FromCluster(p) && isStarting && r.fails()
 }
 
 // Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.

@@ -164,7 +164,7 @@ func (w *worker) report(run probeRun) {
 			"container", w.target.Container.Name, "err", err)
 	case err != nil:
 		w.recordEvent(reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
-	case r == Failure || r == Timeout:
+	case r.fails():
 		w.recordEvent(reasonUnhealthy, "probe failed: "+output)
 	case r == Warning:
 		w.recordEvent(reasonWarning, "probe warning: "+output)

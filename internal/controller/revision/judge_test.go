@@ -44,10 +44,15 @@ func TestFailure(t *testing.T) {
 		"two exits":                           {continues, func(n *fakeNode) { n.crash(2); n.judge() }},
 		"three exits":                         {rolledBack, func(n *fakeNode) { n.crash(3) }},
 		"exits with 0 before it is available": {rolledBack, func(n *fakeNode) { n.finish(3) }},
-		"three exits in eleven minutes":       {continues, func(n *fakeNode) { n.Deadline = 0; n.crash(1); n.wait(11 * time.Minute); n.crash(2) }},
-		"a surge pod":                         {"RolledBack v2", func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.wait(time.Hour) }},
-		"a surge pod recovers":                {continues, func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.serve(n.a) }},
-		"a surge pod that was available":      {rolledBack, func(n *fakeNode) { n.a.Surge = true; n.serve(n.a); n.crash(3) }},
+		"three exits in eleven minutes": {continues, func(n *fakeNode) {
+			n.Deadline = 0
+			n.crash(1)
+			n.wait(11 * time.Minute)
+			n.crash(2)
+		}},
+		"a surge pod":                    {"RolledBack v2", func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.wait(time.Hour) }},
+		"a surge pod recovers":           {continues, func(n *fakeNode) { n.a.Surge = true; n.crash(3); n.serve(n.a) }},
+		"a surge pod that was available": {rolledBack, func(n *fakeNode) { n.a.Surge = true; n.serve(n.a); n.crash(3) }},
 		"the starting neighbour has crashed too": {rolledBack, func(n *fakeNode) {
 			n.starting = "db"
 			n.crash(2)
@@ -56,23 +61,37 @@ func TestFailure(t *testing.T) {
 		}},
 		"a starting neighbour does not stop the deadline": {rolledBack, func(n *fakeNode) { n.starting = "db"; n.crash(3); n.wait(deadline) }},
 		"a reboot keeps the failure":                      {rolledBack, func(n *fakeNode) { n.crash(3); n.reboot() }},
-		"cannot be created":                               {rolledBack, func(n *fakeNode) { n.a.Containers[0].CreateError = "no such user"; n.judge() }},
-		"before the deadline":                             {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
-		"deadline":                                        {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
-		"no deadline":                                     {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
-		"readiness gate":                                  {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready = true; n.wait(deadline) }},
-		"Hold":                                            {noRollback, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
-		"a pod that is not rolled back recovers":          {continues, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3); n.serve(n.a) }},
-		"an edited value retries":                         {continues, func(n *fakeNode) { n.crash(3); n.Desired.Values = inputs("", "2"); n.judge() }},
-		"a new template has its own count":                {"v3", func(n *fakeNode) { n.crash(3); n.release("v3"); n.crash(2) }},
+		"cannot be created": {rolledBack, func(n *fakeNode) {
+			n.a.Containers[0].CreateError = "no such user"
+			n.judge()
+		}},
+		"before the deadline": {continues, func(n *fakeNode) { n.wait(deadline - time.Second) }},
+		"deadline":            {rolledBack, func(n *fakeNode) { n.wait(deadline) }},
+		"no deadline":         {continues, func(n *fakeNode) { n.Deadline = 0; n.wait(time.Hour) }},
+		"readiness gate":      {rolledBack, func(n *fakeNode) { n.a.Containers[0].Ready = true; n.wait(deadline) }},
+		"Hold":                {noRollback, func(n *fakeNode) { n.OnFailure = apps.OnFailureHold; n.crash(3) }},
+		"a pod that is not rolled back recovers": {continues, func(n *fakeNode) {
+			n.OnFailure = apps.OnFailureHold
+			n.crash(3)
+			n.serve(n.a)
+		}},
+		"an edited value retries": {continues, func(n *fakeNode) {
+			n.crash(3)
+			n.Desired.Values = inputs("", "2")
+			n.judge()
+		}},
+		"a new template has its own count": {"v3", func(n *fakeNode) { n.crash(3); n.release("v3"); n.crash(2) }},
 	}.run(t, false)
 }
 
 func TestNoNeedlessRollback(t *testing.T) {
 	block := func(n *fakeNode) { n.a.Containers[0].Blocked = "no such image"; n.judge() }
 	releaseCases{
-		"another pod is available":     {continues, func(n *fakeNode) { n.start(n.b, "v2", inputs("v2", "1")); n.serve(n.b); n.crash(3) }},
-		"another revision is unready":  {continues, func(n *fakeNode) { n.a.Containers[0].Ready, n.a.OthersMayBeAtFault = true, true; n.wait(deadline) }},
+		"another pod is available": {continues, func(n *fakeNode) { n.start(n.b, "v2", inputs("v2", "1")); n.serve(n.b); n.crash(3) }},
+		"another revision is unready": {continues, func(n *fakeNode) {
+			n.a.Containers[0].Ready, n.a.OthersMayBeAtFault = true, true
+			n.wait(deadline)
+		}},
 		"slow pull":                    {continues, func(n *fakeNode) { n.a.Containers[0].Pulling = true; n.wait(deadline) }},
 		"a surge pod waits":            {continues, func(n *fakeNode) { n.a.Surge = true; block(n); n.wait(deadline) }},
 		"a pod is down while it waits": {postponed, func(n *fakeNode) { block(n); n.wait(15 * time.Second) }},
@@ -118,7 +137,12 @@ func TestLateFailure(t *testing.T) {
 			n.crash(3)
 		}},
 		"the next release returns to it": {"RolledBack v2", func(n *fakeNode) { n.serve(n.a); n.release("v3"); n.crash(3) }},
-		"briefly ready is not good":      {rolledBack, func(n *fakeNode) { n.a.ReadySince = n.Now; n.wait(time.Second); n.release("v3"); n.crash(3) }},
+		"briefly ready is not good": {rolledBack, func(n *fakeNode) {
+			n.a.ReadySince = n.Now
+			n.wait(time.Second)
+			n.release("v3")
+			n.crash(3)
+		}},
 	}.run(t, false)
 }
 
@@ -130,20 +154,24 @@ func TestDataComesFirst(t *testing.T) {
 		})
 	}
 	releaseCases{
-		"short runs":                           {rolledBack, func(n *fakeNode) { n.wait(9 * time.Second); n.crash(3) }},
-		"a run of ten seconds":                 {noRollback, migrate},
-		"a long run that has ended":            {noRollback, func(n *fakeNode) { n.a.Containers[0].LongestRun = 10 * time.Second; n.crash(3) }},
-		"a long run before a reboot":           {noRollback, func(n *fakeNode) { n.wait(10 * time.Second); n.reboot(); n.crash(3) }},
-		"a changed init has completed":         {noRollback, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
-		"a changed init has not completed":     {rolledBack, func(n *fakeNode) { addInit(n, false); n.crash(3) }},
-		"the next release fails quickly":       {"RolloutFailed v3", func(n *fakeNode) { migrate(n); n.release("v3"); n.crash(3) }},
-		"a migrated pod becomes available":     {continues, func(n *fakeNode) { migrate(n); n.serve(n.a) }},
-		"a migrated pod fails again":           {noRollback, func(n *fakeNode) { migrate(n); n.serve(n.a); n.crash(3) }},
-		"an unchanged image":                   {rolledBack, func(n *fakeNode) { n.a.Containers[0].ImageID = "v1"; migrate(n) }},
-		"an init container without the volume": {rolledBack, func(n *fakeNode) { addInit(n, true); n.a.Containers[1].HasData = false; n.crash(3) }},
-		"Rollback":                             {rolledBack, func(n *fakeNode) { migrate(n); n.OnFailure = apps.OnFailureRollback; n.judge() }},
-		"deadline":                             {noRollback, func(n *fakeNode) { n.wait(deadline) }},
-		"no deadline ends NoRollback":          {noRollback, func(n *fakeNode) { migrate(n); n.wait(24 * time.Hour) }},
+		"short runs":                       {rolledBack, func(n *fakeNode) { n.wait(9 * time.Second); n.crash(3) }},
+		"a run of ten seconds":             {noRollback, migrate},
+		"a long run that has ended":        {noRollback, func(n *fakeNode) { n.a.Containers[0].LongestRun = 10 * time.Second; n.crash(3) }},
+		"a long run before a reboot":       {noRollback, func(n *fakeNode) { n.wait(10 * time.Second); n.reboot(); n.crash(3) }},
+		"a changed init has completed":     {noRollback, func(n *fakeNode) { addInit(n, true); n.crash(3) }},
+		"a changed init has not completed": {rolledBack, func(n *fakeNode) { addInit(n, false); n.crash(3) }},
+		"the next release fails quickly":   {"RolloutFailed v3", func(n *fakeNode) { migrate(n); n.release("v3"); n.crash(3) }},
+		"a migrated pod becomes available": {continues, func(n *fakeNode) { migrate(n); n.serve(n.a) }},
+		"a migrated pod fails again":       {noRollback, func(n *fakeNode) { migrate(n); n.serve(n.a); n.crash(3) }},
+		"an unchanged image":               {rolledBack, func(n *fakeNode) { n.a.Containers[0].ImageID = "v1"; migrate(n) }},
+		"an init container without the volume": {rolledBack, func(n *fakeNode) {
+			addInit(n, true)
+			n.a.Containers[1].HasData = false
+			n.crash(3)
+		}},
+		"Rollback":                    {rolledBack, func(n *fakeNode) { migrate(n); n.OnFailure = apps.OnFailureRollback; n.judge() }},
+		"deadline":                    {noRollback, func(n *fakeNode) { n.wait(deadline) }},
+		"no deadline ends NoRollback": {noRollback, func(n *fakeNode) { migrate(n); n.wait(24 * time.Hour) }},
 	}.run(t, true)
 }
 

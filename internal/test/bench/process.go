@@ -1,13 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,15 +21,13 @@ func cpu(pid int) (time.Duration, error) {
 
 // childrenCPU returns the CPU time of the children that a process has waited for, such as a shim's runc.
 func childrenCPU(pid int) (time.Duration, error) {
-	const tick, firstField, userField = 10 * time.Millisecond, 3, 16 // see proc_pid_stat(5)
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	const tick = 10 * time.Millisecond
+	process, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, err
 	}
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	var user, system int64
-	_, err = fmt.Sscan(strings.Join(fields[userField-firstField:], " "), &user, &system)
-	return time.Duration(user+system) * tick, err
+	stat, err := process.Stat()
+	return time.Duration(stat.CUTime+stat.CSTime) * tick, err
 }
 
 // cpuDuring returns the CPU time that a process uses while work runs.

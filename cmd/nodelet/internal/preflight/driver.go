@@ -95,7 +95,7 @@ func (r *runtimeInfo) checkSandboxImage(ctx context.Context, m Machine, cri Runt
 	const name = "sandbox image"
 	image := r.config.SandboxImage
 	if image == "" && r.name == "containerd" {
-		image = pinnedSandbox(m.Config(ctx, r.pid, r.configFile)) // containerd 2.0 and later do not report it through CRI
+		image = pinnedSandbox(r.configDump(ctx, m)) // containerd 2.0 and later do not report it through CRI
 	}
 	if image == "" {
 		return warn(name, "check that the pause image is present, or that the runtime can pull it: crictl images",

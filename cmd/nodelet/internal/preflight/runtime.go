@@ -35,6 +35,16 @@ type runtimeInfo struct {
 	sandboxes  []*runtimeapi.PodSandbox // without those of trials
 	// systemdDriver is set if the runtime uses the systemd cgroup driver, and imageMissing if it lacks its sandbox image.
 	systemdDriver, imageMissing bool
+	// dump caches the result of configDump.
+	dump *string
+}
+
+// configDump returns the configuration that containerd's files have now, or "". It starts containerd's binary at most once.
+func (r *runtimeInfo) configDump(ctx context.Context, m Machine) string {
+	if r.dump == nil {
+		r.dump = new(m.Config(ctx, r.pid, r.configFile))
+	}
+	return *r.dump
 }
 
 // add adds results, and reports whether none is a failure.

@@ -83,7 +83,7 @@ func (r *runtimeInfo) tuneStatsPeriod(ctx context.Context, m Machine) []Tuning {
 		return nil
 	}
 	// The files may have changed since containerd started.
-	configured := ptr.Deref(statsPeriodIn(m.Config(ctx, r.pid, r.configFile)), running)
+	configured := ptr.Deref(statsPeriodIn(r.configDump(ctx, m)), running)
 	switch {
 	case configured == statsPeriod && running == statsPeriod:
 		return nil

@@ -44,6 +44,13 @@ func TestTuningIsOnlyANote(t *testing.T) {
 	result, _ := tuningOf(t, untunedHost(), `""`)
 	require.Equal(t, []string{"ok tuning: on a small machine, nodelet setup --tune saves idle CPU, memory and disk writes"}, lines(result))
 	require.Empty(t, result.Changes)
+	var changed []string
+	for _, tuning := range result.Tunings {
+		for _, c := range tuning.Changes {
+			changed = append(changed, c.File)
+		}
+	}
+	require.Equal(t, []string{containerdFile, hugePagesMode, hugePagesFile, runtimeDirFile, quietMountsFile}, changed)
 
 	tuned := untunedHost().with(files{hugePagesMode: "always [madvise] never\n", "/proc/700/environ": "XDG_RUNTIME_DIR=/run\x00"})
 	_, found := tuningOf(t, tuned, `"1m"`)
@@ -75,7 +82,8 @@ func TestWhichTuningsApply(t *testing.T) {
 			want: []string{alwaysStays + "/etc/tmpfiles.d/thp.conf sets it", writes},
 		},
 		"tuned": {
-			host: files{"/etc/tuned/active_profile": "virtual-guest\n"}, want: []string{alwaysStays + "the profile of tuned decides the mode", writes},
+			host: files{"/etc/tuned/active_profile": "virtual-guest\n"},
+			want: []string{alwaysStays + "the profile of tuned decides the mode", writes},
 		},
 		"not the kernel's default": {
 			host: files{"/boot/config-6.1.0-18-amd64": "# CONFIG_TRANSPARENT_HUGEPAGE_ALWAYS is not set\n"},
@@ -84,7 +92,9 @@ func TestWhichTuningsApply(t *testing.T) {
 		"set back after the tuning": {
 			host: files{hugePagesFile: hugePagesText}, want: []string{alwaysStays + "something has overridden " + hugePagesFile, writes},
 		},
-		"/tmp in memory":   {host: files{"/proc/self/mountinfo": mountsTmpOnDisk + "25 22 0:23 / /tmp rw - tmpfs none rw\n"}, want: []string{memory}},
+		"/tmp in memory": {
+			host: files{"/proc/self/mountinfo": mountsTmpOnDisk + "25 22 0:23 / /tmp rw - tmpfs none rw\n"}, want: []string{memory},
+		},
 		"TMPDIR in memory": {host: files{"/proc/700/environ": "TMPDIR=/run/tmp\x00"}, want: []string{memory}},
 		"TMPDIR on a disk": {host: files{"/proc/700/environ": "TMPDIR=/runner\x00"}, want: []string{memory, writes}},
 		"own runtime directory": {

@@ -176,8 +176,10 @@ func (m Machine) readFile(path string) (*string, error) {
 	case err != nil:
 		return nil, err
 	}
-	if selected := selectedChoice.FindSubmatch(text); selected != nil && strings.HasPrefix(path, "/sys/") {
-		return new(string(selected[1]) + "\n"), nil // the form in which it is written
+	if strings.HasPrefix(path, "/sys/") {
+		if selected := selectedChoice.FindSubmatch(text); selected != nil {
+			return new(string(selected[1]) + "\n"), nil // the form in which it is written
+		}
 	}
 	return new(string(text)), nil
 }
