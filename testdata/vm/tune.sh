@@ -85,7 +85,7 @@ on 'nodelet check' | (! grep tun)
 
 step measure with the tuning
 measure tuned
-((memory * 100 <= untuned_memory * 80 && writes == 0))
+((memory * 100 <= untuned_memory * 70 && writes == 0))
 
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"
