@@ -177,7 +177,10 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 		return nil
 	}
 	cause := fmt.Sprintf("did not become ready within the progress deadline of %s", deadline)
-	if j.retriesAfterDeadline() {
+	switch {
+	case j.Candidate != nil:
+		cause = fmt.Sprintf("stayed unready for %s, although the release had been serving", deadline)
+	case j.retriesAfterDeadline():
 		cause = fmt.Sprintf("did not become ready within the progress deadline, nor in a retry of %s", deadline)
 	}
 	failure := NewFailure(p.name(), unready, cause)

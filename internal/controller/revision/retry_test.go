@@ -89,6 +89,21 @@ func TestMissedDeadlineLeavesOneShortRetry(t *testing.T) {
 	}
 }
 
+func TestMissedDeadlineSaysWhetherTheReleaseHadServed(t *testing.T) {
+	for served, want := range map[bool]string{false: "did not become ready", true: "although the release had been serving"} {
+		n := settledNode(t)
+		n.Pods = n.Pods[:1]
+		n.release("v2")
+		if served {
+			n.serve(n.a)
+			n.a.ReadySince, n.a.Containers[0].Ready = pod.Timestamp{}, false
+			n.judge()
+		}
+		n.expectAfter(deadline, revision.Restored)
+		require.Contains(t, n.history.Report("").Message, want)
+	}
+}
+
 func TestTrialsGetLongerWhileBothRevisionsFail(t *testing.T) {
 	n := restoredNode(t)
 	for length := 40 * time.Second; length < 3*time.Hour; length *= 2 {
