@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -41,7 +40,7 @@ func runProblems(cmd *cobra.Command, out *output) error {
 // printActiveProblems prints a paragraph for each problem.
 func printActiveProblems(w io.Writer, list []agentapi.Problem, now time.Time) {
 	for _, p := range list {
-		fmt.Fprintf(w, "problem  %s: %s, for %s\n", printable.Line(p.Object), p.Kind, duration.HumanDuration(now.Sub(p.Since)))
+		fmt.Fprintf(w, "problem  %s: %s, %s\n", printable.Line(p.Object), p.Kind, p.DescribeDuration(now))
 		for _, line := range []string{p.Cause, p.Detail, "fix: " + p.Remedy} {
 			if line != "" {
 				printWrapped(w, "         ", printable.Line(line))

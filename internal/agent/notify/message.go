@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/util/duration"
-
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -98,7 +96,7 @@ func shortLine(p agentapi.Problem, now time.Time) string {
 	if p.SeemsOver {
 		return fullLine(p)
 	}
-	line := fmt.Sprintf("- %s: %s, for %s", inert(p.Object, fieldBytesMax), p.Kind, duration.HumanDuration(max(0, now.Sub(p.Since))))
+	line := fmt.Sprintf("- %s: %s, %s", inert(p.Object, fieldBytesMax), p.Kind, p.DescribeDuration(now))
 	if p.Down {
 		return line + "; it is down."
 	}

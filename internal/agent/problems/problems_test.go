@@ -160,3 +160,23 @@ func TestTracker(t *testing.T) {
 		})
 	}
 }
+
+func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
+	// The symbols are those of TestTracker.
+	for measured, want := range map[string]string{
+		"xxxxx":        "for 4m",
+		"xx..x":        "on and off for 4m",
+		"xx??x":        "for 4m",
+		"xx.x.....xxx": "for 2m",
+	} {
+		now := time.Unix(1000, 0)
+		tracker := NewTracker(nil, now)
+		var listed []agentapi.Problem
+		for _, c := range measured {
+			now = now.Add(time.Minute)
+			found := map[rune][]Finding{'x': {{Problem: agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web"}}}}[c]
+			listed = tracker.Update(found, func(Key) string { return map[rune]string{'?': "the node is drained"}[c] }, now)
+		}
+		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
+	}
+}

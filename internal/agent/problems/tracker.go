@@ -123,6 +123,8 @@ func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now tim
 // observe records that the condition is present. If it was also present at the previous update, the time between the updates is
 // added to its duration.
 func (e *entry) observe(f Finding, now time.Time) {
+	// A problem of the previous agent has not lasted yet. Its absence only means that this agent needed some time to find it.
+	hasReturned := e.lasted > 0 && !e.isPresent()
 	switch elapsed := now.Sub(e.seenAt); {
 	case e.confirmed != nil && isLaterRelease(&e.latest, &f.Problem): // the failure of a later release is a new problem
 		e.lasted, e.downFor = 0, 0
@@ -138,7 +140,7 @@ func (e *entry) observe(f Finding, now time.Time) {
 	} else {
 		e.downFor = 0
 	}
-	f.Since = e.latest.Since
+	f.Since, f.Intermittent = e.latest.Since, e.latest.Intermittent || hasReturned
 	e.latest, e.seenAt, e.holds, e.whyUndecided = f.Problem, now, true, ""
 }
 

@@ -3,6 +3,8 @@ package agentapi
 import (
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/duration"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
@@ -15,6 +17,8 @@ type Problem struct {
 	Cause  string    `json:"cause"`
 	Remedy string    `json:"remedy"`
 	Since  time.Time `json:"since"`
+	// Intermittent means that the problem has been absent for a part of the time since it began.
+	Intermittent bool `json:"intermittent,omitempty"`
 	// Down means that the object answers no request: a workload has no ready pod, or a Service refuses every connection.
 	Down bool `json:"down,omitempty"`
 	// Release is the number of the release that has the problem, or 0 if the problem does not belong to a release.
@@ -23,6 +27,15 @@ type Problem struct {
 	Detail string `json:"detail,omitempty"`
 	// SeemsOver is set only in a notification, for a problem that has been absent for less than five minutes.
 	SeemsOver bool `json:"seemsOver,omitempty"`
+}
+
+// DescribeDuration says how long the problem has lasted, such as "for 5m" or "on and off for 28m".
+func (p *Problem) DescribeDuration(now time.Time) string {
+	text := "for " + duration.HumanDuration(max(0, now.Sub(p.Since)))
+	if p.Intermittent {
+		return "on and off " + text
+	}
+	return text
 }
 
 // The kinds of problems.
