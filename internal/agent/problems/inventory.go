@@ -81,6 +81,8 @@ func stoppedPods(w *workload.Progress) (n int) {
 // readiness is how many of the desired pods are ready. It is measured on the pods, whatever their controller intends.
 type readiness struct {
 	ready, desired int
+	// workloads is the number of workloads whose pods are added up, or 0 if the counts are not a sum.
+	workloads int
 	// serviceWithoutPods names a Service that reaches none of the ready pods, because it selects only the pods of a newer template.
 	// It is "" if there is no such Service.
 	serviceWithoutPods string
@@ -142,6 +144,9 @@ func (r readiness) describe(serving string) string {
 		return fmt.Sprintf("%s (%s selects none of its ready pods)", applicationIsDown, r.serviceWithoutPods)
 	case r.isDown():
 		serving = applicationIsDown
+	}
+	if r.workloads > 1 {
+		return fmt.Sprintf("%s (%d of %d pods are ready in its %d workloads)", serving, r.ready, r.desired, r.workloads)
 	}
 	return fmt.Sprintf("%s (%d of %d pods are ready)", serving, r.ready, r.desired)
 }

@@ -180,3 +180,10 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
 	}
 }
+
+func TestReadinessSaysWhenItIsASum(t *testing.T) {
+	require.Equal(t, "the application is serving (2 of 2 pods are ready)",
+		readiness{ready: 2, desired: 2, workloads: 1}.describe(applicationIsServing))
+	require.Equal(t, "the application is serving (2 of 2 pods are ready in its 2 workloads)",
+		readiness{ready: 2, desired: 2, workloads: 2}.describe(applicationIsServing))
+}

@@ -33,7 +33,8 @@ type failedRelease struct {
 	isTransient bool
 	// number is the number of the release, or 0 if the history of releases no longer has the release.
 	number int
-	image  string
+	// image is "" for a hook, whose cause names the image. That image may be a tool which the release has not changed.
+	image string
 	// cause says why the release has failed. It may end with a colon and a message of the runtime. That message may quote a command,
 	// so addFailedRelease removes it from the text that notifications send.
 	cause string
@@ -89,7 +90,10 @@ func (r *failedRelease) describeWith(cause string) string {
 	if r.number > 0 {
 		release = fmt.Sprintf("release %d", r.number)
 	}
-	return sentence(r.effect, fmt.Sprintf("%s (image %s) has failed: %s", release, printable.Image(r.image), cause), r.next)
+	if r.image != "" {
+		release += " (image " + printable.Image(r.image) + ")"
+	}
+	return sentence(r.effect, release+" has failed: "+cause, r.next)
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
@@ -103,17 +107,15 @@ func (f *findings) addFailedRelease(r *failedRelease) {
 
 // failureOf returns the failure of a workload's revision or of a hook, or nil.
 func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
-	spec := &apis.TemplateOf(w.Object).Spec
 	var out *failedRelease
 	switch failure := w.Status.Failure; {
 	case failure != nil:
-		history := &w.State.Rollout.History
+		spec, history := &apis.TemplateOf(w.Object).Spec, &w.State.Rollout.History
 		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
 		out.image = imageOf(slices.Concat(spec.Containers, spec.InitContainers), failure.Container)
 		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
 	case hasFailed(w) && apis.IsHook(w.Object.GetAnnotations()):
 		out = in.newFailedHook(w)
-		out.image = spec.Containers[0].Image
 	default:
 		return nil
 	}
@@ -177,9 +179,10 @@ func newFailedRevision(
 // newFailedHook describes the failure of a hook. A hook serves no customer itself, so the effect is measured on the other
 // workloads in the hook's manifest file.
 func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
-	name := hook.Key.String()
+	name, image := hook.Key.String(), printable.Image(apis.TemplateOf(hook.Object).Spec.Containers[0].Image)
 	out := &failedRelease{
-		object: hook.Key, cause: "the Helm hook " + name + " has ended with " + hook.Status.Reason, next: "nothing is rolled back",
+		object: hook.Key, next: "nothing is rolled back",
+		cause: fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason),
 		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run nodelet restart " +
 			apps.ApplicationOf(pod.Origin(hook.Object)),
 	}
@@ -195,7 +198,7 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 		// A workload without pods is new in this release. It does not count as an outage, because the other workloads can serve without
 		// it.
 		r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
-		all.ready, all.desired = all.ready+r.ready, all.desired+r.desired
+		all.ready, all.desired, all.workloads = all.ready+r.ready, all.desired+r.desired, all.workloads+1
 		if r.isDown() && len(in.podsOf[w.Key]) > 0 {
 			down = r
 		}
