@@ -210,7 +210,9 @@ func TestFailedRevisionIsShownWithItsLog(t *testing.T) {
 	check(printStatus(&out, agentapi.Status{Workloads: []agentapi.WorkloadState{web}}, nil, podTable{}), "\ndeployment/web failed: RolledBack: ")
 	check(printStatus(&out, agentapi.Status{FailedSidecarSets: []agentapi.Rollout{mesh.Rollout}}, nil, podTable{}), "\nsidecarset/mesh failed: RolledBack: ")
 	check(printSidecarSets(&out, []agentapi.SidecarSetState{mesh}, time.Now()), "\nsidecarset/mesh failed: RolledBack: ")
-	check(printWorkload(&out, &web, nil, nil, podTable{}), "why      ")
+	err := printWorkload(&out, &web, nil, nil, podTable{})
+	require.Contains(t, out.String(), "run: nodelet logs deployment/web --history\n")
+	check(err, "why      ")
 	check(printSidecarSet(&out, mesh, time.Now()), "RolledBack: ")
 }
 

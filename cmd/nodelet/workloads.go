@@ -41,6 +41,9 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	printFollowedTags(w, followed, table.now)
 	printStoredExcerpt(w, s.Failure)
+	if storedExcerpt(s.Failure) != "" {
+		fmt.Fprintf(w, "For the whole log, also after a correction, run: nodelet logs %s --history\n", target.KeyOf(state))
+	}
 	if len(pods) == 0 {
 		return nil
 	}
