@@ -33,6 +33,16 @@ reboot_machine() {
 	boot
 	until_shows "^[0-9a-f-]{36}$" "grep -v $id /proc/sys/kernel/random/boot_id"
 }
+# use_newer_runtime copies the programs in $VM_RUNTIME to /opt/newer, and runs that containerd until the next reboot.
+use_newer_runtime() {
+	tar -C "$VM_RUNTIME" -cf - . | on 'mkdir /opt/newer && tar -C /opt/newer --no-same-owner -xf -'
+	on 'bash -eu -s' <<'END'
+mkdir -p /run/systemd/system/containerd.service.d
+printf '[Service]\nEnvironment=PATH=/opt/newer:/usr/sbin:/usr/bin\nExecStart=\nExecStart=/opt/newer/containerd\n' > /run/systemd/system/containerd.service.d/newer.conf
+systemctl daemon-reload
+systemctl restart containerd
+END
+}
 # example GUIDE LANGUAGE prints the first code block of a guide in that language, for root.
 example() {
 	awk -v fence='```'"$2" 'inside && $0 == "```" { exit } inside; $0 == fence { inside = 1 }' \

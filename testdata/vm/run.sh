@@ -108,15 +108,9 @@ on 'nodelet delete pod/hog'
 
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "user namespaces, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3) and $("$VM_RUNTIME/runc" --version | head -1)"
-	tar -C "$VM_RUNTIME" -cf - . | on 'mkdir /opt/newer && tar -C /opt/newer --no-same-owner -xf -'
-	on 'bash -eu -s' <<'END'
-/opt/newer/runc --version # containerd would silently report no features for a runc that lacks a library
-mkdir -p /run/systemd/system/containerd.service.d
-printf '[Service]\nEnvironment=PATH=/opt/newer:/usr/sbin:/usr/bin\nExecStart=\nExecStart=/opt/newer/containerd\n' > /run/systemd/system/containerd.service.d/newer.conf
-systemctl daemon-reload
-systemctl restart containerd
-nodelet setup --yes # this containerd uses a different sandbox image
-END
+	use_newer_runtime
+	on '/opt/newer/runc --version' # containerd would silently report no features for a runc that lacks a library
+	on 'nodelet setup --yes'       # this containerd uses a different sandbox image
 	on 'nodelet apply -f -' <<'END'
 apiVersion: v1
 kind: Pod

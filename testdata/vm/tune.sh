@@ -89,14 +89,8 @@ measure tuned
 
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"
-	tar -C "$VM_RUNTIME" -cf - containerd containerd-shim-runc-v2 | on 'mkdir /opt/newer && tar -C /opt/newer --no-same-owner -xf -'
-	on 'bash -eu -s' <<'END'
-mkdir -p /run/systemd/system/containerd.service.d
-printf '[Service]\nEnvironment=PATH=/opt/newer:/usr/sbin:/usr/bin\nExecStart=\nExecStart=/opt/newer/containerd\n' > /run/systemd/system/containerd.service.d/newer.conf
-systemctl daemon-reload
-systemctl restart containerd
-nodelet setup --tune --yes | tee /dev/stderr | grep "stats_collect_period = '1m'"
-END
+	use_newer_runtime
+	on 'nodelet setup --tune --yes' | tee /dev/stderr | grep "stats_collect_period = '1m'"
 	on 'nodelet check' | (! grep tun)
 	on 'nodelet apply --wait -f -' <<<'{apiVersion: v1, kind: Pod, metadata: {name: busy}, spec: {terminationGracePeriodSeconds: 1,
   containers: [{name: main, image: "busybox:1.37", command: [sh, -c, "while :; do :; done"], resources: {limits: {cpu: 300m}}}]}}'
