@@ -40,8 +40,8 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	printWorkloadImages(w, state.Images, pods)
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	printFollowedTags(w, followed, table.now)
-	printStoredExcerpt(w, s.Failure)
-	if storedExcerpt(s.Failure) != "" {
+	if excerpt := storedExcerpt(s.Failure); excerpt != "" {
+		fmt.Fprintln(w, excerpt)
 		fmt.Fprintf(w, "For the whole log, also after a correction, run: nodelet logs %s --history\n", target.KeyOf(state))
 	}
 	if len(pods) == 0 {
