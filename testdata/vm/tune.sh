@@ -90,7 +90,9 @@ measure tuned
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"
 	use_newer_runtime
-	on 'nodelet setup --tune --yes' | tee /dev/stderr | grep "stats_collect_period = '1m'"
+	changes=$(on 'nodelet setup --tune --yes')
+	echo "$changes"
+	grep -q "stats_collect_period = '1m'" <<<"$changes"
 	on 'nodelet check' | (! grep tun)
 	on 'nodelet apply --wait -f -' <<<'{apiVersion: v1, kind: Pod, metadata: {name: busy}, spec: {terminationGracePeriodSeconds: 1,
   containers: [{name: main, image: "busybox:1.37", command: [sh, -c, "while :; do :; done"], resources: {limits: {cpu: 300m}}}]}}'
