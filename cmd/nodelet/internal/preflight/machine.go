@@ -173,7 +173,18 @@ func (m Machine) commandLine(pid int) []string {
 	return strings.Split(text, "\x00")
 }
 
-// processes returns the processes with a name, sorted by PID.
+// inNestedPIDNamespace reports whether a process runs in a container. NSpid lists its PID in each of its namespaces.
+func (m Machine) inNestedPIDNamespace(pid int) bool {
+	for line := range strings.Lines(m.readFile(fmt.Sprintf("/proc/%d/status", pid))) {
+		if pids, found := strings.CutPrefix(line, "NSpid:"); found {
+			return len(strings.Fields(pids)) > 1
+		}
+	}
+	return false
+}
+
+// processes returns the host's processes with a name, sorted by PID. It leaves out those in containers: a node of kind or
+// minikube has a kubelet, and a runtime of its own under the same socket path as the host's runtime.
 func (m Machine) processes(name string) []process {
 	entries, err := os.ReadDir(m.path("/proc"))
 	if err != nil {
@@ -182,7 +193,7 @@ func (m Machine) processes(name string) []process {
 	var list []process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err == nil && m.readFile(fmt.Sprintf("/proc/%d/comm", pid)) == name {
+		if err == nil && m.readFile(fmt.Sprintf("/proc/%d/comm", pid)) == name && !m.inNestedPIDNamespace(pid) {
 			list = append(list, process{pid, m.commandLine(pid)})
 		}
 	}

@@ -180,8 +180,14 @@ func TestHostFileProblems(t *testing.T) {
 		"a kubelet on another runtime": {
 			files{"/proc/900/comm": "kubelet\n", "/proc/900/cmdline": "/usr/bin/kubelet\x00--container-runtime-endpoint\x00unix:///run/crio/crio.sock\x00"}, nil,
 		},
+		"a kubelet in a node of kind": {
+			files{
+				"/proc/900/comm": "kubelet\n", "/proc/900/status": "Name:\tkubelet\nNSpid:\t900\t212\nNSpgid:\t900\t212\n",
+				"/proc/900/cmdline": "/usr/bin/kubelet\x00--container-runtime-endpoint=unix:///run/containerd/containerd.sock\x00",
+			}, nil,
+		},
 		"a kubelet with an unknown endpoint": {
-			files{"/proc/900/comm": "kubelet\n", "/proc/900/cmdline": "/usr/bin/kubelet\x00"},
+			files{"/proc/900/comm": "kubelet\n", "/proc/900/status": "Name:\tkubelet\nNSpid:\t900\n", "/proc/900/cmdline": "/usr/bin/kubelet\x00"},
 			[]string{"warn other agents: kubelet (pid 900) may use the same runtime | make sure that it uses another runtime, or stop it"},
 		},
 		"another nodelet on the same runtime": {
