@@ -15,6 +15,7 @@ address add 198.51.100.1/24 dev lan0
 link set lan0 up
 route add default via 198.51.100.254
 END
+echo 1 >/proc/sys/net/ipv4/ip_forward # as after nodelet setup; otherwise it depends on whether a test has started a pod
 
 mkdir -p /var/lib/cni # every containerd writes there
 for dir in /run /var/lib/{cni,containerd,kubelet,nodelet} /var/log/{containers,pods} /etc/{cni,containerd,kubernetes,nodelet}; do
