@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -106,6 +107,13 @@ func TestRealExec(t *testing.T) {
 				}
 				return n
 			}
+			// SIGKILL is asynchronous: a killed process is listed until it gets a CPU. A leaked process sleeps far longer.
+			awaitKilled := func() {
+				t.Helper()
+				require.EventuallyWithT(t, func(collect *assert.CollectT) {
+					assert.Zero(collect, countExecProcesses(), "%v", processesOf(t, id))
+				}, 10*time.Second, 50*time.Millisecond)
+			}
 			require.Zero(t, countExecProcesses())
 			shim := 0
 			for pid, cmdline := range processesOf(t, id) {
@@ -143,13 +151,13 @@ func TestRealExec(t *testing.T) {
 				require.Eventually(t, func() bool { return countExecProcesses() > 0 }, time.Minute, 5*time.Millisecond)
 			}
 			both.Wait()
-			require.Zero(t, countExecProcesses(), "%v", processesOf(t, id))
+			awaitKilled()
 			// The main process exits in time, so its exit code is returned despite the orphan.
 			output, code, err = run(3*time.Second, "sh", "-c", "echo said; sleep 1006 & exit 7")
 			require.NoError(t, err)
 			require.Equal(t, "said\n", output)
 			require.Equal(t, 7, code)
-			require.Zero(t, countExecProcesses(), "%v", processesOf(t, id))
+			awaitKilled()
 			require.Eventually(t, func() bool { return len(processesOf(t, id)) <= 2 }, time.Minute, 50*time.Millisecond, "zombies must be reaped too: %v", processesOf(t, id))
 			require.Eventually(t, func() bool { return openFiles(t, shim) <= shimFiles+2 && openFiles(t, daemon) <= daemonFiles+5 }, time.Minute, 50*time.Millisecond,
 				"descriptor leak: shim %d -> %d, containerd %d -> %d", shimFiles, openFiles(t, shim), daemonFiles, openFiles(t, daemon))
