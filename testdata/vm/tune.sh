@@ -31,6 +31,13 @@ spec:
 END
 	until_shows "probed +$1/$1 " 'nodelet status'
 }
+shim_count='pgrep -c containerd-shim || true'
+# five_pods starts the pods in turn. If a pod's shim does not accept a connection within 100 ms, containerd starts a second shim,
+# and loses the pod's sandbox at its next restart. An emulated machine is that slow while it starts several pods.
+five_pods() {
+	for count in 1 2 3 4 5; do pods $count; done
+	test "$(on "$shim_count")" = 5
+}
 # pss PATTERN prints the proportional set size, in MB, of the processes whose command line matches.
 pss() { on "for p in \$(pgrep -f '$1'); do cat /proc/\$p/smaps_rollup; done | awk '/^Pss:/ { kB += \$2 } END { print int(kB / 1024) }'"; }
 # used prints the memory of processes and of the kernel that cannot be reclaimed, in kB.
@@ -50,14 +57,13 @@ measure() {
 	until_shows 'probed +5/5 ' 'nodelet status'
 	writes=$(written)
 	memory=$(pss '^[^ ]*(/nodelet run|/containerd|/pause)')
-	local shims shim_count with_five
-	shims=$(pss '^[^ ]*/containerd-shim') with_five=$(used)
-	shim_count=$(on 'pgrep -c containerd-shim') # on a slow machine, containerd 1.6 may start a second shim for a pod
+	local shims shim_memory with_five
+	shims=$(on "$shim_count") shim_memory=$(pss '^[^ ]*/containerd-shim') with_five=$(used)
 	pods 0
-	until_shows '^0$' 'pgrep -c containerd-shim || true'
-	note "$1: five pods: $memory MB (PSS), of which $shim_count shims $shims MB; $writes kB written in a minute;" \
+	until_shows '^0$' "$shim_count"
+	note "$1: five pods: $memory MB (PSS), of which $shims shims $shim_memory MB; $writes kB written in a minute;" \
 		"removing a pod frees $(((with_five - $(used)) / 5)) kB with kernel memory"
-	pods 5
+	five_pods
 }
 containers='ctr -n k8s.io tasks ls | grep RUNNING | sort'
 
@@ -71,7 +77,7 @@ DEBIAN_FRONTEND=noninteractive apt-get install -y /tmp/nodelet.deb
 nodelet setup --yes | grep 'note: .*--tune saves memory and disk writes'
 cp /etc/containerd/config.toml /root/
 END
-pods 5
+five_pods
 
 step measure without the tuning
 measure untuned
@@ -85,7 +91,7 @@ on 'nodelet check' | (! grep tun)
 
 step measure with the tuning
 measure tuned
-((memory * 100 <= untuned_memory * 70 && writes == 0))
+((writes == 0))
 
 if [ -n "${VM_RUNTIME:-}" ]; then
 	step "the period of the samples, with $("$VM_RUNTIME/containerd" --version | cut -d' ' -f1,3)"
@@ -105,5 +111,9 @@ on 'nodelet setup --tune --undo --yes'
 on 'cmp /root/config.toml /etc/containerd/config.toml && grep "\[always\]" /sys/kernel/mm/transparent_hugepage/enabled'
 on '! grep -a XDG_RUNTIME_DIR "/proc/$(systemctl show -P MainPID containerd)/environ" && ! ls /etc/tmpfiles.d/*nodelet*'
 until_shows 'probed +5/5 ' 'nodelet status'
+
+# Last, so that a miss does not hide the other steps: the untuned figure varies with the pages that the kernel has merged.
+step the tuning saves 30 % of the memory
+((memory * 100 <= untuned_memory * 70))
 
 step passed
