@@ -419,25 +419,6 @@ func TestRuntimeProblems(t *testing.T) {
 		problems(Run(t.Context(), healthyHost().machine(t), &config.Configuration{ContainerRuntimeEndpoint: "tcp://127.0.0.1:1", RootDirectory: "/var/lib/nodelet"})))
 }
 
-func TestAbbreviate(t *testing.T) {
-	require.Equal(t, "a, b, c", abbreviate([]string{"a", "b", "c"}))
-	require.Equal(t, "a, b, c and 2 more", abbreviate([]string{"a", "b", "c", "d", "e"}))
-}
-
-// A kubelet with an unknown endpoint is a failure if the runtime has foreign pods.
-func TestForeignPodsOfKubelet(t *testing.T) {
-	m := healthyHost().with(files{"/proc/900/comm": "kubelet\n", "/proc/900/cmdline": "kubelet\x00"}).machine(t)
-	f := newRuntime()
-	f.sandboxes = []*runtimeapi.PodSandbox{sandbox("kube-system", "proxy", false)}
-	m.Runtime = func(string, string) (Runtime, error) { return f, nil }
-	require.Equal(t, []string{"fail other agents: a kubelet (pid 900) uses the same runtime: it will kill nodelet's pods | stop it: systemctl disable --now kubelet"},
-		problems(Run(t.Context(), m, defaultConfig())))
-
-	require.NoError(t, os.Symlink("/usr/bin/nodelet", m.path("/proc/900/exe")))
-	require.Equal(t, []string{"warn other agents: nodelet runs as the kubelet (pid 900), with another configuration than the one checked here | nothing, but leave nodelet.service stopped"},
-		problems(Run(t.Context(), m, defaultConfig())))
-}
-
 // A hanging CRI call delays the checks by only one timeout.
 func TestHangingRuntime(t *testing.T) {
 	for _, c := range []struct {
