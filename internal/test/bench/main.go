@@ -70,7 +70,21 @@ func main() {
 	}
 }
 
+// checkEnvironment refuses settings of Go's garbage collector. Both agents and containerd would inherit the settings, which can double
+// their memory.
+func checkEnvironment() error {
+	for _, name := range []string{"GOGC", "GOMEMLIMIT"} {
+		if os.Getenv(name) != "" {
+			return fmt.Errorf("%s is set, and would change the memory and the CPU time of the measured programs; unset it", name)
+		}
+	}
+	return nil
+}
+
 func run(ctx context.Context, o options) (err error) {
+	if err := checkEnvironment(); err != nil {
+		return err
+	}
 	if err := isolate(ctx); err != nil {
 		return err
 	}
