@@ -126,6 +126,11 @@ spec:
 `, name, hostNetwork)
 }
 
+// withServer makes the pods of a manifest serve HTTP on a port.
+func withServer(manifest string, port int) string {
+	return strings.ReplaceAll(manifest, "sleep infinity", fmt.Sprint("echo >index.html; httpd -f -p ", port))
+}
+
 // apply moves pod manifests into place, and returns the time of the first rename.
 func (a *agent) apply(names ...string) (time.Time, error) {
 	for _, name := range names {
@@ -165,6 +170,9 @@ spec:
 	return out.String() + services(serviceCount, deployments)
 }
 
+// servicePort is the port and the target port of each Service.
+const servicePort = 80
+
 // services returns a manifest of Services that select the Deployments round-robin.
 func services(count, deployments int) string {
 	var out strings.Builder
@@ -173,8 +181,8 @@ func services(count, deployments int) string {
 apiVersion: v1
 kind: Service
 metadata: {name: service%d, namespace: bench}
-spec: {selector: {app: app%d}, ports: [{port: 80}]}
-`, i, i%deployments)
+spec: {selector: {app: app%d}, ports: [{port: %d}]}
+`, i, i%deployments, servicePort)
 	}
 	return out.String()
 }

@@ -247,10 +247,12 @@ func (b *bench) measureIdle(ctx context.Context, n int, key, title string) error
 	return b.footprint(key, title)
 }
 
-// workloads measures an idle agent with 10 Deployments and 30 Services.
+// workloads measures an idle agent with 10 Deployments and 30 Services. The pods must listen, because the agent keeps reading the
+// socket tables of a Service that refuses connections.
 func (b *bench) workloads(ctx context.Context) error {
 	const deployments, services = 10, 30
-	if err := b.agent.write("workloads", workloads(deployments, b.o.idlePods/deployments, services)); err != nil {
+	servers := withServer(workloads(deployments, b.o.idlePods/deployments, services), servicePort)
+	if err := b.agent.write("workloads", servers); err != nil {
 		return err
 	}
 	n := b.o.idlePods / deployments * deployments

@@ -96,7 +96,7 @@ func (s *stack) measureIdle(ctx context.Context, subject stackSubject) error {
 	manifests := map[string]string{}
 	for i, name := range numbered("http", httpProbedPods) {
 		port := 8100 + i
-		server := strings.Replace(manifest(name, s.o.hostNetwork), "sleep infinity", fmt.Sprint("echo >index.html; httpd -f -p ", port), 1)
+		server := withServer(manifest(name, s.o.hostNetwork), port)
 		manifests[name] = server + fmt.Sprintf("    readinessProbe: {httpGet: {port: %d}}\n", port)
 	}
 	if err := subject.replacePods(ctx, manifests); err != nil {
