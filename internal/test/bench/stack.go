@@ -143,7 +143,7 @@ func (s *stack) measureExecProbes(ctx context.Context, subject stackSubject) err
 
 // measureCronJob records the bytes that a run of a CronJob writes, with the removal of an earlier run.
 func (s *stack) measureCronJob(ctx context.Context, b *bench) error {
-	const period = 30 * time.Second
+	const period = time.Minute // a Job's name contains the minute of its run, so a CronJob cannot run more often
 	if err := b.clear(ctx); err != nil {
 		return err
 	}
