@@ -77,6 +77,10 @@ func releases() []nodeletRelease {
 			ImageUse ImagePullIntent ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts user.problems
 			user.drained user.pressure user.shutdown user.userns user.devices user.imagesDir user.networksReleased`, false},
+		{"6e8e548a", "2", []string{"standalone"}, `instances records
+			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Deployment Job CronJob
+			Application Event ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems`, false},
 	}
 }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"path"
 	"slices"
 	"testing"
 	"time"
@@ -23,20 +24,21 @@ func (s *testAgent) changedPods() []string {
 }
 
 // An upgrade of nodelet restarts no container and runs no hook or Job again. The test waits for longer than a trial lasts, and
-// lists the pods that dc70f841 would have changed in that time too.
+// lists the pods that the release would have changed in that time too.
 func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 	for file, c := range map[string]struct {
 		// unstable pods are crashing or stopping, and due pods reach a retry or a deadline some minutes after the upgrade.
 		unstable, due []string
 	}{
-		"revisions": {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
-		"hooks":     {},
-		"workloads": {},
-		"problems":  {unstable: []string{"failed-surge"}},
-		"drained":   {unstable: []string{"stopping-0"}},
+		"dc70f841/revisions":  {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
+		"dc70f841/hooks":      {},
+		"dc70f841/workloads":  {},
+		"dc70f841/problems":   {unstable: []string{"failed-surge"}},
+		"dc70f841/drained":    {unstable: []string{"stopping-0"}},
+		"6e8e548a/standalone": {unstable: []string{"held-0"}},
 	} {
 		t.Run(file, func(t *testing.T) {
-			withUpgradedMachine(t, "dc70f841", file, func(s *testAgent, manifests objects.Set) {
+			withUpgradedMachine(t, path.Dir(file), path.Base(file), func(s *testAgent, manifests objects.Set) {
 				for _, p := range manifests.Problems {
 					require.True(s, p.IsInformational(), "a manifest that was in force is rejected: %s", p.Message)
 				}
