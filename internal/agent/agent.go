@@ -150,6 +150,7 @@ func (a *Agent) start(loaded func()) {
 		controlLoops.run("stored workloads", loop.fallBackToStoredWorkloads)
 	}
 	controlLoops.run("pods", a.components.Run)
+	controlLoops.run("host paths", a.recordHostPaths)
 	controlLoops.run("tags", a.tags.Run)
 	if !a.noInotify {
 		initial := a.components.Network.NodeIPs()

@@ -1,7 +1,10 @@
 package agent
 
 import (
+	"context"
 	"sync"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
@@ -43,4 +46,14 @@ func (c *pathChecker) takeAnswers() (answers []podmanager.PathChecked) {
 	defer c.mu.Unlock()
 	answers, c.answers = c.answers, nil
 	return answers
+}
+
+// recordHostPaths protects the stored pods from a late disk at the next boot, even if none of their containers restarts before it.
+func (a *Agent) recordHostPaths(ctx context.Context) error {
+	pods := make([]*corev1.Pod, 0, len(a.storedPods))
+	for _, stored := range a.storedPods {
+		pods = append(pods, stored.Pod)
+	}
+	a.components.Volumes.RecordPaths(ctx, pods)
+	return nil
 }

@@ -38,6 +38,7 @@ type ClaimStore struct {
 	root        string
 	state       atomic.Pointer[claimState]
 	jobs        backgroundJobs
+	records     pathRecords
 	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see RetainForOwners
 }
 
@@ -142,6 +143,8 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	}
 	if err != nil {
 		next.deferNewBindings(in, err)
+	} else if len(next.bound) > 0 {
+		s.records.update(filepath.Join(s.root, bindingsFile))
 	}
 	s.state.Store(next)
 	return next.changedSince(before)
@@ -255,6 +258,9 @@ func (s *ClaimStore) unbind(key types.NamespacedName) error {
 func (s *ClaimStore) readBindings() (map[types.NamespacedName]claims.Volume, error) {
 	path, bound := filepath.Join(s.root, bindingsFile), map[types.NamespacedName]claims.Volume{}
 	if err := s.jobs.awaitAnswer(s.root); err != nil {
+		return bound, err
+	}
+	if err := s.records.check(path); err != nil { // binding the claims anew could give a claim the volume of another claim
 		return bound, err
 	}
 	var stored map[string]claims.Volume

@@ -6,19 +6,53 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
+// absentDevicesDir holds, in a pod's directory, the empty directories that are mounted in place of absent devices.
+const absentDevicesDir = "absent-devices"
+
 // hostPathPlugin mounts a path of the host.
-type hostPathPlugin struct{}
+type hostPathPlugin struct{ *host }
 
 func (hostPathPlugin) setUp(_ context.Context, _ *corev1.Pod, v *corev1.Volume) error {
 	return checkHostPath(v.Name, v.HostPath)
 }
 
-func (hostPathPlugin) source(_ context.Context, _ *corev1.Pod, v *corev1.Volume) (source, error) {
-	return source{path: v.HostPath.Path}, nil
+// source checks the path again on a standalone node. The path may have gone since the pod was set up, and the runtime creates a
+// directory for any missing path.
+func (hp hostPathPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
+	path := v.HostPath.Path
+	if !hp.standalone || pod.FromCluster(p) {
+		return source{path: path}, nil
+	}
+	if err := checkHostPath(v.Name, v.HostPath); err != nil {
+		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "%w", err) // so no revision is blamed
+	}
+	// The container sees an empty directory, as with the kubelet. A directory in /dev would keep the device from ever appearing.
+	if isAbsentDevice(path) {
+		path = filepath.Join(hp.PodDir(p.UID), absentDevicesDir, v.Name)
+		if err := os.MkdirAll(path, 0o755); err != nil {
+			return source{}, setUpError(v.Name, "cannot create an empty directory for the absent device %s: %w", v.HostPath.Path, err)
+		}
+	}
+	return source{path: path}, nil
+}
+
+// isAbsentDevice reports whether a path is missing from the part of /dev that the kernel and udev manage.
+func isAbsentDevice(path string) bool {
+	path = followLinks(path)
+	return isWithin(path, "/dev") && !isWithin(path, "/dev/shm", "/dev/hugepages", "/dev/mqueue") && !exists(path)
+}
+
+func requiresDevice(h *corev1.HostPathVolumeSource) bool {
+	kind := ptr.Deref(h.Type, corev1.HostPathUnset)
+	return kind == corev1.HostPathCharDev || kind == corev1.HostPathBlockDev
 }
 
 // checkHostPath checks or creates the path as its type requires. Without a type, the runtime handles a missing path.

@@ -48,6 +48,8 @@ type Options struct {
 	CSI *csi.Manager
 	// Events receives warnings that do not block a pod. Nil discards them.
 	Events *events.Log
+	// Standalone makes each start of a container wait for the disks and devices of its volumes. The kubelet does not do that.
+	Standalone bool
 }
 
 // Manager sets up and tears down the volumes of pods.
@@ -72,6 +74,8 @@ type host struct {
 	csi             *csi.Manager
 	events          *events.Log
 	jobs            backgroundJobs
+	standalone      bool
+	records         pathRecords
 }
 
 // New returns a manager, and migrates the pod directories of earlier nodelet versions. Nothing is created before the first SetUp.
@@ -82,7 +86,11 @@ func New(o Options) *Manager {
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
 		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.WithSandboxName, csi: o.CSI,
-		events: cmp.Or(o.Events, events.NewLog("", "")),
+		events: cmp.Or(o.Events, events.NewLog("", "")), standalone: o.Standalone,
+	}
+	if o.Standalone {
+		h.records = pathRecords{filepath.Join(o.Root, pathRecordsDir)}
+		h.Claims.records = h.records
 	}
 	h.migrateMarkers()
 	return &Manager{host: h, types: volumeTypes(h)}

@@ -39,7 +39,7 @@ type volumeType struct {
 func volumeTypes(h *host) []volumeType {
 	return []volumeType{
 		{imagePlugin{}, func(v *corev1.Volume) bool { return v.Image != nil }, nil},
-		{hostPathPlugin{}, func(v *corev1.Volume) bool { return v.HostPath != nil }, nil},
+		{hostPathPlugin{h}, func(v *corev1.Volume) bool { return v.HostPath != nil }, nil},
 		{emptyDirPlugin{h}, pod.IsEmptyDir, []string{emptyDirs}},
 		{contentPlugin{h}, hasContent, contentDirs()},
 		{csiPlugin{h}, func(v *corev1.Volume) bool { return v.CSI != nil }, nil},

@@ -31,7 +31,7 @@ func (m *Manager) CheckSources(p *corev1.Pod) (paths []pod.RequiredPath, err err
 			volume.Type = ""
 		}
 		if isHostPath(volume) {
-			paths = append(paths, pod.RequiredPath{Volume: v.Name, Path: volume.Path, Type: volume.Type})
+			paths = append(paths, pod.RequiredPath{Volume: v.Name, Path: volume.Path, Type: volume.Type, RecordsDir: m.recordsFor(p, v).dir})
 		}
 	}
 	return paths, nil
@@ -67,7 +67,11 @@ func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (claims.Volume, e
 
 // CheckPath returns why a pod could not use a path. It changes nothing, and blocks for as long as the file system does not answer.
 func CheckPath(p pod.RequiredPath) error {
-	if touch(p.Path); p.Type == "" {
+	touch(p.Path)
+	if err := (pathRecords{p.RecordsDir}).check(p.Path); err != nil {
+		return missingError(p.Volume, err)
+	}
+	if p.Type == "" {
 		return nil
 	}
 	return checkVolume(p.Volume, claims.Volume{Path: p.Path, Type: p.Type})
@@ -87,21 +91,6 @@ func (js *backgroundJobs) awaitAnswer(path string) error {
 	call, _ := js.calls.Start("answer "+path, func() error { touch(path); return nil })
 	if _, ok := call.Wait(context.Background(), call.Started.Add(answerTimeout)); !ok {
 		return fmt.Errorf("host path %s %w", path, errNoAnswer)
-	}
-	return nil
-}
-
-// awaitPathOf applies awaitAnswer to a volume that is a path of the host.
-func (m *Manager) awaitPathOf(p *corev1.Pod, v *corev1.Volume) error {
-	if _, _, isClaim := pod.ClaimOf(p, v); !isClaim && v.HostPath == nil {
-		return nil
-	}
-	volume, err := m.checkSource(p, v)
-	if err != nil || !isHostPath(volume) {
-		return nil //nolint:nilerr // the plug-in reports a missing claim
-	}
-	if err := m.jobs.awaitAnswer(volume.Path); err != nil {
-		return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %w", v.Name, err) // so no revision is blamed
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (m *Manager) setUpVolume(ctx context.Context, p *corev1.Pod, v *corev1.Volu
 		}
 		return nil
 	}
-	if err = cmp.Or(err, m.awaitPathOf(p, v)); err != nil {
+	if err = cmp.Or(err, m.guardPath(p, v)); err != nil {
 		return err
 	}
 	return plugin.setUp(ctx, p, v)
@@ -32,7 +32,7 @@ func (m *Manager) sourceFor(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 		v, needsSetUp = privateCopy(v, container), true
 	}
 	plugin, err := m.pluginFor(v)
-	if err = cmp.Or(err, m.awaitPathOf(p, v)); err == nil && needsSetUp {
+	if err = cmp.Or(err, m.guardPath(p, v)); err == nil && needsSetUp {
 		err = plugin.setUp(ctx, p, v)
 	}
 	if err != nil {
