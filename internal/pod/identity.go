@@ -41,6 +41,9 @@ const ClusterSource = "api"
 // that its controller replaces it. A local pod waits instead.
 func FromCluster(p *corev1.Pod) bool { return Source(p) == ClusterSource }
 
+// FromManifest reports whether a pod comes from the agent's files or URL. The pods of a program that embeds the engine have no source.
+func FromManifest(p *corev1.Pod) bool { return Source(p) != "" && !FromCluster(p) }
+
 // MirrorName returns the name of a local pod's mirror pod, which is unique in the cluster.
 func MirrorName(name, node string) string { return name + "-" + node }
 

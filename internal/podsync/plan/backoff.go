@@ -66,6 +66,23 @@ func (b *builder) backoffExpired(c *corev1.Container) bool {
 	return true
 }
 
+// endBackoffsOfEarlierBoots lets restarts and pulls begin afresh after a boot, as with the kubelet. Whoever has repaired a machine
+// and switched it on again expects its pods to be tried at once.
+func endBackoffsOfEarlierBoots(rec *pod.Record, now pod.Timestamp) {
+	for name, cr := range rec.Containers {
+		if updated := cr.Backoff.Updated; !updated.IsZero() && updated.BootID != now.BootID {
+			cr.Backoff = pod.Backoff{}
+		}
+		if f := cr.Failure; IsPullFailure(f) && f.Until.BootID != now.BootID {
+			expired := *f // the failure stays, because it lets the container start with its previous image
+			expired.Since, expired.Until = f.Since.Rebase(now), now
+			expired.Count, expired.Announced = 0, 0
+			cr.Failure = &expired
+		}
+		rec.Containers[name] = cr
+	}
+}
+
 func (b *builder) reportCrashLoopBackoff(c *corev1.Container, cr pod.ContainerRecord, exit *pod.Exit, until pod.Timestamp) {
 	b.requeueAt(until)
 	message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s_%s(%s)",

@@ -9,7 +9,11 @@ import (
 
 // recordObservation merges the runtime status into the record, so that it outlives the runtime's own state.
 func recordObservation(in Input) pod.Record {
-	rec := rebaseTimestamps(in.Record.Clone(), in.Limits, in.Now)
+	rec := in.Record.Clone()
+	if pod.FromManifest(in.Pod) {
+		endBackoffsOfEarlierBoots(&rec, in.Now)
+	}
+	rec = rebaseTimestamps(rec, in.Limits, in.Now)
 	recordSandboxes(&rec, in)
 	for _, name := range knownContainerNames(in) {
 		rec.SetContainer(name, recordContainer(rec.Container(name), name, in))

@@ -139,11 +139,16 @@ func (b *builder) createSandbox() {
 	}
 	b.prefetchImages()
 	b.setUpVolumes()
-	if f := b.rec.Sandbox.Failure; b.inBackoff(f) {
+	f := b.rec.Sandbox.Failure
+	if b.inBackoff(f) {
 		b.reportSandboxFailure(f)
 		return
 	}
 	b.addAction(Action{Op: OpCreateSandbox, Attempt: b.rec.Sandbox.Attempts})
+	if f != nil && pod.FromManifest(b.Pod) { // an attempt that times out lasts much longer than the back-off
+		b.reportSandboxFailure(f)
+		return
+	}
 	b.setWaiting("", "ContainerCreating", "")
 }
 

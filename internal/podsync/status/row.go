@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -121,8 +120,9 @@ func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return true
 	}
 	if !Terminal(p.Status.Phase) {
-		// A failure that blocks the restart, such as FailedMount, matters more than the last exit.
-		return strings.HasPrefix(p.Status.Reason, "Failed") && s.State.Terminated != nil
+		// A failure that blocks the restart, such as FailedMount or an error of the sandbox, matters more than the last exit.
+		hasFailure := p.Status.Reason != "" && p.Status.Reason != "RestartingAllContainers"
+		return hasFailure && s.State.Terminated != nil
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
 	ignored := pod.JobSidecars(&p.Spec)[s.Name] && pod.IgnoresExitCode(spec)
