@@ -14,8 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// dropIn is named to sort last and override other drop-ins. It only ever raises their delay.
-const dropIn = "99-nodelet.conf"
+// LogindDropIn is the name of the file that raises logind's delay. systemd reads drop-ins in the order of their names, and the last
+// value wins. Digits sort before letters, so a numbered file would lose to unattended-upgrades-logind-maxdelay.conf.
+const LogindDropIn = "zz-nodelet.conf"
+
+// legacyDropIn is the file that nodelet 0.2 and earlier wrote.
+const legacyDropIn = "99-nodelet.conf"
 
 // logind reloads asynchronously, so the new delay is polled.
 const (
@@ -27,11 +31,17 @@ var errDelayUnchanged = errors.New("the drop-in had no effect")
 
 // raiseDelay increases logind's delay to the required one. After an error, the watcher still works with the shorter delay.
 func (w *ShutdownWatcher) raiseDelay(ctx context.Context, l *logindConn) error {
-	if l.delay >= w.o.Delay || l.preparing {
+	if l.preparing {
+		return nil
+	}
+	if err := replaceLegacyDropIn(w.o.DropInDir, l.delay); err != nil {
+		klog.ErrorS(err, "Cannot replace the systemd-logind drop-in of an earlier version")
+	}
+	if l.delay >= w.o.Delay {
 		return nil
 	}
 	before := l.delay
-	path := filepath.Join(w.o.DropInDir, dropIn)
+	path := filepath.Join(w.o.DropInDir, LogindDropIn)
 	err := writeDropIn(path, w.o.Delay)
 	if err == nil {
 		err = l.reload(ctx)
@@ -49,11 +59,23 @@ func (w *ShutdownWatcher) raiseDelay(ctx context.Context, l *logindConn) error {
 		err = errDelayUnchanged
 	}
 	if err != nil {
-		return fmt.Errorf("cannot raise systemd-logind's shutdown delay to %s from %s: %w; set InhibitDelayMaxSec in logind.conf",
+		return fmt.Errorf("cannot raise systemd-logind's shutdown delay to %s from %s: %w; run nodelet check",
 			w.o.Delay, l.delay, err)
 	}
 	klog.InfoS("Raised systemd-logind's shutdown delay", "before", before, "now", l.delay, "file", path)
 	return nil
+}
+
+// replaceLegacyDropIn keeps the current delay. Renaming the file could override a longer delay that another drop-in sets.
+func replaceLegacyDropIn(dir string, current time.Duration) error {
+	legacy := filepath.Join(dir, legacyDropIn)
+	if _, err := os.Lstat(legacy); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := writeDropIn(filepath.Join(dir, LogindDropIn), current); err != nil {
+		return err
+	}
+	return os.Remove(legacy)
 }
 
 func writeDropIn(path string, delay time.Duration) error {

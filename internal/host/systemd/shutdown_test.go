@@ -130,7 +130,7 @@ func TestDelay(t *testing.T) {
 	t.Run("drop-in applied", func(t *testing.T) {
 		m := watch(t, logind(t, 5*time.Second), 33*time.Second+time.Millisecond)
 		require.Eventually(t, func() bool { return m.logind.Reloads() == 1 }, testTimeout, 10*time.Millisecond)
-		text, err := os.ReadFile(filepath.Join(m.logind.DropIns(), "99-nodelet.conf"))
+		text, err := os.ReadFile(filepath.Join(m.logind.DropIns(), "zz-nodelet.conf"))
 		require.NoError(t, err)
 		require.Contains(t, string(text), "\n[Login]\nInhibitDelayMaxSec=34\n")
 		require.NoError(t, m.logind.PrepareForShutdown(true))
@@ -145,7 +145,7 @@ func TestDelay(t *testing.T) {
 		l := logind(t, 5*time.Second)
 		l.IgnoreDropIns()
 		m := watch(t, l, 33*time.Second)
-		require.EqualError(t, m.report(), "cannot raise systemd-logind's shutdown delay to 33s from 5s: the drop-in had no effect; set InhibitDelayMaxSec in logind.conf")
+		require.EqualError(t, m.report(), "cannot raise systemd-logind's shutdown delay to 33s from 5s: the drop-in had no effect; run nodelet check")
 		require.NoError(t, m.logind.PrepareForShutdown(true))
 		require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: 5 * time.Second}, m.next())
 	})
@@ -157,6 +157,36 @@ func TestDelay(t *testing.T) {
 		require.Zero(t, l.Reloads())
 		m.awaitLocks(1)
 	})
+}
+
+func TestDropInWinsAndReplacesLegacyFile(t *testing.T) {
+	const vendor, legacy = "unattended-upgrades-logind-maxdelay.conf", "99-nodelet.conf"
+	for name, tt := range map[string]struct {
+		files        map[string]string
+		before, want time.Duration
+		written      string
+	}{
+		"a vendor's file":               {map[string]string{vendor: "30"}, 30 * time.Second, 2 * time.Minute, "120"},
+		"an overridden legacy file":     {map[string]string{vendor: "30", legacy: "120"}, 30 * time.Second, 2 * time.Minute, "120"},
+		"a legacy file in force":        {map[string]string{legacy: "120"}, 2 * time.Minute, 2 * time.Minute, "120"},
+		"a longer delay is not lowered": {map[string]string{"site.conf": "300", legacy: "120"}, 5 * time.Minute, 5 * time.Minute, "300"},
+		"a later file still wins":       {map[string]string{"zzz.conf": "10"}, 10 * time.Second, 10 * time.Second, "120"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := logind(t, tt.before)
+			require.NoError(t, os.Mkdir(l.DropIns(), 0o700))
+			for file, seconds := range tt.files {
+				require.NoError(t, os.WriteFile(filepath.Join(l.DropIns(), file), []byte("[Login]\nInhibitDelayMaxSec="+seconds+"\n"), 0o600))
+			}
+			m := watch(t, l, 2*time.Minute)
+			require.NoError(t, l.PrepareForShutdown(true))
+			require.Equal(t, tt.want, m.next().MaxDelay)
+			require.NoFileExists(t, filepath.Join(l.DropIns(), legacy))
+			text, err := os.ReadFile(filepath.Join(l.DropIns(), systemd.LogindDropIn))
+			require.NoError(t, err)
+			require.Contains(t, string(text), "InhibitDelayMaxSec="+tt.written+"\n")
+		})
+	}
 }
 
 // TestReconnect checks that the watcher keeps its lock while it reconnects, and catches up with missed signals.

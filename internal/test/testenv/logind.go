@@ -230,7 +230,7 @@ func (l *Logind) handleCall(m *dbus.Message) (body []any, failure string) {
 	case "org.freedesktop.systemd1.Manager.KillUnit":
 		l.reloads++
 		if !l.ignoresDropIns {
-			l.delay = max(l.delay, l.dropInDelay())
+			l.delay = l.dropInDelay()
 		}
 		return nil, ""
 	default:
@@ -263,19 +263,19 @@ func (l *Logind) lock() (body []any, failure string) {
 
 var inhibitDelay = regexp.MustCompile(`(?m)^InhibitDelayMaxSec=(\d+)$`)
 
-// dropInDelay returns the largest InhibitDelayMaxSec in the drop-ins.
+// dropInDelay returns the last InhibitDelayMaxSec in the drop-ins, in the order of their names, or else the current delay.
 func (l *Logind) dropInDelay() time.Duration {
 	files, _ := filepath.Glob(filepath.Join(l.DropIns(), "*.conf")) // the pattern is valid
-	var longest time.Duration
+	delay := l.delay
 	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if m := inhibitDelay.FindSubmatch(text); err == nil && m != nil {
+		text, _ := os.ReadFile(file) // an unreadable file sets nothing
+		for _, m := range inhibitDelay.FindAllSubmatch(text, -1) {
 			if n, err := strconv.Atoi(string(m[1])); err == nil {
-				longest = max(longest, time.Duration(n)*time.Second)
+				delay = time.Duration(n) * time.Second
 			}
 		}
 	}
-	return longest
+	return delay
 }
 
 // serialOffset is the offset of a message's serial number, for which the library has no setter.

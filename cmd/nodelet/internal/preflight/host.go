@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -165,24 +164,4 @@ func checkCgroups(m Machine) Result {
 	}
 	return warn(name, "boot with systemd.unified_cgroup_hierarchy=1 on the kernel's command line",
 		"%s; cgroup v1 is deprecated, and containerd will drop it by May 2029", kind)
-}
-
-// checkShutdown checks that systemd-logind is available for graceful node shutdown.
-func checkShutdown(ctx context.Context, m Machine, need time.Duration) Result {
-	const name = "shutdown"
-	if need == 0 {
-		return ok(name, "shutdownGracePeriod is 0s: pods are not stopped gracefully at shutdown")
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	delay, err := m.ShutdownDelay(ctx)
-	switch {
-	case err != nil:
-		return warn(name, "install and start dbus and systemd-logind; without them run nodelet drain before a shutdown, and set "+
-			"shutdownGracePeriod to 0s",
-			"%v: pods are not stopped gracefully at shutdown", err)
-	case delay < need:
-		return ok(name, "systemd-logind waits %s for pods; nodelet run raises this to the %s that they need", delay, need)
-	}
-	return ok(name, "systemd-logind waits %s for pods, which need %s", delay, need)
 }

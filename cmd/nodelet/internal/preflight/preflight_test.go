@@ -76,8 +76,8 @@ func TestShutdownCheck(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := Machine{ShutdownDelay: func(context.Context) (time.Duration, error) { return c.delay, c.err }}
-			require.Equal(t, []string{c.want}, lines(checkShutdown(t.Context(), m, c.need)))
+			m := Machine{Root: t.TempDir(), ShutdownDelay: func(context.Context) (time.Duration, error) { return c.delay, c.err }}
+			require.Equal(t, []string{c.want}, lines(checkShutdown(t.Context(), m, c.need, false)))
 		})
 	}
 }
@@ -452,6 +452,7 @@ func TestLock(t *testing.T) {
 	for _, sameDevice := range []bool{true, false} {
 		m := healthyHost().with(running).machine(t)
 		lockRootDir(t, m, "812", sameDevice)
+		m.ShutdownDelay = func(context.Context) (time.Duration, error) { return time.Minute, nil } // the agent has raised it
 		results := Run(t.Context(), m, defaultConfig())
 		require.Contains(t, lines(results...), held)
 		require.Empty(t, problems(results), "the host's own agent is not a problem")

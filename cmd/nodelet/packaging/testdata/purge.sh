@@ -32,7 +32,10 @@ if [ "$scenario" = unused ]; then
 	mkdir -p "$root"/{claims,plugins_registry,csi-volumes/record} /var/lib/kubelet/{device-plugins,pod-resources,plugins_registry}
 	mkdir -p /etc/systemd/system/multi-user.target.wants
 	touch /etc/systemd/system/{.,multi-user.target.wants}/nodelet-forward.service
+	mkdir /etc/systemd/logind.conf.d
+	touch /etc/systemd/logind.conf.d/{99-nodelet,zz-nodelet,site}.conf
 	dpkg --purge nodelet
+	[ "$(ls /etc/systemd/logind.conf.d)" = site.conf ]
 	[ -z "$(find /etc -name nodelet-forward.service)" ]
 	[ ! -e "$root" ]
 	[ ! -e /var/lib/kubelet ]
