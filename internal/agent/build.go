@@ -188,6 +188,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDeadContainers: r.RemoveDeadContainers,
 		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
 		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
+		CollectImages: r.Images.Collect, SetLowDisks: view.SetLowDisks,
 	})
 	a.tags = a.newTagWatcher()
 	a.tags.Load()

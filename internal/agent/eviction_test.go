@@ -266,15 +266,17 @@ func TestEvictionDisk(t *testing.T) {
 		setDiskLow(true, false)
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running(), "garbage collection was enough")
-		require.Equal(s, 1, s.eventCounts("edge")["EvictionThresholdMet"])
+		require.Zero(s, s.eventCounts("edge")["EvictionThresholdMet"])
+		require.Empty(s, s.a.Status(s.Context()).Pressures)
 
-		setDiskLow(true, true, false) // evicting the pod is enough
+		setDiskLow(true, true, true, false) // evicting the pod is enough
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
+		require.Equal(s, 1, s.eventCounts("edge")["EvictionThresholdMet"])
 		require.FileExists(s, kept)
 		require.Empty(s, s.cri.Snapshot().Containers[1:], "the evicted pod's dead containers are removed")
 
-		setDiskLow(true, true, false) // clearing its emptyDirs is enough
+		setDiskLow(true, true, true, false) // clearing its emptyDirs is enough
 		s.advance(10 * time.Second)
 		require.NoFileExists(s, kept)
 		require.Equal(s, []string{"b main"}, s.running(), "no other pod was evicted")
@@ -388,6 +390,7 @@ func TestEvictionReclaimsLogs(t *testing.T) {
 		g.setAvailable(eviction.NodeFS, 1)
 		s.advance(35 * time.Second) // c was running during the last reclaim
 		require.Empty(s, s.running())
+		require.Equal(s, []eviction.LowDisk{{Path: s.cfg.RootDirectory, FreeBytes: 1, EvictionBytes: gibi / 2}}, s.a.LowDisks())
 		require.NoFileExists(s, logs["a"])
 		require.FileExists(s, logs["b"])
 		require.FileExists(s, logs["c"])

@@ -53,6 +53,9 @@ type garbageCollector struct {
 	Limits func() gcLimits
 	// RemoveDead removes as many dead containers as possible. It is called first when the disk is full.
 	RemoveDead func(context.Context) error
+	// BestEffort means that the disk thresholds remove only images, and that missing the low threshold is no failure. The data of a
+	// standalone node may keep its disk above them for months, which must cost neither warnings nor the logs of dead containers.
+	BestEffort bool
 	// DropDownloads, if set, removes partial downloads: all of them, or those that have expired.
 	DropDownloads func(ctx context.Context, all bool) error
 	// Prune deletes the records older than before whose image IDs are not present.
@@ -211,7 +214,7 @@ func (c *garbageCollector) protect(ctx context.Context, snapshot *gcSnapshot) er
 	return nil
 }
 
-// freeSpace frees disk space. It removes dead containers first, because they use space and keep images in use.
+// freeSpace frees disk space. Without BestEffort, it removes dead containers first, because they use space and keep images in use.
 func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) error {
 	usage, err := c.DiskUsage(ctx)
 	if err != nil {
@@ -223,7 +226,10 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 		return nil
 	}
 	removed.before = usage
-	removeDeadErr := c.RemoveDead(ctx)
+	var removeDeadErr error
+	if !c.BestEffort {
+		removeDeadErr = c.RemoveDead(ctx)
+	}
 	snapshot, err := c.snapshot(ctx)
 	if err == nil {
 		err = c.protect(ctx, &snapshot)
@@ -241,7 +247,8 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 		return limits.bytesToLowThreshold(now) > 0
 	}
 	failed := removed.remove(ctx, snapshot.Removable(), removedForSpace, needsSpace)
-	if err == nil && ctx.Err() == nil && needsSpace() {
+	finished := err == nil && ctx.Err() == nil
+	if finished && !c.BestEffort && needsSpace() {
 		missing := limits.bytesToLowThreshold(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s remain to be freed to reach %d%% usage of the image file system, "+
 			"and all remaining images are in use; delete other files or pods",

@@ -141,6 +141,10 @@ func TestCollect(t *testing.T) {
 			},
 			removed: []string{"a", "c", "d"}, err: "cannot remove b", events: []string{"ImagesRemoved"}, removeDeadCalls: 1,
 		},
+		"a standalone disk stays above the thresholds": {
+			images: nine[:1], change: func(c *gcFixture) { c.otherBytes, c.BestEffort = 870, true },
+			removed: []string{"a"}, events: []string{"ImagesRemoved"},
+		},
 		"disk filled by non-image data": {
 			images: nine[:3], change: func(c *gcFixture) { c.otherBytes = 700; c.needed = []string{"r.io/c:1"} },
 			removed: []string{"a", "b"}, err: "200 B of 400 B remain to be freed", events: []string{"FreeDiskSpaceFailed", "ImagesRemoved"}, removeDeadCalls: 1,

@@ -19,7 +19,7 @@ import (
 func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *garbageCollector {
 	return &garbageCollector{
 		Runtime: m.runtime, Store: m.Store.Async(), DiskUsage: m.diskUsage, Protected: m.protectedImages,
-		Needed: m.NeededImages, RemoveDead: removeDead,
+		Needed: m.NeededImages, RemoveDead: removeDead, BestEffort: !m.Config.Load().JoinsCluster(),
 		Now: m.Now, Trigger: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
 		Limits: func() gcLimits { return limits(m.Config.Load()) },
 		Event:  m.Events.Node, Removed: counts.ImageRemoved,
@@ -38,6 +38,11 @@ func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.
 func limits(c *config.Configuration) gcLimits {
 	high, low := c.ImageThresholds()
 	return gcLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
+}
+
+// Collect runs a routine garbage collection pass now.
+func (m *Manager) Collect(ctx context.Context) error {
+	return m.onCollector(ctx, (*garbageCollector).Collect)
 }
 
 // Purge removes all unused images.
@@ -116,14 +121,11 @@ func (m *Manager) headroom(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	c := m.Config.Load()
-	holdsRoot, _ := host.SameFileSystem(c.RootDirectory, fs.Mount) // in doubt, only its own threshold applies
-	var reserved int64
-	for _, t := range c.EvictionThresholds() {
-		if t.Signal == "imagefs.available" || t.Signal == "nodefs.available" && holdsRoot {
-			reserved = max(reserved, t.Below.Quantity, int64(float64(fs.Total)*t.Below.Percent/100))
-		}
+	signals := []string{config.SignalImageFS}
+	if holdsRoot, _ := host.SameFileSystem(c.RootDirectory, fs.Mount); holdsRoot { // in doubt, only its own threshold applies
+		signals = append(signals, config.SignalNodeFS)
 	}
-	return int64(fs.Free) - reserved, nil
+	return int64(fs.Free) - c.EvictionBytes(int64(fs.Total), signals...), nil
 }
 
 func (m *Manager) diskUsage(ctx context.Context) (host.FileSystem, error) {

@@ -59,9 +59,9 @@ func TestRealImageCollection(t *testing.T) {
 				n.collectImagesUntil("no spare image is left", "imageGCHighThresholdPercent: 1\nimageGCLowThresholdPercent: 0\n",
 					func() bool { return !strings.Contains(n.images("ls"), "nodelet.local/spare") })
 				n.requireNeededImages(present)
-				n.eventually("FreeDiskSpaceFailed is reported", func() bool { return len(n.nodeEvents("FreeDiskSpaceFailed")) > 0 })
+				require.Empty(t, n.nodeEvents("FreeDiskSpaceFailed"), "routine collection on a standalone node does not warn")
 				p := n.pods()["done"]
-				require.Equal(t, corev1.PodSucceeded, p.Status.Phase, "the phase survives container GC")
+				require.Equal(t, corev1.PodSucceeded, p.Status.Phase, "the phase survives garbage collection")
 			})
 			t.Run("a pod starts after all others have gone", func(t *testing.T) {
 				for _, name := range []string{"running", "waits", "done"} {

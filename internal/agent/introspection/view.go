@@ -62,6 +62,7 @@ type View struct {
 	reload    atomic.Pointer[ReloadResult]
 	suspended atomic.Pointer[string]
 	pressures atomic.Pointer[[]eviction.Pressure]
+	lowDisks  atomic.Pointer[[]eviction.LowDisk]
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 
 	releases       releaseTimes
@@ -94,6 +95,7 @@ func NewView(h *Health, o ViewOptions) *View {
 	v.reload.Store(&ReloadResult{})
 	v.suspended.Store(new(string))
 	v.pressures.Store(&[]eviction.Pressure{})
+	v.SetLowDisks(nil)
 	v.devices.Store(&map[corev1.ResourceName]pod.DeviceResource{})
 	return v
 }
@@ -120,6 +122,12 @@ func (v *View) SetSuspended(why string) { v.suspended.Store(&why) }
 
 // SetPressures publishes the active pressure conditions.
 func (v *View) SetPressures(p []eviction.Pressure) { v.pressures.Store(&p) }
+
+// SetLowDisks publishes the file systems that are low on space.
+func (v *View) SetLowDisks(disks []eviction.LowDisk) { v.lowDisks.Store(&disks) }
+
+// LowDisks returns the file systems of a standalone node that are low on space even after image garbage collection.
+func (v *View) LowDisks() []eviction.LowDisk { return *v.lowDisks.Load() }
 
 // SuspensionReason returns why all pods are suspended, or "".
 func (v *View) SuspensionReason() string { return *v.suspended.Load() }

@@ -56,10 +56,14 @@ type Options struct {
 	Loop    Loop
 	// SetConditions publishes the node's active pressure conditions.
 	SetConditions func([]eviction.Pressure)
+	// SetLowDisks publishes the file systems that are low on space.
+	SetLowDisks func([]eviction.LowDisk)
 	// Stats measures the node. It is nil with a fake runtime.
 	Stats StatsSource
 	// RemoveDeadContainers removes as many dead containers as possible, and PurgeImages all unused images.
 	RemoveDeadContainers, PurgeImages func(ctx context.Context) error
+	// CollectImages runs the routine image garbage collection ahead of its schedule.
+	CollectImages func(ctx context.Context) error
 	// CancelDownloads undoes the downloads that IsDownloading reports. RemoveRollbackImage removes one image that only a
 	// rollback needs.
 	IsDownloading       func() bool
@@ -80,6 +84,7 @@ type Evictor struct {
 	// nextLimitCheck is when the pods' storage limits are next checked.
 	nextLimitCheck time.Time
 	pressures      []eviction.Pressure
+	lowDisks       []eviction.LowDisk
 	// evictionDeferred means that an eviction for a full disk is waiting for fresh measurements.
 	evictionDeferred bool
 	// fullDiskVictims are the pods that were evicted for a full disk, and victimExitDeadline limits the wait for their exits.
@@ -193,13 +198,7 @@ func (e *Evictor) measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 // synchronize measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
 // pressure, or resumes an evicted pod.
 func (e *Evictor) synchronize(ctx context.Context) error {
-	// Pressure that only a download causes must not become a condition, which would keep new pods out for minutes.
-	if e.IsDownloading() {
-		if met := e.metThresholds(ctx); len(met) > 0 && imagesRelieve(met[0].Signal, e.Stats.HasSeparateImageFS(ctx)) {
-			e.reclaimUnusedImages(ctx, met[0])
-		}
-	}
-	v, _, err := e.updateConditions(ctx)
+	v, err := e.updateConditions(ctx, e.readAfterImageCollection(ctx))
 	if err != nil {
 		return err
 	}
@@ -215,13 +214,19 @@ func (e *Evictor) synchronize(ctx context.Context) error {
 	return e.resume(ctx)
 }
 
-// updateConditions measures the node, and stores and publishes changes of its pressure conditions.
-func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample, error) {
+func (e *Evictor) takeSample(ctx context.Context) sample {
 	m := sample{at: time.Now()}
 	if len(thresholdsOf(e.Config.Load())) > 0 {
 		m.Readings = e.Stats.Readings(ctx)
 	}
-	v := e.evaluate(m.Readings)
+	return m
+}
+
+// updateConditions stores and publishes the changes of the node's pressure conditions that a measurement shows.
+func (e *Evictor) updateConditions(ctx context.Context, readings eviction.Readings) (eviction.Result, error) {
+	e.lowDisks = e.findLowDisks(readings)
+	e.SetLowDisks(e.lowDisks)
+	v := e.evaluate(readings)
 	if v.Changed {
 		if err := pressureHistoryKey.Save(e.Store.Async(), v.History); err != nil {
 			klog.ErrorS(err, "Cannot store the node pressure history")
@@ -232,11 +237,11 @@ func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample
 	e.pressures = v.Pressures
 	e.SetConditions(v.Pressures)
 	if e.recordChanges(before, v.Pressures) {
-		return v, m, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
+		return v, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
 			return podmanager.PressureChanged{Pressures: v.Pressures}, nil
 		})
 	}
-	return v, m, nil
+	return v, nil
 }
 
 // sample holds readings and the start time of their measurement.

@@ -41,6 +41,7 @@ type fakeNode struct {
 	// removeAt simulates a race: all pods are removed just before this call of Do.
 	removeAt, calls    int
 	removeWhenMeasured bool
+	low                []eviction.LowDisk
 	handled            []string
 }
 
@@ -72,6 +73,12 @@ func (n *fakeNode) evict(name string, at pod.Timestamp) {
 	if !n.stuck {
 		n.controllers.Handle(n.now(), podmanager.WorkerReported{Report: podsync.ReportFromCheckpoint(p, pod.Record{Suspension: &pod.Suspension{}})})
 	}
+}
+
+func joinCluster(e *Evictor) {
+	c := *e.Config.Load()
+	c.Kubeconfig = "/kubeconfig"
+	e.Config.Store(c)
 }
 
 func evictedLongAgo(n *fakeNode) { n.evict("large", n.now().Add(-30*time.Minute)) }
@@ -128,7 +135,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		n.controllers.Handle(n.now(), podmanager.SourceUpdated{Snapshot: objects.Set{Source: objects.FileSource, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
-			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {},
+			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {}, SetLowDisks: func(d []eviction.LowDisk) { n.low = d },
 			Now:                  n.now,
 			RemoveDeadContainers: func(context.Context) error { return nil },
 			IsDownloading:        func() bool { return false },
@@ -158,7 +165,7 @@ func TestSynchronizeTakesOneAction(t *testing.T) {
 		"evicts only the largest pod":                {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
 		"skips a pod removed during measurement":     {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
 		"stops waiting for a stuck pod":              {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
-		"purges images instead of evicting":          {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
+		"purges images instead of evicting":          {func(n *fakeNode) { n.disk = 0 }, "", 0},
 		"evicts a pod over its own limit":            {limit, "evict small", 0},
 		"resumes an evicted pod":                     {evictedLongAgo, "restore large", 0},
 		"does not resume a concurrently removed pod": {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
@@ -234,6 +241,7 @@ func TestKeptLogsAndImagesGoBeforePods(t *testing.T) {
 	} {
 		withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 			t.Helper()
+			joinCluster(e)
 			steps := 0
 			free := func(what string) {
 				n.handled = append(n.handled, what)

@@ -84,7 +84,8 @@ func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 
 // thresholdMet measures again and reports whether a threshold is still met.
 func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool, sample, error) {
-	v, m, err := e.updateConditions(ctx)
+	m := e.takeSample(ctx)
+	v, err := e.updateConditions(ctx, m.Readings)
 	return slices.Contains(v.Met, t), m, err
 }
 

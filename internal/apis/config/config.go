@@ -249,7 +249,8 @@ type Configuration struct {
 	ImageMaximumGCAge metav1.Duration `json:"imageMaximumGCAge,omitzero" live:"true"`
 	// EvictionHard maps signals to the quantities or percentages below which pods are evicted immediately. The
 	// signals are memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree and
-	// pid.available. Unset means 100Mi of memory, 10% of nodefs, 15% of imagefs and 5% of inodes. A signal that is
+	// pid.available. Unset means 100Mi of memory, 5% of inodes, and 5% or 5Gi of nodefs and imagefs, whichever is less.
+	// In a cluster, it means 10% of nodefs and 15% of imagefs instead. A signal that is
 	// omitted, 0 or 100% is disabled, so {} disables hard eviction.
 	EvictionHard map[string]string `json:"evictionHard,omitzero" live:"true"`
 	// EvictionSoft maps signals to thresholds like evictionHard, but evicts pods only after the signal's

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,6 +17,8 @@ import (
 type EvictionAmount struct {
 	Quantity int64
 	Percent  float64
+	// Max limits the result of Percent, unless it is zero.
+	Max int64
 }
 
 // EvictionThreshold is the value of a signal below which pods are evicted.
@@ -29,39 +32,49 @@ type EvictionThreshold struct {
 	Reclaim EvictionAmount
 }
 
+// The eviction signals that are measured in bytes.
+const (
+	signalMemory  = "memory.available"
+	SignalNodeFS  = "nodefs.available"
+	SignalImageFS = "imagefs.available"
+)
+
 func evictionSignals() []string {
-	return []string{
-		"memory.available", "nodefs.available", "nodefs.inodesFree", "imagefs.available", "imagefs.inodesFree", "pid.available",
-	}
+	return []string{signalMemory, SignalNodeFS, "nodefs.inodesFree", SignalImageFS, "imagefs.inodesFree", "pid.available"}
 }
 
-func defaultEvictionHard() map[string]string {
-	return map[string]string{
-		"memory.available": "100Mi", "nodefs.available": "10%", "nodefs.inodesFree": "5%", "imagefs.available": "15%", "imagefs.inodesFree": "5%",
+// defaultEvictionHard returns the kubelet's defaults in a cluster. No other node takes over the pods of a standalone node, so they
+// keep running until the disk is nearly full.
+func (c *Configuration) defaultEvictionHard() map[string]EvictionAmount {
+	out := map[string]EvictionAmount{
+		signalMemory: {Quantity: 100 << 20},
+		SignalNodeFS: {Percent: 10}, "nodefs.inodesFree": {Percent: 5},
+		SignalImageFS: {Percent: 15}, "imagefs.inodesFree": {Percent: 5},
 	}
+	if !c.JoinsCluster() {
+		nearlyFull := EvictionAmount{Percent: 5, Max: 5 << 30}
+		out[SignalNodeFS], out[SignalImageFS] = nearlyFull, nearlyFull
+	}
+	return out
 }
 
-// hardSignals returns the effective hard thresholds.
-func (c *Configuration) hardSignals() map[string]string {
-	switch {
-	case c.EvictionHard == nil:
-		return defaultEvictionHard()
-	case c.MergeDefaultEvictionSettings:
-		merged := defaultEvictionHard()
-		maps.Copy(merged, c.EvictionHard)
-		return merged
+// hardThreshold returns the effective hard threshold of a signal, or zero.
+func (c *Configuration) hardThreshold(signal string) EvictionAmount {
+	text, isSet := c.EvictionHard[signal]
+	if !isSet && (c.EvictionHard == nil || c.MergeDefaultEvictionSettings) {
+		return c.defaultEvictionHard()[signal]
 	}
-	return c.EvictionHard
+	below, _ := parseEvictionAmount(text)
+	return below
 }
 
 // EvictionThresholds returns the effective thresholds by signal, hard before soft. It omits invalid ones, and those
 // disabled with 0 or 100%.
 func (c *Configuration) EvictionThresholds() []EvictionThreshold {
 	var out []EvictionThreshold
-	hard := c.hardSignals()
 	for _, signal := range evictionSignals() {
 		reclaim, _ := parseEvictionAmount(c.EvictionMinimumReclaim[signal])
-		if below, err := parseEvictionAmount(hard[signal]); err == nil && below.enabled() {
+		if below := c.hardThreshold(signal); below.enabled() {
 			out = append(out, EvictionThreshold{Signal: signal, Hard: true, Below: below, Reclaim: reclaim})
 		}
 		grace, graceErr := time.ParseDuration(c.EvictionSoftGracePeriod[signal])
@@ -70,6 +83,27 @@ func (c *Configuration) EvictionThresholds() []EvictionThreshold {
 		}
 	}
 	return out
+}
+
+// EvictionBytes returns the free space below which pods are evicted, for a file system that the signals measure.
+func (c *Configuration) EvictionBytes(capacity int64, signals ...string) (bytes int64) {
+	for _, t := range c.EvictionThresholds() {
+		if slices.Contains(signals, t.Signal) {
+			bytes = max(bytes, t.Below.Of(capacity))
+		}
+	}
+	return bytes
+}
+
+// LowDiskBytes returns the free space below which a standalone node reports a file system as low: twice EvictionBytes. The doubling
+// stops where image garbage collection begins by default, because old images fill a healthy disk that far. It is 0 in a cluster.
+func (c *Configuration) LowDiskBytes(capacity int64, signals ...string) int64 {
+	if c.JoinsCluster() {
+		return 0
+	}
+	evictAt := c.EvictionBytes(capacity, signals...)
+	collectAt := EvictionAmount{Percent: 100 - defaultImageGCHighPercent}.Of(capacity)
+	return max(evictAt, min(2*evictAt, collectAt))
 }
 
 // IsolatesLocalStorage reports whether ephemeral storage limits are enforced.
@@ -82,8 +116,8 @@ func (c *Configuration) EvictionReserve(capacity corev1.ResourceList) corev1.Res
 	out := corev1.ResourceList{}
 	for _, t := range c.EvictionThresholds() {
 		name := map[string]corev1.ResourceName{
-			"memory.available": corev1.ResourceMemory,
-			"nodefs.available": corev1.ResourceEphemeralStorage,
+			signalMemory: corev1.ResourceMemory,
+			SignalNodeFS: corev1.ResourceEphemeralStorage,
 		}[t.Signal]
 		if q, has := capacity[name]; has && t.Hard {
 			out[name] = *resource.NewQuantity(t.Below.Of(q.Value()), resource.BinarySI)
@@ -96,7 +130,7 @@ func (c *Configuration) EvictionReserve(capacity corev1.ResourceList) corev1.Res
 func (a EvictionAmount) Of(capacity int64) int64 {
 	const all = 100
 	if a.Percent > 0 {
-		return int64(float64(capacity) * a.Percent / all)
+		return min(int64(float64(capacity)*a.Percent/all), cmp.Or(a.Max, capacity))
 	}
 	return a.Quantity
 }

@@ -19,15 +19,19 @@ func hard(signal string, below config.EvictionAmount) config.EvictionThreshold {
 }
 
 func TestEvictionThresholds(t *testing.T) {
+	nearlyFull := config.EvictionAmount{Percent: 5, Max: 5 << 30}
 	standard := []config.EvictionThreshold{
-		hard("memory.available", quantity(100<<20)), hard("nodefs.available", percent(10)), hard("nodefs.inodesFree", percent(5)),
-		hard("imagefs.available", percent(15)), hard("imagefs.inodesFree", percent(5)),
+		hard("memory.available", quantity(100<<20)), hard("nodefs.available", nearlyFull), hard("nodefs.inodesFree", percent(5)),
+		hard("imagefs.available", nearlyFull), hard("imagefs.inodesFree", percent(5)),
 	}
 	for _, c := range []struct {
 		name, text string
 		want       []config.EvictionThreshold
 	}{
 		{"defaults", "", standard},
+		{"the kubelet's defaults in a cluster", "kubeconfig: /kubeconfig\n", []config.EvictionThreshold{
+			standard[0], hard("nodefs.available", percent(10)), standard[2], hard("imagefs.available", percent(15)), standard[4],
+		}},
 		{"empty map disables eviction", "evictionHard: {}\n", nil},
 		{"one signal disables the defaults", "evictionHard: {memory.available: 1Gi}\n", []config.EvictionThreshold{hard("memory.available", quantity(1<<30))}},
 		{"merged with the defaults", "evictionHard: {memory.available: 1Gi}\nmergeDefaultEvictionSettings: true\n", append([]config.EvictionThreshold{hard("memory.available", quantity(1<<30))}, standard[1:]...)},
@@ -103,4 +107,25 @@ func TestEvictionReserve(t *testing.T) {
 	require.Len(t, got, 2)
 	require.Equal(t, int64(1<<30), got.Memory().Value())
 	require.Equal(t, int64(1<<30), got.StorageEphemeral().Value())
+}
+
+func TestDiskIsLowAtTwiceItsThreshold(t *testing.T) {
+	for _, tt := range []struct {
+		text                       string
+		capacityGi, evictGi, lowGi int64
+	}{
+		{"", 20, 1, 2},
+		{"", 500, 5, 10},
+		{"evictionHard: {nodefs.available: 20Gi}", 500, 20, 40},
+		{"evictionHard: {nodefs.available: 10%}", 500, 50, 75},
+		{"evictionHard: {imagefs.available: 50%}", 500, 250, 250},
+		{"evictionSoft: {nodefs.available: 8Gi}\nevictionSoftGracePeriod: {nodefs.available: 1m}", 500, 8, 16},
+		{"evictionHard: {}", 500, 0, 0},
+		{"kubeconfig: /kubeconfig", 500, 75, 0},
+	} {
+		c, err := load(t, head+tt.text)
+		require.NoError(t, err)
+		require.Equal(t, tt.evictGi<<30, c.EvictionBytes(tt.capacityGi<<30, config.SignalNodeFS, config.SignalImageFS), tt.text)
+		require.Equal(t, tt.lowGi<<30, c.LowDiskBytes(tt.capacityGi<<30, config.SignalNodeFS, config.SignalImageFS), tt.text)
+	}
 }

@@ -36,6 +36,14 @@ type Pressure struct {
 	Message   string
 }
 
+// LowDisk is a file system whose free space is close to an eviction threshold, or below it.
+type LowDisk struct {
+	// Path is the root directory, or the runtime's image directory if that is on another file system.
+	Path string
+	// Pods are evicted when FreeBytes falls below EvictionBytes.
+	FreeBytes, EvictionBytes int64
+}
+
 // Result is the result of evaluating the thresholds.
 type Result struct {
 	History History

@@ -91,13 +91,15 @@ func (s Signal) formatQuantity(n int64) string {
 type Amount struct {
 	Quantity int64
 	Percent  float64
+	// Max limits the result of Percent, unless it is zero.
+	Max int64
 }
 
 // resolve resolves the amount for a capacity.
 func (a Amount) resolve(capacity int64) int64 {
 	const all = 100
 	if a.Percent > 0 {
-		return int64(float64(capacity) * a.Percent / all)
+		return min(int64(float64(capacity)*a.Percent/all), cmp.Or(a.Max, capacity))
 	}
 	return a.Quantity
 }

@@ -1,11 +1,13 @@
 package preflight
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -57,11 +59,13 @@ func findHungDirectories(m Machine, paths ...string) (failures []Result) {
 	return failures
 }
 
-// checkDisk checks the free space on the file systems that hold the paths. It skips empty paths.
-func checkDisk(m Machine, paths []string) Result {
+// checkDisk checks the free space on the file systems that hold the state, the logs and the images. imagesDir may be empty.
+func checkDisk(m Machine, c *config.Configuration, imagesDir string) Result {
 	var systems []host.FileSystem
-	pathsByMount := map[string][]string{} // by mount
-	for _, path := range paths {
+	pathsByMount := map[string][]string{}
+	signalsByMount := map[string][]string{}
+	signalOf := map[string]string{c.RootDirectory: config.SignalNodeFS, imagesDir: config.SignalImageFS}
+	for _, path := range []string{c.RootDirectory, c.PodLogsDir, imagesDir} {
 		if path == "" {
 			continue
 		}
@@ -73,11 +77,12 @@ func checkDisk(m Machine, paths []string) Result {
 			systems = append(systems, fs)
 		}
 		pathsByMount[fs.Mount] = append(pathsByMount[fs.Mount], path)
+		signalsByMount[fs.Mount] = append(signalsByMount[fs.Mount], signalOf[path])
 	}
 	worst := OK
 	var texts, full []string
 	for _, fs := range systems {
-		status, text := evaluateFreeSpace(fs)
+		status, text := evaluateFreeSpace(fs, uint64(c.LowDiskBytes(int64(fs.Total), signalsByMount[fs.Mount]...)))
 		if status != OK {
 			full = append(full, fs.Mount)
 		}
@@ -102,7 +107,8 @@ func existingAncestor(m Machine, path string) string {
 	return path
 }
 
-func evaluateFreeSpace(fs host.FileSystem) (Status, string) {
+// evaluateFreeSpace warns below lowBytes, as the agent does. lowBytes is 0 for a file system that the agent never reports as low.
+func evaluateFreeSpace(fs host.FileSystem, lowBytes uint64) (Status, string) {
 	text := fmt.Sprintf("%s of %s free", printable.Bytes(fs.Free), printable.Bytes(fs.Total))
 	lowInodes := fs.Inodes > 0 && fs.InodesFree*100 < fs.Inodes*inodesMinPercent
 	if lowInodes {
@@ -111,7 +117,7 @@ func evaluateFreeSpace(fs host.FileSystem) (Status, string) {
 	switch {
 	case fs.Free < freeMinBytes, fs.Inodes > 0 && fs.InodesFree == 0:
 		return Fail, text
-	case fs.Free*100 < fs.Total*freeMinPercent, lowInodes:
+	case fs.Free < cmp.Or(lowBytes, fs.Total*freeMinPercent/100), lowInodes:
 		return Warn, text
 	}
 	return OK, text

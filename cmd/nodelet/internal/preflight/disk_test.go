@@ -35,3 +35,18 @@ func TestHungDirectoryFailsTheCheck(t *testing.T) {
 		})
 	}
 }
+
+func TestDiskCheckFollowsEvictionThresholds(t *testing.T) {
+	statusAt := func(c config.Configuration, freeGi uint64) Status {
+		m := Machine{Root: t.TempDir(), FileSystem: func(string) (host.FileSystem, error) {
+			return host.FileSystem{Mount: "/", Total: 500 << 30, Free: freeGi << 30}, nil
+		}}
+		return checkDisk(m, &c, "/var/lib/containerd").Status
+	}
+	custom, cluster := config.Default(), config.Default()
+	custom.EvictionHard, cluster.Kubeconfig = map[string]string{"imagefs.available": "20Gi"}, "/kubeconfig"
+	for lowGi, c := range map[uint64]config.Configuration{10: config.Default(), 40: custom, 50: cluster} {
+		require.Equal(t, OK, statusAt(c, lowGi))
+		require.Equal(t, Warn, statusAt(c, lowGi-1))
+	}
+}
