@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -287,7 +288,7 @@ func TestEvictionDisk(t *testing.T) {
 	})
 }
 
-// All pods that exceed their own storage limits are evicted at once.
+// All pods that exceed their own storage limits are evicted together. They return at once, and after a back-off if that repeats.
 func TestEvictionLimits(t *testing.T) {
 	withPressure(t, func(s *testAgent, g *fakeStats) {
 		writes := newPod("writes")
@@ -302,10 +303,27 @@ func TestEvictionLimits(t *testing.T) {
 			g.setUsage(name, m)
 		}
 		overLimitFile, kept := s.writeToVolume("fills"), s.writeToVolume("within")
-		s.advance(11 * time.Second)
+		s.advance(15 * time.Second)
+		require.Equal(s, 1, s.eventCounts("fills")["Evicted"])
+		require.Equal(s, 1, s.eventCounts("writes")["Evicted"])
+		require.Len(s, s.running(), 4)
+		require.NoFileExists(s, overLimitFile)
+
+		s.restart() // the count of evictions survives
+		s.send("file", pods...)
+		s.advance(15 * time.Second)
+		require.Contains(s, s.getPod("fills").Status.Message, "back-off of 10s")
+		for range 600 {
+			if s.advance(time.Second); strings.Contains(s.getPod("fills").Status.Message, "5m0s") {
+				break
+			}
+		}
+		const backoff = " The pod was evicted before, and restarts after a back-off of 5m0s."
+		s.advance(2 * time.Second)
+		s.writeToVolume("fills")
 		require.Equal(s, []string{"critical main", "within main"}, s.running())
-		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`, s.getPod("fills").Status.Message)
-		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", s.getPod("writes").Status.Message)
+		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`+backoff, s.getPod("fills").Status.Message)
+		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."+backoff, s.getPod("writes").Status.Message)
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
 		require.FileExists(s, overLimitFile, "the data stays available for inspection")
 		g.setUsage("fills", eviction.Pod{})
@@ -321,11 +339,32 @@ func TestEvictionLimits(t *testing.T) {
 		s.send("file", pods...)
 		s.advance(4 * time.Minute)
 		require.FileExists(s, overLimitFile)
+		emptied := s.eventCounts("fills")["VolumesEmptied"]
 		s.advance(80 * time.Second)
 		require.Equal(s, []string{"critical main", "fills main", "within main", "writes main"}, s.running())
 		require.NoFileExists(s, overLimitFile)
 		require.FileExists(s, kept)
-		require.Equal(s, 1, s.eventCounts("fills")["VolumesEmptied"])
+		require.Equal(s, emptied+1, s.eventCounts("fills")["VolumesEmptied"])
+	})
+}
+
+// A pod that resumed in its old sandbox would not run the init containers that fill its emptied volumes, and a pod that cannot
+// restart would lose the reason why it ended.
+func TestPodOverItsLimitWaitsForItsSandboxToStop(t *testing.T) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
+		job := editedPod(withVolume(newPod("job"), "1Mi"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
+		s.send("file", job, withVolume(newPod("web"), "1Mi"))
+		s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Times: 6})
+		for _, name := range []string{"job", "web"} {
+			g.setUsage(name, eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi}}})
+		}
+		s.advance(12 * time.Second)
+		require.Zero(s, s.eventCounts("web")["Resumed"])
+		g.setUsage("web", eviction.Pod{})
+		s.advance(2 * time.Minute)
+		require.Equal(s, []string{"web main"}, s.running())
+		require.Equal(s, "Evicted", s.getPod("job").Status.Reason)
+		require.Zero(s, s.eventCounts("job")["Resumed"])
 	})
 }
 

@@ -113,6 +113,8 @@ type Eviction struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	// Volumes are the emptyDir volumes to empty before the pod resumes.
 	Volumes []string `json:"volumes,omitempty"`
+	// Backoff is how long a pod that exceeded its own limit stays down. If it is nil, the pressure transition period applies.
+	Backoff *time.Duration `json:"backoff,omitempty"`
 	// Emptied means that the volumes were already emptied to relieve pressure.
 	Emptied bool `json:"emptied,omitempty"`
 }

@@ -120,7 +120,7 @@ func (m *Manager) NextEvictedToResume(
 		if e.Active != nil {
 			p = e.Active.Pod
 		}
-		waiting = append(waiting, eviction.Evicted{Pod: p, Signal: why.Signal, At: why.At})
+		waiting = append(waiting, eviction.Evicted{Pod: p, Signal: why.Signal, At: why.At, Backoff: why.Backoff})
 	}
 	next, found := eviction.NextToRestore(waiting, m.Node.pressures, now, hold)
 	if !found {

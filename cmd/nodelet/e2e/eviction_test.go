@@ -170,26 +170,28 @@ evictionPressureTransitionPeriod: 2s
 	})
 }
 
-// TestRealStorageLimits: only pods that exceed their ephemeral storage limits are evicted, and the eviction survives an
-// agent restart.
+// TestRealStorageLimits: only pods that exceed their ephemeral storage limits are evicted. They return at once, and the
+// back-off of a repeated eviction survives an agent restart.
 func TestRealStorageLimits(t *testing.T) {
 	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		n.configure("evictionPressureTransitionPeriod: 15s\n")
+		n.configure("")
 		n.start()
 		text := strings.Replace(storageLimitPods, "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]", "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}, {name: once, hostPath: {path: OUT}}]", 1)
 		n.apply("storage-limits", text)
 		within := n.awaitReady("within")
-		n.await("fills", "evicted", evictedFor(`Usage of EmptyDir volume "scratch" exceeds the limit "4Mi".`))
+		n.eventually("fills restarts", func() bool {
+			return strings.Contains(n.output("events", "fills"), "restarts with empty volumes: scratch")
+		})
+		require.Contains(t, n.output("events", "fills"), `Usage of EmptyDir volume "scratch" exceeds the limit "4Mi".`)
+		n.awaitReady("fills")
+		n.await("logs", "evicted", evictedFor("Pod ephemeral local storage usage exceeds the total limit of containers 2Mi."))
+		n.await("writes", "evicted again", evictedFor(`Container main exceeded its local ephemeral storage limit "4Mi". The pod was evicted before`))
 		n.kill()
 		n.start()
-		n.await("fills", "still evicted", evictedFor("exceeds the limit"))
-		n.await("writes", "evicted", evictedFor(`Container main exceeded its local ephemeral storage limit "4Mi".`))
-		n.await("logs", "evicted", evictedFor("Pod ephemeral local storage usage exceeds the total limit of containers 2Mi."))
-		n.awaitReady("fills")
-		require.Contains(t, n.output("events", "fills"), "restarts with empty volumes: scratch")
+		n.await("writes", "still evicted", evictedFor("back-off"))
 		after := n.pods()["within"]
 		require.Equal(t, containerID(&within, "main"), containerID(&after, "main"))
 	})

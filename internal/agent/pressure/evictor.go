@@ -39,6 +39,9 @@ const (
 // pressureHistoryKey is the store key of the threshold history.
 const pressureHistoryKey store.Value[eviction.History] = "pressure"
 
+// limitBackoffsKey is the store key of the back-offs of pods that exceeded their storage limits.
+const limitBackoffsKey store.Value[eviction.LimitBackoffs] = "limitBackoffs"
+
 // Loop is the goroutine that owns the pod manager.
 type Loop interface {
 	// Do runs f on the loop, and handles the event that f returns unless it is nil or f fails.
@@ -83,6 +86,7 @@ type Evictor struct {
 	history eviction.History
 	// nextLimitCheck is when the pods' storage limits are next checked.
 	nextLimitCheck time.Time
+	limitBackoffs  eviction.LimitBackoffs
 	pressures      []eviction.Pressure
 	lowDisks       []eviction.LowDisk
 	// evictionDeferred means that an eviction for a full disk is waiting for fresh measurements.
@@ -98,6 +102,9 @@ func New(o Options) *Evictor {
 	var err error
 	if e.history, err = pressureHistoryKey.Load(o.Store); err != nil {
 		klog.ErrorS(err, "Cannot load the node pressure history")
+	}
+	if e.limitBackoffs, err = limitBackoffsKey.Load(o.Store); err != nil {
+		klog.ErrorS(err, "Cannot load the back-offs of evicted pods")
 	}
 	v := e.evaluate(nil)
 	e.history = v.History
@@ -195,15 +202,16 @@ func (e *Evictor) measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 	return out, err
 }
 
-// synchronize measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
-// pressure, or resumes an evicted pod.
+// synchronize measures the node and evicts the pods that exceed their storage limits. It then either relieves node pressure or
+// resumes evicted pods.
 func (e *Evictor) synchronize(ctx context.Context) error {
 	v, err := e.updateConditions(ctx, e.readAfterImageCollection(ctx))
 	if err != nil {
 		return err
 	}
 	if e.Config.Load().IsolatesLocalStorage() {
-		if changed, err := e.enforceLimits(ctx); changed || err != nil {
+		// An eviction may have relieved the met thresholds, so they wait for the next measurement.
+		if changed, err := e.enforceLimits(ctx); changed && len(v.Met) > 0 || err != nil {
 			return err
 		}
 	}
@@ -366,8 +374,7 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 		if exceeded == nil {
 			continue
 		}
-		record := podmanager.Eviction{Signal: exceeded.Signal, Message: exceeded.Message, Volumes: exceeded.Volumes, GraceSeconds: 1}
-		evicted, err := e.evict(ctx, m.Pod, record, began)
+		evicted, err := e.evictForLimit(ctx, m.Pod, exceeded, began)
 		if err != nil {
 			return len(out) > 0, err
 		}
@@ -382,6 +389,26 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 		return true, err
 	}
 	return true, e.RemoveDeadContainers(ctx)
+}
+
+// evictForLimit evicts a pod that exceeds its own limit. The node has no pressure to wait out, so a standalone node restarts the pod
+// after a back-off.
+func (e *Evictor) evictForLimit(ctx context.Context, p *corev1.Pod, limit *eviction.LimitViolation, measuredAt time.Time) (bool, error) {
+	record := podmanager.Eviction{Signal: limit.Signal, Message: limit.Message, Volumes: limit.Volumes, GraceSeconds: 1}
+	if e.Config.Load().JoinsCluster() {
+		return e.evict(ctx, p, record, measuredAt)
+	}
+	backoffs := e.limitBackoffs.With(p.UID, e.Now())
+	record.Backoff = new(backoffs[p.UID].Delay())
+	if *record.Backoff > 0 {
+		record.Message += fmt.Sprintf(" The pod was evicted before, and restarts after a back-off of %s.", *record.Backoff)
+	}
+	evicted, err := e.evict(ctx, p, record, measuredAt)
+	if !evicted || err != nil {
+		return evicted, err
+	}
+	e.limitBackoffs = backoffs
+	return true, limitBackoffsKey.Save(e.Store.Async(), backoffs)
 }
 
 // StatsSource measures available node resources and pod usage.

@@ -187,6 +187,22 @@ func TestSynchronizeTakesOneAction(t *testing.T) {
 	}
 }
 
+func TestOnlyStandaloneNodeReplacesTransitionPeriodWithBackoff(t *testing.T) {
+	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
+		t.Helper()
+		for _, p := range n.running {
+			_, err := e.evictForLimit(t.Context(), p, &eviction.LimitViolation{Signal: eviction.PodLimit}, time.Now())
+			require.NoError(t, err)
+			joinCluster(e)
+		}
+		stored, err := store.Collection[podmanager.Eviction](podmanager.ReasonEvicted).Load(e.Store)
+		require.NoError(t, err)
+		require.Len(t, stored, 2)
+		require.Equal(t, new(time.Duration), stored["default/small"].Backoff)
+		require.Nil(t, stored["default/large"].Backoff)
+	})
+}
+
 func TestPressureSurvivesRestartUntilTransitionPeriodEnds(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()

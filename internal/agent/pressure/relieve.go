@@ -230,19 +230,28 @@ func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []st
 	})
 }
 
-// resume resumes at most one eligible evicted pod.
+// resume resumes the eligible evicted pods. It stops after a pod that waited for the node, because that pod may bring the pressure back.
 func (e *Evictor) resume(ctx context.Context) error {
-	var key types.NamespacedName
-	var record podmanager.Eviction
-	var current *corev1.Pod
-	var found bool
 	transitionPeriod := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.query(ctx, func(m *podmanager.Manager) {
-		key, record, current, found = m.NextEvictedToResume(e.Now(), transitionPeriod)
-	})
-	if err != nil || !found {
-		return err
+	for {
+		var key types.NamespacedName
+		var record podmanager.Eviction
+		var current *corev1.Pod
+		var found bool
+		err := e.query(ctx, func(m *podmanager.Manager) {
+			key, record, current, found = m.NextEvictedToResume(e.Now(), transitionPeriod)
+		})
+		if err != nil || !found {
+			return err
+		}
+		if err := e.resumePod(ctx, key, record, current); err != nil || record.Backoff == nil {
+			return err
+		}
 	}
+}
+
+// resumePod ends an eviction. current is the evicted instance, or nil if it is gone.
+func (e *Evictor) resumePod(ctx context.Context, key types.NamespacedName, record podmanager.Eviction, current *corev1.Pod) error {
 	clearVolumes := current != nil && len(record.Volumes) > 0
 	if clearVolumes { // safe: the pod is stopped, and only the evictor resumes it
 		if err := e.emptyVolumes(ctx, current, record.Volumes); errors.Is(err, errLowMemory) {

@@ -42,13 +42,22 @@ type Evicted struct {
 	Pod    *corev1.Pod
 	Signal Signal // empty when it is not known
 	At     pod.Timestamp
+	// Backoff, if set, replaces the minimum wait. A boot ends it.
+	Backoff *time.Duration
+}
+
+func (e Evicted) mustWait(now pod.Timestamp, minWait time.Duration) bool {
+	if e.Backoff != nil {
+		return e.At.BootID == now.BootID && e.At.Since(now) < *e.Backoff
+	}
+	return e.At.Age(now) < minWait
 }
 
 // NextToRestore selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited
-// for minWait, the pressure that evicted it has cleared, and it would be admitted.
+// for minWait or its back-off, the pressure that evicted it has cleared, and it would be admitted.
 func NextToRestore(waiting []Evicted, pressures []Pressure, now pod.Timestamp, minWait time.Duration) (Evicted, bool) {
 	eligible := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
-		if e.At.Age(now) < minWait || RejectionMessage(pressures, e.Pod) != "" {
+		if e.mustWait(now, minWait) || RejectionMessage(pressures, e.Pod) != "" {
 			return true
 		}
 		return slices.ContainsFunc(pressures, func(p Pressure) bool { return e.Signal == "" || p.Condition == e.Signal.Condition() })

@@ -155,6 +155,9 @@ func (n *objectNode) startRegistryOutage() {
 
 func (n *objectNode) evict(p *corev1.Pod, signal eviction.Signal) {
 	why := podmanager.Eviction{UID: p.UID, Signal: signal, At: n.w.timestamp(), Message: string(signal), GraceSeconds: 1}
+	if signal.IsPodLimit() {
+		why.Backoff = new(time.Duration)
+	}
 	n.w.agent.handle(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})
 }
 
