@@ -31,6 +31,9 @@ type reloader struct {
 // Reload handles the result of reloading the configuration. It applies the reloadable fields and reports those that
 // need a restart. An invalid configuration changes nothing. The sources are polled immediately in either case.
 func (r *reloader) Reload(l config.Loaded, err error) {
+	for _, warning := range l.Warnings {
+		klog.InfoS("Ignoring part of the configuration", "reason", warning)
+	}
 	if err == nil {
 		err = r.applyLive(l.Config)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -163,7 +164,7 @@ func FuzzKubeletFlags(f *testing.F) {
 		if text != "7" && text != "true" || flag.Name == "protect-kernel-defaults" {
 			return // the value may match nodelet's fixed behavior
 		}
-		seen := len(l.Ignored) > 0
+		seen := len(l.Ignored) > 0 || strings.Contains(strings.Join(l.Warnings, "\n"), "flag --"+flag.Name+":")
 		for _, origin := range l.Origins {
 			seen = seen || origin.Kind == config.FromFlag
 		}

@@ -64,6 +64,7 @@ func Load(s Sources) (Loaded, error) {
 		explicit = merge(merge(explicit, env), flags)
 	}
 	errs = append(errs, bad...)
+	out.Warnings = append(out.Warnings, dropTinySizes(explicit)...)
 	out.tree = merge(base, explicit)
 	if len(errs) > 0 {
 		return out, errs

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -21,6 +22,15 @@ type value struct {
 }
 
 func object(origin Origin) *value { return &value{origin: origin, fields: map[string]*value{}} }
+
+// field returns a field of an object, or an empty value if it is unset.
+func (v *value) field(name string) *value { return cmp.Or(v.fields[name], &value{}) }
+
+// text returns the value if it is a string, and otherwise "".
+func (v *value) text() string {
+	s, _ := v.scalar.(string)
+	return s
+}
 
 // merge applies patch to base as a JSON merge patch (RFC 7386): mappings are merged, other values are replaced, and
 // null deletes a field.
