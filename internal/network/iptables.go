@@ -1,12 +1,15 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,10 +65,32 @@ func (r Rules) hasJump(chain, text string) bool {
 	return false
 }
 
-// LostRules returns, by sandbox ID, the kinds of IPv4 rules ("hostPort" or "masquerade") that the standard CNI plugins
-// created and that are now missing from iptables. cniDir holds the CNI result cache, which records how each sandbox was
-// set up. The result may include stopped sandboxes.
+// RuleFault says what is wrong with the IPv4 rules that the standard CNI plugins created for a sandbox.
+type RuleFault struct {
+	// LostHostPorts and LostMasquerade mean that those rules are missing from iptables.
+	LostHostPorts, LostMasquerade bool
+	// ShadowedBy are the chains of other sandboxes that take the traffic of a host port.
+	ShadowedBy []string
+}
+
+// LostRules returns, by sandbox ID, the kinds of rules ("hostPort" or "masquerade") that [RuleFaults] finds missing.
 func LostRules(ctx context.Context, cniDir string) (map[string][]string, error) {
+	faults, err := RuleFaults(ctx, cniDir)
+	lost := map[string][]string{}
+	for id, fault := range faults {
+		if fault.LostHostPorts {
+			lost[id] = append(lost[id], "hostPort")
+		}
+		if fault.LostMasquerade {
+			lost[id] = append(lost[id], "masquerade")
+		}
+	}
+	return lost, err
+}
+
+// RuleFaults returns the faults by sandbox ID. cniDir holds the CNI result cache, which records how each sandbox was set up. The
+// result may include stopped sandboxes.
+func RuleFaults(ctx context.Context, cniDir string) (map[string]RuleFault, error) {
 	paths, err := filepath.Glob(filepath.Join(cniDir, "results", "*"))
 	if err != nil {
 		return nil, err
@@ -73,58 +98,69 @@ func LostRules(ctx context.Context, cniDir string) (map[string][]string, error) 
 	var attachments []attachment
 	for _, path := range paths {
 		text, _ := readlimit.File(path, readlimit.System) // a missing or corrupt file is skipped
-		if a := parseAttachment(text); a.hostPort || a.masquerade {
+		if a := parseAttachment(text); len(a.hostPorts) > 0 || a.masquerade {
 			attachments = append(attachments, a)
 		}
 	}
-	lost := map[string][]string{}
 	if len(attachments) == 0 {
-		return lost, nil
+		return map[string]RuleFault{}, nil
 	}
 	rules, err := List(ctx, "iptables", "nat")
 	if err != nil {
 		return nil, err
 	}
-	const hostPorts = "CNI-HOSTPORT-DNAT"
+	return rules.faults(attachments), nil
+}
+
+func (r Rules) faults(attachments []attachment) map[string]RuleFault {
+	out := map[string]RuleFault{}
 	for _, a := range attachments {
-		if a.hostPort && (!rules.hasJump("PREROUTING", hostPorts) || !rules.hasJump(hostPorts, a.sandbox)) {
-			lost[a.sandbox] = append(lost[a.sandbox], "hostPort")
+		f := RuleFault{
+			LostHostPorts:  len(a.hostPorts) > 0 && (!r.hasJump("PREROUTING", hostPortsChain) || !r.hasJump(hostPortsChain, a.sandbox)),
+			LostMasquerade: a.masquerade && !r.hasJump("POSTROUTING", a.sandbox),
 		}
-		if a.masquerade && !rules.hasJump("POSTROUTING", a.sandbox) {
-			lost[a.sandbox] = append(lost[a.sandbox], "masquerade")
+		for _, m := range a.hostPorts {
+			f.ShadowedBy = append(f.ShadowedBy, r.shadowingChains(a, m)...)
+		}
+		slices.Sort(f.ShadowedBy)
+		if f.ShadowedBy = slices.Compact(f.ShadowedBy); f.LostHostPorts || f.LostMasquerade || len(f.ShadowedBy) > 0 {
+			out[a.sandbox] = f
 		}
 	}
-	return lost, nil
+	return out
 }
 
 // attachment says which iptables rules the plugins created for a sandbox. They have its ID as a comment.
 type attachment struct {
-	sandbox              string
-	hostPort, masquerade bool
+	sandbox    string
+	address    netip.Addr
+	hostPorts  []portMapping
+	masquerade bool
 }
 
 func parseAttachment(text []byte) attachment {
 	var cached struct {
 		ContainerID    string
 		Config         []byte
-		CapabilityArgs struct{ PortMappings []struct{ HostIP string } }
+		CapabilityArgs struct{ PortMappings []portMapping }
 		Result         struct{ IPs []struct{ Address string } }
 	}
 	var config struct{ Plugins []plugin }
 	if json.Unmarshal(text, &cached) != nil || json.Unmarshal(cached.Config, &config) != nil {
 		return attachment{}
 	}
-	var ipv4, mapped bool
-	for _, ip := range cached.Result.IPs {
-		ipv4 = ipv4 || !strings.Contains(ip.Address, ":")
-	}
-	for _, m := range cached.CapabilityArgs.PortMappings {
-		mapped = mapped || !strings.Contains(m.HostIP, ":")
-	}
 	a := attachment{sandbox: cached.ContainerID}
-	for _, p := range config.Plugins {
-		a.hostPort = a.hostPort || ipv4 && mapped && p.mapsPorts()
-		a.masquerade = a.masquerade || ipv4 && p.masquerades()
+	for _, ip := range cached.Result.IPs {
+		if prefix, err := netip.ParsePrefix(ip.Address); err == nil && prefix.Addr().Is4() {
+			a.address = cmp.Or(a.address, prefix.Addr())
+		}
+	}
+	if !a.address.IsValid() {
+		return a
+	}
+	a.masquerade = slices.ContainsFunc(config.Plugins, plugin.masquerades)
+	if slices.ContainsFunc(config.Plugins, plugin.mapsPorts) {
+		a.hostPorts = slices.DeleteFunc(cached.CapabilityArgs.PortMappings, func(m portMapping) bool { return strings.Contains(m.HostIP, ":") })
 	}
 	return a
 }

@@ -23,7 +23,10 @@ func TestExpectedRules(t *testing.T) {
 	} {
 		text := fmt.Appendf(nil, `{"containerId":"s","config":%q,"capabilityArgs":{"portMappings":[%s]},"result":{"ips":[{"address":%q}]}}`,
 			base64.StdEncoding.EncodeToString([]byte(`{"plugins":[`+c.plugins+`]}`)), c.mappings, c.address)
-		require.Equal(t, attachment{"s", c.hostPort, c.masquerade}, parseAttachment(text), "%v", c)
+		a := parseAttachment(text)
+		require.Equal(t, "s", a.sandbox)
+		require.Equal(t, c.hostPort, len(a.hostPorts) > 0, "%v", c)
+		require.Equal(t, c.masquerade, a.masquerade, "%v", c)
 	}
 }
 

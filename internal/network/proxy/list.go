@@ -24,6 +24,15 @@ func (p *Proxy) List() agentapi.ServiceList {
 	return out
 }
 
+// Outages returns the Services that have endpoints and an outage, and why the rules of all Services cannot be applied, or "".
+func (p *Proxy) Outages() (list []services.Service, rulesError string) {
+	if len(p.activeServices()) == 0 {
+		return nil, ""
+	}
+	f := p.snapshot.Load()
+	return f.outages, f.problem
+}
+
 func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
 	out := agentapi.ServiceState{
 		Namespace: s.Namespace, Name: s.Name, Type: string(s.Spec.Type), ClusterIP: s.Spec.ClusterIP, Ports: []string{}, Endpoints: []string{},

@@ -79,6 +79,8 @@ type snapshot struct {
 	otherProxy string
 	// problem is the reason why the rules could not be applied, or "".
 	problem string
+	// outages are the Services that have endpoints and an outage.
+	outages []services.Service
 	// listening are the ports that host processes listen on.
 	listening map[services.LocalPort]bool
 	// resolved has the addresses of external names.

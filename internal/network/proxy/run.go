@@ -335,14 +335,18 @@ func (l *loop) updateHosts(states []services.State) {
 	l.hosts = next
 }
 
-// recordProblems records an event for each new problem of a Service.
+// recordProblems records an event for each new problem of a Service, and publishes the outages.
 func (l *loop) recordProblems(states []services.State) {
 	next := map[types.NamespacedName][]string{}
+	var outages []services.Service
 	for i := range states {
 		s := &states[i]
 		key := pod.KeyOf(s.Service.Service)
 		if len(s.Problems) > 0 {
 			next[key] = s.Problems
+		}
+		if len(s.Outages) > 0 && len(s.Endpoints)+len(s.ManualEndpoints) > 0 { // a stopped application does not need its port
+			outages = append(outages, s.Service)
 		}
 		for _, text := range s.Problems {
 			if !slices.Contains(l.reported[key], text) {
@@ -352,6 +356,7 @@ func (l *loop) recordProblems(states []services.State) {
 		}
 	}
 	l.reported = next
+	l.updateSnapshot(func(f *snapshot) { f.outages = outages })
 }
 
 // lookupResult is the result of resolving all ExternalNames.

@@ -22,10 +22,15 @@ const (
 // CheckNodePort returns an error if a port is outside the range of node ports.
 func CheckNodePort(port int32) error {
 	if port < firstNodePort || port > lastNodePort {
-		return fmt.Errorf("nodePort %d is not between %d and %d; type LoadBalancer gives a Service its own port on the machine",
-			port, firstNodePort, lastNodePort)
+		return fmt.Errorf("%s; %s", outOfRange(port), useLoadBalancer)
 	}
 	return nil
+}
+
+const useLoadBalancer = "type LoadBalancer gives a Service its own port on the machine"
+
+func outOfRange(port int32) string {
+	return fmt.Sprintf("nodePort %d is not between %d and %d", port, firstNodePort, lastNodePort)
 }
 
 // staticAddresses is the size of the band at the start of the range that is reserved for explicit clusterIPs.
@@ -49,6 +54,8 @@ type Service struct {
 	balancerPorts []string
 	// Problems are messages for the user.
 	Problems []string
+	// Outages are the Problems that keep connections from the endpoints.
+	Outages []Outage
 	// IsAPIServer marks the Service for the agent's built-in Kubernetes API. It has no manifest.
 	IsAPIServer bool
 }
@@ -108,6 +115,14 @@ func (s *Service) hasBalancerPort(p *corev1.ServicePort) bool {
 
 func (s *Service) addProblem(format string, args ...any) {
 	s.Problems = append(s.Problems, fmt.Sprintf(format, args...))
+}
+
+// Outage says why an address or a port of a Service does not lead to its endpoints, and what to do about it.
+type Outage struct{ Cause, Remedy string }
+
+func (s *Service) addOutage(cause, remedy string) {
+	s.Outages = append(s.Outages, Outage{cause, remedy})
+	s.addProblem("%s; %s", cause, remedy)
 }
 
 func portKey(p *corev1.ServicePort) string { return fmt.Sprintf("%s/%d", p.Protocol, p.Port) }
@@ -176,7 +191,7 @@ func (a *allocator) takeBalancerPort(s *Service, p *corev1.ServicePort) {
 	}
 	local := LocalPort{p.Protocol, p.Port}
 	if holder, taken := a.ports[local]; taken {
-		s.addProblem("host port %d is used by Service %s; use another port", p.Port, holder)
+		s.addOutage(fmt.Sprintf("host port %d is used by Service %s", p.Port, holder), "use another port")
 		return
 	}
 	a.ports[local] = pod.KeyOf(s.Service)
@@ -218,7 +233,7 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 	case !a.requestsIP(desired):
 		s.addProblem("spec.clusterIP %s is not in services.clusterIPRange %s; another address is allocated", ip, a.ClusterIPs)
 	case !s.hasIP() && !a.takeIP(s, ip):
-		s.addProblem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", ip, a.ips[ip])
+		s.addOutage(fmt.Sprintf("spec.clusterIP %s belongs to Service %s", ip, a.ips[ip]), "leave it out to get another one")
 	}
 	for i := range desired.Spec.Ports {
 		p := &desired.Spec.Ports[i]
@@ -226,10 +241,10 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 			continue
 		}
 		if holder, taken := a.ports[LocalPort{p.Protocol, p.NodePort}]; taken {
-			s.addProblem("nodePort %d belongs to Service %s; leave it out to get another one", p.NodePort, holder)
+			s.addOutage(fmt.Sprintf("nodePort %d belongs to Service %s", p.NodePort, holder), "leave it out to get another one")
 			continue
 		}
-		s.addProblem("%v", CheckNodePort(p.NodePort))
+		s.addOutage(outOfRange(p.NodePort), useLoadBalancer)
 	}
 }
 
@@ -257,7 +272,7 @@ func (a *allocator) balance(s *Service, _ *corev1.Service, _ Allocation) {
 // picks the same ones.
 func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 	if wantsIP(desired) && !a.requestsIP(desired) && !s.hasIP() && !a.chooseIP(s) {
-		s.addProblem("no address is free in %s; set a larger services.clusterIPRange in the configuration", a.ClusterIPs)
+		s.addOutage(fmt.Sprintf("no address is free in %s", a.ClusterIPs), "set a larger services.clusterIPRange in the configuration")
 	}
 	for i := range desired.Spec.Ports {
 		p := &desired.Spec.Ports[i]
@@ -271,7 +286,7 @@ func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 			found = a.takePort(s, i, int32(firstNodePort+(begin+n)%size)) //nolint:gosec // below 32768
 		}
 		if !found {
-			s.addProblem("no node port is free for port %d", p.Port)
+			s.addOutage(fmt.Sprintf("no node port is free for port %d", p.Port), "delete a Service that has node ports")
 		}
 	}
 }

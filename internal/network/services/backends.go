@@ -2,6 +2,7 @@ package services
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -137,6 +138,7 @@ func (s *State) addManualEndpoints(p *Port, pods []Pod) {
 	slices.SortFunc(p.Endpoints, netip.AddrPort.Compare)
 	p.Endpoints = slices.Compact(p.Endpoints)
 	if len(p.Endpoints) == 0 && s.hasIP() {
-		s.addProblem("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
+		s.addOutage(fmt.Sprintf("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name),
+			"give both ports the same name and protocol")
 	}
 }

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -58,7 +59,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	local := localPorts{listening: listening, pods: pods}
 	for _, s := range list {
 		st := State{Service: s}
-		st.Problems = slices.Clone(s.Problems)
+		st.Problems, st.Outages = slices.Clone(s.Problems), slices.Clone(s.Outages)
 		st.choosePods(pods)
 		for i := range s.Spec.Ports {
 			p := Port{ServicePort: s.Spec.Ports[i]}
@@ -67,7 +68,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 					p.Endpoints = append(p.Endpoints, netip.AddrPortFrom(e.Address, number))
 				}
 			}
-			if len(p.Endpoints) == 0 && len(st.Endpoints) > 0 {
+			if len(p.Endpoints) == 0 && len(st.Endpoints) > 0 { // no outage: charts often name a port whose feature is off
 				st.addProblem("port %d has no target: no ready pod has a port named %s", p.Port, p.TargetPort.String())
 			}
 			if len(st.ManualEndpoints) > 0 {
@@ -183,12 +184,12 @@ func (l *localPorts) isFree(s *State, p *Port, number int32) bool {
 			continue
 		}
 		if !slices.ContainsFunc(s.SelectedPods, func(m Pod) bool { return m.UID == other.UID }) {
-			s.addProblem("host port %d is used by pod %s; use another port", number, pod.KeyOf(other.Pod))
+			s.addOutage(fmt.Sprintf("host port %d is used by pod %s", number, pod.KeyOf(other.Pod)), "use another port")
 		}
 		return false // the host port mapping takes the traffic
 	}
 	if l.listening[LocalPort{p.Protocol, number}] {
-		s.addProblem("a host process listens on port %d; use another port", number)
+		s.addOutage(fmt.Sprintf("a host process listens on port %d", number), "stop that process, or use another port")
 		return false
 	}
 	return true

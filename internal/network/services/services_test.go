@@ -156,6 +156,7 @@ func TestEndpoints(t *testing.T) {
 	}
 	s := resolveOne(t, `{selector: {app: web}, ports: [{port: 80, targetPort: web}]}`, nil, a)
 	require.Equal(t, []string{"port 80 has no target: no ready pod has a port named web"}, s.Problems)
+	require.Empty(t, s.Outages)
 	s = resolveOne(t, `{ports: [{port: 80}]}`, nil, a)
 	require.Equal(t, "no ready endpoint", s.NoEndpointsReason())
 }
@@ -168,7 +169,8 @@ func TestHostPortsInUse(t *testing.T) {
 	ssh := map[LocalPort]bool{{corev1.ProtocolTCP, 22}: true}
 	s := resolveOne(t, spec, ssh, a)
 	require.Empty(t, s.Ports[0].NodePorts)
-	require.Equal(t, []string{"a host process listens on port 22; use another port"}, s.Problems)
+	require.Equal(t, []string{"a host process listens on port 22; stop that process, or use another port"}, s.Problems)
+	require.Len(t, s.Outages, 1)
 	onHost := newPod(t, "a", "192.0.2.1", `{hostNetwork: true}`)
 	s = resolveOne(t, spec, ssh, onHost)
 	require.Empty(t, s.Ports[0].NodePorts)
