@@ -91,6 +91,7 @@ func (a *Agent) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, e
 	if a.kubeAPIServer == nil {
 		return nil, clusterNodeError()
 	}
+	defer a.clearKubeAPIError()
 	return a.kubeAPIServer.Enable(address, view)
 }
 
@@ -99,7 +100,15 @@ func (a *Agent) DisableKubeAPI() error {
 	if a.kubeAPIServer == nil {
 		return clusterNodeError()
 	}
+	defer a.clearKubeAPIError()
 	return a.kubeAPIServer.Disable()
+}
+
+// clearKubeAPIError ends the problem of a listener that was replaced or closed, and so will never report its recovery.
+func (a *Agent) clearKubeAPIError() {
+	if a.kubeAPIServer.Problem() == "" {
+		a.monitor.host.setListenError("KubeAPI", nil)
+	}
 }
 
 func clusterNodeError() error {

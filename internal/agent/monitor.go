@@ -40,6 +40,7 @@ type monitor struct {
 	view      *introspection.View
 	store     *store.Store
 	listeners *listeners.Checker
+	host      *hostChecker // nil in a cluster
 	senders   []*notify.Sender
 }
 
@@ -68,7 +69,10 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 	if overrides.listeners != nil {
 		checker.Listeners = overrides.listeners
 	}
-	return &monitor{view: view, store: c.Store.Async(), listeners: checker, senders: []*notify.Sender{notifications, heartbeats}}
+	return &monitor{
+		view: view, store: c.Store.Async(), listeners: checker, host: newHostChecker(view, c, overrides),
+		senders: []*notify.Sender{notifications, heartbeats},
+	}
 }
 
 func newSender(view *introspection.View, setting string, transport http.RoundTripper, receiver func() notify.Receiver) *notify.Sender {
@@ -106,6 +110,9 @@ func (m *monitor) run(ctx context.Context) error {
 	saved, isStarting := m.view.Notices(), true
 	for host.Sleep(ctx, monitorPeriod) {
 		m.checkListeners(ctx)
+		if m.host != nil {
+			m.host.check(ctx)
+		}
 		m.view.Problems()
 		notices := m.view.Notices()
 		if !slices.EqualFunc(saved, notices, isSameConfirmed) && m.save(notices) {

@@ -27,6 +27,9 @@ func (v *View) SetRemovedOrigins(origins []string) { v.removedOrigins.Store(&ori
 // SetClosedServices publishes the Services that refuse every connection.
 func (v *View) SetClosedServices(closed []problems.ClosedService) { v.closedServices.Store(&closed) }
 
+// SetNetworkFaults publishes what keeps traffic from pods that run.
+func (v *View) SetNetworkFaults(faults problems.Network) { v.networkFaults.Store(&faults) }
+
 // Problems returns the things that need a person. It calls neither the runtime nor the sync loop.
 func (v *View) Problems() []agentapi.Problem {
 	snapshot := v.Snapshot()
@@ -35,7 +38,10 @@ func (v *View) Problems() []agentapi.Problem {
 		MemoryKills: map[types.UID]map[string][]time.Duration{}, Outdated: map[types.UID][]string{}, Downloading: len(v.Images.Progress()) > 0,
 		ClosedServices: *v.closedServices.Load(), RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(),
 		Pressures: v.pressureStates(), Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err,
-		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(), Services: v.LocalServices,
+		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(), Services: v.LocalServices, Network: *v.networkFaults.Load(),
+	}
+	if v.Storage != nil {
+		s.Storage = v.Storage.Faults()
 	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})

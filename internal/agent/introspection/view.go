@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/agent/storage"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -58,6 +59,8 @@ type View struct {
 	// FollowedTags and Notifications must be set before the first request.
 	FollowedTags  func() []agentapi.FollowedTag
 	Notifications func() problems.Delivery
+	// Storage is set at the same time, except in a cluster.
+	Storage *storage.Checker
 
 	reload    atomic.Pointer[ReloadResult]
 	suspended atomic.Pointer[string]
@@ -68,6 +71,7 @@ type View struct {
 	releases       releaseTimes
 	removedOrigins atomic.Pointer[[]string]
 	closedServices atomic.Pointer[[]problems.ClosedService]
+	networkFaults  atomic.Pointer[problems.Network]
 	problemsMu     sync.Mutex // guards tracker
 	tracker        *problems.Tracker
 
@@ -92,6 +96,7 @@ func NewView(h *Health, o ViewOptions) *View {
 	v.releases.byOrigin = map[string][]releaseTime{}
 	v.SetRemovedOrigins(nil)
 	v.SetClosedServices(nil)
+	v.SetNetworkFaults(problems.Network{})
 	v.reload.Store(&ReloadResult{})
 	v.suspended.Store(new(string))
 	v.pressures.Store(&[]eviction.Pressure{})
@@ -137,6 +142,9 @@ func (v *View) Pressures() []eviction.Pressure { return *v.pressures.Load() }
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
+	if v.Storage != nil { // apply --wait asks about containers that the monitor has not seen yet
+		v.Storage.InspectContainers(ctx)
+	}
 	snapshot, reload, nodeInfo := v.withFailuresDescribed(v.Snapshot()), v.reload.Load(), v.NodeInfoWithDevices()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.NodeInfo.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,

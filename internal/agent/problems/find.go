@@ -32,6 +32,12 @@ const (
 	stuckJobGrace     = 10 * time.Minute
 	unreadableGrace   = 15 * time.Minute
 	unreachableGrace  = 15 * time.Minute
+	// rulesGrace covers the reload of a firewall, and a sandbox whose end has not been observed yet.
+	rulesGrace = 30 * time.Second
+	// networkGrace is longer than the minute in which the Service proxy notices that a port is free again.
+	networkGrace = 2 * time.Minute
+	// scheduleGrace lets a machine without a hardware clock get the time after a boot.
+	scheduleGrace = 15 * time.Minute
 	// onlyIfListed is a grace period that never ends. A condition with this grace period keeps an existing problem listed, but never
 	// begins a new problem.
 	onlyIfListed time.Duration = math.MaxInt64
@@ -59,6 +65,9 @@ type State struct {
 	Services func() []*corev1.Service
 	// ClosedServices are the Services whose ready pods do not listen on a target port.
 	ClosedServices []ClosedService
+	// Network and Storage are measured only on a standalone node.
+	Network Network
+	Storage Storage
 
 	Sources []Source
 	// RemovedOrigins are the files that were in force and are gone.
@@ -107,6 +116,8 @@ func (f *findings) add(grace time.Duration, p agentapi.Problem) {
 func Find(s *State) []Finding {
 	var f findings
 	f.addNode(s)
+	f.addNodeNetwork(s)
+	f.addReadOnlyDirs(s.Storage.ReadOnlyDirs)
 	f.addNotifications(s.Notifications)
 	for _, source := range s.Sources {
 		for _, p := range source.Problems {
@@ -122,6 +133,7 @@ func Find(s *State) []Finding {
 	if s.Initialized && !s.Drained {
 		f.addWorkloads(newInventory(s))
 		f.addClosedServices(s.ClosedServices)
+		f.addServiceOutages(s.Network.Services)
 	}
 	ignored := ignoredKinds(s)
 	return slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
@@ -143,6 +155,9 @@ func ignoredKinds(s *State) map[string][]string {
 	}
 	for _, closed := range s.ClosedServices {
 		add(closed.Service)
+	}
+	for _, service := range s.Network.Services {
+		add(service.Service)
 	}
 	return out
 }

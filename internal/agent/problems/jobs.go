@@ -46,6 +46,12 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 		f.add(stuckJobGrace, failed)
 	}
 	f.addMissedRuns(s, w.State.Missed)
+	if w.Status.ScheduleBlocked != "" {
+		f.add(scheduleGrace, agentapi.Problem{
+			Kind: agentapi.ProblemJobMissed, Object: s.name, Cause: w.Status.ScheduleBlocked,
+			Remedy: "check the clock with timedatectl, and that the package tzdata is installed",
+		})
+	}
 }
 
 // stuckPod returns a pod of a Job that cannot start, or nil. Such a Job never fails, and may keep its CronJob from running again.

@@ -15,7 +15,7 @@ import (
 // running.
 func (s *State) WhyUndecided(k Key) string {
 	switch {
-	case !slices.Contains(apps.IgnorableProblemKinds(), k.Kind): // a problem of the node or of a file
+	case k.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), k.Kind): // a problem of the node or of a file
 		return ""
 	case !s.Initialized:
 		return "the agent is starting, so it cannot tell yet whether the problem is over"

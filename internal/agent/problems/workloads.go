@@ -67,6 +67,8 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	f.addBlockedUpdate(s, false)
 	f.addOutdated(s)
 	f.addMemoryKills(s)
+	f.addRuleFaults(s)
+	f.addVolumeFaults(s)
 }
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
@@ -82,6 +84,8 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addWaiting(s, waitingGrace, awaited("", history.Failure.Cause), st.Message)
 	}
 	f.addMemoryKills(s)
+	f.addRuleFaults(s)
+	f.addVolumeFaults(s)
 	if apps.RunsToCompletion(w.Key.Kind) {
 		f.addJob(s, w)
 		return

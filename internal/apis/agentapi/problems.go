@@ -19,7 +19,8 @@ type Problem struct {
 	Since  time.Time `json:"since"`
 	// Intermittent means that the problem has been absent for a part of the time since it began.
 	Intermittent bool `json:"intermittent,omitempty"`
-	// Down means that the object answers no request: a workload has no ready pod, or a Service refuses every connection.
+	// Down means that the object answers no request: a workload has no ready pod, a Service refuses every connection, or its
+	// ports on the machine do not lead to it.
 	Down bool `json:"down,omitempty"`
 	// Release is the number of the release that has the problem, or 0 if the problem does not belong to a release.
 	Release int `json:"release,omitempty"`
@@ -51,6 +52,9 @@ const (
 	ProblemJobMissed            = apps.ProblemJobMissed
 	ProblemUnavailable          = apps.ProblemUnavailable
 	ProblemNotListening         = apps.ProblemNotListening
+	ProblemNetworkBroken        = apps.ProblemNetworkBroken
+	ProblemReadOnlyDisk         = apps.ProblemReadOnlyDisk
+	ProblemHiddenVolume         = apps.ProblemHiddenVolume
 	ProblemOutOfMemory          = apps.ProblemOutOfMemory
 	ProblemOutdatedValues       = apps.ProblemOutdatedValues
 	ProblemPressure             = "Pressure"
@@ -63,7 +67,8 @@ const (
 // ProblemKinds returns all kinds of problems, the most urgent first.
 func ProblemKinds() []string {
 	return []string{
-		ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening, ProblemPressure,
+		ProblemReadOnlyDisk, ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening,
+		ProblemNetworkBroken, ProblemHiddenVolume, ProblemPressure,
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
 		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemSecretsExposed,
 	}

@@ -10,6 +10,9 @@ import (
 const (
 	ProblemUnavailable    = "Unavailable"
 	ProblemNotListening   = "NotListening"
+	ProblemNetworkBroken  = "NetworkBroken"
+	ProblemReadOnlyDisk   = "ReadOnlyDisk"
+	ProblemHiddenVolume   = "HiddenVolume"
 	ProblemReleaseFailed  = "ReleaseFailed"
 	ProblemJobFailed      = "JobFailed"
 	ProblemJobMissed      = "JobMissed"
@@ -26,7 +29,7 @@ const IgnoreProblemsAnnotation = "nodelet.dev/ignore-problems"
 func IgnorableProblemKinds() []string {
 	return []string{
 		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
-		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues,
+		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemNetworkBroken, ProblemReadOnlyDisk, ProblemHiddenVolume,
 	}
 }
 

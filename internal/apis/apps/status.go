@@ -23,6 +23,8 @@ type Status struct {
 	// LastScheduleTime and NextScheduleTime are the previous and next schedule times of a CronJob.
 	LastScheduleTime time.Time `json:"lastScheduleTime,omitzero"`
 	NextScheduleTime time.Time `json:"nextScheduleTime,omitzero"`
+	// ScheduleBlocked says why a CronJob starts no run: the clock is behind, or the time zone cannot be read.
+	ScheduleBlocked string `json:"-"`
 	// Reason is the state in one word; Message describes what the workload is waiting for.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`

@@ -146,6 +146,7 @@ func (j *job) status() apps.Status {
 func (c *cronJob) status() apps.Status {
 	status := apps.Status{
 		LastScheduleTime: c.out.State.Scheduled, NextScheduleTime: c.next, Reason: apps.ReasonScheduled, Message: c.warning,
+		ScheduleBlocked: c.warning,
 	}
 	if why := c.out.State.LastFailure; why != "" {
 		status.Message = strings.TrimSuffix("the last run has failed ("+why+"); "+c.warning, "; ")

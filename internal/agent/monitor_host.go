@@ -1,0 +1,88 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/agent/storage"
+	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/node/gc"
+)
+
+const (
+	// diskPeriod is how often the disks are checked for being read-only.
+	diskPeriod = 30 * time.Second
+	// rulesTimeout limits the reading of the NAT rules, for which iptables may wait for a lock.
+	rulesTimeout = 3 * time.Second
+)
+
+// hostChecker measures the network and the storage of a standalone node. It belongs to the monitor's goroutine.
+type hostChecker struct {
+	view           *introspection.View
+	services       *proxy.Proxy
+	addresses      *hostnet.Monitor
+	rules          *network.RuleChecker // nil without netfilter
+	disksCheckedAt time.Time
+
+	mu           sync.Mutex // guards listenErrors, which the servers set
+	listenErrors map[string]string
+}
+
+// newHostChecker returns nil in a cluster, whose operators have their own monitoring.
+func newHostChecker(view *introspection.View, c *components, overrides hostOverrides) *hostChecker {
+	if c.StartupConfig.JoinsCluster() {
+		return nil
+	}
+	view.Storage = &storage.Checker{
+		NodeDirs: []string{c.StartupConfig.RootDirectory, c.StartupConfig.PodLogsDir}, ImagesDir: c.Client.ImageFilesystem,
+		Pods: c.Pods.Started, Mounts: c.Client.ContainerMounts, IsReadOnly: storage.IsReadOnly,
+	}
+	h := &hostChecker{view: view, services: c.Services, addresses: c.Network, listenErrors: map[string]string{}}
+	if !overrides.noNetfilter {
+		h.rules = &network.RuleChecker{
+			Generation: network.Generation,
+			Faults: func(ctx context.Context) (map[string]network.RuleFault, error) {
+				return network.RuleFaults(ctx, gc.CNIDir)
+			},
+		}
+	}
+	return h
+}
+
+// setListenError records why the agent cannot serve one of its endpoints, or with nil that the failure is over. h may be nil.
+func (h *hostChecker) setListenError(endpoint string, err error) {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if delete(h.listenErrors, endpoint); err != nil {
+		h.listenErrors[endpoint] = err.Error()
+	}
+}
+
+func (h *hostChecker) check(ctx context.Context) {
+	h.view.Storage.InspectContainers(ctx)
+	if time.Since(h.disksCheckedAt) >= diskPeriod {
+		h.disksCheckedAt = time.Now()
+		h.view.Storage.CheckDisks(ctx)
+	}
+	faults := problems.Network{Conflicts: h.addresses.Addresses().Conflicts}
+	faults.Services, faults.ServicesError = h.services.Outages()
+	if h.rules != nil {
+		ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
+		defer cancel()
+		faults.Rules = h.rules.Check(ctx, h.view.Cache.Started())
+	}
+	h.mu.Lock()
+	faults.ListenErrors = slices.Sorted(maps.Values(h.listenErrors))
+	h.mu.Unlock()
+	h.view.SetNetworkFaults(faults)
+}

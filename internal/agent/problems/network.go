@@ -1,0 +1,93 @@
+package problems
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/services"
+)
+
+// Network lists what keeps traffic from pods that run.
+type Network struct {
+	// Rules has the pods whose NAT rules do not work.
+	Rules map[types.UID]network.RuleFault
+	// Services are the Services that have endpoints and an outage.
+	Services []services.Service
+	// ServicesError is why the rules of all Services cannot be applied, or "".
+	ServicesError string
+	// Conflicts are the container networks that overlap another network of the machine.
+	Conflicts []netip.Prefix
+	// ListenErrors say why the agent cannot serve some of its own ports.
+	ListenErrors []string
+}
+
+// addNodeNetwork adds the most serious fault of the node's network.
+func (f *findings) addNodeNetwork(s *State) {
+	p := agentapi.Problem{Kind: agentapi.ProblemNetworkBroken, Object: "node"}
+	switch conflict := slices.IndexFunc(s.Network.Conflicts, s.hasPodIn); {
+	case s.Network.ServicesError != "":
+		p.Cause = "the rules of its Services cannot be applied, so connections may not reach their pods"
+		p.Remedy, p.Detail = "see nodelet services and nodelet check", s.Network.ServicesError
+	case conflict >= 0:
+		p.Cause = "its pod network " + s.Network.Conflicts[conflict].String() +
+			" overlaps another of its networks, so their addresses cannot reach each other"
+		p.Remedy = "choose another subnet in the CNI configuration, and reboot"
+	case len(s.Network.ListenErrors) > 0:
+		p.Cause = "the agent cannot serve its metrics, its health endpoint or its Kubernetes API"
+		p.Remedy, p.Detail = "free the port or choose another; nodelet status shows the error", strings.Join(s.Network.ListenErrors, "; ")
+	default:
+		return
+	}
+	f.add(networkGrace, p)
+}
+
+// hasPodIn tells the pod network from the networks of other programs, such as Docker.
+func (s *State) hasPodIn(prefix netip.Prefix) bool {
+	return slices.ContainsFunc(s.Pods, func(p corev1.Pod) bool {
+		ip, err := netip.ParseAddr(p.Status.PodIP)
+		return err == nil && !p.Spec.HostNetwork && prefix.Contains(ip)
+	})
+}
+
+func (f *findings) addServiceOutages(list []services.Service) {
+	for _, s := range list {
+		f.add(networkGrace, agentapi.Problem{
+			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: len(s.Outages) >= len(s.Spec.Ports),
+			Cause: "connections do not reach its endpoints, because " + s.Outages[0].Cause, Remedy: s.Outages[0].Remedy,
+		})
+	}
+}
+
+func (f *findings) addRuleFaults(s subject) {
+	for _, p := range s.pods {
+		fault, found := s.Network.Rules[p.UID]
+		if !found || p.DeletionTimestamp != nil {
+			continue
+		}
+		var causes, steps []string
+		if len(fault.ShadowedBy) > 0 {
+			causes = append(causes, "older rules, as from a saved firewall, send a host port of pod "+p.Name+" to another address")
+			steps = append(steps, "delete the lines with CNI- from the saved rules, such as /etc/iptables/rules.v4",
+				"run iptables -t nat -F "+strings.Join(fault.ShadowedBy, " && iptables -t nat -F "))
+		}
+		if fault.LostHostPorts {
+			causes = append(causes, "the host ports of pod "+p.Name+" do not answer, because another program removed their rules")
+		} else if fault.LostMasquerade {
+			causes = append(causes, "pod "+p.Name+" may not reach other machines, because another program removed its masquerade rules")
+		}
+		if fault.LostHostPorts || fault.LostMasquerade {
+			steps = append(steps, "run nodelet stop "+s.name+" && nodelet start "+s.name)
+		}
+		f.add(rulesGrace, agentapi.Problem{
+			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: fault.LostHostPorts || len(fault.ShadowedBy) > 0,
+			Cause: sentence(causes...), Remedy: sentence(steps...),
+		})
+	}
+}

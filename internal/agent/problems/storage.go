@@ -1,0 +1,84 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+// locationsMax limits the anonymous volumes that a problem lists.
+const locationsMax = 10
+
+const repairDisk = "see journalctl -k for disk errors; copy the data to another disk, then repair the file system with fsck and reboot"
+
+// Storage lists the places where data cannot be kept.
+type Storage struct {
+	// ReadOnlyDirs are the directories of the agent and the runtime whose file systems refuse writes.
+	ReadOnlyDirs []string
+	// ReadOnly has each pod's writable mounts whose file systems refuse writes.
+	ReadOnly map[types.UID][]Mount
+	// Hiding has each pod's anonymous volumes that hide a part of a claim, a hostPath or an NFS export.
+	Hiding map[types.UID][]Mount
+}
+
+// Mount is a directory of the host that appears at Path in a container.
+type Mount struct {
+	Container, Path, HostPath string
+	// Volume names the pod's volume that is mounted, or that is hidden by the mount.
+	Volume string
+}
+
+func (f *findings) addReadOnlyDirs(dirs []string) {
+	if len(dirs) > 0 {
+		f.add(0, agentapi.Problem{
+			Kind: agentapi.ProblemReadOnlyDisk, Object: "node", Remedy: repairDisk,
+			Cause: "the disk of " + strings.Join(dirs, " and ") + " is read-only or has failed, so nothing is saved there and no pod can start",
+		})
+	}
+}
+
+func (f *findings) addVolumeFaults(s subject) {
+	var hiding []Mount
+	var locations []string
+	for _, p := range s.pods {
+		isNewer := func(other *corev1.Pod) bool { return p.CreationTimestamp.Before(&other.CreationTimestamp) }
+		hasEnded := status.Terminal(p.Status.Phase)
+		if hasEnded && slices.ContainsFunc(s.pods, isNewer) {
+			continue // an earlier run of a CronJob may have a template that was corrected since
+		}
+		for _, m := range s.Storage.Hiding[p.UID] {
+			hiding, locations = append(hiding, m), append(locations, fmt.Sprintf("%s of pod %s is in %s", m.Path, p.Name, m.HostPath))
+		}
+		// Most volumes are on the node's disk, whose failure needs only one message.
+		if mounts := s.Storage.ReadOnly[p.UID]; len(mounts) > 0 && !hasEnded && len(s.Storage.ReadOnlyDirs) == 0 {
+			f.addReadOnlyVolume(s, mounts[0])
+		}
+	}
+	if len(hiding) == 0 {
+		return
+	}
+	m := hiding[0]
+	f.add(0, agentapi.Problem{
+		Kind: agentapi.ProblemHiddenVolume, Object: s.name, Detail: printable.List(locations, "; ", locationsMax),
+		Cause: fmt.Sprintf("the image of container %s declares the VOLUME %.200s, so the files there are not in volume %s, "+
+			"and are lost when the container restarts", m.Container, m.Path, m.Volume),
+		Remedy: fmt.Sprintf("copy the data out first, while the container runs; then mount the volume at %.200s itself, and restore the data; "+
+			"see nodelet help troubleshooting", m.Path),
+	})
+}
+
+func (f *findings) addReadOnlyVolume(s subject, m Mount) {
+	f.add(0, agentapi.Problem{
+		Kind: agentapi.ProblemReadOnlyDisk, Object: s.name, Detail: "the volume is at " + m.HostPath,
+		Cause: fmt.Sprintf("the disk of volume %s is read-only or has failed, so container %s cannot write to %s",
+			m.Volume, m.Container, m.Path),
+		Remedy: repairDisk + "; if the disk is meant to be read-only, set readOnly: true in the volumeMount",
+	})
+}

@@ -1,0 +1,124 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/test/unshare"
+	"nodelet.dev/nodelet/runtime"
+)
+
+type mounts = []corev1.VolumeMount
+
+// newChecker returns a Checker for one container, whose image has the VOLUME /var/db/data.
+func newChecker(list mounts) *Checker {
+	r := &podsync.Report{Pod: &corev1.Pod{}, Observed: pod.Observation{Containers: []pod.Container{{ID: "1", Name: "db"}}}}
+	r.Pod.UID, r.Pod.Spec.Containers = "uid", []corev1.Container{{Name: "db", VolumeMounts: list}}
+	r.Pod.Spec.Volumes = []corev1.Volume{
+		{Name: "claim", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}},
+		{Name: "host", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{}}},
+		{Name: "scratch", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
+	}
+	return &Checker{
+		NodeDirs: []string{"/root"}, ImagesDir: func(context.Context) (string, error) { return "/images", nil },
+		Pods: func() []*podsync.Report { return []*podsync.Report{r} },
+		Mounts: func(context.Context, string) (runtime.ContainerMounts, error) {
+			return runtime.ContainerMounts{Requested: map[string]string{"/var/db": "/share"}, Anonymous: map[string]string{"/var/db/data": "/anonymous"}}, nil
+		},
+	}
+}
+
+func TestAnonymousVolumeHidesOnlyTheDurableMountAroundIt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		mounts mounts
+		hidden string
+	}{
+		"claim":             {mounts{{Name: "claim", MountPath: "/var/db"}}, "claim"},
+		"unclean path":      {mounts{{Name: "host", MountPath: "var/"}}, "host"},
+		"claim in emptyDir": {mounts{{Name: "scratch", MountPath: "/var"}, {Name: "claim", MountPath: "/var/db"}}, "claim"},
+		"emptyDir in claim": {mounts{{Name: "claim", MountPath: "/var"}, {Name: "scratch", MountPath: "/var/db"}}, ""},
+		"read-only":         {mounts{{Name: "claim", MountPath: "/var/db", ReadOnly: true}}, ""},
+		"common prefix":     {mounts{{Name: "claim", MountPath: "/var/d"}}, ""},
+		"claim in VOLUME":   {mounts{{Name: "claim", MountPath: "/var/db/data/main"}}, ""},
+	} {
+		c := newChecker(tt.mounts)
+		c.InspectContainers(t.Context())
+		var want []problems.Mount
+		if tt.hidden != "" {
+			want = []problems.Mount{{Container: "db", Path: "/var/db/data", HostPath: "/anonymous", Volume: tt.hidden}}
+		}
+		require.Equal(t, want, c.Faults().Hiding["uid"], name)
+	}
+}
+
+func TestContainerIsInspectedUntilTheRuntimeAnswers(t *testing.T) {
+	c := newChecker(mounts{{Name: "claim", MountPath: "/var/db"}})
+	calls, answer := 0, c.Mounts
+	c.Mounts = func(ctx context.Context, id string) (runtime.ContainerMounts, error) {
+		if calls++; calls == 1 {
+			return runtime.ContainerMounts{}, errors.New("unavailable")
+		}
+		return answer(ctx, id)
+	}
+	for range 5 {
+		c.InspectContainers(t.Context())
+	}
+	require.Equal(t, 2, calls)
+	require.NotEmpty(t, c.Faults().Hiding)
+
+	c.Pods = func() []*podsync.Report { return nil }
+	c.InspectContainers(t.Context())
+	require.Empty(t, c.Faults().Hiding)
+}
+
+func TestHungShareKeepsItsAnswerAndDelaysOneCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, serverIsBack := newChecker(mounts{{Name: "host", MountPath: "/var/db"}}), make(chan struct{})
+		defer close(serverIsBack)
+		var probes atomic.Int32
+		c.IsReadOnly = func(path string) bool {
+			if path == "/share" && probes.Add(1) > 1 {
+				<-serverIsBack
+			}
+			return path != "/root"
+		}
+		c.InspectContainers(t.Context())
+		begin := time.Now()
+		for range 5 {
+			c.CheckDisks(t.Context())
+		}
+		require.Equal(t, diskTimeout, time.Since(begin))
+		require.EqualValues(t, 2, probes.Load())
+		require.Equal(t, []string{"/images"}, c.Faults().ReadOnlyDirs)
+		require.Len(t, c.Faults().ReadOnly["uid"], 1)
+	})
+}
+
+func TestOnlyDirectoriesOfAReadOnlyMountCount(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
+	dir := t.TempDir()
+	require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	defer func() { require.NoError(t, unix.Unmount(dir, 0)) }()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "localtime"), nil, 0o600))
+	require.False(t, IsReadOnly(dir))
+	require.NoError(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+	require.True(t, IsReadOnly(dir))
+	for _, path := range []string{filepath.Join(dir, "localtime"), filepath.Join(dir, "missing"), "/sys/fs/cgroup"} {
+		require.False(t, IsReadOnly(path), path)
+	}
+}
