@@ -193,7 +193,9 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 		return err
 	}
 	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), appliedDir: l.Config.StaticPodPath}
-	return errors.Join(w.wait(cmd.Context(), applied, timeout), unsupported)
+	err = w.wait(cmd.Context(), applied, timeout)
+	printWarnings(cmd, w.hiddenVolumes(cmd.Context()))
+	return errors.Join(err, unsupported)
 }
 
 // exitDiffFailed distinguishes an error from a difference, as diff(1) and kubectl diff do.

@@ -151,6 +151,27 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	return nil
 }
 
+// problemsTimeout keeps a stuck agent or runtime from delaying the result of a wait for long.
+const problemsTimeout = 5 * time.Second
+
+// hiddenVolumes returns a warning for each watched object whose data does not reach its volume. Such a rollout succeeds, and the
+// mistake is cheapest to correct before there is any data.
+func (w *rolloutWaiter) hiddenVolumes(ctx context.Context) (warnings []string) {
+	if !w.synced {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, problemsTimeout)
+	defer cancel()
+	status, _ := w.client.Status(ctx) // the agent reports the problem in any case
+	for _, p := range status.ActiveProblems {
+		isWatched := slices.ContainsFunc(w.rollouts, func(r *watchedRollout) bool { return r.ref.String() == p.Object })
+		if p.Kind == agentapi.ProblemHiddenVolume && isWatched {
+			warnings = append(warnings, p.Object+": "+p.Cause+"; "+p.Remedy)
+		}
+	}
+	return warnings
+}
+
 func sameFile(a, b string) bool {
 	infoA, errA := os.Stat(a)
 	infoB, errB := os.Stat(b)

@@ -1,0 +1,48 @@
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+func TestRealHiddenVolume(t *testing.T) {
+	needs.Isolation(t)
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		image, err := testenv.Busybox(t.Context(), "1")
+		require.NoError(t, err)
+		image, err = mutate.Config(image, v1.Config{Volumes: map[string]struct{}{"/db/data": {}}})
+		require.NoError(t, err)
+		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/db:1": image}))
+		data, n := t.TempDir(), newNode(t, bin, c.Endpoint())
+		n.start()
+		apply := func(name, mountPath string) string {
+			cmd := n.command("apply", "--wait", "--name", name, "-f", "-",
+				"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
+			cmd.Stdin = strings.NewReader(fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1,
+  volumes: [{name: data, hostPath: {path: %q}}],
+  containers: [{name: main, image: "nodelet.local/db:1", command: [/bin/sleep, "3600"], volumeMounts: [{name: data, mountPath: %s}]}]}}`, name, data, mountPath))
+			out, err := cmd.CombinedOutput()
+			require.NoError(t, err, "%s", out)
+			return string(out)
+		}
+		require.Contains(t, apply("db", "/db"), "Warning: pod/db: the image of container main declares the VOLUME /db/data")
+		require.NotContains(t, apply("other", "/db/data"), "VOLUME")
+
+		n.kill()
+		n.start()
+		n.awaitReady("db")
+		n.eventually("the next agent reports the problem", func() bool { return strings.Contains(n.output("status"), "pod/db: HiddenVolume") })
+		require.NotContains(t, apply("db", "/db/data"), "VOLUME")
+		require.NotContains(t, n.output("status"), "HiddenVolume")
+	})
+}
