@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
@@ -16,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -43,6 +45,9 @@ type Manager struct {
 	observer  PullObserver
 	completed completedPulls
 
+	sandboxImport *semaphore.Weighted // held during the import of the built-in pause image
+	newSandboxes  chan string         // the ID of a sandbox whose image may be new
+
 	prepuller *prepuller
 	collector *garbageCollector
 	purges    chan purgeRequest
@@ -66,6 +71,7 @@ func New(
 		purges:   make(chan purgeRequest), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
 	}
 	m.updateImages.Store(&map[string]pod.PrePullOptions{})
+	m.sandboxImport, m.newSandboxes = semaphore.NewWeighted(1), make(chan string, 1)
 	m.prepuller = m.newPrepuller()
 	m.collector = m.newCollector(counts, removeDead)
 	if !h.Config.Load().JoinsCluster() { // as a kubelet, it leaves evicted pods to the control plane
@@ -83,6 +89,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	group.Go(func() error { return m.prepuller.Run(ctx) })
 	group.Go(func() error { return m.collector.Run(ctx) })
 	group.Go(func() error { m.recoverPulls(ctx); return nil })
+	group.Go(func() error { m.flushSandboxImages(ctx); return nil })
 	return group.Wait()
 }
 
@@ -95,6 +102,7 @@ func (m *Manager) recoverPulls(ctx context.Context) {
 	for _, image := range m.records.Interrupted() {
 		if ref, err := m.resolve(ctx, image); err == nil {
 			m.NotPulled(ctx, image, ref)
+			logFlushError(ctx, m.pins.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.FlushImage(ctx, image) }))
 		} else if ctx.Err() == nil {
 			klog.InfoS("Cannot determine the result of an interrupted pull", "image", image, "err", err)
 		}

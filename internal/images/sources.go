@@ -109,7 +109,11 @@ func (h *PullHooks) connect(ctx context.Context) (*local.Client, error) {
 		return nil, errNoContainerdAPI
 	}
 	c := h.Config.Load()
-	return local.Connect(ctx, cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))
+	client, err := local.Connect(ctx, cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))
+	if err == nil && c.JoinsCluster() { // as a kubelet, it leaves flushes to containerd's configuration
+		client.SyncFS = nil
+	}
+	return client, err
 }
 
 // unsupported reports whether an error from connect is permanent, because the runtime is not containerd.

@@ -63,7 +63,10 @@ func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxReque
 	request.MirrorName = r.Names.mirrorName(p)
 	var warnings []convert.Warning
 	err = r.Devices.CreateSandbox(ctx, p, func() (err error) {
-		id, warnings, err = r.DNS.CreateSandbox(ctx, request)
+		id, err = r.Images.CreateSandbox(ctx, func() (id string, err error) {
+			id, warnings, err = r.DNS.CreateSandbox(ctx, request)
+			return id, err
+		})
 		return err
 	})
 	if err != nil {

@@ -44,6 +44,8 @@ const (
 type Client struct {
 	// RevisionOwners returns the workloads whose good revisions need an image, by its ID or digest. It may be nil.
 	RevisionOwners func() map[string][]string
+	// SyncFS flushes the file system of a directory after a pull or an import has added an image. If it is nil, nothing is flushed.
+	SyncFS func(dir string) error
 
 	endpoint    string
 	client      *containerd.Client
@@ -51,6 +53,7 @@ type Client struct {
 	images      runtimeapi.ImageServiceClient
 	platform    platforms.MatchComparer
 	snapshotter string // the snapshotter that CRI uses
+	snapshotDir string // the directory of the unpacked layers
 }
 
 // Connect connects to containerd at a socket path or unix:// URL. It returns an *UnavailableError if containerd is
@@ -70,7 +73,7 @@ func Connect(ctx context.Context, endpoint string) (*Client, error) {
 	if err != nil {
 		return nil, &UnavailableError{Endpoint: address, Err: err}
 	}
-	c := &Client{endpoint: address, client: client, platform: platforms.Default()}
+	c := &Client{SyncFS: syncFS, endpoint: address, client: client, platform: platforms.Default()}
 	if err := c.handshake(ctx); err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -115,7 +118,8 @@ func (c *Client) handshake(ctx context.Context) error {
 		return fmt.Errorf("cannot get the image file system of containerd at %s: %w", c.endpoint, err)
 	}
 	for _, f := range info.GetImageFilesystems() {
-		if name, ok := strings.CutPrefix(path.Base(f.GetFsId().GetMountpoint()), snapshotterID); ok {
+		c.snapshotDir = f.GetFsId().GetMountpoint()
+		if name, ok := strings.CutPrefix(path.Base(c.snapshotDir), snapshotterID); ok {
 			c.snapshotter = name
 			return nil
 		}

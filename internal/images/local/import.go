@@ -69,6 +69,9 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (impo
 			return nil, importFailed(fmt.Errorf("%s: %w", named[i].Name, err), from)
 		}
 	}
+	if err := c.flush(); err != nil { // before a name lets a pod use the images
+		return nil, err
+	}
 	for i := range named {
 		done, err := c.register(ctx, named[i], o, len(named))
 		if err != nil {

@@ -18,26 +18,27 @@ import (
 
 // GuardedPull runs a CRI pull, and moves the tag back if the pull leaves it at something that cannot replace its image.
 // containerd moves a tag before it looks at the content, which may be a portal's page or an image for another architecture.
+// A new image is durable when GuardedPull returns, and an unchanged image costs no flush.
 // cleanup must outlast the context of the pull.
 func (c *Client) GuardedPull(cleanup context.Context, name string, pull func() error) error {
 	lookupCtx, cancel := context.WithTimeout(cleanup, connectTimeout)
 	defer cancel()
-	before, existed, err := c.lookup(lookupCtx, name)
+	before, existed, _ := c.lookup(lookupCtx, name) // in doubt, the image counts as new
 	pullErr := pull()
-	if err != nil || !existed {
-		return pullErr
-	}
 	cleanup, cancel = context.WithTimeout(cleanup, connectTimeout)
 	defer cancel()
 	after, _, err := c.lookup(cleanup, name)
 	if err != nil || after.Target.Digest == before.Target.Digest {
 		return pullErr
 	}
-	if pullErr == nil && c.foreignPlatform(cleanup, before) == "" {
+	if pullErr == nil && existed && c.foreignPlatform(cleanup, before) == "" {
 		pullErr = PlatformError(c.foreignPlatform(cleanup, after))
 	}
 	if pullErr == nil {
-		return nil
+		return c.flush()
+	}
+	if !existed {
+		return pullErr
 	}
 	if _, err := c.client.ImageService().Update(cleanup, before); err != nil {
 		return errors.Join(pullErr, fmt.Errorf("cannot restore the tag: %w", err))
