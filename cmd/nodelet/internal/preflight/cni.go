@@ -26,6 +26,8 @@ type cniPlugin struct {
 	IPAM             struct {
 		Type string `json:"type"`
 	} `json:"ipam"`
+	// MTU is not decoded, because each plugin chooses its type.
+	MTU json.RawMessage `json:"mtu"`
 }
 
 // cniNetwork is a network configuration: a list, or one plug-in by itself.
@@ -34,6 +36,8 @@ type cniNetwork struct {
 
 	Name    string      `json:"name"`
 	Plugins []cniPlugin `json:"plugins"`
+
+	file string
 }
 
 // checkNetwork checks the CNI configuration and plugins. The runtime's NetworkReady condition is less specific, so it is
@@ -47,6 +51,7 @@ func (r *runtimeInfo) checkNetwork(m Machine) []Result {
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Status == Fail }) {
 		return results
 	}
+	results = append(results, checkMTU(m, network)...)
 	ready, message := condition(r.status, runtimeapi.NetworkReady)
 	if ready {
 		return append(results, ok("network", "ready"))
@@ -78,7 +83,7 @@ func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	if err != nil {
 		return fail(name, "run it with sudo", "cannot read %s: %v", file, readlimit.Cause(err)), cniNetwork{}
 	}
-	var network cniNetwork
+	network := cniNetwork{file: file}
 	err = json.Unmarshal(text, &network)
 	invalidFix := "correct the file; the runtime uses only the first file by name"
 	switch {

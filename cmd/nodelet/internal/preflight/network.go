@@ -17,7 +17,7 @@ const NetworkFile = "10-nodelet.conflist"
 // bridgeName is the bridge of the network that setup creates.
 const bridgeName = "nodelet0"
 
-// bridgeNetwork is the CNI configuration template; its arguments are the subnet and additional plugins. Hairpin mode
+// bridgeNetwork is the CNI configuration template; its arguments are the MTU setting, the subnet and additional plugins. Hairpin mode
 // lets a pod reach its own host port. Old plugins support this cniVersion too.
 const bridgeNetwork = `{
   "cniVersion": "0.4.0",
@@ -28,7 +28,7 @@ const bridgeNetwork = `{
       "bridge": "` + bridgeName + `",
       "isGateway": true,
       "ipMasq": true,
-      "hairpinMode": true,
+      "hairpinMode": true,%s
       "ipam": {
         "type": "host-local",
         "ranges": [[{"subnet": "%s"}]],
@@ -61,7 +61,7 @@ func newNetwork(m Machine, dir string, result Result) (Result, cniNetwork) {
 	if m.exists("/sys/class/net/docker0") {
 		more = firewallPlugin
 	}
-	text := fmt.Sprintf(bridgeNetwork, subnet, more)
+	text := fmt.Sprintf(bridgeNetwork, mtuSetting(m), subnet, more)
 	var network cniNetwork
 	if err := json.Unmarshal([]byte(text), &network); err != nil {
 		return result, cniNetwork{}
@@ -74,10 +74,14 @@ type route struct {
 	to     netip.Prefix
 }
 
-// routes returns the main routing table. It omits default routes, including the split ones (0.0.0.0/1 and 128.0.0.0/1)
-// of VPNs.
-func routes(m Machine) []route {
+// isDefault includes the split default routes (0.0.0.0/1 and 128.0.0.0/1) of VPNs.
+func (r route) isDefault() bool {
 	const minPrefixLength = 3
+	return r.to.Bits() < minPrefixLength
+}
+
+// routes returns the main routing table.
+func routes(m Machine) []route {
 	var list []route
 	for line := range strings.Lines(m.readFile("/proc/net/route")) {
 		// Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
@@ -91,9 +95,8 @@ func routes(m Machine) []route {
 			continue // the header line
 		}
 		slices.Reverse(to)
-		if length := bits.OnesCount32(binary.BigEndian.Uint32(mask)); length >= minPrefixLength {
-			list = append(list, route{f[0], netip.PrefixFrom(netip.AddrFrom4([4]byte(to)), length)})
-		}
+		length := bits.OnesCount32(binary.BigEndian.Uint32(mask))
+		list = append(list, route{f[0], netip.PrefixFrom(netip.AddrFrom4([4]byte(to)), length)})
 	}
 	return list
 }
@@ -101,7 +104,7 @@ func routes(m Machine) []route {
 // podSubnet returns a private subnet that overlaps no route. An existing bridge keeps its subnet, because the bridge
 // plugin refuses to change it.
 func podSubnet(m Machine) (subnet netip.Prefix, free bool) {
-	taken := routes(m)
+	taken := slices.DeleteFunc(routes(m), route.isDefault)
 	for _, r := range taken {
 		if r.device == bridgeName {
 			return r.to, true
