@@ -44,6 +44,7 @@ type Manager struct {
 	pods      *cache.Cache
 	observer  PullObserver
 	completed completedPulls
+	lastRuns  *lastRuns
 
 	sandboxImport *semaphore.Weighted // held during the import of the built-in pause image
 	newSandboxes  chan string         // the ID of a sandbox whose image may be new
@@ -66,12 +67,13 @@ func New(
 	removeDead func(context.Context) error,
 ) *Manager {
 	m := &Manager{
-		PullHooks: h, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(),
+		PullHooks: h, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(), lastRuns: loadLastRuns(h.Store),
 		Followed: func() []string { return nil },
 		purges:   make(chan purgeRequest), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
 	}
 	m.updateImages.Store(&map[string]pod.PrePullOptions{})
 	m.sandboxImport, m.newSandboxes = semaphore.NewWeighted(1), make(chan string, 1)
+	m.recordStoredRuns()
 	m.prepuller = m.newPrepuller()
 	m.collector = m.newCollector(counts, removeDead)
 	if !h.Config.Load().JoinsCluster() { // as a kubelet, it leaves evicted pods to the control plane
@@ -90,6 +92,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	group.Go(func() error { return m.collector.Run(ctx) })
 	group.Go(func() error { m.recoverPulls(ctx); return nil })
 	group.Go(func() error { m.flushSandboxImages(ctx); return nil })
+	group.Go(func() error { m.maintainLastRuns(ctx); return nil })
 	return group.Wait()
 }
 
@@ -177,6 +180,11 @@ func (m *Manager) pullWith(
 			image.Instead = fmt.Errorf("cannot pull image %q: %w", c.Image, stall)
 		}
 	}
+	if isRefusal(err) {
+		image, err = m.fallBackToLastRun(ctx, request, err)
+	} else if err == nil && !image.Present {
+		m.endRefusal(p, c.Image)
+	}
 	if err == nil {
 		err = m.checkPlatform(ctx, p, c, image)
 	}
@@ -200,12 +208,12 @@ func (m *Manager) pullWithProgress(ctx context.Context, r runtime.ImageRequest) 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	announce, unsubscribe := r.Pulling, func() {}
-	hasFallback := r.FallbackLocal && r.Container.ImagePullPolicy == corev1.PullAlways
+	endsOnStall := hasFallback(r)
 	r.Pulling = func() {
 		unsubscribe = m.progress.Subscribe(r.Container.Image, func(kind pullprogress.Kind, message string) {
 			eventType, reason := eventOf(kind)
 			m.Events.Pod(r.Pod, r.Container.Name, eventType, reason, message)
-			if kind == pullprogress.Stalled && hasFallback {
+			if kind == pullprogress.Stalled && endsOnStall {
 				cancel(errStalled)
 			}
 		})
@@ -218,7 +226,12 @@ func (m *Manager) pullWithProgress(ctx context.Context, r runtime.ImageRequest) 
 	return image, err
 }
 
-// fallsBack reports whether a pod may use the local image when the registry is unreachable. The pod's annotation
+// hasFallback reports whether a local image may replace the result of a failed pull.
+func hasFallback(r runtime.ImageRequest) bool {
+	return r.FallbackLocal && r.Container.ImagePullPolicy == corev1.PullAlways
+}
+
+// fallsBack reports whether a pod may use a local image when its pull fails. The pod's annotation
 // overrides the configuration.
 func (m *Manager) fallsBack(p *corev1.Pod) bool {
 	switch apis.PullFallback(p) {

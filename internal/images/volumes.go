@@ -92,7 +92,7 @@ func (m *Manager) pullOnce(ctx context.Context, p *corev1.Pod, c *corev1.Contain
 		c = &local
 	}
 	image, err := m.pull(ctx, p, c, pulling)
-	if err == nil {
+	if err == nil && !isRefusal(image.Instead) { // after a refusal, the local tag may be another image
 		m.completed.add(p.UID, i)
 	}
 	return image, err
@@ -107,9 +107,15 @@ func (m *Manager) ResolveMounts(ctx context.Context, p *corev1.Pod, container st
 		if mount.Image == "" {
 			continue
 		}
+		auths := m.podAuths(p, mount.Image)
+		if m.isRefused(p, container, mount.Image) {
+			if mount.ImageRef = m.lastRunOfOwner(ctx, p, mount.Image, auths); mount.ImageRef != "" {
+				continue
+			}
+		}
 		image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
 			Pod: p, Container: &corev1.Container{Name: container, Image: mount.Image, ImagePullPolicy: corev1.PullNever},
-			Auths: m.podAuths(p, mount.Image),
+			Auths: auths,
 		})
 		if pod.ReasonOf(err, "") == runtime.ReasonNeverPull {
 			return nil, pod.Errorf(pod.ClassNotFound, runtime.ReasonCreateContainer,

@@ -20,7 +20,7 @@ func annotated(pod, annotation string) string {
 }
 
 // TestRealPullFallback: a pod that opts in uses the local image if the registry is unreachable, but not if the registry
-// rejects the pull.
+// rejects the pull of an image that only another pod has run.
 func TestRealPullFallback(t *testing.T) {
 	needs.Isolation(t)
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {

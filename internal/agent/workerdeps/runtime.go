@@ -113,6 +113,9 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 		id, err = r.Client.CreateContainer(ctx, req)
 		return err
 	})
+	if err == nil {
+		r.Images.RecordRun(p, req.Name, req.ImageRef, req.Mounts)
+	}
 	return id, err
 }
 
