@@ -111,6 +111,7 @@ func (a socketAgent) Pods(ctx context.Context) *corev1.PodList { return a.Diagno
 // it recovers.
 func (a *Agent) listenerEventRecorder(name, recovered string) func(error) {
 	return func(err error) {
+		a.monitor.host.setListenError(name, err)
 		if err != nil {
 			a.events.Node(corev1.EventTypeWarning, name+"Unavailable", err.Error())
 			return

@@ -92,6 +92,7 @@ func TestRefusedPodIgnoresMovedTag(t *testing.T) {
 		r.refusePulls("app:1", expiredToken)
 		r.reboot()
 		r.expect(apps.ReasonAvailable, "web-0=2a") // its image now has only the name app:2
+		require.Contains(r, r.cause("PullRefused"), "the registry denies access to image app:1")
 	})
 }
 

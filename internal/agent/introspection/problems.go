@@ -39,6 +39,7 @@ func (v *View) Problems() []agentapi.Problem {
 		ClosedServices: *v.closedServices.Load(), RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(),
 		Pressures: v.pressureStates(), Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err,
 		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(), Services: v.LocalServices, Network: *v.networkFaults.Load(),
+		LowDisks: v.LowDisks(), RefusedPulls: v.Images.Refusals(),
 	}
 	if v.Storage != nil {
 		s.Storage = v.Storage.Faults()

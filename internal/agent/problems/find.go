@@ -18,6 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -73,8 +75,10 @@ type State struct {
 	// RemovedOrigins are the files that were in force and are gone.
 	RemovedOrigins []string
 	FollowedTags   []agentapi.FollowedTag
+	RefusedPulls   []images.Refusal
 
 	Pressures  []agentapi.PressureState
+	LowDisks   []eviction.LowDisk
 	Drained    bool
 	RuntimeErr error
 	// ConfigProblem is why the last reload of the configuration has failed.
@@ -195,20 +199,7 @@ func (f *findings) addNode(s *State) {
 			Remedy: "correct it, and run systemctl reload nodelet", Detail: s.ConfigProblem,
 		})
 	}
-	var conditions, details []string
-	for _, p := range s.Pressures {
-		conditions, details = append(conditions, p.Condition), append(details, p.Message)
-	}
-	commands := "nodelet top and nodelet images"
-	if slices.Contains(conditions, string(corev1.NodeDiskPressure)) {
-		commands = "nodelet top, nodelet images and nodelet claims"
-	}
-	if len(conditions) > 0 {
-		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemPressure, Object: "node", Cause: "it has " + strings.Join(conditions, " and ") + ", so pods may be evicted",
-			Remedy: "free the resource; see " + commands, Detail: strings.Join(details, "; "),
-		})
-	}
+	f.addPressure(s)
 }
 
 func (f *findings) addSource(s *State, source Source, p objects.Problem) {

@@ -15,7 +15,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node/eviction"
 )
 
 // stateWithRuns has a CronJob whose pod "old" has succeeded, and whose pod "new" runs.
@@ -53,6 +55,10 @@ func TestFaultsOfTheHost(t *testing.T) {
 		"terminating pod": {func(s *State) {
 			s.Network.Rules, s.Pods[1].DeletionTimestamp = lost, &metav1.Time{Time: time.Unix(1, 0)}
 		}, ""},
+		"low disk": {func(s *State) { s.LowDisks = []eviction.LowDisk{{Path: "/var", FreeBytes: 2, EvictionBytes: 1}} }, "Pressure node 0s"},
+		"refused pull": {func(s *State) {
+			s.RefusedPulls = []images.Refusal{{Owner: s.Workloads[0].Key, Message: "TOKEN"}, {Owner: apps.Key{Kind: "Job"}}}
+		}, "PullRefused cronjob/a 0s"},
 		"no Service rules":     {func(s *State) { s.Network.ServicesError = "TOKEN" }, "NetworkBroken node 2m0s"},
 		"agent's port":         {func(s *State) { s.Network.ListenErrors = []string{"TOKEN"} }, "NetworkBroken node 2m0s"},
 		"pod network overlaps": {conflict("10.88.0.0/16"), "NetworkBroken node 2m0s"},

@@ -66,9 +66,15 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	}
 	f.addBlockedUpdate(s, false)
 	f.addOutdated(s)
+	f.addPodFaults(s)
+}
+
+// addPodFaults adds the conditions that any pod can have, even while it is ready.
+func (f *findings) addPodFaults(s subject) {
 	f.addMemoryKills(s)
 	f.addRuleFaults(s)
 	f.addVolumeFaults(s)
+	f.addRefusedPulls(s)
 }
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
@@ -83,9 +89,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	case history.Failure != nil: // the pods run the good revision, because the desired revision cannot start yet
 		f.addWaiting(s, waitingGrace, awaited("", history.Failure.Cause), st.Message)
 	}
-	f.addMemoryKills(s)
-	f.addRuleFaults(s)
-	f.addVolumeFaults(s)
+	f.addPodFaults(s)
 	if apps.RunsToCompletion(w.Key.Kind) {
 		f.addJob(s, w)
 		return
@@ -131,18 +135,23 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	row := status.RowOf(p)
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row.Why)),
+		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row)),
 		Remedy: "see nodelet status " + s.name + " and nodelet logs " + s.name, Detail: row.Why,
 	}})
 }
 
 // whyUnready names the failing probe, what a pod waits for, or the last exit code. It quotes nothing of the pod's message.
-func whyUnready(p *corev1.Pod, message string) string {
+func whyUnready(p *corev1.Pod, row status.Row) string {
 	if probe := status.FailingProbe(p); probe != "" {
 		return probe
 	}
-	if p.Status.Phase == corev1.PodPending && missingName.MatchString(message) {
-		return "it waits for " + awaited("", message)
+	// A pod that has run before stays in the phase Running while its volumes or its sandbox keep it from starting again.
+	isBlocked := row.Status == "FailedMount" || row.Status == "CreatePodSandboxError"
+	if (isBlocked || p.Status.Phase == corev1.PodPending) && missingName.MatchString(row.Why) {
+		return "it waits for " + awaited("", row.Why)
+	}
+	if isBlocked {
+		return "" // the last exit is not the cause
 	}
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		if last := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); last != nil && !c.Ready && c.State.Running == nil {

@@ -48,6 +48,7 @@ const (
 	ProblemSourceUnreadable     = "SourceUnreadable"
 	ProblemManifestMoved        = "ManifestMoved"
 	ProblemTagCheckFailed       = apps.ProblemTagCheckFailed
+	ProblemPullRefused          = apps.ProblemPullRefused
 	ProblemJobFailed            = apps.ProblemJobFailed
 	ProblemJobMissed            = apps.ProblemJobMissed
 	ProblemUnavailable          = apps.ProblemUnavailable
@@ -70,6 +71,7 @@ func ProblemKinds() []string {
 		ProblemReadOnlyDisk, ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening,
 		ProblemNetworkBroken, ProblemHiddenVolume, ProblemPressure,
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
-		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemSecretsExposed,
+		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemPullRefused, ProblemTagCheckFailed, ProblemOutdatedValues,
+		ProblemSecretsExposed,
 	}
 }

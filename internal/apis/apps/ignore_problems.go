@@ -19,6 +19,7 @@ const (
 	ProblemOutOfMemory    = "OutOfMemory"
 	ProblemUpdateWaiting  = "UpdateWaiting"
 	ProblemTagCheckFailed = "TagCheckFailed"
+	ProblemPullRefused    = "PullRefused"
 	ProblemOutdatedValues = "OutdatedValues"
 )
 
@@ -30,6 +31,7 @@ func IgnorableProblemKinds() []string {
 	return []string{
 		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
 		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemNetworkBroken, ProblemReadOnlyDisk, ProblemHiddenVolume,
+		ProblemPullRefused,
 	}
 }
 
