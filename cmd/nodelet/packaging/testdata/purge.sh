@@ -24,7 +24,7 @@ disks) disk $root/claims && disk $root/images && disk /etc/nodelet/manifests ;;
 esac
 dpkg --install nodelet.deb
 root=$(realpath $root)
-touch "$root"/{state.db,state.db.corrupt-1,state.db.new,cluster-version,lock} /etc/nodelet/manifests/web.yaml
+touch "$root"/{state.db,state.db.corrupt-1,state.db.new,cluster-version,host-paths,lock} /etc/nodelet/manifests/web.yaml
 pod=$root/pods/uid
 disk "$pod/volumes/secret"
 
@@ -58,6 +58,6 @@ md5sum --check sums
 grep -F "is kept in $root/claims" out
 [ -z "$(dpkg-query --show)" ]
 if [ "$scenario" = symlink ]; then exec grep -F 'dpkg removes the link' out; fi
-[ -z "$(find "$root" -name 'state.db*' -o -name cluster-version)" ]
+[ -z "$(find "$root" -name 'state.db*' -o -name cluster-version -o -name host-paths)" ]
 if [ "$scenario" = busy ]; then grep -F "kept $root/pods," out; else [ ! -e "$root/pods" ]; fi
 if [ "$scenario" = disks ]; then grep -F 'kept /etc/nodelet,' out; else [ ! -e /etc/nodelet ]; fi
