@@ -225,7 +225,8 @@ type Configuration struct {
 	// Pulls for pods take priority.
 	PrepullImages []string `json:"prepullImages,omitempty" live:"true"`
 	// ImagePullFallback applies when the pull policy is Always and the registry is unreachable. With Never
-	// the pod waits; with Local it uses the local image, with a warning. The pod annotation
+	// the pod waits; with Local it uses the local image, with a warning. On a standalone node, Local also starts
+	// the image that a pod or its workload last ran if the registry refuses the pull. The pod annotation
 	// nodelet.dev/pull-fallback overrides it.
 	ImagePullFallback string `json:"imagePullFallback,omitempty" live:"true"`
 	// ImagePullCredentialsVerificationPolicy controls when a pod needs credentials for an image that is
