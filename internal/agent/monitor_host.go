@@ -14,10 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/volumes"
 )
 
 const (
-	// diskPeriod is how often the disks are checked for being read-only.
+	// diskPeriod is how often the disks are checked.
 	diskPeriod = 30 * time.Second
 	// rulesTimeout limits the reading of the NAT rules, for which iptables may wait for a lock.
 	rulesTimeout = 3 * time.Second
@@ -43,6 +44,7 @@ func newHostChecker(view *introspection.View, c *components, overrides hostOverr
 	view.Storage = &storage.Checker{
 		NodeDirs: []string{c.StartupConfig.RootDirectory, c.StartupConfig.PodLogsDir}, ImagesDir: c.Client.ImageFilesystem,
 		Pods: c.Pods.Started, Mounts: c.Client.ContainerMounts, IsReadOnly: storage.IsReadOnly,
+		Devices: c.mountDevicesOf, VolumePath: c.Volumes.HostPath, IsOnOtherDevice: volumes.IsOnOtherDevice,
 	}
 	h := &hostChecker{view: view, services: c.Services, addresses: c.Network, listenErrors: map[string]string{}}
 	if !overrides.noNetfilter {
@@ -54,6 +56,16 @@ func newHostChecker(view *introspection.View, c *components, overrides hostOverr
 		}
 	}
 	return h
+}
+
+// mountDevicesOf is [storage.Checker.Devices].
+func (c *components) mountDevicesOf(ctx context.Context, containerID string) (map[string]uint64, error) {
+	pid, err := c.Client.ContainerPID(ctx, containerID)
+	if err != nil || pid == 0 {
+		return nil, err
+	}
+	devices, _ := volumes.MountDevices(pid) // the process may have exited
+	return devices, nil
 }
 
 // setListenError records why the agent cannot serve one of its endpoints, or with nil that the failure is over. h may be nil.

@@ -17,7 +17,7 @@ import (
 )
 
 // AnnotationPullFallback overrides the node's imagePullFallback for a pod. It applies when the pull policy is Always
-// and the registry is unreachable.
+// and the registry is unreachable or, on a standalone node, refuses the image.
 const AnnotationPullFallback = "nodelet.dev/pull-fallback"
 
 // The values of AnnotationPullFallback, which are case-insensitive.

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -23,7 +25,10 @@ func TestRealHiddenVolume(t *testing.T) {
 		image, err = mutate.Config(image, v1.Config{Volumes: map[string]struct{}{"/db/data": {}}})
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/db:1": image}))
-		data, n := t.TempDir(), newNode(t, bin, c.Endpoint())
+		data, err := os.MkdirTemp("/var/tmp", "nodelet-test-") //nolint:usetesting // the disks below /tmp are not checked
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, os.RemoveAll(data)) })
+		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		apply := func(name, mountPath string) string {
 			cmd := n.command("apply", "--wait", "--name", name, "-f", "-",
@@ -42,7 +47,13 @@ func TestRealHiddenVolume(t *testing.T) {
 		n.start()
 		n.awaitReady("db")
 		n.eventually("the next agent reports the problem", func() bool { return strings.Contains(n.output("status"), "pod/db: HiddenVolume") })
-		require.NotContains(t, apply("db", "/db/data"), "VOLUME")
+		require.NotContains(t, apply("db", "/db}, {name: data, mountPath: /db/data, subPath: data"), "VOLUME", "as the remedy says")
 		require.NotContains(t, n.output("status"), "HiddenVolume")
+
+		n.kill() // the next agent checks the disks sooner
+		require.NoError(t, unix.Mount("disk", data, "tmpfs", 0, ""))
+		defer func() { require.NoError(t, unix.Unmount(data, unix.MNT_DETACH)) }()
+		n.start()
+		n.eventually("the disk that covers the volume is reported", func() bool { return strings.Contains(n.output("status"), "pod/other: HiddenVolume") })
 	})
 }

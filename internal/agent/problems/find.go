@@ -140,7 +140,9 @@ func Find(s *State) []Finding {
 		f.addServiceOutages(s.Network.Services)
 	}
 	ignored := ignoredKinds(s)
-	return slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
+	f = slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
+	f.putHiddenDataFirst()
+	return f
 }
 
 // ignoredKinds returns the kinds of problems that [apps.IgnoreProblemsAnnotation] turns off, by object.

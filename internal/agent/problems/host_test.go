@@ -46,6 +46,7 @@ func TestFaultsOfTheHost(t *testing.T) {
 		want string
 	}{
 		"hidden volume":         {func(s *State) { s.Storage.Hiding = in("new") }, "HiddenVolume cronjob/a 0s"},
+		"former disk":           {func(s *State) { s.Storage.OnFormerDisk = map[types.UID][]Mount{"new": {{}}} }, "HiddenVolume cronjob/a 0s"},
 		"hidden in last run":    {func(s *State) { s.Storage.Hiding, s.Pods = in("old"), s.Pods[:1] }, "HiddenVolume cronjob/a 0s"},
 		"hidden in earlier run": {func(s *State) { s.Storage.Hiding = in("old") }, ""},
 		"read-only volume":      {func(s *State) { s.Storage.ReadOnly = in("new") }, "ReadOnlyDisk cronjob/a 0s"},
@@ -75,4 +76,12 @@ func TestFaultsOfTheHost(t *testing.T) {
 		}
 		require.Equal(t, tt.want, strings.Join(got, ", "), name)
 	}
+}
+
+func TestNoRemedyRestartsBeforeHiddenDataIsSaved(t *testing.T) {
+	s := stateWithRuns()
+	s.Network.Rules = map[types.UID]network.RuleFault{"new": {LostHostPorts: true}}
+	require.Regexp(t, "^run nodelet stop", Find(s)[0].Remedy)
+	s.Storage.Hiding = map[types.UID][]Mount{"new": {{}}}
+	require.Regexp(t, "^first copy out .*; then run nodelet stop", Find(s)[0].Remedy)
 }

@@ -26,6 +26,8 @@ type Storage struct {
 	ReadOnly map[types.UID][]Mount
 	// Hiding has each pod's anonymous volumes that hide a part of a claim, a hostPath or an NFS export.
 	Hiding map[types.UID][]Mount
+	// OnFormerDisk has each pod's writable mounts whose host paths have led to another disk since their containers started.
+	OnFormerDisk map[types.UID][]Mount
 }
 
 // Mount is a directory of the host that appears at Path in a container.
@@ -33,6 +35,8 @@ type Mount struct {
 	Container, Path, HostPath string
 	// Volume names the pod's volume that is mounted, or that is hidden by the mount.
 	Volume string
+	// SubPath is the part of the volume that is hidden.
+	SubPath string
 }
 
 func (f *findings) addReadOnlyDirs(dirs []string) {
@@ -56,6 +60,9 @@ func (f *findings) addVolumeFaults(s subject) {
 		for _, m := range s.Storage.Hiding[p.UID] {
 			hiding, locations = append(hiding, m), append(locations, fmt.Sprintf("%s of pod %s is in %s", m.Path, p.Name, m.HostPath))
 		}
+		if mounts := s.Storage.OnFormerDisk[p.UID]; len(mounts) > 0 {
+			f.addFormerDisk(s, mounts[0])
+		}
 		// Most volumes are on the node's disk, whose failure needs only one message.
 		if mounts := s.Storage.ReadOnly[p.UID]; len(mounts) > 0 && !hasEnded && len(s.Storage.ReadOnlyDirs) == 0 {
 			f.addReadOnlyVolume(s, mounts[0])
@@ -69,8 +76,18 @@ func (f *findings) addVolumeFaults(s subject) {
 		Kind: agentapi.ProblemHiddenVolume, Object: s.name, Detail: printable.List(locations, "; ", locationsMax),
 		Cause: fmt.Sprintf("the image of container %s declares the VOLUME %.200s, so the files there are not in volume %s, "+
 			"and are lost when the container restarts", m.Container, m.Path, m.Volume),
-		Remedy: fmt.Sprintf("copy the data out first, while the container runs; then mount the volume at %.200s itself, and restore the data; "+
-			"see nodelet help troubleshooting", m.Path),
+		Remedy: fmt.Sprintf("copy the data out first, while the container runs; then add a second mount of the volume, "+
+			"with mountPath %.200s and subPath %.200s; restore the data once this problem is gone; see nodelet help troubleshooting",
+			m.Path, m.SubPath),
+	})
+}
+
+func (f *findings) addFormerDisk(s subject, m Mount) {
+	f.add(0, agentapi.Problem{
+		Kind: agentapi.ProblemHiddenVolume, Object: s.name,
+		Cause: fmt.Sprintf("a disk was mounted or unmounted after container %s had started, so what it writes to %s does not reach %s",
+			m.Container, m.Path, m.HostPath),
+		Remedy: "copy the new data out first, while the container runs; then mount the right disk, and run nodelet restart " + s.name,
 	})
 }
 
@@ -81,4 +98,19 @@ func (f *findings) addReadOnlyVolume(s subject, m Mount) {
 			m.Volume, m.Container, m.Path),
 		Remedy: repairDisk + "; if the disk is meant to be read-only, set readOnly: true in the volumeMount",
 	})
+}
+
+// putHiddenDataFirst adds a warning to the other remedies of an object with a hidden volume, because most remedies restart a container.
+func (f findings) putHiddenDataFirst() {
+	hasHiddenData := map[string]bool{}
+	for _, found := range f {
+		if found.Kind == agentapi.ProblemHiddenVolume {
+			hasHiddenData[found.Object] = true
+		}
+	}
+	for i, found := range f {
+		if hasHiddenData[found.Object] && found.Kind != agentapi.ProblemHiddenVolume {
+			f[i].Remedy = "first copy out the data that its problem HiddenVolume names, which a restart would lose; then " + found.Remedy
+		}
+	}
 }

@@ -1,5 +1,5 @@
-// Package storage finds out where data cannot be kept: on a disk that has turned read-only, or in an anonymous volume that hides a
-// part of a claim. It writes nothing.
+// Package storage finds out where data cannot be kept: on a disk that has turned read-only, on a disk that is no longer mounted
+// at the volume's path, or in an anonymous volume that hides a part of a claim. It writes nothing.
 package storage
 
 import (
@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -37,9 +38,15 @@ type Checker struct {
 	Pods       func() []*podsync.Report
 	Mounts     func(ctx context.Context, containerID string) (runtime.ContainerMounts, error)
 	IsReadOnly func(path string) bool
+	// Devices returns the devices of a running container's mounts, by their paths in the container.
+	Devices func(ctx context.Context, containerID string) (map[string]uint64, error)
+	// VolumePath returns the path of a volume on the host, or "".
+	VolumePath      func(p *corev1.Pod, volume string) string
+	IsOnOtherDevice func(path string, device uint64) bool
 
-	imagesDir string
-	probes    host.Calls[string, bool]
+	imagesDir    string
+	probes       host.Calls[string, bool]
+	deviceProbes host.Calls[diskMount, bool]
 
 	mu sync.Mutex // guards the following fields, whose values are replaced and never modified
 	// containers has the inspected containers by ID.
@@ -47,25 +54,36 @@ type Checker struct {
 	// readOnly has the last answer for each host path.
 	readOnly         map[string]bool
 	readOnlyNodeDirs []string
+	onFormerDisk     map[diskMount]bool
 }
 
 // container has the writable mounts of durable volumes in a container, and the anonymous volumes that hide parts of them.
 type container struct {
 	uid             types.UID
+	isRunning       bool
 	durable, hiding []problems.Mount
+	disks           []diskMount
 }
 
 // Faults returns the result of the last checks.
 func (c *Checker) Faults() problems.Storage {
 	c.mu.Lock()
-	containers, readOnly, nodeDirs := c.containers, c.readOnly, c.readOnlyNodeDirs
+	containers, readOnly, nodeDirs, onFormerDisk := c.containers, c.readOnly, c.readOnlyNodeDirs, c.onFormerDisk
 	c.mu.Unlock()
-	out := problems.Storage{ReadOnlyDirs: nodeDirs, ReadOnly: map[types.UID][]problems.Mount{}, Hiding: map[types.UID][]problems.Mount{}}
+	out := problems.Storage{
+		ReadOnlyDirs: nodeDirs, ReadOnly: map[types.UID][]problems.Mount{}, Hiding: map[types.UID][]problems.Mount{},
+		OnFormerDisk: map[types.UID][]problems.Mount{},
+	}
 	for _, id := range slices.Sorted(maps.Keys(containers)) {
 		one := containers[id]
 		for _, m := range one.durable {
 			if readOnly[m.HostPath] {
 				out.ReadOnly[one.uid] = append(out.ReadOnly[one.uid], m)
+			}
+		}
+		for _, m := range one.disks {
+			if onFormerDisk[m] {
+				out.OnFormerDisk[one.uid] = append(out.OnFormerDisk[one.uid], m.Mount)
 			}
 		}
 		if len(one.hiding) > 0 {
@@ -89,10 +107,10 @@ func (c *Checker) InspectContainers(ctx context.Context) {
 			if !exists || latest.Kind == pod.KindEphemeral {
 				continue
 			}
-			if one, found := known[latest.ID]; found {
+			if one, found := known[latest.ID]; found && one.isRunning == (latest.State == pod.StateRunning) {
 				next[latest.ID] = one
-			} else if mounts, err := c.Mounts(ctx, latest.ID); err == nil {
-				next[latest.ID] = classify(r.Pod, spec, mounts)
+			} else if one, err := c.inspect(ctx, r.Pod, spec, latest); err == nil {
+				next[latest.ID] = one
 			} else {
 				klog.V(2).InfoS("Cannot inspect the mounts of a container", "pod", klog.KObj(r.Pod), "container", spec.Name, "err", err)
 			}
@@ -101,6 +119,17 @@ func (c *Checker) InspectContainers(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.containers = next
+}
+
+func (c *Checker) inspect(ctx context.Context, p *corev1.Pod, spec *corev1.Container, instance pod.Container) (container, error) {
+	mounts, err := c.Mounts(ctx, instance.ID)
+	out := classify(p, spec, mounts)
+	if err != nil || instance.State != pod.StateRunning {
+		return out, err
+	}
+	devices, err := c.Devices(ctx, instance.ID)
+	out.isRunning, out.disks = true, c.diskMounts(p, spec, devices)
+	return out, err
 }
 
 func (c *Checker) inspected() map[string]container {
@@ -129,7 +158,10 @@ func classify(p *corev1.Pod, spec *corev1.Container, mounts runtime.ContainerMou
 			innermost = path.Dir(innermost)
 		}
 		if m := byPath[innermost]; isDurable(p, m) {
-			out.hiding = append(out.hiding, problems.Mount{Container: spec.Name, Volume: m.Name, Path: at, HostPath: mounts.Anonymous[at]})
+			out.hiding = append(out.hiding, problems.Mount{
+				Container: spec.Name, Volume: m.Name, Path: at, HostPath: mounts.Anonymous[at],
+				SubPath: path.Join(".", m.SubPath, strings.TrimPrefix(at, innermost)),
+			})
 		}
 	}
 	return out
@@ -159,9 +191,10 @@ func (c *Checker) CheckDisks(ctx context.Context) {
 		readOnly[hostPath] = answer || !answered && c.readOnly[hostPath] // no other goroutine replaces c.readOnly
 	}
 	nodeDirs = slices.DeleteFunc(nodeDirs, func(dir string) bool { return !readOnly[dir] })
+	onFormerDisk := c.findFormerDisks(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.readOnly, c.readOnlyNodeDirs = readOnly, nodeDirs
+	c.readOnly, c.readOnlyNodeDirs, c.onFormerDisk = readOnly, nodeDirs, onFormerDisk
 }
 
 func (c *Checker) nodeDirs(ctx context.Context) []string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -44,11 +45,12 @@ func newChecker(list mounts) *Checker {
 func TestAnonymousVolumeHidesOnlyTheDurableMountAroundIt(t *testing.T) {
 	for name, tt := range map[string]struct {
 		mounts mounts
-		hidden string
+		hidden string // VOLUME:SUBPATH
 	}{
-		"claim":             {mounts{{Name: "claim", MountPath: "/var/db"}}, "claim"},
-		"unclean path":      {mounts{{Name: "host", MountPath: "var/"}}, "host"},
-		"claim in emptyDir": {mounts{{Name: "scratch", MountPath: "/var"}, {Name: "claim", MountPath: "/var/db"}}, "claim"},
+		"claim":             {mounts{{Name: "claim", MountPath: "/var/db"}}, "claim:data"},
+		"subPath":           {mounts{{Name: "claim", MountPath: "/var/db", SubPath: "pg"}}, "claim:pg/data"},
+		"unclean path":      {mounts{{Name: "host", MountPath: "var/"}}, "host:db/data"},
+		"claim in emptyDir": {mounts{{Name: "scratch", MountPath: "/var"}, {Name: "claim", MountPath: "/var/db"}}, "claim:data"},
 		"emptyDir in claim": {mounts{{Name: "claim", MountPath: "/var"}, {Name: "scratch", MountPath: "/var/db"}}, ""},
 		"read-only":         {mounts{{Name: "claim", MountPath: "/var/db", ReadOnly: true}}, ""},
 		"common prefix":     {mounts{{Name: "claim", MountPath: "/var/d"}}, ""},
@@ -57,8 +59,8 @@ func TestAnonymousVolumeHidesOnlyTheDurableMountAroundIt(t *testing.T) {
 		c := newChecker(tt.mounts)
 		c.InspectContainers(t.Context())
 		var want []problems.Mount
-		if tt.hidden != "" {
-			want = []problems.Mount{{Container: "db", Path: "/var/db/data", HostPath: "/anonymous", Volume: tt.hidden}}
+		if volume, subPath, isHidden := strings.Cut(tt.hidden, ":"); isHidden {
+			want = []problems.Mount{{Container: "db", Path: "/var/db/data", HostPath: "/anonymous", Volume: volume, SubPath: subPath}}
 		}
 		require.Equal(t, want, c.Faults().Hiding["uid"], name)
 	}
@@ -121,4 +123,28 @@ func TestOnlyDirectoriesOfAReadOnlyMountCount(t *testing.T) {
 	for _, path := range []string{filepath.Join(dir, "localtime"), filepath.Join(dir, "missing"), "/sys/fs/cgroup"} {
 		require.False(t, IsReadOnly(path), path)
 	}
+}
+
+func TestOnlyRunningContainerKeepsAFormerDisk(t *testing.T) {
+	c := newChecker(mounts{
+		{Name: "host", MountPath: "/photos", SubPath: "photos"},
+		{Name: "host", MountPath: "/same"},
+		{Name: "host", MountPath: "/follows", MountPropagation: new(corev1.MountPropagationHostToContainer)},
+		{Name: "scratch", MountPath: "/scratch"},
+	})
+	c.IsReadOnly = func(string) bool { return false }
+	c.VolumePath = func(*corev1.Pod, string) string { return "/mnt" }
+	c.IsOnOtherDevice = func(_ string, device uint64) bool { return device != 2 }
+	c.Devices = func(context.Context, string) (map[string]uint64, error) {
+		return map[string]uint64{"/photos": 1, "/same": 2, "/follows": 1, "/scratch": 1}, nil
+	}
+	check := func(state pod.State) []problems.Mount {
+		c.Pods()[0].Observed.Containers[0].State = state
+		c.InspectContainers(t.Context())
+		c.CheckDisks(t.Context())
+		return c.Faults().OnFormerDisk["uid"]
+	}
+	require.Empty(t, check(pod.StateCreated))
+	require.Equal(t, []problems.Mount{{Container: "db", Volume: "host", Path: "/photos", HostPath: "/mnt/photos"}}, check(pod.StateRunning))
+	require.Empty(t, check(pod.StateExited))
 }

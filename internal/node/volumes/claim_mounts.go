@@ -100,15 +100,10 @@ func mountID(dir string) (int, error) {
 
 // mountsOf returns the first mount of a process whose source is in the subtree, if there is one.
 func (s subtree) mountsOf(pid int) ([]*mountinfo.Info, error) {
-	table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
-	if err != nil {
-		return nil, err
-	}
-	mounts, err := mountinfo.GetMountsFromReader(table, func(m *mountinfo.Info) (skip, stop bool) {
+	return mountsOfProcess(pid, func(m *mountinfo.Info) (skip, stop bool) {
 		inside := m.Major == s.major && m.Minor == s.minor && strings.HasPrefix(m.Root+"/", s.root+"/")
 		return !inside, inside
 	})
-	return mounts, errors.Join(err, table.Close())
 }
 
 // mountView is equal for processes that have the same mount table, which lists only what is below their root directory.

@@ -98,6 +98,9 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 			"cannot mount volume %q in container %q: pod %s has no such volume", vm.Name, c.Name, pod.KeyOf(p))
 	}
 	src, err := m.sourceForMount(ctx, p, v, c, index)
+	if err == nil {
+		err = m.guardSubPath(p, v, vm.SubPath) // not for subPathExpr, which may contain the value of a Secret
+	}
 	if err != nil {
 		return pod.Mount{}, err
 	}

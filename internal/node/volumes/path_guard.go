@@ -15,10 +15,31 @@ import (
 // guardPath runs before each use of a volume, and before anything can create the volume's path. It returns an error if the path does
 // not answer, or if its disk or device is absent. Otherwise it records that disk or device.
 func (m *Manager) guardPath(p *corev1.Pod, v *corev1.Volume) error {
-	path, records := m.hostPathOf(p, v), m.recordsFor(p, v)
-	if path == "" {
+	if path := m.hostPathOf(p, v); path != "" {
+		return m.guard(p, v, path)
+	}
+	return nil
+}
+
+// guardSubPath is guardPath for a subPath that leads to a disk of its own, such as usb/photos in the volume /mnt. Any other subPath
+// shares the record of its volume, because a part of data that was moved may well be empty.
+func (m *Manager) guardSubPath(p *corev1.Pod, v *corev1.Volume, subPath string) error {
+	dir, records := m.hostPathOf(p, v), m.recordsFor(p, v)
+	if subPath == "" || dir == "" || records.dir == "" {
 		return nil
 	}
+	path := filepath.Join(dir, subPath)
+	if err := m.jobs.awaitAnswer(path); err != nil {
+		return missingError(v.Name, err)
+	}
+	if !exists(records.file(path)) && records.observe(path) == records.observe(dir) {
+		return nil
+	}
+	return m.guard(p, v, path)
+}
+
+func (m *Manager) guard(p *corev1.Pod, v *corev1.Volume, path string) error {
+	records := m.recordsFor(p, v)
 	err := m.jobs.awaitAnswer(path)
 	if err == nil {
 		err = records.check(path)
@@ -42,18 +63,27 @@ func missingError(volume string, err error) error {
 // RecordPaths records the disks of pods that an earlier agent has started, because that agent's version may have kept no records.
 func (m *Manager) RecordPaths(ctx context.Context, pods []*corev1.Pod) {
 	for _, p := range pods {
-		for i := range p.Spec.Volumes {
-			if ctx.Err() != nil {
-				return
-			}
-			if v := &p.Spec.Volumes[i]; m.standalone && pod.UsesVolume(&p.Spec, v) {
-				_ = m.guardPath(p, v) // the next start of a container reports the error
+		for c := range pod.Containers(&p.Spec) {
+			for _, mount := range c.VolumeMounts {
+				if !m.standalone || ctx.Err() != nil {
+					return
+				}
+				if v, found := findVolume(&p.Spec, mount.Name); found && m.guardPath(p, v) == nil {
+					_ = m.guardSubPath(p, v, mount.SubPath) // the next start of the container reports the error
+				}
 			}
 		}
 	}
 }
 
-// hostPathOf returns the path of a hostPath volume or of a claim, or "" if the volume has no path on the host.
+// HostPath returns the path of a pod's hostPath volume or claim, or "" if the volume has no path on the host. It reads only memory.
+func (m *Manager) HostPath(p *corev1.Pod, volume string) string {
+	if v, found := findVolume(&p.Spec, volume); found {
+		return m.hostPathOf(p, v)
+	}
+	return ""
+}
+
 func (m *Manager) hostPathOf(p *corev1.Pod, v *corev1.Volume) string {
 	name, _, isClaim := pod.ClaimOf(p, v)
 	switch {
@@ -81,11 +111,8 @@ func (m *Manager) recordsFor(p *corev1.Pod, v *corev1.Volume) pathRecords {
 	}
 	path := m.hostPathOf(p, v)
 	mayMountPath := func(mount corev1.VolumeMount) bool {
-		shared, found := findVolume(&p.Spec, mount.Name)
-		if !found || ptr.Deref(mount.MountPropagation, "") != corev1.MountPropagationBidirectional {
-			return false
-		}
-		return isWithin(filepath.Clean(path), filepath.Clean(m.hostPathOf(p, shared)))
+		isShared := ptr.Deref(mount.MountPropagation, "") == corev1.MountPropagationBidirectional
+		return isShared && isWithin(filepath.Clean(path), filepath.Clean(m.HostPath(p, mount.Name)))
 	}
 	for c := range pod.Containers(&p.Spec) {
 		if slices.ContainsFunc(c.VolumeMounts, mayMountPath) {

@@ -270,3 +270,35 @@ func TestRuntimeGetsNoMissingDevicePath(t *testing.T) {
 		require.Equal(t, want, mounts[0].HostPath)
 	}
 }
+
+func TestSubPathWaitsOnlyForItsOwnDisk(t *testing.T) {
+	d := newDiskMachine(t, "/var/tmp")
+	start := func(dir, subPath string) error {
+		p := podWith(hostPathVolume("v", dir, ""))
+		p.Spec.Containers[0].VolumeMounts[0].SubPath = subPath
+		defer func() { require.NoError(t, d.m.TearDown(t.Context(), uid)) }()
+		return d.startPod(p)
+	}
+	require.NoError(t, start(d.dir, "usb stick/photos"))
+	require.NoError(t, start(d.mountPoint, "cache"))
+	d.bootWithoutDisk()
+	require.ErrorContains(t, start(d.dir, "usb stick/photos"), "was on a disk at "+d.mountPoint)
+
+	d.write(d.mountPoint + "/photos/cat")
+	require.NoError(t, start(d.dir, "usb stick/photos"))
+	require.NoError(t, start(d.mountPoint, "cache"), "the data of the volume was moved")
+}
+
+func TestPathLeavesItsDeviceWhenADiskCoversIt(t *testing.T) {
+	d := newDiskMachine(t, "/var/tmp")
+	devices, err := MountDevices(os.Getpid())
+	require.NoError(t, err)
+	paths := []string{d.mountPoint, d.mountPoint + "/photos", d.mountPoint + "/photos/cat", d.mountPoint + "/deleted"}
+	for _, path := range paths {
+		require.False(t, IsOnOtherDevice(path, devices[d.mountPoint]), path)
+	}
+	require.NoError(t, unix.Mount("disk", d.mountPoint, "tmpfs", 0, ""))
+	for _, path := range paths {
+		require.True(t, IsOnOtherDevice(path, devices[d.mountPoint]), path)
+	}
+}

@@ -109,7 +109,7 @@ func (r pathRecords) observe(path string) pathRecord {
 		return pathRecord{IsDevice: true}
 	}
 	path = followLinks(path)
-	if isWithin(path, "/tmp", "/run", "/dev", "/proc", "/sys") { // a boot empties these directories, or the kernel fills them
+	if isVolatile(path) {
 		return pathRecord{}
 	}
 	// A file system that holds the records, or a parent of their directory, is mounted whenever the records can be read.
@@ -120,6 +120,9 @@ func (r pathRecords) observe(path string) pathRecord {
 	}
 	return pathRecord{}
 }
+
+// isVolatile reports whether a resolved path is in a directory that a boot empties, or that the kernel fills.
+func isVolatile(path string) bool { return isWithin(path, "/tmp", "/run", "/dev", "/proc", "/sys") }
 
 // followLinks resolves the symbolic links of a path, even if the path or the target of a link does not exist.
 func followLinks(path string) string { return hostos.WalkPath(path, func(string) {}) }

@@ -1,0 +1,48 @@
+package volumes
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+// MountDevices returns the device of each mount of a process, by the mount point that the process sees.
+func MountDevices(pid int) (map[string]uint64, error) {
+	mounts, err := mountsOfProcess(pid, nil)
+	devices := map[string]uint64{}
+	for _, m := range mounts { // a later mount covers an earlier mount
+		devices[m.Mountpoint] = unix.Mkdev(uint32(m.Major), uint32(m.Minor))
+	}
+	return devices, err
+}
+
+func mountsOfProcess(pid int, filter mountinfo.FilterFunc) ([]*mountinfo.Info, error) {
+	table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
+	if err != nil {
+		return nil, err
+	}
+	mounts, err := mountinfo.GetMountsFromReader(table, filter)
+	return mounts, errors.Join(err, table.Close())
+}
+
+// IsOnOtherDevice reports whether a path of the host now leads to another file system than the device from [MountDevices]. A missing
+// path is judged by its nearest parent. The call may hang on a network share.
+func IsOnOtherDevice(path string, device uint64) bool {
+	var stat unix.Stat_t
+	if unix.Stat(path, &stat) == nil && stat.Dev == device {
+		return false
+	}
+	dir := followLinks(path)
+	if isVolatile(dir) {
+		return false
+	}
+	for !exists(dir) {
+		dir = filepath.Dir(dir)
+	}
+	tree, err := subtreeAt(dir) // on btrfs, stat and the mount table have different numbers for one file system
+	return err == nil && unix.Mkdev(uint32(tree.major), uint32(tree.minor)) != device
+}
