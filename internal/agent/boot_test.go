@@ -85,6 +85,7 @@ func TestAdoptedPodWaitsForLateDisk(t *testing.T) {
 		require.Contains(s, status.RowOf(s.getPod("album")).Why, "was on a disk at "+point)
 		require.Equal(s, "Unavailable shop/pod/album", s.problems())
 		require.Contains(s, s.cause("Unavailable"), "it waits for host path "+point)
+		require.Contains(s, s.a.Problems()[0].Remedy, "provide the disk")
 
 		require.NoError(s, unix.Mount("disk", point, "tmpfs", 0, ""))
 		s.advance(11 * time.Second)

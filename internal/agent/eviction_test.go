@@ -430,7 +430,7 @@ func TestEvictionReclaimsLogs(t *testing.T) {
 		s.advance(35 * time.Second) // c was running during the last reclaim
 		require.Empty(s, s.running())
 		require.Equal(s, []eviction.LowDisk{{Path: s.cfg.RootDirectory, FreeBytes: 1, EvictionBytes: gibi / 2}}, s.a.LowDisks())
-		require.Contains(s, s.cause("Pressure"), "the disk of "+s.cfg.RootDirectory+" has only")
+		require.Contains(s, s.cause("Pressure"), "pods have been evicted; the disk of "+s.cfg.RootDirectory+" has only")
 		require.NoFileExists(s, logs["a"])
 		require.FileExists(s, logs["b"])
 		require.FileExists(s, logs["c"])

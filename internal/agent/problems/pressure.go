@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // addPressure adds one condition for all resources that the node is short of.
@@ -18,7 +19,11 @@ func (f *findings) addPressure(s *State) {
 		conditions, details = append(conditions, p.Condition), append(details, p.Message)
 	}
 	if len(conditions) > 0 {
-		causes = append(causes, "it has "+strings.Join(conditions, " and ")+", so pods may be evicted")
+		effect := "pods may be evicted"
+		if slices.ContainsFunc(s.Pods, func(p corev1.Pod) bool { return p.Status.Reason == podmanager.ReasonEvicted }) {
+			effect = "pods have been evicted"
+		}
+		causes = append(causes, "it has "+strings.Join(conditions, " and ")+", so "+effect)
 	}
 	for _, d := range s.LowDisks {
 		causes = append(causes, fmt.Sprintf("the disk of %s has only %s free, and pods are evicted below %s",

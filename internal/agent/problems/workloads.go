@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -133,10 +134,14 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
 	row := status.RowOf(p)
+	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name
+	if row.Status == volumes.ReasonFailedMount {
+		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
+	}
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
 		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row)),
-		Remedy: "see nodelet status " + s.name + " and nodelet logs " + s.name, Detail: row.Why,
+		Remedy: remedy, Detail: row.Why,
 	}})
 }
 
@@ -146,7 +151,7 @@ func whyUnready(p *corev1.Pod, row status.Row) string {
 		return probe
 	}
 	// A pod that has run before stays in the phase Running while its volumes or its sandbox keep it from starting again.
-	isBlocked := row.Status == "FailedMount" || row.Status == "CreatePodSandboxError"
+	isBlocked := row.Status == volumes.ReasonFailedMount || row.Status == "CreatePodSandboxError"
 	if (isBlocked || p.Status.Phase == corev1.PodPending) && missingName.MatchString(row.Why) {
 		return "it waits for " + awaited("", row.Why)
 	}
