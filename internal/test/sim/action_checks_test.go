@@ -207,6 +207,9 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		w = &backoffModel{boot: t.w.boots, mayBeLonger: p.recordLost} // exits from before the record was lost may count now
 		p.backoffs[a.Container] = w
 	}
+	if w.boot != t.w.boots && pod.FromManifest(k.pod()) {
+		*w = backoffModel{boot: t.w.boots, uncertain: w.uncertain} // a boot ends the back-off of a local pod
+	}
 	if last.c.SandboxID != a.ID {
 		w.mayBeLonger = true // the back-off may have grown before the sandbox was replaced
 	}

@@ -26,7 +26,7 @@ func (r *rollouts) addPods() {
 func (r *rollouts) updateAvailability(p *rolloutPod) {
 	up := r.available(p)
 	if up && !p.available {
-		p.availableSince = r.w.now
+		p.availableSince, r.anyWasAvailable = r.w.now, true
 	}
 	p.available = up
 	r.recordAvailableVersions(p)
@@ -150,6 +150,7 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 		return // nor does a pod that was already being updated
 	}
 	p.disruptedBy[s.name] = true
+	isRetry := r.rolledBack(p, s) // checkUpdateAllowed checks that the retry is due
 	matched, old, unavailable := 0, 0, 0
 	for _, k := range r.w.agent.activeWorkers() {
 		other := r.pods[k.uid]
@@ -164,8 +165,10 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 		if !newest {
 			old++
 		}
-		// A rolled-back pod keeps its share of the budget, or a bad version would visit every pod in turn.
-		if other.disruptedBy[s.name] || r.rolledBack(other, s) && !r.postponed[s.name] && r.w.oracle.pod(k.uid).stop == nil {
+		// A rolled-back pod keeps its share of the budget, or a bad version would visit every pod in turn. A retry in a pod that
+		// has had the version visits no further pod.
+		keepsShare := !isRetry && r.rolledBack(other, s) && !r.postponed[s.name] && r.w.oracle.pod(k.uid).stop == nil
+		if other.disruptedBy[s.name] || keepsShare {
 			unavailable++
 		}
 	}

@@ -27,6 +27,8 @@ type revisionHistory struct {
 	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
 	rolledBackFrom int
 	rolledBackAt   simTime
+	// rolledBackBeforeTrial means that no pod had been available by then, so the SidecarSet had no good revision.
+	rolledBackBeforeTrial bool
 	// failed is set if an update has failed since the last one began.
 	failed bool
 }
@@ -78,7 +80,7 @@ func (r *rollouts) recordRevision(p *rolloutPod, before *corev1.Pod, s *desiredS
 	}
 	if sameContainers(h.previous, newest) {
 		h.rolledBackFrom = newest.generation
-		h.rolledBackAt = r.w.now
+		h.rolledBackAt, h.rolledBackBeforeTrial = r.w.now, !r.anyWasAvailable
 		r.checkRollback(p, before, s)
 	}
 }
@@ -152,6 +154,9 @@ const minRetryDelay = 45 * time.Second
 // mayRetry reports whether a pod may get a version again from which it was rolled back: if that only waited for something,
 // if the restored version has had the time to serve, or if it has started and does not work either.
 func (r *rollouts) mayRetry(p *rolloutPod, s *desiredSet) bool {
+	if p.history(s.name).rolledBackBeforeTrial && r.anyWasAvailable {
+		return true // the trial begins when the restored version becomes the first good revision
+	}
 	rolledBackAt := p.history(s.name).rolledBackAt
 	return r.postponed[s.name] || r.w.now-rolledBackAt >= minRetryDelay || !p.available && r.lastStart(p, r.setByName(s.name)) > rolledBackAt
 }

@@ -37,6 +37,7 @@ type rollouts struct {
 
 	delivered         map[string]*desiredSet // the last delivered manifests, by name
 	byHash            map[string]*desiredSet // all delivered manifests, by the hash in the annotations of pods
+	anyWasAvailable   bool                   // some pod has been available
 	postponed         map[string]bool        // the SidecarSets whose last rollback was announced as temporary
 	deliveredTo       *agent
 	changeDeliveredAt simTime
