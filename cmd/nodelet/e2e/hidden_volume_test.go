@@ -54,6 +54,7 @@ func TestRealHiddenVolume(t *testing.T) {
 		require.NoError(t, unix.Mount("disk", data, "tmpfs", 0, ""))
 		defer func() { require.NoError(t, unix.Unmount(data, unix.MNT_DETACH)) }()
 		n.start()
+		n.awaitReady("other")
 		n.eventually("the disk that covers the volume is reported", func() bool { return strings.Contains(n.output("status"), "pod/other: HiddenVolume") })
 	})
 }
