@@ -138,9 +138,11 @@ func (j *judge) wentBack(c Container) bool {
 }
 
 // hasOtherInputs reports whether a container started from another build or other values than its pod should have now, and must
-// therefore restart. A pod that runs a good revision or the candidate is left alone.
+// therefore restart. A pod that runs a good revision or the candidate is left alone, except for a container that the update to the
+// candidate has missed, and that still has the pin of the earlier revision.
 func (j *judge) hasOtherInputs(p *Pod, c Container) bool {
-	if j.RunsGood(p) || j.Candidate != nil && j.runs(p, *j.Candidate) {
+	runsCandidate := j.Candidate != nil && j.runs(p, *j.Candidate) && c.PinHash == ""
+	if j.RunsGood(p) || runsCandidate {
 		return false
 	}
 	progress := Pending

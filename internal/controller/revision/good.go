@@ -113,6 +113,7 @@ func (h *History) runs(p *Pod, r Revision) bool {
 // recordCandidate stores the revision of the first unproven pod that is available.
 func (j *judge) recordCandidate() {
 	j.Candidate = new(j.revisionOf(j.pods(func(p *Pod) bool { return j.isUnproven(p) && j.isAvailable(p) })[0]))
+	j.markStartedEarlier(*j.Candidate)
 	// A first install has nothing to return to, so it needs no trial, and becomes the good revision at once.
 	if len(j.Good) == 0 {
 		j.promoteCandidate()
@@ -125,22 +126,43 @@ func (j *judge) promoteCandidate() {
 	}
 }
 
-// revisionOf returns the revision that an available pod runs. Other pods with the same template may have started earlier, with
-// another build or other values. Their containers are added to StartedEarlier, so that they are not restarted.
+// revisionOf returns the revision that a pod runs.
 func (j *judge) revisionOf(p *Pod) Revision {
 	r := Revision{Template: p.Template, Containers: withStartsOf(p, nil), Startup: p.startup()}
 	if good := j.LastGood(); good.Template == p.Template {
 		r.Sets = good.Sets
 	}
 	r.Sets = r.Sets.with(p.Sets)
-	for _, other := range j.pods(func(other *Pod) bool { return other.Template == p.Template }) {
-		for _, c := range other.Containers {
-			if c.ID != "" && c.differs(r.Containers[c.Name]) {
+	return r
+}
+
+// markStartedEarlier marks the containers that already have the template of a revision when that revision is recorded.
+func (j *judge) markStartedEarlier(r Revision) {
+	j.addToStartedEarlier(r, func(p *Pod, _ Container) bool { return p.Template == r.Template })
+}
+
+// markStartedBeforeRollout marks the containers that started before the rollout of the candidate reached their pod. An update in
+// place gives a pod the template while these containers still run, which must not look like the start of another release.
+//
+// The time of a start does not tell, because a pod that waits for its turn may restart. A pinned container is marked even if its pod
+// has the template by now, because the report of its creation may be late.
+func (j *judge) markStartedBeforeRollout() {
+	if j.Candidate != nil {
+		j.addToStartedEarlier(*j.Candidate, func(p *Pod, c Container) bool { return !p.Reached || c.PinHash != "" })
+	}
+}
+
+// addToStartedEarlier adds the containers that predate a revision and differ from it.
+func (j *judge) addToStartedEarlier(r Revision, predates func(*Pod, Container) bool) {
+	for i := range j.in.Pods {
+		p := &j.in.Pods[i]
+		for _, c := range p.Containers {
+			isUnlisted := c.ID != "" && !slices.Contains(j.StartedEarlier, c.ID)
+			if isUnlisted && predates(p, c) && c.differs(r.Containers[c.Name]) {
 				j.StartedEarlier = append(j.StartedEarlier, c.ID)
 			}
 		}
 	}
-	return r
 }
 
 // startup returns how long a ready pod took, without its pulls and its failed attempts.
@@ -166,6 +188,7 @@ func (j *judge) updateGood() {
 		// The pod runs an earlier release, which was replaced before it had been available, and which works after all.
 		case superseded && j.isAvailable(p):
 			j.Good = append(j.Good, j.revisionOf(p))
+			j.markStartedEarlier(j.LastGood())
 		case j.RunsGood(p):
 			j.confirm(p, &j.Good[j.find(p.Template)])
 		}

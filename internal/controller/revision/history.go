@@ -51,8 +51,8 @@ type History struct {
 	// Outdated lists the IDs of the containers that must restart at once, because they did not start from the revision that their
 	// pod should run.
 	Outdated []string `json:"outdated,omitempty"`
-	// StartedEarlier lists the IDs of the containers that were already running, with another build or other values, when another
-	// pod with the same template became available. They are not on trial, and get the new build and values at their next start.
+	// StartedEarlier lists the IDs of the containers that predate a revision with which another pod has been available, and so have
+	// another build or other values. They begin no release, and get the new build and values at their next start.
 	StartedEarlier []string `json:"earlier,omitempty"`
 }
 

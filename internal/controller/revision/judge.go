@@ -57,6 +57,7 @@ func (j *judge) run() {
 	j.updateGood()
 	for range maxTransitions {
 		j.trackMigrations()
+		j.markStartedBeforeRollout()
 		if !j.apply(j.nextEvent()) {
 			break
 		}
