@@ -25,7 +25,9 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 	}
 	for _, w := range v.published.Workloads {
 		if w.Status.Reason != apps.ReasonHookFailed { // the hook has the cause
-			add(pod.Origin(w.Object), w.Key, workloadRollout(w, nil))
+			r := workloadRollout(w, nil)
+			r.Failure = cmp.Or(r.Failure, w.State.Rollout.History.RecoversFrom()) // a crash loop serves now and then
+			add(pod.Origin(w.Object), w.Key, r)
 		}
 	}
 	for _, s := range v.published.SidecarSets {

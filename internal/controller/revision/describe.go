@@ -165,17 +165,22 @@ func (h *History) IsRetrying() bool {
 // DeadlineRuns reports whether the deadline is running, so that the revision fails unless a pod becomes available in time.
 func (h *History) DeadlineRuns() bool { return !h.Observed.StartingSince.IsZero() }
 
-// IsInDoubt reports whether there is a good revision, and the desired revision has not been available yet or has crashed in its
-// trial.
+// IsInDoubt reports whether there is a good revision, and the desired revision has not been available yet, or has crashed or
+// failed in its trial.
 func (h *History) IsInDoubt() bool {
-	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.Candidate != nil && h.hasCrashed())
+	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.hasDoubtfulCandidate())
 }
 
 // IsUndecided reports whether it is too early to tell users that an earlier failure is over. That is the case while the release is
-// failed or postponed, during a retry, and during a trial in which no pod has been available or a container has crashed.
+// failed or postponed, during a retry, and during a trial in which no pod has been available, or in which the release has crashed or
+// failed.
 func (h *History) IsUndecided() bool {
-	return h.Failure != nil || h.State == Retry || h.State == Trial && (h.Candidate == nil || h.hasCrashed())
+	isOpenTrial := h.State == Trial && (h.Candidate == nil || h.hasDoubtfulCandidate())
+	return h.Failure != nil || h.State == Retry || isOpenTrial
 }
+
+// hasDoubtfulCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
+func (h *History) hasDoubtfulCandidate() bool { return h.isRecovering() || h.Candidate != nil && h.hasCrashed() }
 
 func (h *History) hasCrashed() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })

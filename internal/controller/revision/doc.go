@@ -17,11 +17,13 @@
 //   - The desired revision is what the manifests declare.
 //   - The good revision is the last revision that worked. The node can start it without a manifest or a registry.
 //   - The candidate is the desired revision as it was recorded from the first pod that was available with it. The candidate becomes
-//     the good revision when the release passes its trial, or when the next release begins during that trial.
+//     the good revision when the release passes its trial, or when the next release begins during that trial and the candidate has
+//     never failed.
 //
 // When a container crashes, the node cannot know whether the release is at fault or something else, such as a database. So the node
 // finds out by trying: it runs the good revision for a while, and then the release again. As soon as a pod is available with the
-// release, the failure is no longer reported. The release can still fail again until it has served for trialPeriod.
+// release, the failure is no longer reported. But the release passes only after a trialPeriod without a crash, and until then one
+// crash fails it again (recovery.go).
 //
 // A release has two retries, with two exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
 // If it has failed while the annotation on-failure was Hold, it gets no retry, even after the annotation is removed.

@@ -26,7 +26,7 @@ func (j *judge) nextEvent() event {
 		return newRelease
 	case j.HasEditedSet(j.in.SetVersion), j.StartsFromGood() && j.runsDesiredValues():
 		return newRelease
-	case slices.ContainsFunc(unproven, j.isAvailable):
+	case slices.ContainsFunc(unproven, j.isAvailable) && !j.userOrdersRollback():
 		return releaseBecameAvailable
 	case j.StartsFromGood() && j.hasMigratedLate():
 		return releaseMigratedLate
@@ -58,6 +58,14 @@ func (j *judge) trialEvent() event {
 	if returned := j.pods(j.hasReturned); len(returned) > 0 {
 		return j.failWith(new(*returned[0].Returned))
 	}
+	if j.isRecovering() && j.userOrdersRollback() {
+		return j.failWith(new(*j.Release.EarlierFailure))
+	}
+	return j.eventOfPodsOnTrial()
+}
+
+// eventOfPodsOnTrial returns whether the pods that run the release show that it has passed, has failed or cannot start.
+func (j *judge) eventOfPodsOnTrial() event {
 	onTrial := j.pods(j.isOnTrial)
 	reachedAll := !slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return !p.Reached })
 	if j.Candidate == nil && len(onTrial) == 0 && reachedAll && j.hasNothingToTry() {

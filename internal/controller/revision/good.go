@@ -45,6 +45,16 @@ func (s Start) differs(other Start) bool {
 	return s.Differs(other.Inputs) || s.Incomplete != other.Incomplete || !pod.SameHash(s.ConfigHash, other.ConfigHash)
 }
 
+// isSameAs reports whether two revisions have the same template and SidecarSets, and are not known to differ in an image or a value.
+func (r Revision) isSameAs(other Revision) bool {
+	for name, start := range r.Containers {
+		if start.differs(other.Containers[name]) {
+			return false
+		}
+	}
+	return r.Template == other.Template && r.Sets.isSameAs(other.Sets)
+}
+
 // LastGood returns the good revision, to which the pods go back after a failure. Its Template is "" if there is no good revision.
 func (h *History) LastGood() Revision {
 	if len(h.Good) == 0 {
@@ -165,8 +175,11 @@ func (j *judge) addToStartedEarlier(r Revision, predates func(*Pod, Container) b
 	}
 }
 
-// startup returns how long a ready pod took, without its pulls and its failed attempts.
+// startup returns how long a pod took to become ready, without its pulls and its failed attempts. It is zero for an unready pod.
 func (p *Pod) startup() (total time.Duration) {
+	if !p.ready() {
+		return 0
+	}
 	var lastStart time.Time
 	for _, c := range p.allContainers() {
 		if c.Init {
@@ -186,7 +199,7 @@ func (j *judge) updateGood() {
 		superseded := p.Template != j.Desired.Template && !j.IsProven(p.Template) && !j.StartsFromGood()
 		switch {
 		// The pod runs an earlier release, which was replaced before it had been available, and which works after all.
-		case superseded && j.isAvailable(p):
+		case superseded && j.hasProvenItself(p):
 			j.Good = append(j.Good, j.revisionOf(p))
 			j.markStartedEarlier(j.LastGood())
 		case j.RunsGood(p):
@@ -228,11 +241,15 @@ func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	return out
 }
 
-// dropUnusedRevisions keeps the good revision, and of the earlier revisions only those whose template is still needed.
+// dropUnusedRevisions keeps the good revision, and of the earlier and the failed revisions only those whose template is still needed.
 func (j *judge) dropUnusedRevisions() {
+	isInPod := func(r Revision) bool {
+		return slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.Template == r.Template })
+	}
+	j.FailedRevisions = slices.DeleteFunc(j.FailedRevisions, func(r Revision) bool { return r.Template != j.Desired.Template && !isInPod(r) })
 	var kept []Revision
 	for i, r := range j.Good {
-		inUse := r.Template == j.in.Retain || slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.Template == r.Template })
+		inUse := r.Template == j.in.Retain || isInPod(r)
 		if i == len(j.Good)-1 || inUse && j.find(r.Template) == i {
 			kept = append(kept, r)
 		}

@@ -103,6 +103,9 @@ func (j *judge) isNewCrash(c Container, crash Crash) bool {
 // If that other pod crashes too, the uncounted crashes count after all. Otherwise two pods that one release breaks would keep each
 // other's crashes from counting, and each uncounted crash would double the restart back-off before the rollback.
 func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
+	if j.isRecovering() {
+		j.Observed.AvailableSince = pod.Timestamp{}
+	}
 	var neighbours Neighbours
 	if j.in.Neighbours != nil {
 		neighbours = j.in.Neighbours(p.Key)
@@ -149,7 +152,7 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 }
 
 // containerFailure returns the failure of the first container that cannot be created or has crashed too often, or nil. In a Retry,
-// one crash is enough. In the other states, it takes maxCrashes within crashWindow.
+// and for a release that has failed before, one crash is enough. Otherwise it takes maxCrashes within crashWindow.
 func (j *judge) containerFailure(p *Pod) *Failure {
 	for _, c := range p.allContainers() {
 		count := j.Observed.Crashes[crashKey(p, c)]
@@ -159,6 +162,8 @@ func (j *judge) containerFailure(p *Pod) *Failure {
 		case count.Reason == "":
 		case j.State == Retry:
 			return NewFailure(p.name(), c, "exited in a retry, with "+count.Reason)
+		case j.isRecovering():
+			return NewFailure(p.name(), c, "exited again, with "+count.Reason)
 		case len(count.Times) == maxCrashes && count.Times[0].Since(count.Times[maxCrashes-1]) <= crashWindow:
 			return NewFailure(p.name(), c, fmt.Sprintf("exited %d times, last with %s", maxCrashes, count.Reason))
 		}

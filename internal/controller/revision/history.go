@@ -39,6 +39,9 @@ type History struct {
 	// Failure is why the release has failed or has been postponed. It stays set during a retry, until a pod is available with the
 	// desired revision or a new release begins.
 	Failure *Failure `json:"failure,omitempty"`
+	// FailedRevisions has the revisions that have failed since a release last settled, at most one for each template that is desired
+	// or that a pod has. It outlasts a new release, because a pod in a crash loop may be available just when its correction arrives.
+	FailedRevisions []Revision `json:"failedRevisions,omitempty"`
 	// NoRollbackReason is why the state is NoRollback.
 	NoRollbackReason noRollbackReason `json:"hold,omitempty"`
 	Release          release          `json:"release,omitzero"`
@@ -66,6 +69,14 @@ type release struct {
 	Waits int `json:"waits,omitempty"`
 	// WasAvailable means that a pod has been available with the release.
 	WasAvailable bool `json:"wasAvailable,omitempty"`
+	// EarlierFailure is the failure that ended when a pod became available with the release; see recovery.go.
+	EarlierFailure *Failure `json:"earlierFailure,omitempty"`
+	// KeptAfterFailure means that regular pods had to keep the release after it had failed. It is cleared when the release is tried
+	// again after a rollback.
+	KeptAfterFailure bool `json:"keptAfterFailure,omitempty"`
+	// GoodIsUnstable means that the good revision was available after the last rollback, and then failed too. The program may crash
+	// regularly in both revisions, so the next trial does not ask the release to run without a crash.
+	GoodIsUnstable bool `json:"goodIsUnstable,omitempty"`
 	// LastTrialDuration is how long the pods had run the release when it last failed.
 	LastTrialDuration time.Duration `json:"lastTurn,omitempty"`
 	// TrialIsCostly means that the release has missed its deadline, or has a changed image that could migrate data. Another trial may
@@ -94,8 +105,8 @@ type observation struct {
 	StartingSince pod.Timestamp `json:"startingSince,omitzero"`
 	// BlockedSince is since when some pod has been blocked while no pod has been available.
 	BlockedSince pod.Timestamp `json:"blockedSince,omitzero"`
-	// AvailableSince is when a pod was first available after the latest pod had got the revision. A later crash does not stop this
-	// timer. The trial period and the delay of a retry count from here.
+	// AvailableSince is when a pod was first available after the latest pod had got the revision. A later crash stops this timer
+	// only if the release has failed before. The trial period and the delay of a retry count from here.
 	AvailableSince pod.Timestamp `json:"availableSince,omitzero"`
 	// Pods is the highest number of pods that have had the revision.
 	Pods int `json:"pods,omitempty"`
@@ -190,6 +201,7 @@ func (h *History) WithLog(lines []string) History {
 func (h *History) clone() History {
 	out := *h
 	out.Good, out.StartedEarlier = slices.Clone(h.Good), slices.Clone(h.StartedEarlier)
+	out.FailedRevisions = slices.Clone(h.FailedRevisions)
 	out.Observed.Crashes = maps.Clone(h.Observed.Crashes)
 	if h.Candidate != nil {
 		out.Candidate = new(*h.Candidate)

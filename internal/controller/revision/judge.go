@@ -67,6 +67,7 @@ func (j *judge) run() {
 	j.NoRollbackReason, j.Migrated = rollbackAllowed, nil
 	if j.State == NoRollback {
 		j.NoRollbackReason = j.findNoRollbackReason()
+		j.Release.KeptAfterFailure = j.KeepsFailedPods() && j.Published() != nil
 	}
 	if len(j.Good) == 0 {
 		return // no pod has anything to go back to
@@ -103,22 +104,28 @@ func (j *judge) apply(e event) bool {
 func (j *judge) do(s step, ended observation) {
 	switch s {
 	case beginRelease:
+		if j.Candidate != nil && j.hasFailed(*j.Candidate) {
+			j.Candidate = nil
+		}
 		j.promoteCandidate()
 		j.Since, j.Failure, j.Release, j.Outdated = j.in.Now, nil, release{}, nil
 	case recordCandidate:
 		j.recordCandidate()
-		j.Failure, j.Release.WasAvailable = nil, true
+		j.endFailure()
+		j.Release.WasAvailable = true
 	case settle:
 		j.promoteCandidate()
 		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
 		// template.
 		j.Good[len(j.Good)-1].MigratedIn = nil
-		j.Failure, j.Release, j.Observed = nil, release{}, observation{}
+		j.Failure, j.FailedRevisions, j.Release, j.Observed = nil, nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
 	case countRetry:
 		j.Release.Retries++
+		j.Release.KeptAfterFailure = false
 	case extendTrial:
+		j.Release.KeptAfterFailure, j.Release.GoodIsUnstable = false, !ended.AvailableSince.IsZero()
 		if !j.Release.GoodHasServed {
 			j.Observed.MinDuration = min(2*j.Release.LastTrialDuration, maxExtendedTrial)
 		}
@@ -149,6 +156,8 @@ func (j *judge) recordFailure(ended observation) {
 		j.Good = slices.DeleteFunc(j.Good, func(r Revision) bool { return r.Template == j.Desired.Template })
 	}
 	if !failure.Waiting {
+		j.Release.EarlierFailure, j.Release.GoodIsUnstable = nil, false
+		j.rememberFailedRevision()
 		j.planRetries(ended)
 	}
 }

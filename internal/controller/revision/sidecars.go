@@ -38,6 +38,11 @@ func (s *SidecarSets) Requires(name string) bool { return s != nil && slices.Con
 // Excludes reports whether a pod of the revision runs without a set even if the set selects the pod. s may be nil.
 func (s *SidecarSets) Excludes(name string) bool { return s != nil && !slices.Contains(s.InSome, name) }
 
+// isSameAs reports whether two revisions are not known to have different sets. s and other may be nil.
+func (s *SidecarSets) isSameAs(other *SidecarSets) bool {
+	return s == nil || other == nil || slices.Equal(s.InAll, other.InAll) && slices.Equal(s.InSome, other.InSome)
+}
+
 // with returns the lists after adding a pod that has the injected sets.
 func (s *SidecarSets) with(injected []string) *SidecarSets {
 	if injected == nil {

@@ -37,6 +37,9 @@ func (h *History) next(onFailure, restart string) string {
 
 func (h *History) howTrialPasses() string {
 	text := fmt.Sprintf("the release becomes the good revision when all pods have it and it has served for %.0f min", trialPeriod.Minutes())
+	if h.isRecovering() {
+		text += " without a crash, because it has failed earlier"
+	}
 	if available := h.Observed.AvailableSince; !available.IsZero() {
 		text += ", at " + clockTime(available.Add(trialPeriod)) + " at the earliest"
 	}
@@ -45,6 +48,8 @@ func (h *History) howTrialPasses() string {
 
 func (h *History) howTrialFails(onFailure string) string {
 	switch {
+	case h.RecoversFrom() != nil && len(h.Migrated) > 0:
+		return "it may have migrated data, so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
 	case onFailure == apps.OnFailureHold:
 		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
 	case len(h.Migrated) > 0:

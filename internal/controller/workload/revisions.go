@@ -143,8 +143,10 @@ func (r *reconciler) verifyLabelChange() {
 	}
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
-			history := r.rollout.History.Declare(r.desired(), r.in.Now) // this makes the candidate, if any, a good revision
-			r.rollout.History = history.WithAlias(rep.revision, r.declared.id)
+			// Declare makes the candidate, if any, a good revision, unless the candidate has failed before.
+			if history := r.rollout.History.Declare(r.desired(), r.in.Now); history.IsProven(rep.revision) {
+				r.rollout.History = history.WithAlias(rep.revision, r.declared.id)
+			}
 		}
 	}
 }

@@ -1,0 +1,54 @@
+package revision
+
+import (
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+)
+
+// This file has the rules for a release that is available after it has failed. Its outage may be over, or it may be in a crash loop
+// that serves for a moment after each restart. The restart back-off can be so long by then that maxCrashes never fit into crashWindow.
+// So such a release fails again at the first crash, and becomes the good revision only after a trialPeriod without a crash.
+
+// isRecovering reports whether the release has failed, has been available since, and has yet to pass.
+func (h *History) isRecovering() bool { return h.Candidate != nil && h.Release.EarlierFailure != nil }
+
+// RecoversFrom returns the failure of a release that was not rolled back, has been available since, and has yet to pass. It
+// returns nil for any other release.
+func (h *History) RecoversFrom() *apps.RevisionFailure {
+	if !h.isRecovering() || !h.Release.KeptAfterFailure {
+		return nil
+	}
+	return &h.Release.EarlierFailure.RevisionFailure
+}
+
+// endFailure stops reporting the failure of a release that has become available, and keeps it until the release passes.
+func (j *judge) endFailure() {
+	if j.Published() != nil && !j.Release.GoodIsUnstable {
+		j.Release.EarlierFailure = j.Failure
+	}
+	j.Failure = nil
+}
+
+// userOrdersRollback reports whether the user has set on-failure to Rollback after the pods had to keep a failed release. The
+// pods then go back even if they are available at that moment.
+func (j *judge) userOrdersRollback() bool {
+	hasFailure := j.HasStopped() || j.isRecovering()
+	return hasFailure && j.Release.KeptAfterFailure && j.in.OnFailure == apps.OnFailureRollback
+}
+
+// rememberFailedRevision adds the revision of the pod that has just failed to FailedRevisions.
+func (j *judge) rememberFailedRevision() {
+	for _, p := range j.pods(func(p *Pod) bool { return p.name() == j.Failure.Pod && j.isOnTrial(p) }) {
+		others := slices.DeleteFunc(j.FailedRevisions, func(r Revision) bool { return r.Template == p.Template })
+		j.FailedRevisions = slices.Concat(others, []Revision{j.revisionOf(p)})
+	}
+}
+
+// hasFailed reports whether a revision is in FailedRevisions.
+func (h *History) hasFailed(r Revision) bool { return slices.ContainsFunc(h.FailedRevisions, r.isSameAs) }
+
+// hasProvenItself reports whether a pod has worked for long enough for its revision to become good without a trial.
+func (j *judge) hasProvenItself(p *Pod) bool {
+	return j.isAvailable(p) && (!j.hasFailed(j.revisionOf(p)) || j.confirmedAfter(p, p.ReadySince, trialPeriod))
+}
