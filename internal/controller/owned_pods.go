@@ -30,7 +30,8 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		Terminating: e.Desired == nil,
 		Admitted:    live,
 		// An evicted pod does not count as stopped, because its revision may have caused the eviction.
-		Stopped: suspended != nil && suspended.Reason != podmanager.ReasonEvicted,
+		Stopped:       suspended != nil && suspended.Reason != podmanager.ReasonEvicted,
+		StoppedByUser: suspended != nil && suspended.Reason == podmanager.ReasonStopped,
 	}
 	out.AwaitsAdmission = instance == nil && len(e.Terminating) == 0 && suspended == nil && pl.pods.RuntimeListed
 	if out.AwaitsAdmission && e.Desired != nil { // the pod may be waiting because of a new SidecarSet

@@ -164,6 +164,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		ConfigHashes:  s.latestConfigHashes(name, instance.Desired, instance.Sidecars),
 		BlockReason:   s.blockReason(name, instance, now),
 		Terminated:    instance.Terminated() || instance.Report.Record.Stop != nil,
+		StoppedByUser: instance.IsStoppedByUser(),
 		Created:       instance.Pod.CreationTimestamp.Time,
 	}
 	pinned := s.pinnedSets(instance.Desired)

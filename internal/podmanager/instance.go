@@ -71,6 +71,9 @@ func (i *Instance) evictable() bool { return !i.Deleting && i.Suspended == nil &
 // IsPostponed reports whether a later version is desired and cannot start yet.
 func (i *Instance) IsPostponed() bool { return i.update.blockedBy != nil }
 
+// IsStoppedByUser reports whether `nodelet stop` or an annotation keeps the pod from running.
+func (i *Instance) IsStoppedByUser() bool { return i.isSuspendedFor(ReasonStopped) }
+
 func (i *Instance) isSuspendedFor(reason string) bool {
 	return i.Suspended != nil && i.Suspended.Reason == reason
 }

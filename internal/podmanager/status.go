@@ -95,7 +95,7 @@ func (e *Entry) progress(configHash pod.ConfigHashFunc) PodProgress {
 		return out
 	}
 	out.Phase = instance.Report.Status.Phase
-	out.Stopped = instance.isSuspendedFor(ReasonStopped)
+	out.Stopped = instance.IsStoppedByUser()
 	out.Ready = podutil.IsPodReadyConditionTrue(*instance.Report.Status) &&
 		instance.IsUpToDate(instance.Desired) && !instance.HasStaleConfig(configHash)
 	out.Outdated = instance.Terminated() && slices.ContainsFunc(instance.Pod.Spec.Containers, func(spec corev1.Container) bool {

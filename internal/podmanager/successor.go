@@ -177,11 +177,11 @@ func (p *updatePlanner) check(e *Entry, update *updatePlan, now pod.Timestamp) *
 	return missing.podRejection()
 }
 
-// canServe reports whether a pod serves, or could serve again. Otherwise its update does not wait, so that a
+// canServe reports whether a pod serves, or could serve again by itself. Otherwise its update does not wait, so that a
 // fix or a revert applies at once.
 func (p *updatePlanner) canServe(e *Entry) bool {
 	instance := e.Active
-	if instance.Terminated() || pod.Stopped(instance.Desired) || pod.Stopped(e.Desired) {
+	if instance.Terminated() || instance.IsStoppedByUser() || pod.Stopped(e.Desired) {
 		return false
 	}
 	if !instance.HasOwner() {

@@ -180,7 +180,9 @@ func (h *History) IsUndecided() bool {
 }
 
 // hasDoubtfulCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
-func (h *History) hasDoubtfulCandidate() bool { return h.isRecovering() || h.Candidate != nil && h.hasCrashed() }
+func (h *History) hasDoubtfulCandidate() bool {
+	return h.isRecovering() || h.Candidate != nil && h.hasCrashed()
+}
 
 func (h *History) hasCrashed() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })

@@ -46,7 +46,9 @@ func (j *judge) rememberFailedRevision() {
 }
 
 // hasFailed reports whether a revision is in FailedRevisions.
-func (h *History) hasFailed(r Revision) bool { return slices.ContainsFunc(h.FailedRevisions, r.isSameAs) }
+func (h *History) hasFailed(r Revision) bool {
+	return slices.ContainsFunc(h.FailedRevisions, r.isSameAs)
+}
 
 // hasProvenItself reports whether a pod has worked for long enough for its revision to become good without a trial.
 func (j *judge) hasProvenItself(p *Pod) bool {

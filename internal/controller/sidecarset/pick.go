@@ -32,9 +32,12 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 	}
 	// With a post-update gate, the target counts as verified only after the user has opened the gate in one updated pod.
 	approved := d.options.PostGate == nil || slices.ContainsFunc(matched, func(p RolloutPod) bool { return p.Updated && p.Available })
+	// A stopped pod must start with the revision in force. It gets that revision when another pod has verified it, or at once if no
+	// pod is left that could.
+	allStopped := !slices.ContainsFunc(matched, func(p RolloutPod) bool { return !states[p.Key].StoppedByUser })
 	for i := range matched {
 		d.addVerification(&matched[i], states[matched[i].Key])
-		matched[i].TargetVerified = matched[i].TargetVerified && approved
+		matched[i].TargetVerified = (matched[i].TargetVerified || allStopped) && approved
 	}
 	for _, key := range SelectPodsToUpdate(strategy, matched) {
 		if p := states[key]; p.Injection == nil {
@@ -76,6 +79,9 @@ func (d *decider) injectRunningPod(p *PodState) {
 // tried again if the set later returns to it.
 func (d *decider) updatePod(p *PodState) {
 	step := d.newPodStep(p, true)
+	if p.StoppedByUser {
+		step.injection.HotUpgrades = nil // there is nothing to hand over, so the slots begin as in a new pod
+	}
 	step.assignRevision(d.targetRevision(p))
 	step.injection.RolledBackRevision = pod.SidecarRevision{}
 	step.injection.Cause = ""

@@ -43,6 +43,8 @@ type PodState struct {
 	Release *Release
 	// Terminated means that the pod has completed or is terminating.
 	Terminated bool
+	// StoppedByUser means that `nodelet stop` or an annotation keeps the pod from running.
+	StoppedByUser bool
 	// OthersOnTrial means that the pod is unready, and that something other than this set may be the cause: no pod has been
 	// available yet with the pod's own revision, or with its revision of another set.
 	OthersOnTrial bool

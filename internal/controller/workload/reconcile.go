@@ -73,7 +73,8 @@ func newReconciler(in *Input, out *Decision) *reconciler {
 		ordinal := r.firstOrdinal + i
 		rep := in.replica(r.declared.name(ordinal))
 		rep.ordinal = ordinal
-		rep.updateDisabled = r.paused || r.onDelete || i < r.partition
+		awaitsDeletion := r.onDelete && !rep.StoppedByUser
+		rep.updateDisabled = r.paused || awaitsDeletion || i < r.partition
 		r.regular = append(r.regular, rep)
 	}
 	r.surge = in.replica(r.declared.surgeName())

@@ -84,7 +84,7 @@ func (r *reconciler) addSurplusPods() {
 		kept = kept[:len(kept)-1]
 	}
 	for _, owned := range kept {
-		if !owned.Terminating {
+		if !owned.Terminating && !owned.StoppedByUser { // a stopped pod would start again, with its old version
 			r.out.Pods = append(r.out.Pods, owned.Pod)
 		}
 	}

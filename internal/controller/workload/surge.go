@@ -64,6 +64,9 @@ func (r *reconciler) surgeCoversReplica() bool {
 	if !r.surge.exists || !r.verified(r.surge.revision) {
 		return false
 	}
+	if r.surge.StoppedByUser && !r.updated(r.surge) {
+		return false // it serves nothing, and must not start with its old version
+	}
 	return r.anyRegular(func(rep *replica) bool {
 		if rep.servesOldVersion && !r.usesSurge() {
 			return false // the surge pod has to yield its resources to this postponed update

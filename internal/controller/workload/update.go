@@ -126,8 +126,8 @@ func (r *reconciler) keepsRevisionWhilePostponed(rep *replica) bool {
 // once.
 func (r *reconciler) exemptFromBudget(rep *replica) bool {
 	targetIsStopped := r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue
-	if r.recreate || pod.Stopped(rep.Pod) || targetIsStopped {
-		return true // the manifest asks for downtime
+	if r.recreate || rep.StoppedByUser || targetIsStopped {
+		return true // the manifest or the user asks for downtime
 	}
 	if r.onlyLabelsDiffer(rep) {
 		return true // nothing restarts

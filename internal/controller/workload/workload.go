@@ -33,6 +33,9 @@ type OwnedPod struct {
 	AwaitsAdmission bool
 	// Stopped means that a user or a shutdown keeps the pod from running.
 	Stopped bool
+	// StoppedByUser is narrower: `nodelet stop` or an annotation keeps the pod from running. As after scaling to zero and back, such a
+	// pod must start with the version that is in force by then, because the user may have withdrawn its old version.
+	StoppedByUser bool
 	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
 	SidecarsUpdating bool
 	// Postponed means that a later version of the pod is desired but cannot start yet. Pod is then the version that still runs.
