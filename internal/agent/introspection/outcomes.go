@@ -2,6 +2,7 @@ package introspection
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -31,7 +32,13 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 		}
 	}
 	for _, s := range v.published.SidecarSets {
-		add(pod.Origin(s.Set), objects.RefOf(s.Set), sidecarSetRollout(s, nil))
+		r := sidecarSetRollout(s, nil)
+		latest, _ := s.Revisions.Latest()
+		for _, key := range slices.Sorted(maps.Keys(latest.Groups)) {
+			group := latest.Groups[key]
+			r.Failure = cmp.Or(r.Failure, group.RecoversFrom())
+		}
+		add(pod.Origin(s.Set), objects.RefOf(s.Set), r)
 	}
 	var incomplete []pod.ObjectKey // only these are sorted, because this runs at each edit
 	for key, p := range v.published.BarePods {

@@ -117,7 +117,7 @@ func (j *judge) findOutdated() {
 		for _, c := range p.Containers {
 			switch {
 			case c.ID == "":
-			case slices.Contains(j.Outdated, c.ID), retries && j.wentBack(c), j.hasOtherInputs(p, c):
+			case slices.Contains(j.Outdated, c.ID), retries && j.wentBack(c), j.hasOtherInputs(p, c), j.inheritsBackoff(p, c):
 				outdated = append(outdated, c.ID)
 			case slices.Contains(j.StartedEarlier, c.ID):
 				earlier = append(earlier, c.ID)

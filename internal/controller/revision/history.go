@@ -52,7 +52,7 @@ type History struct {
 	// Migrated names the pods that must not go back, because they may have migrated their data.
 	Migrated []string `json:"held,omitempty"`
 	// Outdated lists the IDs of the containers that must restart at once, because they did not start from the revision that their
-	// pod should run.
+	// pod should run, or because their back-off stems from an earlier release.
 	Outdated []string `json:"outdated,omitempty"`
 	// StartedEarlier lists the IDs of the containers that predate a revision with which another pod has been available, and so have
 	// another build or other values. They begin no release, and get the new build and values at their next start.

@@ -330,3 +330,27 @@ func TestMigrationHoldsAllUpdatedPodsThatShareTheData(t *testing.T) {
 		require.Equal(t, want, n.history.Migrated)
 	}
 }
+
+func TestOnlyANewStartEndsATrialEarly(t *testing.T) {
+	pinned := inputs("v1", "1")
+	pinned.PinHash = pinned.Hash()
+	for name, c := range map[string]struct {
+		act  func(n *fakeNode)
+		good string
+	}{
+		"the next pod still has its old container": {func(n *fakeNode) { n.b.Template = "v2" }, "v1"},
+		"that container has restarted meanwhile":   {func(n *fakeNode) { n.start(n.b, "v1", inputs("v1", "1")); n.b.Template = "v2" }, "v1"},
+		"its restart is reported after the update": {func(n *fakeNode) { n.start(n.b, "v2", pinned) }, "v1"},
+		"the next pod starts from a new build":     {func(n *fakeNode) { n.start(n.b, "v2", inputs("rebuilt", "2")) }, "v2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := settledNode(t)
+			n.Desired = revision.Desired{Template: "v2", Values: inputs("", "2")}
+			n.start(n.a, "v2", inputs("v1", "2"))
+			n.serve(n.a)
+			c.act(n)
+			n.judge()
+			require.Equal(t, c.good, n.history.LastGood().Template)
+		})
+	}
+}

@@ -54,3 +54,14 @@ func (h *History) hasFailed(r Revision) bool {
 func (j *judge) hasProvenItself(p *Pod) bool {
 	return j.isAvailable(p) && (!j.hasFailed(j.revisionOf(p)) || j.confirmedAfter(p, p.ReadySince, trialPeriod))
 }
+
+// inheritsBackoff reports whether a container waits in a crash loop that began before the release. That happens if the release
+// has changed something else, such as a label or another container. The container then restarts afresh, as it would in a new pod.
+// Otherwise its crashes could be too far apart to fail the release.
+func (j *judge) inheritsBackoff(p *Pod, c Container) bool {
+	if j.State != Trial || len(c.Crashes) < 2 || !j.isOnTrial(p) {
+		return false
+	}
+	first, last := c.Crashes[0], c.Crashes[1]
+	return last.ContainerID == c.ID && first.At.BootID == j.Since.BootID && first.At.Before(j.Since)
+}

@@ -1,0 +1,136 @@
+package agent
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// whileStopped stops all pods, makes an edit, and starts the pods again. It returns the processes that start afterwards.
+func (r *rolloutFixture) whileStopped(edit func()) (started []string) {
+	for _, p := range r.a.Pods(r.Context()).Items {
+		require.NoError(r, r.a.StopPod(r.Context(), p.Namespace, p.Name, nil))
+	}
+	r.advance(15 * time.Second)
+	edit()
+	r.mu.Lock()
+	r.processEvents = nil
+	r.mu.Unlock()
+	for _, p := range r.a.Pods(r.Context()).Items {
+		require.NoError(r, r.a.StartPod(r.Context(), p.Namespace, p.Name))
+	}
+	r.advance(40 * time.Second)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, event := range r.processEvents {
+		if process, isStart := strings.CutPrefix(event, "+"); isStart {
+			started = append(started, process)
+		}
+	}
+	return started
+}
+
+func TestStoppedDeploymentStartsWithTheVersionInForce(t *testing.T) {
+	for name, c := range map[string]struct {
+		stoppedAfter time.Duration
+		edit         func(r *rolloutFixture)
+		version      string
+	}{
+		"during the rollout": {stoppedAfter: 7 * time.Second, version: "1"},
+		"during the trial":   {stoppedAfter: time.Minute, version: "1"},
+		"after the trial":    {stoppedAfter: 11 * time.Minute, version: "1"},
+		"one pod at a time":  {time.Minute, func(r *rolloutFixture) { r.setMaxUnavailable(1) }, "1"},
+		"with new pods":      {time.Minute, func(r *rolloutFixture) { r.web.Spec.Template.Spec.Hostname = "web" }, "1"},
+		"paused":             {time.Minute, func(r *rolloutFixture) { r.web.Spec.Paused = true }, "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 2, func(r *rolloutFixture) {
+				r.apply()
+				r.mainContainer().Image = "app:2"
+				r.applyFor(c.stoppedAfter)
+				started := r.whileStopped(func() {
+					if c.edit != nil {
+						c.edit(r)
+					}
+					r.applyImage("1")
+				})
+				require.ElementsMatch(r, []string{"web-0=" + c.version, "web-1=" + c.version}, started)
+			})
+		})
+	}
+}
+
+func TestStoppedPodWaitsForTheImageInForce(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.apply()
+		r.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "app:2", Times: 1, Err: errors.New("unreachable")})
+		r.mainContainer().Image = "app:2"
+		require.Equal(r, []string{"web-0=2"}, r.whileStopped(func() { r.applyFor(time.Second) }))
+	})
+}
+
+func TestBadReleaseOfStoppedPodsIsRolledBack(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
+		r.apply()
+		r.whileStopped(func() { r.applyImage("bad"); r.advance(11 * time.Minute) })
+		r.expect(apps.ReasonRolledBack, "web-0=1", "web-1=1")
+	})
+}
+
+func TestStoppedStatefulSetStartsWithTheVersionInForce(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit func(s *appsv1.StatefulSetSpec)
+		want []string
+	}{
+		"rolling update": {func(*appsv1.StatefulSetSpec) {}, []string{"web-0=2", "web-1=2"}},
+		"scaled down":    {func(s *appsv1.StatefulSetSpec) { s.Replicas = new(int32(1)) }, []string{"web-0=2"}},
+		"OnDelete":       {func(s *appsv1.StatefulSetSpec) { s.UpdateStrategy.Type = "OnDelete" }, []string{"web-0=2", "web-1=2"}},
+		"partition": {func(s *appsv1.StatefulSetSpec) {
+			s.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(1))}
+		}, []string{"web-0=1", "web-1=2"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 2, func(r *rolloutFixture) {
+				spec := appsv1.StatefulSetSpec{Replicas: r.web.Spec.Replicas, Selector: r.web.Spec.Selector, Template: r.web.Spec.Template}
+				apply := func() {
+					web := apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{ObjectMeta: r.web.ObjectMeta, Spec: spec})
+					r.sendSet(objects.Set{Source: objects.FileSource, Workloads: []apps.Object{web}})
+					r.advance(30 * time.Second)
+				}
+				apply()
+				spec.Template.Spec.Containers[0].Image = "app:2"
+				c.edit(&spec)
+				require.ElementsMatch(r, c.want, r.whileStopped(apply))
+			})
+		})
+	}
+}
+
+func TestStoppedPodsStartWithTheSidecarInForce(t *testing.T) {
+	for name, spec := range map[string]func(string) string{"cold": coldUpgradeSpec, "hot": hotUpgradeSpec} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 2, func(r *rolloutFixture) {
+				applySidecar := func(image string) {
+					r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", spec(image))}
+					r.applyFor(time.Minute)
+				}
+				r.mainContainer().Image, r.web.Spec.Template.Labels = "other:1", map[string]string{"app": "web"}
+				applySidecar("app:1")
+				require.ElementsMatch(r, []string{"web-0=2", "web-1=2"}, r.whileStopped(func() { applySidecar("app:2") }))
+				r.whileStopped(func() { applySidecar("app:bad") })
+				r.advance(3 * time.Minute)
+				r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2")
+			})
+		})
+	}
+}
