@@ -270,8 +270,9 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 	}
 }
 
-// maxStartsPerMinute allows for three revisions in a row, with the three starts that a new back-off gives each.
-const maxStartsPerMinute = 9
+// maxStartsPerMinute allows for five revisions in a row, with the three starts that a new back-off gives each. During an outage, the
+// release and the good revision alternate that often in the first minute; the guide on rollbacks has the timeline.
+const maxStartsPerMinute = 15
 
 // backoffWaived reports whether the pod manager restarts a container at once, because its inputs have changed or its
 // dependencies have started. That must not turn a crash loop into a busy loop.

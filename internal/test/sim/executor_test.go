@@ -106,6 +106,7 @@ func (p executorDeps) Publish(s controller.Status) {
 	p.a.sidecarSets = s.SidecarSets
 	p.w.rollouts.onStatus(s.SidecarSets)
 	p.w.workloads.onStatus(s.Workloads)
+	p.w.releases.onStatus(s)
 	if u := p.w.updates; u != nil {
 		u.checks.onStatus(s.Workloads)
 	}

@@ -108,11 +108,13 @@ type releases struct {
 	// round plays one release.
 	round  func(*releases)
 	outage dependencyOutage
+	trials trialCheck
 }
 
 func (r *releases) runScenario() {
 	w := r.w
 	defer w.objectNode.close()
+	r.trials.provenAt = map[string]simTime{}
 	w.logf("the application is %+v", r.app)
 	r.served = release{image: "app:0", build: "good-0", value: "good-0"}
 	r.publish(r.served)
@@ -237,7 +239,7 @@ func (r *releases) edit(quality string) release {
 func (r *releases) publish(next release) {
 	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
 	r.failed = r.failed && next.sameManifests(r.declared) || next != r.served
-	r.declared = next
+	r.declared, r.trials.releasedAt = next, r.w.now
 	r.w.node.tags[next.image] = next.build
 	r.w.user.notifyAgent()
 }

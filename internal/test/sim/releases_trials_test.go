@@ -1,0 +1,62 @@
+package sim
+
+import (
+	"fmt"
+	"time"
+
+	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/controller/revision"
+)
+
+const trialPeriod = 10 * time.Minute
+
+// trialCheck checks INV-46: only a new release ends a trial early. So in the ten minutes after the user's last release, a revision
+// may become good only if a pod had been available with it before that release.
+type trialCheck struct {
+	releasedAt simTime
+	// provenAt is when each revision was first the candidate or the good revision.
+	provenAt map[string]simTime
+}
+
+func (r *releases) onStatus(s controller.Status) {
+	if r == nil {
+		return
+	}
+	for _, w := range s.Workloads {
+		r.checkTrial(w.Key.Name, w.State.Rollout.History)
+	}
+	for _, set := range s.SidecarSets {
+		latest, _ := set.Revisions.Latest()
+		for _, group := range sortedKeys(latest.Groups) {
+			r.checkTrial(set.Set.Name, latest.Groups[group])
+		}
+	}
+}
+
+func (r *releases) checkTrial(owner string, h revision.History) {
+	if len(h.Good) == 0 {
+		return
+	}
+	k, now := &r.trials, r.w.now
+	good, newest := owner+describeRevision(h.LastGood()), owner+describeRevision(h.Newest())
+	// A first install has no trial. After a failure, the good revision may get the files that it has last seen.
+	if _, installed := k.provenAt[owner]; !installed || h.Failure != nil {
+		k.provenAt[owner], k.provenAt[good] = 0, 0
+	}
+	for _, name := range []string{good, newest} {
+		if _, known := k.provenAt[name]; !known {
+			k.provenAt[name] = now
+		}
+	}
+	if since := k.provenAt[good]; since > k.releasedAt && now-k.releasedAt < trialPeriod {
+		r.w.violate("INV-46", "%s is the good revision after a trial of %v, although nothing else was released", good, now-since)
+	}
+}
+
+func describeRevision(r revision.Revision) string {
+	text := " " + r.Template
+	for _, name := range sortedKeys(r.Containers) {
+		text += fmt.Sprintf(" %s=%s,%s", name, r.Containers[name].ImageID, r.Containers[name].ConfigMaps)
+	}
+	return text
+}
