@@ -127,6 +127,7 @@ linters:
             - "**/internal/node/eviction/*.go"
             - "**/internal/node/volumes/csi/lifecycle/*.go"
             - "**/internal/pod/*.go"
+            - "**/internal/pod/probetiming/*.go"
             - "**/internal/pod/values/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
@@ -197,7 +198,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/values)?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/(probetiming|values))?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

@@ -4,6 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/probetiming"
 )
 
 // Result is the result of a single run of a probe, before thresholds are applied.
@@ -39,6 +40,17 @@ func (r Result) String() string {
 func (r Result) passes() bool { return r == Success || r == Warning }
 func (r Result) fails() bool  { return r == Failure || r == Timeout }
 
+func (r Result) outcome() probetiming.Outcome {
+	switch {
+	case r.passes():
+		return probetiming.Success
+	case r.fails():
+		return probetiming.Failure
+	default:
+		return probetiming.Unknown
+	}
+}
+
 // Counter counts the consecutive successes or failures of one probe of one container instance.
 type Counter struct {
 	passing   bool
@@ -65,21 +77,6 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 		return c, current
 	}
 	return c, result
-}
-
-// countsFirstRun reports whether the result of a target's first run counts. A liveness or startup probe first runs as soon as it
-// may, whereas the kubelet's runs up to a period later. That failure is ignored, so that the container has initialDelaySeconds +
-// failureThreshold * periodSeconds to start. A container that has passed the probe before is not starting.
-func countsFirstRun(t *ProbeTarget, r Result) bool {
-	stopsContainer := t.Kind == pod.Liveness || t.Kind == pod.Startup
-	return !stopsContainer || t.Known != pod.NoResult || r.passes()
-}
-
-// repeatsFirstRun reports whether a target's first run is repeated during the first period, so that a container is ready as soon
-// as its program listens. Exec probes are too expensive for that, and the pods of a cluster keep the kubelet's timing.
-func repeatsFirstRun(p *corev1.Pod, t *ProbeTarget, r Result) bool {
-	isStarting := t.Known == pod.NoResult && !t.Inherited
-	return t.Kind == pod.Readiness && t.Probe().Exec == nil && !pod.FromCluster(p) && isStarting && r.fails()
 }
 
 // Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.

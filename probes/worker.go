@@ -14,13 +14,11 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/probetiming"
 )
 
 // maxProbeAttempts is the number of attempts per period for a probe that returns an error.
 const maxProbeAttempts = 3
-
-// repeatInterval is the pause between the repetitions of a failed first readiness probe; see repeatsFirstRun.
-const repeatInterval = time.Second
 
 // maxMessageBytes limits the length of an event message.
 const maxMessageBytes = 1 << 10
@@ -46,7 +44,6 @@ type worker struct {
 	prober    prober
 	proberErr error // set if the probe is invalid
 	timeout   time.Duration
-	period    time.Duration
 
 	// ip is the latest address from Set. That of a host network pod changes with the node's.
 	ip atomic.Pointer[string]
@@ -55,61 +52,41 @@ type worker struct {
 	result  ProbeResult
 }
 
-func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
-
 func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker {
-	probe := t.Probe()
-	w := &worker{
-		m: m, pod: p, target: *t, inbox: inbox, sem: m.networkSem, result: t.Known,
-		timeout: seconds(max(probe.TimeoutSeconds, 1)), period: seconds(max(probe.PeriodSeconds, 1)),
-	}
-	if probe.Exec != nil {
+	w := &worker{m: m, pod: p, target: *t, inbox: inbox, sem: m.networkSem, result: t.Known, timeout: probetiming.Timeout(t)}
+	if t.Probe().Exec != nil {
 		w.sem = m.execSem
 	}
 	w.prober, w.proberErr = m.newProber(t, w.timeout)
 	return w
 }
 
-// run probes periodically until the result is final or ctx is cancelled. Periods missed during a slow run are skipped.
+// run probes periodically until the result is final or ctx is cancelled.
 func (w *worker) run(ctx context.Context) {
-	next := time.Now().Add(w.initialDelay())
-	for first := true; sleepUntil(ctx, next); first = false {
-		run := w.doProbe(ctx)
+	schedule := probetiming.New(w.pod, &w.target, time.Now(), jitter)
+	for sleepUntil(ctx, schedule.Due()) {
+		run := w.doScheduledProbe(ctx, &schedule)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
 		}
-		w.report(run)
-		r := run.result
-		if first && !countsFirstRun(&w.target, r) {
-			r = None
+		use := schedule.Finish(time.Now(), run.result.outcome())
+		if use != probetiming.Discard {
+			w.report(run)
 		}
-		if w.recordResult(r) {
+		if use == probetiming.Count && w.recordResult(run.result) {
 			return
-		}
-		periodEnd := next.Add(w.period)
-		next = periodEnd
-		if late := time.Since(next); late > 0 {
-			next = next.Add(late.Truncate(w.period) + w.period)
-		}
-		if first && repeatsFirstRun(w.pod, &w.target, r) && w.repeatUntilSuccess(ctx, periodEnd) {
-			next = time.Now().Add(w.period) // the successes that successThreshold counts stay a period apart
 		}
 	}
 }
 
-// repeatUntilSuccess repeats a probe until it succeeds, and then records the success. The failures do not count, and
-// appear in no event or metric. It gives up at the deadline, so that a slow repetition does not delay the next regular run.
-func (w *worker) repeatUntilSuccess(ctx context.Context, deadline time.Time) bool {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	for time.Until(deadline) > repeatInterval && sleepUntil(ctx, time.Now().Add(repeatInterval)) {
-		if run := w.doProbe(ctx); run.result.passes() {
-			w.report(run)
-			w.recordResult(run.result)
-			return true
-		}
+// doScheduledProbe runs the probe once, within the schedule's deadline.
+func (w *worker) doScheduledProbe(ctx context.Context, schedule *probetiming.Schedule) probeRun {
+	if deadline, ok := schedule.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
 	}
-	return false
+	return w.doProbe(ctx)
 }
 
 // sleepUntil returns true at the given time, or false as soon as ctx is done.
@@ -120,18 +97,6 @@ func sleepUntil(ctx context.Context, at time.Time) bool {
 	case <-time.After(time.Until(at)):
 		return true
 	}
-}
-
-// initialDelay returns the remainder of initialDelaySeconds. After an agent restart it adds jitter, so that not all
-// probes run at once, except to those whose first result the pod is waiting for.
-func (w *worker) initialDelay() time.Duration {
-	delay := max(seconds(w.target.Probe().InitialDelaySeconds)-w.target.Age, 0)
-	lastResult, predatesAgent := w.target.Known, w.target.Inherited
-	awaitsFirstResult := w.target.Kind != pod.Liveness && lastResult == pod.NoResult
-	if delay == 0 && predatesAgent && !awaitsFirstResult {
-		return jitter(w.period)
-	}
-	return delay
 }
 
 // probeRun is the outcome of one run. If the probe could not be run, result is None, and err says why.

@@ -32,8 +32,6 @@ type chaos struct {
 	eventRate    float64       // lost events
 	startRate    float64       // programs that cannot be executed
 	meanInterval time.Duration // mean time between disruptions
-
-	losesCreations bool // set by the scenario
 }
 
 func (c *chaos) fault() fault {
@@ -48,7 +46,7 @@ func (c *chaos) volumeFails() bool { return c.on && c.w.chance(c.callRate/2) }
 func (c *chaos) eventLost() bool   { return c.on && c.w.chance(c.eventRate) }
 
 // creationLost reports whether containerd loses a container that it is creating.
-func (c *chaos) creationLost() bool { return c.on && c.losesCreations && c.w.chance(c.callRate/4) }
+func (c *chaos) creationLost() bool { return c.on && c.w.chance(c.callRate/4) }
 
 func (c *chaos) eventDelay() time.Duration {
 	if c.on && c.w.chance(0.1) {

@@ -29,6 +29,7 @@
 // A container reads its image and its ConfigMap values through the pod's pins when it is created. The model has no
 // mounted files, so it does not cover a program that reloads them, nor Secrets or Services.
 //
-// The sync loop's select statement, the API handlers, the sources, the prober, the evictor and the cluster reporter are
-// modelled. INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches.
+// The sync loop's select statement, the API handlers, the sources, the evictor and the cluster reporter are modelled.
+// INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches. A probe's run is modelled too, but
+// its schedule and thresholds are production code.
 package sim

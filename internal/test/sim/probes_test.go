@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/probetiming"
 	"nodelet.dev/nodelet/probes"
 )
 
@@ -19,16 +20,17 @@ type probeKey struct {
 	round       int32
 }
 
-// probeWorker models a probe worker of package probes.
+// probeWorker models a probe worker of package probes, with the production schedule and thresholds.
 type probeWorker struct {
-	a       *agent
-	inbox   probes.Inbox
-	key     probeKey
-	target  pod.ProbeTarget
-	counter probes.Counter
-	result  pod.ProbeResult
-	results []probes.Result // excludes probes.None
-	stopped bool
+	a        *agent
+	inbox    probes.Inbox
+	key      probeKey
+	target   pod.ProbeTarget
+	schedule probetiming.Schedule
+	counter  probes.Counter
+	result   pod.ProbeResult
+	results  []probes.Result // of the runs that count, except probes.None
+	stopped  bool
 }
 
 // Set implements podworkers.ProbeManager.
@@ -43,7 +45,8 @@ func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox
 		prober := &probeWorker{a: a, inbox: inbox, key: key, target: t, result: t.Known}
 		a.probes[key] = prober
 		a.w.oracle.checkProbeStart(prober)
-		a.w.after(prober.initialDelay(), prober.runOnce)
+		prober.schedule = probetiming.New(p, &t, a.w.monotonic(), func(limit time.Duration) time.Duration { return a.w.between(0, limit) })
+		prober.scheduleRun()
 	}
 	for key, prober := range a.probes {
 		if key.uid == p.UID && !desired[key] {
@@ -53,18 +56,11 @@ func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox
 	}
 }
 
-func (p *probeWorker) period() time.Duration {
-	return time.Duration(p.target.Probe().PeriodSeconds) * time.Second
+var probeOutcomes = map[probes.Result]probetiming.Outcome{
+	probes.None: probetiming.Unknown, probes.Success: probetiming.Success, probes.Failure: probetiming.Failure,
 }
 
-func (p *probeWorker) initialDelay() time.Duration {
-	delay := max(time.Duration(p.target.Probe().InitialDelaySeconds)*time.Second-p.target.Age, 0)
-	lastResult, predatesAgent := p.target.Known, p.target.Inherited
-	if urgent := p.target.Kind != pod.Liveness && lastResult == pod.NoResult; delay == 0 && predatesAgent && !urgent {
-		return p.a.w.between(0, p.period())
-	}
-	return delay
-}
+func (p *probeWorker) scheduleRun() { p.a.w.at(p.schedule.Due().Sub(epoch), p.runOnce) }
 
 func (p *probeWorker) alive() bool { return !p.stopped && p.a.alive() }
 
@@ -73,16 +69,15 @@ func (p *probeWorker) runOnce() {
 	if !p.alive() {
 		return
 	}
-	w, due := p.a.w, p.a.w.now
+	w := p.a.w
 	w.node.probe(p, func(r probes.Result) {
 		if !p.alive() {
 			return
 		}
-		p.recordResult(r)
-		for due += p.period(); due < w.now; due += p.period() {
-			continue // skip missed periods
+		if p.schedule.Finish(w.monotonic(), probeOutcomes[r]) == probetiming.Count {
+			p.recordResult(r)
 		}
-		w.at(due, p.runOnce)
+		p.scheduleRun()
 	})
 }
 
@@ -129,7 +124,10 @@ func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 	latency := w.between(time.Millisecond, 300*time.Millisecond)
 	hangs := w.chaos.on && w.chance(0.02)
 	if hangs {
-		latency = time.Duration(probe.TimeoutSeconds) * time.Second
+		latency = probetiming.Timeout(&p.target)
+	}
+	if deadline, ok := p.schedule.Deadline(); ok && w.monotonic().Add(latency).After(deadline) {
+		latency, hangs = deadline.Sub(w.monotonic()), true
 	}
 	w.after(latency, func() {
 		if c.activeProbes[kind] == p {

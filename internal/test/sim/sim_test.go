@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 
 // TestSimulator runs random simulations. A failure prints the command that replays it.
 func TestSimulator(t *testing.T) {
-	runSeeds(t, defaultSeeds, func(w *simulation, _ uint64) { w.chaos.losesCreations = true })
+	runSeeds(t, defaultSeeds, nil)
 }
 
 // runSeeds runs the seeds that the flags select: by default the first count, and a tenth of them with -short.
