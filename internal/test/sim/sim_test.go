@@ -1,28 +1,16 @@
 package sim
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"runtime/debug"
-	"strconv"
 	"testing"
 	"time"
 
 	"k8s.io/klog/v2"
 )
 
-// The default seeds are fixed, and few enough for every test run.
-const (
-	defaultSeeds = 60
-	firstSeed    = 1
-)
-
-var (
-	seedCount = flag.Int("sim.n", 0, "number of simulation runs; 0 means the default number")
-	seedFirst = flag.Uint64("sim.seed", 0, "seed of the first run; 0 means the fixed default (for random ones: -sim.seed=$RANDOM$RANDOM)")
-	logLines  = flag.Int("sim.lines", 45, "how many log lines a failed run prints")
-)
+var logLines = flag.Int("sim.lines", 45, "how many log lines a failed run prints")
 
 func TestMain(m *testing.M) {
 	klog.SetLogger(klog.Logger{}) // the production code logs every injected fault
@@ -33,35 +21,6 @@ func TestMain(m *testing.M) {
 // TestSimulator runs random simulations. A failure prints the command that replays it.
 func TestSimulator(t *testing.T) {
 	runSeeds(t, defaultSeeds, nil)
-}
-
-// runSeeds runs the seeds that the flags select: by default the first count, and a tenth of them with -short.
-func runSeeds(t *testing.T, count int, with func(w *simulation, seed uint64)) {
-	t.Helper()
-	if testing.Short() {
-		count = max(1, count/10)
-	}
-	n, first := cmp.Or(*seedCount, count), cmp.Or(*seedFirst, firstSeed)
-	const shards = 4
-	test := t.Name()
-	t.Run("seeds", func(t *testing.T) {
-		for shard := range shards {
-			t.Run(strconv.Itoa(shard), func(t *testing.T) {
-				t.Parallel()
-				for i := shard; i < n; i += shards {
-					runSeed(t, test, first+uint64(i), with)
-				}
-			})
-		}
-	})
-}
-
-func runSeed(t *testing.T, test string, seed uint64, with func(w *simulation, seed uint64)) {
-	t.Helper()
-	if text, w := simulate(seed, with); text != "" {
-		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -v\n%s\n%s",
-			seed, test, seed, text, w.logTail())
-	}
 }
 
 // simulate runs the simulation for one seed, and returns its failure or "". If set, with adds optional models.
