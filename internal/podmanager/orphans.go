@@ -52,8 +52,16 @@ func hasName(o pod.Observation, key pod.ObjectKey) bool {
 	return known && pod.ScopedKey(identityPod(id)) == key
 }
 
-// orphansOf returns the orphans with a pod name: those with containers first, then the newest first. A sandbox that a
-// crashed agent requested can appear later than its working replacement.
+// activity ranks a pod by its containers: 2 if some container may be running, 1 if it has only other containers, or else 0.
+func activity(o pod.Observation) int {
+	if slices.ContainsFunc(o.Containers, pod.Container.Live) {
+		return 2
+	}
+	return min(1, len(o.Containers))
+}
+
+// orphansOf returns the orphans with a pod name: the most active first, then the newest first. Age alone would mislead, because the
+// clock may have been set back, and a sandbox that a crashed agent requested can appear later than its working replacement.
 func (t *Table) orphansOf(key pod.ObjectKey) []types.UID {
 	var uids []types.UID
 	for uid, o := range t.orphans {
@@ -66,8 +74,7 @@ func (t *Table) orphansOf(key pod.ObjectKey) []types.UID {
 		y := t.orphans[b]
 		_, newestX := sandboxTimes(x)
 		_, newestY := sandboxTimes(y)
-		withContainersFirst := cmp.Compare(min(1, len(y.Containers)), min(1, len(x.Containers)))
-		return cmp.Or(withContainersFirst, newestY.Compare(newestX), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(activity(y), activity(x)), newestY.Compare(newestX), cmp.Compare(a, b))
 	})
 	return uids
 }

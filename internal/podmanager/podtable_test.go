@@ -102,3 +102,11 @@ func TestDeletionGraceOnlyShrinks(t *testing.T) {
 		})
 	}
 }
+
+// After the clock was set back, the remains of a pod seem newer than its running replacement (INV-4).
+func TestTablePrefersRunningOrphan(t *testing.T) {
+	table := tableOf()
+	table.trackOrphan(RuntimeStatusChanged{"exited", sandboxAt(t0.Wall.Add(time.Hour), pod.Container{State: pod.StateExited})})
+	table.trackOrphan(RuntimeStatusChanged{"running", sandboxAt(t0.Wall, pod.Container{State: pod.StateRunning})})
+	require.Equal(t, []types.UID{"running", "exited"}, table.orphansOf(podKey("web")))
+}
