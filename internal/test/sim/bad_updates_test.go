@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the node.
@@ -32,10 +33,17 @@ func (u *workloads) applyBadVersion() {
 	})
 }
 
-// recordGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes.
+func (u *workloads) onEvent(e podmanager.RecordEvent) {
+	if u != nil && e.Reason == "RolloutComplete" {
+		u.rolledOutOnce = true
+	}
+}
+
+// recordGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes. A first install is
+// reported as available as soon as its pods are ready, but has a good revision only after they have stayed ready.
 func (u *workloads) recordGoodPods(s *apps.Status) {
 	maps.DeleteFunc(u.runsBadVersion, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
-	if s.Reason == apps.ReasonAvailable && !u.w.disk.full {
+	if s.Reason == apps.ReasonAvailable && u.rolledOutOnce && !u.w.disk.full {
 		for i := range s.Replicas {
 			u.runsBadVersion["web-"+strconv.Itoa(i)] = false
 		}
