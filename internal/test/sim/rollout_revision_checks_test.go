@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -178,6 +179,23 @@ func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
 		}
 	}
 	return false
+}
+
+// failedSidecarTrialByItself is the exception for the limit "blamed sidecar" of INV-21. It reports whether a pod's application
+// keeps exiting, and the pod was created with the newest version of a SidecarSet that has announced a rollback.
+func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
+	if r == nil || r.pods[uid] == nil {
+		return false
+	}
+	p := r.pods[uid]
+	keepsExiting := func(c corev1.Container) bool { return !runScriptFor(&c, len(c.Args)).forever }
+	isBlamed := func(s *desiredSet) bool {
+		postponed, announced := r.postponed[s.name]
+		initial := p.history(s.name).initial
+		createdWithNewest := initial != nil && sameContainers(initial, r.delivered[s.name])
+		return announced && !postponed && createdWithNewest
+	}
+	return slices.ContainsFunc(p.submitted.Spec.Containers, keepsExiting) && slices.ContainsFunc(r.sets, isBlamed)
 }
 
 // checkUpdateAllowed checks the start of a pod's update to the newest version.
