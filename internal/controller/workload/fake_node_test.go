@@ -1,6 +1,7 @@
 package workload_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -38,13 +39,15 @@ type fakeNode struct {
 	fails       func(name string) bool
 	// broken lists the images that never become ready.
 	broken      string
-	crashes     bool // broken images keep exiting
+	crashes     bool   // broken images keep exiting
+	unpullable  string // an update to this image leaves the old container running
 	cannotSurge string
 	status      apps.Status
 }
 
 type fakePod struct {
 	pod                         *corev1.Pod
+	oldImage                    string // still runs, because the image of pod cannot be pulled
 	created, changed, deletedAt time.Duration
 	phase                       corev1.PodPhase
 	ended                       time.Duration
@@ -68,7 +71,10 @@ func (n *fakeNode) ready(p *fakePod) bool {
 func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 	out := map[string]workload.OwnedPod{}
 	for name, p := range n.pods {
-		owned := workload.OwnedPod{Pod: p.pod, View: revision.View{InspectedAt: n.at(n.now)}, RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created)}
+		owned := workload.OwnedPod{
+			Pod: p.pod, View: revision.View{InspectedAt: n.at(n.now)}, RunsCurrentSpec: p.oldImage == "",
+			Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created),
+		}
 		if n.ready(p) {
 			owned.ReadySince = n.at(p.changed + n.startDelay)
 		}
@@ -124,6 +130,8 @@ func (n *fakeNode) step() {
 		CannotSurge:  func(*corev1.Pod, int) string { return n.cannotSurge },
 		RunsAsOrphan: noOrphan,
 		LoadZone:     func(name string) *time.Location { zone, _ := time.LoadLocation(name); return zone },
+
+		RestartsContainers: n.restartsContainers,
 	})
 	n.state, n.status = d.State, d.Status
 	for _, e := range d.Events {
@@ -140,8 +148,7 @@ func (n *fakeNode) step() {
 			n.pods[p.Name] = &fakePod{pod: p, created: n.now, changed: n.now, phase: corev1.PodRunning}
 			n.log("%s starts with %s", p.Name, p.Spec.Containers[0].Image)
 		case old.pod != p:
-			old.pod, old.changed = p, n.now
-			n.log("%s changes to %s", p.Name, p.Spec.Containers[0].Image)
+			n.update(old, p)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.pods)) {
@@ -151,6 +158,23 @@ func (n *fakeNode) step() {
 		}
 	}
 	n.now += time.Second
+}
+
+func (p *fakePod) runningImage() string { return cmp.Or(p.oldImage, p.pod.Spec.Containers[0].Image) }
+
+func (n *fakeNode) restartsContainers(next *corev1.Pod) bool {
+	return n.pods[next.Name].runningImage() != next.Spec.Containers[0].Image
+}
+
+func (n *fakeNode) update(p *fakePod, next *corev1.Pod) {
+	image := next.Spec.Containers[0].Image
+	if image == n.unpullable {
+		p.oldImage = p.runningImage()
+	} else {
+		p.oldImage, p.changed = "", n.now
+	}
+	p.pod = next
+	n.log("%s changes to %s", next.Name, image)
 }
 
 func (n *fakeNode) log(format string, args ...any) {

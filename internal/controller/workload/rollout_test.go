@@ -1,6 +1,8 @@
 package workload_test
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,6 +45,24 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 	w.workload, w.broken = deployment(3, "a:3", "1"), "a:2 a:3"
 	require.Equal(t, "  25  web-1 changes to a:3", w.run(5), "a second bad revision during a flap")
 	require.Equal(t, "web-1", w.status.Pod)
+}
+
+// The pods get an image that cannot be pulled while a:2 is starting, so they serve with a:2 although it is never verified (INV-39).
+func TestRevertKeepsBudgetForPodsThatAwaitAnImage(t *testing.T) {
+	w := newFakeNode(t, nil)
+	w.unpullable = "a:typo"
+	for _, image := range []string{"a:1", "a:2", "a:typo"} {
+		w.workload = deployment(6, image, "1")
+		w.run(1)
+	}
+	w.run(60)
+	w.workload = deployment(6, "a:1", "1")
+	for range 30 {
+		w.step()
+		down := slices.DeleteFunc(slices.Collect(maps.Values(w.pods)), w.ready)
+		require.LessOrEqual(t, len(down), 1, w.lines)
+	}
+	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
 }
 
 // After an agent upgrade from state format 1, no revisions are stored.

@@ -133,9 +133,16 @@ func (r *reconciler) exemptFromBudget(rep *replica) bool {
 		return true // nothing restarts
 	}
 	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting || r.needsGoodRevision() {
-		return !r.serves(rep) // the target is known to work
+		return !r.serves(rep) && !r.interruptsEarlierVersion(rep) // the target is known to work
 	}
 	return !rep.ready() && !r.verified(rep.revision) // there is nothing to lose
+}
+
+// interruptsEarlierVersion reports whether the target would stop containers that have stayed ready while the pod waits for an
+// earlier update, such as for an image. The pod's revision says nothing about those containers, because they do not run it.
+func (r *reconciler) interruptsEarlierVersion(rep *replica) bool {
+	stayedReady := rep.ready() && rep.ReadySince.Add(r.firstReadyPeriod(rep)).Reached(r.in.Now)
+	return stayedReady && !rep.RunsCurrentSpec && r.in.RestartsContainers(r.targetFor(rep))
 }
 
 // onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
