@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// TestReleases releases images, moved tags and ConfigMap values for one application, under reboots and agent kills. What
-// served before a bad release must serve again, and a good release must end up running. See TestSimulator.
+// TestReleases releases images, moved tags and ConfigMap values for one application, under reboots, agent kills, failing calls
+// and lost events. What served before a bad release must serve again, and a good release must end up running.
 func TestReleases(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withReleases(t))
 	runSeed(t, t.Name(), 9049, withReleases(t)) // a long power cut during the trial
@@ -109,6 +109,8 @@ type releases struct {
 	round  func(*releases)
 	outage dependencyOutage
 	trials trialCheck
+	// disturbedUntil is when the faults of the runtime end that came with the last release.
+	disturbedUntil simTime
 }
 
 func (r *releases) runScenario() {
@@ -126,6 +128,7 @@ func (r *releases) runScenario() {
 	if r.app.protectsData() {
 		r.releaseMigration()
 	}
+	w.run(max(w.now, r.disturbedUntil))
 	r.removed = true
 	w.user.notifyAgent()
 	w.run(w.now + cleanupBound)
@@ -242,6 +245,16 @@ func (r *releases) publish(next release) {
 	r.declared, r.trials.releasedAt = next, r.w.now
 	r.w.node.tags[next.image] = next.build
 	r.w.user.notifyAgent()
+	r.disturbRuntime()
+}
+
+// disturbRuntime makes runtime calls fail and loses events, for up to the length of a trial.
+func (r *releases) disturbRuntime() {
+	w, c := r.w, r.w.chaos
+	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0.03, 0.1}), pick(w, []float64{0, 0.5, 1})
+	r.disturbedUntil = w.now + w.between(0, pick(w, []time.Duration{2 * time.Minute, trialPeriod}))
+	w.logf("until %v, calls fail at the rate %v, and events are lost at the rate %v", r.disturbedUntil, c.callRate, c.eventRate)
+	w.at(r.disturbedUntil, func() { c.on = w.now < r.disturbedUntil })
 }
 
 // publishUnderFaults publishes a release, sometimes with a new backend, and disturbs its first minutes.
@@ -309,7 +322,7 @@ func (r *releases) backendReady() bool {
 
 // expectServing runs until every pod has served the last good release for stablePeriod.
 func (r *releases) expectServing(check string) {
-	if text := r.w.awaitStable(releaseBound, r.mismatch); text != "" {
+	if text := r.w.awaitStable(max(0, r.disturbedUntil-r.w.now)+releaseBound, r.mismatch); text != "" {
 		r.w.violate(check, "%s; want %+v, declared %+v, for %+v", text, r.served, r.declared, r.app)
 	}
 	r.w.logf("check passed: %s", check)
