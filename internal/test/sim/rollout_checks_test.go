@@ -116,24 +116,13 @@ func (r *rollouts) onCommit(in pod.Instance, decidedAt simTime) {
 		}
 	}
 	slots := slotPairs(in.Pod)
-	for sidecar := range p.versionImages {
-		if slots[sidecar] == nil { // the container was removed, so its name may be reused
-			delete(p.versionImages, sidecar)
-			delete(p.maxVersion, sidecar)
-		}
-	}
-	for sidecar, pair := range slots {
-		r.checkSlotPair(p, sidecar, pair)
-		for _, f := range pair {
-			p.storedSlots[f] = true
-		}
-	}
+	r.recordSlots(p, slots)
 	if before == nil || p.recordLost {
 		return
 	}
 	old := slotPairs(before)
 	for _, sidecar := range sortedKeys(slots) {
-		if pair, exists := old[sidecar]; exists {
+		if pair, exists := old[sidecar]; exists && !p.beginsAfresh(slots[sidecar]) {
 			r.checkSlotTransition(p, sidecar, pair, slots[sidecar], old)
 			r.checkServingSlotChange(p, before, pair)
 		}
@@ -146,6 +135,28 @@ func (r *rollouts) onCommit(in pod.Instance, decidedAt simTime) {
 			delete(p.wasAvailable, s.name)
 		}
 	}
+}
+
+// recordSlots checks and records the slots of a newly stored pod.
+func (r *rollouts) recordSlots(p *rolloutPod, slots map[string][]slotSpec) {
+	for sidecar := range p.versionImages {
+		if slots[sidecar] == nil || p.beginsAfresh(slots[sidecar]) { // its versions may be used again
+			delete(p.versionImages, sidecar)
+			delete(p.maxVersion, sidecar)
+		}
+	}
+	for sidecar, pair := range slots {
+		r.checkSlotPair(p, sidecar, pair)
+		for _, f := range pair {
+			p.storedSlots[f] = true
+		}
+	}
+}
+
+// beginsAfresh reports whether the user has stopped the pod, and a sidecar has the slots of a new pod. A stopped pod has nothing
+// to hand over, so it is updated without a hot upgrade.
+func (p *rolloutPod) beginsAfresh(pair []slotSpec) bool {
+	return pod.Stopped(p.submitted) && pair[0].version == 1 && pair[1].empty
 }
 
 // slotPairs returns both slots of each hot upgrade container, by container name.
