@@ -30,6 +30,7 @@ func (r *rollouts) updateAvailability(p *rolloutPod) {
 	}
 	p.available = up
 	r.recordAvailableVersions(p)
+	r.recordGoodRevisions(p)
 	for name := range p.disruptedBy {
 		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.updateFinished(p, p.storedPod, r.setByName(name)) {
 			delete(p.disruptedBy, name)

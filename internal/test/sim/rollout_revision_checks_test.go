@@ -28,7 +28,7 @@ type revisionHistory struct {
 	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
 	rolledBackFrom int
 	rolledBackAt   simTime
-	// rolledBackBeforeTrial means that no pod had been available by then, so the SidecarSet had no good revision.
+	// rolledBackBeforeTrial means that the SidecarSet had no good revision by then.
 	rolledBackBeforeTrial bool
 	// failed is set if an update has failed since the last one began.
 	failed bool
@@ -81,7 +81,7 @@ func (r *rollouts) recordRevision(p *rolloutPod, before *corev1.Pod, s *desiredS
 	}
 	if sameContainers(h.previous, newest) {
 		h.rolledBackFrom = newest.generation
-		h.rolledBackAt, h.rolledBackBeforeTrial = r.w.now, !r.anyWasAvailable
+		h.rolledBackAt, h.rolledBackBeforeTrial = r.w.now, !r.hasGoodRevision[s.name]
 		r.checkRollback(p, before, s)
 	}
 }
@@ -148,6 +148,24 @@ func (r *rollouts) onEvent(e podmanager.RecordEvent) {
 		}
 	}
 }
+
+// recordGoodRevisions records the SidecarSets that an available pod gives a good revision. A pod that is ready only during a hot
+// upgrade proves neither of its two revisions.
+func (r *rollouts) recordGoodRevisions(p *rolloutPod) {
+	if !p.available || p.storedPod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
+		return
+	}
+	for _, s := range r.sets {
+		if r.hasGoodRevision[s.name] || p.history(s.name).current == nil {
+			continue
+		}
+		readyFor := r.w.now - max(p.availableSince, r.lastStart(p, s))
+		r.hasGoodRevision[s.name] = readyFor > max(s.minReady(), minStabilization) && r.updateFinished(p, p.storedPod, s)
+	}
+}
+
+// minStabilization is the shortest time for which the first pod of a revision must stay ready.
+const minStabilization = 3 * time.Second
 
 // minRetryDelay is the minute before the first retry, less the time that a pod may take to go back.
 const minRetryDelay = 45 * time.Second

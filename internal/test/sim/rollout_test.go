@@ -38,6 +38,7 @@ type rollouts struct {
 	delivered         map[string]*desiredSet // the last delivered manifests, by name
 	byHash            map[string]*desiredSet // all delivered manifests, by the hash in the annotations of pods
 	anyWasAvailable   bool                   // some pod has been available
+	hasGoodRevision   map[string]bool        // the SidecarSets with which some pod has stayed available, outside a hot upgrade
 	postponed         map[string]bool        // the SidecarSets whose last rollback was announced as temporary
 	deliveredTo       *agent
 	changeDeliveredAt simTime
@@ -57,7 +58,7 @@ func newRollouts(w *simulation, seed uint64) *rollouts {
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 		byHash: map[string]*desiredSet{}, unpullableUntil: map[string]simTime{}, unreadyUntil: map[string]simTime{},
-		postponed: map[string]bool{},
+		postponed: map[string]bool{}, hasGoodRevision: map[string]bool{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
 		[]desiredSidecar{r.hotUpgradeSidecar("mesh")},
