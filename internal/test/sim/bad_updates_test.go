@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the node.
@@ -33,9 +34,21 @@ func (u *workloads) applyBadVersion() {
 	})
 }
 
-func (u *workloads) onEvent(e podmanager.RecordEvent) {
-	if u != nil && e.Reason == "RolloutComplete" {
-		u.rolledOutOnce = true
+// forgetPodsOfFailedRevision is the exception for the limit "recovered release" of INV-32. If a revision has failed, and is
+// superseded before it has settled, the pods that it has reached no longer count as good, even if they work.
+func (u *workloads) forgetPodsOfFailedRevision(s *apps.Status) {
+	if u.failedRevision != "" && u.failedRevision != s.Revision {
+		for _, k := range u.w.agent.activeWorkers() {
+			if p := k.pod(); p.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == u.failedRevision && !u.runsBadVersion[p.Name] {
+				delete(u.runsBadVersion, p.Name)
+			}
+		}
+		u.failedRevision = ""
+	}
+	if s.Failure != nil {
+		u.failedRevision = s.Revision
+	} else if s.Rollback.State == "Settled" {
+		u.failedRevision = ""
 	}
 }
 
@@ -43,7 +56,7 @@ func (u *workloads) onEvent(e podmanager.RecordEvent) {
 // reported as available as soon as its pods are ready, but has a good revision only after they have stayed ready.
 func (u *workloads) recordGoodPods(s *apps.Status) {
 	maps.DeleteFunc(u.runsBadVersion, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
-	if s.Reason == apps.ReasonAvailable && u.rolledOutOnce && !u.w.disk.full {
+	if s.Reason == apps.ReasonAvailable && !s.Stabilizing && !u.w.disk.full {
 		for i := range s.Replicas {
 			u.runsBadVersion["web-"+strconv.Itoa(i)] = false
 		}
