@@ -17,8 +17,7 @@
 //   - The desired revision is what the manifests declare.
 //   - The good revision is the last revision that worked. The node can start it without a manifest or a registry.
 //   - The candidate is the desired revision as it was recorded from the first pod that was available with it. The candidate becomes
-//     the good revision when the release passes its trial, or when the next release begins during that trial and the candidate has
-//     never failed.
+//     the good revision when the release passes its trial, or when the next release begins during that trial.
 //
 // When a container crashes, the node cannot know whether the release is at fault or something else, such as a database. So the node
 // finds out by trying: it runs the good revision for a while, and then the release again. As soon as a pod is available with the

@@ -246,7 +246,7 @@ func (j *judge) dropUnusedRevisions() {
 	isInPod := func(r Revision) bool {
 		return slices.ContainsFunc(j.in.Pods, func(p Pod) bool { return p.Template == r.Template })
 	}
-	j.FailedRevisions = slices.DeleteFunc(j.FailedRevisions, func(r Revision) bool { return r.Template != j.Desired.Template && !isInPod(r) })
+	j.CrashedLate = slices.DeleteFunc(j.CrashedLate, func(r Revision) bool { return r.Template != j.Desired.Template && !isInPod(r) })
 	var kept []Revision
 	for i, r := range j.Good {
 		inUse := r.Template == j.in.Retain || isInPod(r)

@@ -39,9 +39,10 @@ type History struct {
 	// Failure is why the release has failed or has been postponed. It stays set during a retry, until a pod is available with the
 	// desired revision or a new release begins.
 	Failure *Failure `json:"failure,omitempty"`
-	// FailedRevisions has the revisions that have failed since a release last settled, at most one for each template that is desired
-	// or that a pod has. It outlasts a new release, because a pod in a crash loop may be available just when its correction arrives.
-	FailedRevisions []Revision `json:"failedRevisions,omitempty"`
+	// CrashedLate has the revisions that have failed by crashing after a pod had been available with them. Such a pod may be
+	// available again just when its correction arrives, which must not make the revision good. The list has at most one revision for
+	// each template that is desired or that a pod has, and is cleared when a release settles.
+	CrashedLate []Revision `json:"crashedLate,omitempty"`
 	// NoRollbackReason is why the state is NoRollback.
 	NoRollbackReason noRollbackReason `json:"hold,omitempty"`
 	Release          release          `json:"release,omitzero"`
@@ -201,7 +202,7 @@ func (h *History) WithLog(lines []string) History {
 func (h *History) clone() History {
 	out := *h
 	out.Good, out.StartedEarlier = slices.Clone(h.Good), slices.Clone(h.StartedEarlier)
-	out.FailedRevisions = slices.Clone(h.FailedRevisions)
+	out.CrashedLate = slices.Clone(h.CrashedLate)
 	out.Observed.Crashes = maps.Clone(h.Observed.Crashes)
 	if h.Candidate != nil {
 		out.Candidate = new(*h.Candidate)

@@ -104,7 +104,7 @@ func (j *judge) apply(e event) bool {
 func (j *judge) do(s step, ended observation) {
 	switch s {
 	case beginRelease:
-		if j.Candidate != nil && j.hasFailed(*j.Candidate) {
+		if j.Candidate != nil && j.hasCrashedLate(*j.Candidate) {
 			j.Candidate = nil
 		}
 		j.promoteCandidate()
@@ -118,7 +118,7 @@ func (j *judge) do(s step, ended observation) {
 		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
 		// template.
 		j.Good[len(j.Good)-1].MigratedIn = nil
-		j.Failure, j.FailedRevisions, j.Release, j.Observed = nil, nil, release{}, observation{}
+		j.Failure, j.CrashedLate, j.Release, j.Observed = nil, nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
 	case countRetry:
@@ -157,7 +157,7 @@ func (j *judge) recordFailure(ended observation) {
 	}
 	if !failure.Waiting {
 		j.Release.EarlierFailure, j.Release.GoodIsUnstable = nil, false
-		j.rememberFailedRevision()
+		j.rememberLateCrash()
 		j.planRetries(ended)
 	}
 }

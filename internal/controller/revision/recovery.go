@@ -8,7 +8,7 @@ import (
 
 // This file has the rules for a release that is available after it has failed. Its outage may be over, or it may be in a crash loop
 // that serves for a moment after each restart. The restart back-off can be so long by then that maxCrashes never fit into crashWindow.
-// So such a release fails again at the first crash, and becomes the good revision only after a trialPeriod without a crash.
+// So such a release fails again at the first crash, and passes only after a trialPeriod without a crash.
 
 // isRecovering reports whether the release has failed, has been available since, and has yet to pass.
 func (h *History) isRecovering() bool { return h.Candidate != nil && h.Release.EarlierFailure != nil }
@@ -37,22 +37,25 @@ func (j *judge) userOrdersRollback() bool {
 	return hasFailure && j.Release.KeptAfterFailure && j.in.OnFailure == apps.OnFailureRollback
 }
 
-// rememberFailedRevision adds the revision of the pod that has just failed to FailedRevisions.
-func (j *judge) rememberFailedRevision() {
+// rememberLateCrash adds the revision of the pod that has just failed to CrashedLate, if it belongs there.
+func (j *judge) rememberLateCrash() {
+	if !j.Release.WasAvailable || j.Failure.Overdue {
+		return
+	}
 	for _, p := range j.pods(func(p *Pod) bool { return p.name() == j.Failure.Pod && j.isOnTrial(p) }) {
-		others := slices.DeleteFunc(j.FailedRevisions, func(r Revision) bool { return r.Template == p.Template })
-		j.FailedRevisions = slices.Concat(others, []Revision{j.revisionOf(p)})
+		others := slices.DeleteFunc(j.CrashedLate, func(r Revision) bool { return r.Template == p.Template })
+		j.CrashedLate = slices.Concat(others, []Revision{j.revisionOf(p)})
 	}
 }
 
-// hasFailed reports whether a revision is in FailedRevisions.
-func (h *History) hasFailed(r Revision) bool {
-	return slices.ContainsFunc(h.FailedRevisions, r.isSameAs)
+// hasCrashedLate reports whether a revision is in CrashedLate.
+func (h *History) hasCrashedLate(r Revision) bool {
+	return slices.ContainsFunc(h.CrashedLate, r.isSameAs)
 }
 
 // hasProvenItself reports whether a pod has worked for long enough for its revision to become good without a trial.
 func (j *judge) hasProvenItself(p *Pod) bool {
-	return j.isAvailable(p) && (!j.hasFailed(j.revisionOf(p)) || j.confirmedAfter(p, p.ReadySince, trialPeriod))
+	return j.isAvailable(p) && (!j.hasCrashedLate(j.revisionOf(p)) || j.confirmedAfter(p, p.ReadySince, trialPeriod))
 }
 
 // inheritsBackoff reports whether a container waits in a crash loop that began before the release. That happens if the release

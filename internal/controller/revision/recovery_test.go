@@ -17,6 +17,7 @@ func keptNode(t *testing.T) *fakeNode {
 	n.Pods = n.Pods[:1]
 	n.a.Containers[0].HasData = true
 	n.release("v2")
+	n.serve(n.a)
 	n.wait(15 * time.Second)
 	n.crash(3)
 	require.Equal(t, noRollback, n.outcome())
@@ -44,7 +45,7 @@ func TestFailedReleasePassesOnlyAfterTenMinutesWithoutACrash(t *testing.T) {
 	n.expectAfter(10*time.Minute, revision.Settled)
 	require.Equal(t, "v2", n.history.LastGood().Template)
 	require.Nil(t, n.history.RecoversFrom())
-	require.Empty(t, n.history.FailedRevisions)
+	require.Empty(t, n.history.CrashedLate)
 }
 
 func TestCrashBesideAnAvailablePodRestartsTheTenMinutes(t *testing.T) {
@@ -83,7 +84,7 @@ func TestRetryCanPassAfterTheUsersRollback(t *testing.T) {
 	n.expectAfter(10*time.Minute, revision.Settled)
 }
 
-func TestNextReleaseDoesNotPromoteAFailedRevision(t *testing.T) {
+func TestNextReleaseDoesNotPromoteACrashLoop(t *testing.T) {
 	for name, c := range map[string]struct {
 		act  func(n *fakeNode)
 		good string
@@ -97,6 +98,7 @@ func TestNextReleaseDoesNotPromoteAFailedRevision(t *testing.T) {
 			n.judge()
 			n.start(n.a, "v2", inputs("v2", "2"))
 		}, "v1"},
+		"a release that only started late": {func(n *fakeNode) { n.release("v3"); n.crash(3); n.comeBack(); n.release("v4") }, "v3"},
 		"a corrected value is another revision": {func(n *fakeNode) {
 			n.Desired.Values = inputs("", "2")
 			n.start(n.a, "v2", inputs("v2", "2"))

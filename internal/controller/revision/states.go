@@ -58,7 +58,7 @@ type step int
 
 const (
 	// beginRelease forgets the failure and the retries of the previous release. If a pod has been available with the previous
-	// release, and that release has never failed, it becomes the good revision.
+	// release, and that release has not failed since, it becomes the good revision; see [History.CrashedLate].
 	beginRelease step = iota
 	// recordCandidate stores what the available pod runs as the candidate, and ends the failure.
 	recordCandidate

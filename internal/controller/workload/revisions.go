@@ -143,7 +143,7 @@ func (r *reconciler) verifyLabelChange() {
 	}
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
-			// Declare makes the candidate, if any, a good revision, unless the candidate has failed before.
+			// Declare makes the candidate, if any, a good revision, unless the candidate has been in a crash loop.
 			if history := r.rollout.History.Declare(r.desired(), r.in.Now); history.IsProven(rep.revision) {
 				r.rollout.History = history.WithAlias(rep.revision, r.declared.id)
 			}
