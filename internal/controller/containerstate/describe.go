@@ -96,7 +96,7 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 // the present one, or other inputs than the latest instance.
 func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
-	latest, _ := r.Observed.Latest(spec.Name)
+	latest, _ := r.latestInstance(spec.Name)
 	for _, exit := range []*pod.Exit{record.Previous, record.Exit} {
 		if exit == nil || !r.hasSpec(exit.Hash, spec) || exit.Inputs.Differs(latest.Inputs) {
 			continue
@@ -115,8 +115,18 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	}
 }
 
+// latestInstance returns the latest instance of a container, if the runtime still has it. After a power failure, the runtime may
+// have only an earlier instance, whose image and values must not look like a new start.
+func (r *Report) latestInstance(name string) (latest pod.Container, exists bool) {
+	latest, exists = r.Observed.Latest(name)
+	if exit := r.Record.Container(name).Exit; exit != nil && exit.Attempt > latest.Attempt && !latest.Live() {
+		return pod.Container{}, false
+	}
+	return latest, exists
+}
+
 func (r *Report) addInstance(spec *corev1.Container, out *revision.Container) {
-	latest, exists := r.Observed.Latest(spec.Name)
+	latest, exists := r.latestInstance(spec.Name)
 	out.LogPath = latest.LogPath
 	if !exists || !r.hasSpec(latest.Hash, spec) {
 		return

@@ -161,3 +161,12 @@ func TestOnlyASiblingThatWasNeverReadyIsStarting(t *testing.T) {
 		assert.Empty(t, r.Describe("main").StartingSibling)
 	}
 }
+
+func TestEarlierInstanceDoesNotStandInForALostInstance(t *testing.T) {
+	r := newReport()
+	lost := &pod.Exit{ContainerID: "c2", Attempt: 1, Reason: pod.ReasonStatusUnknown, Hash: r.Observed.Containers[0].Hash}
+	r.Record.SetContainer("main", pod.ContainerRecord{Exit: lost})
+	described := r.Describe("main")
+	assert.Equal(t, "c2", described.ID)
+	assert.Zero(t, described.Inputs)
+}
