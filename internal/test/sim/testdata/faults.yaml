@@ -379,3 +379,9 @@
   old: 'migrationTime = 10 * time.Second'
   new: 'migrationTime = 10 * time.Hour'
   test: TestReleases
+
+- name: revision/earlier-container-ends-trial
+  file: internal/controller/revision/good.go
+  old: 'return !p.Reached || c.PinHash != ""'
+  new: 'return false'
+  test: TestReleases
