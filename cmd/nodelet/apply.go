@@ -71,8 +71,8 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		rollouts := newInstalledRollouts(cmd.Context(), clientFor(cmd), l.Config.StaticPodPath)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
-			Undo: f.undo, IsHookFailing: rollouts.isHookFailing, IsReleaseFailing: rollouts.isReleaseFailing,
-			CheckReferences: references.Broken,
+			Undo: f.undo, IsReleaseFailing: rollouts.isReleaseFailing,
+			CheckReferences: references.Broken, InstallOf: installsOf(cmd.Context(), clientFor(cmd)),
 		})
 		if err == nil {
 			err = errors.Join(admitSidecarSets(cmd, plan), admitObjects(&l.Config, inputs, plan))

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -31,10 +30,23 @@ func newInstalledRollouts(ctx context.Context, c *client.Client, manifestDir str
 	})
 }
 
-// isHookFailing is ApplyOptions.IsHookFailing. It must not guess, because repeating a hook that succeeded can destroy data.
-func (rollouts installedRollouts) isHookFailing(hook manifests.Ref) bool {
-	r := rollouts()[hook]
-	return (r.Kind == "Job" || r.Kind == apis.KindPod) && isFailing(r)
+// installsOf returns ApplyOptions.InstallOf, which queries the agent at most once. Without an agent, every install counts as having
+// succeeded, because repeating a hook can destroy data.
+func installsOf(ctx context.Context, c *client.Client) func(path string) apps.Install {
+	histories := sync.OnceValue(func() []apps.History {
+		ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
+		defer cancel()
+		list, _ := c.Releases(ctx)
+		return list.Items
+	})
+	return func(path string) apps.Install {
+		for _, h := range histories() {
+			if h.RemovedAt.IsZero() && sameFile(h.Origin, path) {
+				return h.Install
+			}
+		}
+		return apps.Install{}
+	}
 }
 
 // isReleaseFailing is ApplyOptions.IsReleaseFailing. A fix often arrives before the verdict on the release that it replaces, so

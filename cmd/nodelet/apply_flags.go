@@ -171,7 +171,7 @@ func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
 	if f.dryRun {
 		return err
 	}
-	return errors.Join(err, afterDelete(cmd, plan.Deleted))
+	return errors.Join(err, reportDeletions(cmd, plan.Deletions), afterDelete(cmd, plan.Deleted))
 }
 
 func printWarnings(cmd *cobra.Command, warnings []string) {

@@ -54,6 +54,7 @@ workload. A Job of a CronJob is ended. If any object is not found, nothing chang
 			}
 		}
 		selection.App = f.app
+		selection.Kept = func(refs []manifests.Ref) []manifests.Ref { return keptObjects(cmd, refs) }
 		if !f.dryRun {
 			selection.ForgetWorkload = func(key apps.Key) (bool, error) { return forgetWorkload(cmd, key) }
 		}

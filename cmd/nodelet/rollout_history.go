@@ -90,6 +90,12 @@ func historyRows(all []apps.History, isTerminal bool) []string {
 				rows, cells = append(rows, cells+printable.Line(detail)), "\t\t\t\t"
 			}
 		}
+		for _, object := range h.Kept {
+			rows = append(rows, "\t\t\t\tkept "+printable.Line(object))
+		}
+		for _, hook := range h.IgnoredHooks {
+			rows = append(rows, "\t\t\t\tignored the new or changed install hook "+printable.Line(hook))
+		}
 		if !h.RemovedAt.IsZero() {
 			rows = append(rows, fmt.Sprintf("%s\t-\t%s\tRemoved\t", name, h.RemovedAt.Local().Format(time.DateTime)))
 		}

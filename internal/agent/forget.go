@@ -5,11 +5,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/controller/release"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/store"
 )
@@ -32,11 +34,8 @@ func (a api) ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.Forgott
 
 // ForgetStoredWorkload drops a workload from the state of an agent that is not running.
 func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err error) {
-	path, key := filepath.Join(rootDir, stateFile), owner.String()
-	if _, err := os.Stat(path); err != nil { // Open would create it
-		return false, err
-	}
-	db, err := store.Open(path)
+	key := owner.String()
+	db, err := openExistingState(rootDir)
 	if err != nil {
 		return false, err
 	}
@@ -45,4 +44,47 @@ func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err e
 		err = db.SaveEntries(executor.WorkloadCollection, nil, []string{key})
 	}
 	return forgotten, errors.Join(err, db.Close())
+}
+
+// DeleteKept implements server.Storage.
+func (a api) DeleteKept(ctx context.Context, r agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
+	a.syncSources(ctx) // if that fails, the deletions take effect when the agent reads the file
+	kept := make(chan []apps.Key, 1)
+	err := a.loop.call(ctx, func() error {
+		kept <- a.loop.releases.Keeps(r.Deletions)
+		if !r.DryRun {
+			a.loop.applyReleases(a.loop.releases.Delete(r.Deletions, a.loop.Now().Wall)...)
+			a.loop.resumeReleases()
+		}
+		return nil
+	})
+	if err != nil {
+		return agentapi.DeletedKept{}, err
+	}
+	return agentapi.DeletedKept{Kept: <-kept}, nil
+}
+
+// DeleteStoredKept records deletions in the state of an agent that is not running.
+func DeleteStoredKept(rootDir string, r agentapi.DeleteKeptRequest) (out agentapi.DeletedKept, err error) {
+	db, err := openExistingState(rootDir)
+	if err != nil {
+		return out, err
+	}
+	applications, err := storedApplications.Load(db)
+	stage := release.NewStage(nil, applications, nil) // it needs no workloads until a source delivers
+	if out.Kept = stage.Keeps(r.Deletions); !r.DryRun {
+		stage.Delete(r.Deletions, time.Time{})
+	}
+	for origin, app := range stage.TakeUnsaved() {
+		err = errors.Join(err, db.PutEntry(string(storedApplications), origin, app))
+	}
+	return out, errors.Join(err, db.Close())
+}
+
+func openExistingState(rootDir string) (*store.Store, error) {
+	path := filepath.Join(rootDir, stateFile)
+	if _, err := os.Stat(path); err != nil { // Open would create it
+		return nil, err
+	}
+	return store.Open(path)
 }

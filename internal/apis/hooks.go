@@ -65,12 +65,6 @@ func IsInstallHook(annotations map[string]string) bool {
 	return install && !upgrade
 }
 
-// IsInstalled reports whether Helm creates an object with these annotations at the first install.
-func IsInstalled(annotations map[string]string) bool {
-	install, _ := helmHookEvents(annotations[helmHookAnnotation])
-	return install
-}
-
 // YieldsToRegular reports whether an object is a hook that a regular object of the same name replaces. Charts render a ConfigMap or
 // Secret twice, because Helm creates the regular object only after the hook Job that reads it.
 func YieldsToRegular(kind string, annotations map[string]string) bool {
@@ -93,8 +87,22 @@ func helmCoversArgoHook(annotations map[string]string) bool {
 
 // SurvivesUpgrade reports whether an object stays when the next version of its chart omits it. Charts render a generated
 // Secret only while it does not exist, and rely on Helm deleting neither hooks nor objects with the policy keep.
-// The Jobs and Pods of upgrades do not stay, because many have a new name each time.
+// The Jobs and Pods of upgrades do not stay, because many have a new name each time, and they would run again.
 func SurvivesUpgrade(kind string, annotations map[string]string) bool {
-	staysAsHook := IsHook(annotations) && kind != "Job" && kind != KindPod
-	return annotations["helm.sh/resource-policy"] == "keep" || IsInstallHook(annotations) || staysAsHook
+	staysAsHook := IsInstallHook(annotations) || IsHook(annotations) && !IsTask(kind)
+	return (HasKeepPolicy(annotations) || staysAsHook) && !RunsAtUpgrades(kind, annotations)
+}
+
+// HasKeepPolicy reports whether annotations forbid Helm to delete an object at an upgrade.
+func HasKeepPolicy(annotations map[string]string) bool {
+	return annotations["helm.sh/resource-policy"] == "keep"
+}
+
+// IsTask reports whether Helm waits for a hook of this kind to complete.
+func IsTask(kind string) bool { return kind == "Job" || kind == KindPod }
+
+// RunsAtUpgrades reports whether an object is a Job or a Pod that runs as a hook at every upgrade.
+func RunsAtUpgrades(kind string, annotations map[string]string) bool {
+	hook, _ := HookOf(annotations)
+	return hook.AtUpgrade() && IsTask(kind)
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -9,7 +10,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
+
+// deleteKeptBytesMax limits a request to delete kept objects, which is enough for 20,000 objects.
+const deleteKeptBytesMax = 4 << 20
 
 // Storage serves the state that outlives manifests: PersistentVolumeClaim data, Job results, and revisions with their images.
 type Storage interface {
@@ -19,6 +24,8 @@ type Storage interface {
 	DeleteClaim(ctx context.Context, key types.NamespacedName) error
 	// ForgetWorkload drops the result of a Job or the revisions of another workload, unless a source declares it.
 	ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.ForgottenWorkload, error)
+	// DeleteKept deletes objects that an upgrade keeps as Helm hooks or by their resource policy.
+	DeleteKept(ctx context.Context, r agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error)
 	// RevisionImages returns the images that stored revisions need.
 	RevisionImages(ctx context.Context) (agentapi.RevisionImages, error)
 }
@@ -35,6 +42,17 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	}))
 	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		return emptyResponse{}, s.DeleteClaim(r.Context(), key(r))
+	}))
+	mux.HandleFunc("POST /delete/kept", jsonHandler(func(r *http.Request) (none agentapi.DeletedKept, _ error) {
+		var request agentapi.DeleteKeptRequest
+		body, err := readlimit.All(r.Body, deleteKeptBytesMax)
+		if err == nil {
+			err = json.Unmarshal(body, &request)
+		}
+		if err != nil {
+			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)
+		}
+		return s.DeleteKept(r.Context(), request)
 	}))
 	mux.HandleFunc("POST /forget/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenWorkload, error) {
 		return s.ForgetWorkload(r.Context(), apps.Key{Kind: "Job", NamespacedName: key(r)})

@@ -2,10 +2,8 @@ package source
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -59,26 +57,6 @@ func (it item) isPreHook() bool {
 // AppSuffix is the file name suffix of a manifest installed with `nodelet apply --name`. No other applied file gets
 // this suffix, so --name cannot match an unrelated file.
 const AppSuffix = ".app.yaml"
-
-// pinInstallHooks reverts changes to install-only Helm hooks in next, and returns an informational problem for each.
-// Files with AppSuffix are exempt: `nodelet apply` has already done this, and unlike the agent it can distinguish an
-// upgrade from a reinstall.
-func (s *lastGoodStore) pinInstallHooks(name string, next map[id]item) (infos []objects.Problem) {
-	if !strings.Contains(name, "://") && strings.HasSuffix(name, AppSuffix) {
-		return nil
-	}
-	installed := s.itemsBeforeAbsence(name)
-	for i, it := range next {
-		runs := i.Kind == "Job" || i.Kind == apis.KindPod // it may be corrected until it has succeeded, which its controller knows
-		if old := installed[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value && !runs {
-			next[i] = old
-			infos = append(infos, objects.Problem{Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf(
-				"%s: %s: a Helm install hook keeps its first version; to change it, remove it and add it again", name, i)})
-		}
-	}
-	slices.SortFunc(infos, compareProblems)
-	return infos[:min(len(infos), problemsMax)]
-}
 
 // addUpgradeHooks adds the upgrade-only hooks to a set. Like any object, a name stays with the origin that had it first.
 func (s *lastGoodStore) addUpgradeHooks(set *objects.Set) {

@@ -37,20 +37,6 @@ func TestUpgradeHookCannotTakeTheNameOfAnotherFile(t *testing.T) {
 	}
 }
 
-func TestInstallHookKeepsFirstVersion(t *testing.T) {
-	chart := func(value string) string {
-		return "{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: pre-install}}, data: {k: " + value + "}}"
-	}
-	for origin, want := range map[string]string{"/m": "one", "http://host/shop" + AppSuffix: "one", "/shop" + AppSuffix: "two"} {
-		s := loadManifest(newLastGoodStore(objects.FileSource, nil), origin, chart("one"))
-		require.Empty(t, loadManifest(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
-		for range 2 {
-			s = loadManifest(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
-			require.Equal(t, want, objects.OfType[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
-		}
-	}
-}
-
 func migration(events, image string) string {
 	return document("batch/v1", "Job", "migrate, annotations: {helm.sh/hook: '"+events+"'}", strings.Replace(jobTemplate, "IMAGE", image, 1))
 }
@@ -62,17 +48,6 @@ func TestInvalidHookStopsUpgrade(t *testing.T) {
 		s := loadManifest(h, "/m", deployment("web", 1, "a:2")+hook)
 		require.Equal(t, "a:1", apis.TemplateOf(s.Workloads[0]).Spec.Containers[0].Image)
 	}
-}
-
-func TestInstallHookKeepsFirstVersionWhenFileComesBack(t *testing.T) {
-	chart := func(value string) string {
-		return "{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: post-install}}, data: {k: " + value + "}}"
-	}
-	h := newLastGoodStore(objects.FileSource, nil)
-	loadManifest(h, "/m", chart("first"))
-	h.forget("/m")
-	h.buildSet()
-	require.Equal(t, "first", objects.OfType[*corev1.ConfigMap](loadManifest(h, "/m", chart("second")).Objects)[0].Data["k"])
 }
 
 // Without its failed hook, the last good release would proceed.

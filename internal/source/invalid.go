@@ -196,7 +196,7 @@ func (s *lastGoodStore) rejectedVolumes(name string, items []item) (out []object
 func (s *lastGoodStore) rejectForbiddenUpdates(name string, content *parsedManifest) {
 	for _, it := range content.items {
 		before := s.lastGood(it.id)
-		if before == nil || !apis.HasImmutableFields(before) {
+		if before == nil || !apis.HasImmutableFields(before) || it.isInstallHook() { // the release stage ignores the change of such a hook
 			continue
 		}
 		for _, e := range apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(it.value)) {

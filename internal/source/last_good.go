@@ -159,7 +159,6 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 		}
 		next.items[it.id] = it
 	}
-	next.problems = slices.Concat(content.problems, s.pinInstallHooks(name, next.items))
 	s.pendingEdits[name] = next
 	s.acceptEdits(s.editsToRetry(append(withdrawn, s.pendingChanges(name)...), name))
 }

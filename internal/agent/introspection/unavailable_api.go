@@ -129,6 +129,11 @@ func (a unavailableAPI) DeleteClaim(context.Context, types.NamespacedName) error
 	return a.unavailable()
 }
 
+// DeleteKept implements server.Storage.
+func (a unavailableAPI) DeleteKept(context.Context, agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
+	return agentapi.DeletedKept{}, a.unavailable()
+}
+
 // ForgetWorkload implements server.Storage.
 func (a unavailableAPI) ForgetWorkload(context.Context, apps.Key) (agentapi.ForgottenWorkload, error) {
 	return agentapi.ForgottenWorkload{}, a.unavailable()

@@ -37,6 +37,27 @@ type History struct {
 	// RemovedAt is when the manifest disappeared, zero while it exists.
 	RemovedAt time.Time `json:"removedAt,omitzero"`
 	Releases  []Release `json:"releases"`
+	// Kept names the objects that stay in force although the manifest no longer has them.
+	Kept []string `json:"kept,omitempty"`
+	// IgnoredHooks names the install hooks of the manifest whose addition or change has no effect.
+	IgnoredHooks []string `json:"ignoredHooks,omitempty"`
+	Install
+}
+
+// Install is the progress of an application's first install.
+type Install struct {
+	// IsInstalling means that the install has not succeeded yet.
+	IsInstalling bool `json:"installing,omitempty"`
+	// PendingHooks names the Jobs and Pods of the install that may still be corrected.
+	PendingHooks []string `json:"pendingHooks,omitempty"`
+}
+
+// Deletion is something that a command has deleted on purpose, so that no application may keep it.
+type Deletion struct {
+	// Origin is the file from which the command has removed the object. It is empty for an object that was in no file.
+	Origin string `json:"origin,omitempty"`
+	// Object is zero if the command has removed the whole file.
+	Object Key `json:"object,omitzero"`
 }
 
 // ApplicationOf returns the name of the application that a file or URL defines.

@@ -49,7 +49,10 @@ type Application struct {
 	// Upgrades records which post-upgrade hooks have not succeeded in the latest upgrades, so that a return can fill StillDue. It is
 	// empty for a manifest that never had such a hook.
 	Upgrades []Upgrade `json:"upgrades,omitempty"`
+	Amendment
 
+	// lastObjects has the objects that were in force when the manifest disappeared; see rememberRemovedFor.
+	lastObjects []objects.Object
 	// hooks has the Jobs and Pods of the latest release that run at upgrades.
 	hooks []upgradeHook
 }
@@ -69,7 +72,7 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 	a.RemovedAt = time.Time{}
 	workloadsWereForgotten := len(a.Versions) > 0 && !wasReleased
 	if wasRemoved && workloadsWereForgotten { // this is a new install, which keeps only the history
-		*a = Application{Source: a.Source, Releases: a.Releases}
+		*a = Application{Source: a.Source, Releases: a.Releases, Amendment: a.Amendment}
 	}
 	a.hooks = upgradeHooksOf(manifest)
 

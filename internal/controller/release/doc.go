@@ -5,6 +5,9 @@
 // manifest, or a new build of a tag that the application follows. This package does not roll anything back; package revision does
 // that, for each workload alone.
 //
+// Before a manifest becomes a release, the stage amends it by Helm's rules for an upgrade (kept.go): install hooks stay as they were
+// installed, and hooks and objects with the policy keep stay in force until a command deletes them (deletions.go).
+//
 // # Versions
 //
 // Helm runs its hooks because a user has typed helm upgrade. nodelet only sees that a file has changed, so it must decide by itself

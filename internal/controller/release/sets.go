@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -25,6 +26,43 @@ func without(list, removed []objects.Object) []objects.Object {
 		gone[objects.RefOf(o)] = true
 	}
 	return slices.DeleteFunc(list, func(o objects.Object) bool { return gone[objects.RefOf(o)] })
+}
+
+// declaredRef returns the key of an object as its manifest gives it. A source gives each file's copy of a Namespace another key.
+func declaredRef(o objects.Object) objects.Ref {
+	ref := objects.RefOf(o)
+	if _, isNamespace := o.(*corev1.Namespace); isNamespace {
+		ref.Namespace = ""
+	}
+	return ref
+}
+
+// refsOf returns the sorted keys of some objects.
+func refsOf(list []objects.Object) (refs []objects.Ref) {
+	for _, o := range slices.SortedFunc(slices.Values(list), objects.Compare) {
+		refs = append(refs, declaredRef(o))
+	}
+	return refs
+}
+
+func namesOf(refs []objects.Ref) (names []string) {
+	for _, ref := range refs {
+		names = append(names, ref.String())
+	}
+	return names
+}
+
+// remove takes objects out of a set. Like put, it copies the lists that it changes.
+func remove(s *objects.Set, list []objects.Object) {
+	if len(list) > 0 {
+		gone := sets.New(list...)
+		s.Objects, s.Pods = except(s.Objects, gone), except(s.Pods, gone)
+		s.Workloads, s.SidecarSets = except(s.Workloads, gone), except(s.SidecarSets, gone)
+	}
+}
+
+func except[T objects.Object](list []T, gone sets.Set[objects.Object]) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(o T) bool { return gone.Has(o) })
 }
 
 // put replaces the object of the same kind and name in a set, or adds the object. It copies the list that it changes, because other

@@ -39,6 +39,8 @@ type Stage struct {
 	// stored has the objects that were in force when the agent stopped, by source and origin. A source's entry is dropped when that
 	// source delivers its objects.
 	stored map[string]map[string][]objects.Object
+	// barePodHooks has the stored hooks that an earlier nodelet version has run as bare Pods. No Job has their results.
+	barePodHooks []objects.Object
 	// unsaved has the origins whose Application has changed since the last call of TakeUnsaved.
 	unsaved sets.Set[string]
 	// unpassed has the origins whose latest release may still be waiting for hooks.
@@ -59,6 +61,11 @@ func NewStage(w Workloads, applications map[string]Application, stored map[strin
 	s := &Stage{
 		workloads: w, apps: map[string]*Application{}, sources: map[string]*sourceState{}, stored: stored,
 		unsaved: sets.New[string](), unpassed: sets.New[string](),
+	}
+	for _, byOrigin := range stored {
+		for _, list := range byOrigin {
+			s.barePodHooks = append(s.barePodHooks, slices.DeleteFunc(slices.Clone(list), func(o objects.Object) bool { return !isPodHook(o) })...)
+		}
 	}
 	for origin, app := range applications {
 		if len(app.Releases) > 0 { // a damaged entry is empty
@@ -90,39 +97,49 @@ func (s *Stage) Accept(set objects.Set, now time.Time) objects.Set {
 		before = append(before, s.stored[set.Source][origin]...)
 		changed.Insert(origin)
 	}
-	if synced && len(added) == 0 { // a deletion takes effect at once, whatever else waits
-		before = without(before, removed)
+	changed.Insert(s.keepersOf(set.Source, added)...)
+	s.number(s.newDelivery(&set, before, changed, now))
+	if synced && len(added) == 0 && len(removed) > 0 { // a deletion takes effect at once, whatever else waits
+		before = without(before, without(removed, contents(new(s.amended(set)))))
 	}
-	s.number(&set, changed, now)
 	delete(s.stored, set.Source)
 	src.declared = set
 	return s.decide(src, before, nil)
 }
 
+// keepersOf returns the origins that keep some of a source's new objects, and so must give them up.
+func (s *Stage) keepersOf(source string, added []objects.Object) (origins []string) {
+	refs := sets.New(refsOf(added)...)
+	for origin, app := range s.apps {
+		if app.Source == source && refs.HasAny(app.Kept...) {
+			origins = append(origins, origin)
+		}
+	}
+	return origins
+}
+
 // number records a release for each origin whose objects have changed.
-func (s *Stage) number(set *objects.Set, changed sets.Set[string], now time.Time) {
-	manifests := map[string][]objects.Object{}
-	for _, o := range declaredIn(set) {
-		if origin := pod.Origin(o); changed.Has(origin) {
-			manifests[origin] = append(manifests[origin], o)
-		}
-	}
-	for origin := range changed {
-		if app := s.apps[origin]; app != nil && app.RemovedAt.IsZero() && manifests[origin] == nil {
-			app.RemovedAt = now
+func (s *Stage) number(d *delivery) {
+	for origin, app := range s.apps {
+		if app.RemovedAt.IsZero() && d.changed.Has(origin) && d.manifests[origin] == nil {
+			app.RemovedAt, app.lastObjects = d.now, d.before[origin]
+			app.omitted, app.added, app.ignored, app.Kept = nil, nil, nil, nil
 			s.unsaved.Insert(origin)
+		} else if app.lastObjects != nil && d.now.Sub(app.RemovedAt) >= rememberRemovedFor {
+			app.lastObjects = nil
 		}
 	}
-	for _, origin := range slices.Sorted(maps.Keys(manifests)) {
+	for _, origin := range slices.Sorted(maps.Keys(d.manifests)) {
+		installed := s.takeInstalled(d, origin)
 		// A rejected file keeps its last release. After a restart of the agent, the source has only those objects of the file that
 		// were in force, which must not count as another release.
-		isRejected := slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.KeptLastGood })
-		if isRejected && s.apps[origin] != nil {
+		if d.isRejected(origin) && s.apps[origin] != nil {
 			s.apps[origin].RemovedAt = time.Time{}
+			s.upgrade(d, origin, installed)
 			continue
 		}
-		app := s.applicationFor(set.Source, origin, manifests[origin])
-		if app.accept(manifests[origin], s.wasReleased(manifests[origin]), now) {
+		app := s.applicationFor(d.set.Source, origin, d.manifests[origin])
+		if manifest := s.upgrade(d, origin, installed); app.accept(manifest, s.wasReleased(manifest), d.now) {
 			s.unsaved.Insert(origin)
 			s.unpassed.Insert(origin)
 		}
@@ -139,11 +156,7 @@ func (s *Stage) wasReleased(manifest []objects.Object) bool {
 func (s *Stage) applicationFor(source, origin string, manifest []objects.Object) *Application {
 	for _, earlier := range s.RemovedOrigins() {
 		app, own := s.apps[earlier], s.apps[origin]
-		// If a file was split, the application continues in a part that has one of its workloads.
-		continues := func(o objects.Object) bool {
-			return identifies(o) && (templateOf(o) != nil || len(app.Versions) == 0) && app.Digests[nameOf(o)] != ""
-		}
-		if earlier != origin && (own == nil || own.latest().Number < app.latest().Number) && slices.ContainsFunc(manifest, continues) {
+		if earlier != origin && (own == nil || own.latest().Number < app.latest().Number) && app.continuesIn(manifest) {
 			s.apps[origin] = app
 			delete(s.apps, earlier)
 			s.unsaved.Insert(earlier)
@@ -162,6 +175,15 @@ func (s *Stage) applicationFor(source, origin string, manifest []objects.Object)
 		s.inheritPassed(s.apps[origin], versionsOf(manifest))
 	}
 	return s.apps[origin]
+}
+
+// continuesIn reports whether a manifest is another version of an application's file. If the file was split, the application
+// continues in a part that has one of its workloads.
+func (a *Application) continuesIn(manifest []objects.Object) bool {
+	return slices.ContainsFunc(manifest, func(o objects.Object) bool {
+		isTelling := identifies(o) && (templateOf(o) != nil || len(a.Versions) == 0)
+		return isTelling && a.Digests[nameOf(o)] != ""
+	})
 }
 
 // inheritPassed copies the versions that have passed in other applications, so that a workload that moves here from another file
@@ -247,7 +269,7 @@ func (s *Stage) Resume() (changed []objects.Set) {
 // whether an origin still waits for a hook. If waits is nil, every origin with a pre-install or pre-upgrade hook is assumed to
 // wait.
 func (s *Stage) decide(src *sourceState, before []objects.Object, waits func(origin string) bool) objects.Set {
-	set := s.withHooks(src.declared, before)
+	set := s.withHooks(s.amended(src.declared), before)
 	src.finishing = s.keepRunningHooks(&set, before)
 	origins := slices.DeleteFunc(preHookOrigins(&set), func(origin string) bool { return waits != nil && !waits(origin) })
 	src.inForce, src.deferred = deferChanges(set, before, origins)
@@ -281,10 +303,20 @@ func (s *Stage) TakeUnsaved() map[string]*Application {
 
 // Histories returns the history of each application, sorted by origin.
 func (s *Stage) Histories() (out []apps.History) {
+	pending := map[string][]objects.Object{}
+	for _, src := range s.sources {
+		for _, o := range contents(&src.inForce) {
+			if app := s.apps[pod.Origin(o)]; app != nil && !apps.IsSkippedHook(o) && s.isPending(app, o) {
+				pending[pod.Origin(o)] = append(pending[pod.Origin(o)], asDeclared(o))
+			}
+		}
+	}
 	for _, origin := range slices.Sorted(maps.Keys(s.apps)) {
 		app := s.apps[origin]
 		out = append(out, apps.History{
 			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: slices.Clone(app.Releases),
+			Kept: namesOf(app.Kept), IgnoredHooks: namesOf(app.ignored),
+			Install: apps.Install{IsInstalling: s.isInstalling(app, pending[origin]), PendingHooks: namesOf(refsOf(pending[origin]))},
 		})
 	}
 	return out

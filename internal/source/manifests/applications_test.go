@@ -3,19 +3,21 @@ package manifests
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-func applyApp(t *testing.T, dir, text string, failing ...Ref) *Plan {
+func applyApp(t *testing.T, dir, text string, pending ...string) *Plan {
 	t.Helper()
 	in, err := LoadApp("shop", []byte(text), "")
 	require.NoError(t, err)
+	install := apps.Install{IsInstalling: len(pending) > 0, PendingHooks: pending}
 	plan, err := open(t, dir).Apply([]*Manifest{in},
-		ApplyOptions{App: "shop", PruneApp: true, IsHookFailing: func(r Ref) bool { return slices.Contains(failing, r) }})
+		ApplyOptions{App: "shop", PruneApp: true, InstallOf: func(string) apps.Install { return install }})
 	require.NoError(t, err)
 	require.NoError(t, plan.Commit(t.Context()))
 	return plan
@@ -60,7 +62,7 @@ func TestFailedInstallHookMayBeRenamed(t *testing.T) {
 	dir := t.TempDir()
 	applyApp(t, dir, hook("one"))
 	require.NotContains(t, applyApp(t, dir, hook("two")).Applied(), NewRef("Pod", "", "two"))
-	require.Contains(t, applyApp(t, dir, hook("two"), NewRef("Pod", "", "one")).Applied(), NewRef("Pod", "", "two"))
+	require.Contains(t, applyApp(t, dir, hook("two"), "pod/one").Applied(), NewRef("Pod", "", "two"))
 }
 
 func TestUndoSkipsFailedReleases(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
@@ -32,8 +33,8 @@ type ApplyOptions struct {
 	Undo bool
 	// CheckReferences, if set, rejects inputs that break a reference.
 	CheckReferences source.ReferenceCheck
-	// IsHookFailing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
-	IsHookFailing func(Ref) bool
+	// InstallOf, if set, returns the progress of a file's first install. Otherwise that install counts as having succeeded.
+	InstallOf func(path string) apps.Install
 	// IsReleaseFailing, if set, reports whether the installed version of an object has failed or is not rolled out. isNew means
 	// that it is no update of a workload, so that any failure counts.
 	IsReleaseFailing func(ref Ref, isNew bool) bool
@@ -57,7 +58,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.index(plan); err != nil {
 		return nil, err
 	}
-	if err := a.pinInstallHooks(plan); err != nil {
+	if err := a.upgradeInputs(plan); err != nil {
 		return nil, err
 	}
 	for _, f := range d.files {
@@ -150,7 +151,7 @@ func (a *applier) prune(plan *Plan, kept []*Manifest) error {
 		}
 		for _, ref := range f.refs {
 			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.isReconciled(ref) || m.has(ref) && !f.isReconciled(ref) }) {
-				plan.recordDeleted(ref, f.reconciled[ref])
+				plan.recordRemoval(f, ref)
 			}
 		}
 	}
@@ -288,18 +289,15 @@ func (a *applier) checkReplace(f *Manifest) error {
 	return nil
 }
 
-// inOtherNamespaces reports whether an input uses none of the namespaces of a file, or moves a workload out of one that it
-// no longer uses. That is usually a forgotten -n, or a second instance: Helm allows one release name in several namespaces.
+// inOtherNamespaces reports whether an input moves a file's application. That is usually a forgotten -n, or a second instance.
 func inOtherNamespaces(in, f *Manifest) bool {
-	used := f.namespaces()
-	vacated := filter(used, func(name string) bool {
-		return !slices.ContainsFunc(in.refs, func(r Ref) bool { return r.Namespace == name })
-	})
-	return len(used) > 0 && len(vacated) == len(used) || slices.ContainsFunc(f.Objects, func(o objects.Object) bool {
-		old := refOf(o)
-		return isWorkload(o) && slices.Contains(vacated, old.Namespace) &&
-			slices.ContainsFunc(in.refs, func(r Ref) bool { return r.Kind == old.Kind && r.Name == old.Name && !f.has(r) })
-	})
+	keys := func(refs []Ref) (out []objects.Ref) {
+		for _, r := range refs {
+			out = append(out, objects.Ref(r))
+		}
+		return out
+	}
+	return objects.MovesNamespace(keys(filter(f.refs, f.isReconciled)), keys(in.refs))
 }
 
 // hasSuccessor reports whether some input updates this file and no other.

@@ -20,6 +20,8 @@ type Selection struct {
 	IgnoreNotFound bool
 	// ForgetWorkload, if set, deletes the stored state of a workload that is in no manifest, and reports whether there was one.
 	ForgetWorkload func(apps.Key) (bool, error)
+	// Kept, if set, returns those of some objects that the agent keeps without a manifest.
+	Kept func([]Ref) []Ref
 	// Terminating has the objects whose pods are still terminating, with the file that they came from. They count as
 	// found although they are in no manifest.
 	Terminating map[Ref]string
@@ -29,7 +31,7 @@ type Selection struct {
 func (d *Dir) Delete(s Selection) (*Plan, error) {
 	plan := &Plan{dir: d.path}
 	targets, missing := d.locate(s)
-	missing = d.addTerminating(plan, s, missing)
+	missing = d.addTerminating(plan, s, plan.addKept(s, missing))
 	if s.App != "" && len(targets)+len(plan.Changes) == 0 && !s.IgnoreNotFound {
 		return nil, fmt.Errorf("the application %q is not installed: there is no %s", s.App, d.appPath(s.App))
 	}
@@ -50,6 +52,18 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	}
 	s.sort(plan.Changes)
 	return plan, nil
+}
+
+// addKept records the selected objects that only the agent has, and returns the other missing objects.
+func (p *Plan) addKept(s Selection, missing []Ref) []Ref {
+	if s.Kept == nil || len(missing) == 0 {
+		return missing
+	}
+	for _, ref := range s.Kept(missing) {
+		p.recordDeleted(ref, nil)
+		p.Deletions = append(p.Deletions, apps.Deletion{Object: apps.Key(ref)})
+	}
+	return filter(missing, func(r Ref) bool { return !p.deletedRefs[r] })
 }
 
 // addTerminating records the selected objects that an earlier deletion has left terminating, and returns the other
@@ -163,7 +177,7 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	for len(refs) > 0 {
 		for _, ref := range refs {
 			gone[ref] = true
-			p.recordDeleted(ref, f.reconciled[ref])
+			p.recordRemoval(f, ref)
 		}
 		var err error
 		if rest, err = join(f.name, filter(f.documents, func(part apis.RawDocument) bool { return !gone[refOfDocument(&part)] })); err != nil {
@@ -178,6 +192,8 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	e := edit{path: f.name, before: f.Data}
 	if len(rest.refs) > 0 {
 		e.after = rest.Data
+	} else {
+		p.Deletions = append(p.Deletions, apps.Deletion{Origin: f.name})
 	}
 	p.edits = append(p.edits, e)
 	return nil

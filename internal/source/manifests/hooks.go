@@ -5,104 +5,99 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// pinInstallHooks follows Helm on an upgrade: install-only hooks keep their installed version, and objects that Helm
-// would not delete are added to the input. The result is written to the file, so it does not depend on the agent's
-// state.
-func (a *applier) pinInstallHooks(plan *Plan) error {
+// upgradeInputs replaces each input with the result of its [objects.Upgrade]. The agent would reach the same result from the input
+// alone. But this way the checks and the diff see what will be in force, and a backup of the directory has the kept objects.
+func (a *applier) upgradeInputs(plan *Plan) error {
 	a.inputs = slices.Clone(a.inputs)
 	for i, in := range a.inputs {
-		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.reconciled) > 0 && in.isVersionOf(f) })
-		documents, ignored := a.upgradeDocuments(in, installed)
-		survivors, kept := a.survivors(in, installed)
-		if len(ignored)+len(kept) == 0 {
+		result := a.upgradeOf(in).Decide()
+		if len(result.Ignored)+len(result.Kept) == 0 {
 			continue
 		}
-		pinned, err := join(in.name, append(documents, survivors...))
+		upgraded, err := join(in.name, slices.Concat(result.Declared, result.Kept))
 		if err != nil {
 			return err
 		}
-		if err := pinned.err(); err != nil {
+		if err := upgraded.err(); err != nil {
 			return err
 		}
-		a.inputs[i] = pinned
-		if len(kept) > 0 {
+		a.inputs[i] = upgraded
+		if len(result.Kept) > 0 {
 			plan.Notes = append(plan.Notes, fmt.Sprintf(
-				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object", in.name, formatRefs(kept)))
+				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object",
+				in.name, formatDocuments(result.Kept)))
 		}
-		if len(ignored) == 0 {
-			continue
+		if len(result.Ignored) > 0 {
+			plan.Notes = append(plan.Notes, fmt.Sprintf(
+				"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
+				in.name, formatDocuments(result.Ignored)))
 		}
-		plan.Notes = append(plan.Notes, fmt.Sprintf(
-			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
-			in.name, formatRefs(ignored)))
 	}
 	return a.index(plan)
 }
 
-// upgradeDocuments returns the YAML documents to install for an input, and the hooks whose addition or change is ignored.
-func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, ignored []Ref) {
-	upgraded := slices.ContainsFunc(installed, func(f *Manifest) bool { return upgrades(in, f) && !a.dropsFailedHook(in, f) })
-	for _, p := range in.documents {
-		if ref := refOfDocument(&p); apis.IsInstallHook(p.Annotations()) && !isHookCopy(&p, in.byRef[ref]) {
-			switch old, valid := installedDocument(installed, ref); {
-			case old == nil && upgraded:
-				ignored = append(ignored, ref)
-				continue
-			case valid && !old.Equal(&p) && !a.mayRetry(ref):
-				p, ignored = *old, append(ignored, ref)
-			}
-		}
-		documents = append(documents, p)
+// upgradeOf describes how an input replaces the installed files.
+func (a *applier) upgradeOf(in *Manifest) objects.Upgrade[apis.RawDocument] {
+	u := objects.Upgrade[apis.RawDocument]{Next: in.members(), IsInstalling: true}
+	u.Equal = func(a, b apis.RawDocument) bool { return a.Equal(&b) }
+	hasInstallHook := func(m *Manifest) bool {
+		return slices.ContainsFunc(m.documents, func(p apis.RawDocument) bool { return apis.IsInstallHook(p.Annotations()) })
 	}
-	return documents, ignored
+	for _, f := range filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.reconciled) > 0 && in.isVersionOf(f) }) {
+		var install apps.Install
+		if a.InstallOf != nil && (hasInstallHook(f) || hasInstallHook(in)) {
+			install = a.InstallOf(f.name)
+		}
+		// A file that runs nothing, such as the CustomResourceDefinitions of a chart, is no install, and a move is a new install.
+		u.IsInstalling = u.IsInstalling && (install.IsInstalling || len(f.reconciled) == 0 || inOtherNamespaces(in, f))
+		u.Installed = append(u.Installed, a.installedMembers(in, f, install)...)
+	}
+	return u
+}
+
+// installedMembers returns the objects of a file that an input upgrades. A move to another namespace keeps no object: it needs
+// --prune, which deletes them on purpose.
+func (a *applier) installedMembers(in, f *Manifest, install apps.Install) (members []objects.Member[apis.RawDocument]) {
+	isMove := inOtherNamespaces(in, f)
+	for _, m := range f.members() {
+		ref := Ref(m.Ref)
+		isInOtherInput := slices.ContainsFunc(a.inputs, func(other *Manifest) bool { return other.has(ref) })
+		leaves := !in.has(ref) && (isInOtherInput || isMove && apis.SurvivesUpgrade(m.Kind, m.Annotations))
+		replacesInvalid := in.has(ref) && f.isReconciled(ref) && f.reconciled[ref] == nil
+		if m.IsPending = replacesInvalid || slices.Contains(install.PendingHooks, m.String()); !leaves {
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
+// members describes the documents of a manifest for an upgrade. Comments and unused hook copies get no name, so no rule concerns them.
+func (m *Manifest) members() []objects.Member[apis.RawDocument] {
+	members := make([]objects.Member[apis.RawDocument], len(m.documents))
+	for i, p := range m.documents {
+		members[i].Value = p
+		if ref := refOfDocument(&p); ref.Kind != "" && !isHookCopy(&p, m.byRef[ref]) {
+			members[i].Ref, members[i].Annotations = objects.Ref(ref), p.Annotations()
+		}
+	}
+	return members
+}
+
+func formatDocuments(documents []apis.RawDocument) string {
+	refs := make([]Ref, len(documents))
+	for i := range documents {
+		refs[i] = refOfDocument(&documents[i])
+	}
+	return formatRefs(refs)
 }
 
 // isHookCopy reports whether a document is a hook that is unused, because other is the regular object of the same name.
 func isHookCopy(p, other *apis.RawDocument) bool {
 	return other != nil && apis.YieldsToRegular(p.Kind, p.Annotations()) && !apis.IsHook(other.Annotations())
-}
-
-// dropsFailedHook reports whether an input retries a failed install with a hook of another name.
-func (a *applier) dropsFailedHook(in, f *Manifest) bool {
-	return slices.ContainsFunc(f.refs, func(r Ref) bool {
-		return !in.has(r) && apis.IsInstallHook(f.byRef[r].Annotations()) && a.mayRetry(r)
-	})
-}
-
-// survivors returns the objects of the application that the input lacks, but that Helm would not delete.
-func (a *applier) survivors(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, refs []Ref) {
-	for _, f := range filter(installed, func(f *Manifest) bool { return a.isApp(f) && upgrades(in, f) }) {
-		for _, p := range f.documents {
-			ref := refOfDocument(&p)
-			if !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !isHookCopy(&p, f.byRef[ref]) && !a.mayRetry(ref) {
-				documents, refs = append(documents, p), append(refs, ref)
-			}
-		}
-	}
-	return documents, refs
-}
-
-// upgrades reports whether replacing a file is an upgrade. Moving an application to another namespace is an install, and
-// so is replacing a file that runs nothing, such as the CustomResourceDefinitions of a chart.
-func upgrades(in, f *Manifest) bool { return len(f.reconciled) > 0 && !inOtherNamespaces(in, f) }
-
-func (a *applier) mayRetry(hook Ref) bool {
-	return a.App != "" && a.IsHookFailing != nil && a.IsHookFailing(hook)
-}
-
-// installedDocument finds an object, ignoring an upgrade hook of the same name.
-func installedDocument(files []*Manifest, ref Ref) (part *apis.RawDocument, valid bool) {
-	for _, f := range files {
-		for i := range f.documents {
-			if p := &f.documents[i]; refOfDocument(p) == ref && apis.IsInstalled(p.Annotations()) && !isHookCopy(p, f.byRef[ref]) {
-				return p, !f.isReconciled(ref) || f.reconciled[ref] != nil
-			}
-		}
-	}
-	return nil, false
 }
 
 // noteLoneHooks adds a note for each input whose hooks have no workload to precede.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
@@ -32,6 +34,8 @@ type Plan struct {
 	// Deleted are the removed objects, except skipped and invalid ones.
 	Deleted         []objects.Object
 	Warnings, Notes []string
+	// Deletions must be reported to the agent, which would otherwise keep those objects.
+	Deletions []apps.Deletion
 	// For an apply, Installed are the objects of the directory before it, and Kept and Inputs those after it.
 	Installed, Kept, Inputs []objects.Object
 	// Unsupported is [Unsupported] for the inputs.
@@ -61,6 +65,14 @@ func (p *Plan) recordDeleted(ref Ref, o objects.Object) {
 	p.Changes = append(p.Changes, Change{Object: ref, Result: "deleted"})
 	if o != nil {
 		p.Deleted = append(p.Deleted, o)
+	}
+}
+
+// recordRemoval records the deletion of an object from a file.
+func (p *Plan) recordRemoval(f *Manifest, ref Ref) {
+	p.recordDeleted(ref, f.reconciled[ref])
+	if apis.SurvivesUpgrade(ref.Kind, f.byRef[ref].Annotations()) {
+		p.Deletions = append(p.Deletions, apps.Deletion{Origin: f.name, Object: apps.Key(ref)})
 	}
 }
 

@@ -83,6 +83,11 @@ func (c *Client) DeleteClaim(ctx context.Context, key types.NamespacedName) erro
 	return c.command(ctx, "delete claim "+key.String(), "/delete/claim/"+pathOf(key))
 }
 
+// DeleteKept deletes objects that an upgrade keeps as Helm hooks or by their resource policy.
+func (c *Client) DeleteKept(ctx context.Context, r agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
+	return postJSON[agentapi.DeletedKept](ctx, c, "update the state", "/delete/kept", r)
+}
+
 // ForgetWorkload drops the stored state of a workload that no source declares.
 func (c *Client) ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.ForgottenWorkload, error) {
 	path := "/forget/" + strings.ToLower(key.Kind) + "/" + pathOf(key.NamespacedName)

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// keptObjects returns those of some objects that the agent keeps without a manifest.
+func keptObjects(cmd *cobra.Command, refs []manifests.Ref) (kept []manifests.Ref) {
+	request := agentapi.DeleteKeptRequest{DryRun: true}
+	for _, ref := range refs {
+		request.Deletions = append(request.Deletions, apps.Deletion{Object: apps.Key(ref)})
+	}
+	response, _ := deleteKept(cmd, request) // the objects are then reported as being in no manifest
+	for _, key := range response.Kept {
+		kept = append(kept, manifests.Ref(key))
+	}
+	return kept
+}
+
+// reportDeletions makes the agent delete the objects that it would keep if a release had dropped them.
+func reportDeletions(cmd *cobra.Command, deletions []apps.Deletion) error {
+	if len(deletions) == 0 {
+		return nil
+	}
+	_, err := deleteKept(cmd, agentapi.DeleteKeptRequest{Deletions: deletions})
+	switch {
+	case err == nil, errors.Is(err, fs.ErrNotExist), client.IsNotFound(err): // without a state, or with an older agent, nothing is kept
+	case slices.ContainsFunc(deletions, func(d apps.Deletion) bool { return d.Origin == "" }):
+		return fmt.Errorf("cannot delete the objects that the agent keeps: %w", err)
+	case slices.ContainsFunc(deletions, func(d apps.Deletion) bool { return d.Object != apps.Key{} }):
+		// Deleting manifests requires access only to their directory.
+		printWarnings(cmd, []string{fmt.Sprintf(
+			"the agent may keep Helm hooks and objects with helm.sh/resource-policy: %v; delete what nodelet rollout history lists as kept", err)})
+	}
+	return nil
+}
+
+// deleteKept sends a request to the agent, or applies it to the state file if no agent is running.
+func deleteKept(cmd *cobra.Command, request agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), forgetTimeout)
+	defer cancel()
+	response, err := clientFor(cmd).DeleteKept(ctx, request)
+	if !client.IsUnreachable(err) {
+		return response, err
+	}
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return response, err
+	}
+	return agent.DeleteStoredKept(l.Config.RootDirectory, request)
+}
