@@ -84,12 +84,21 @@ func (f *manifestFlags) validate(cmd *cobra.Command) error {
 		return kustomizeError(cmd, f.kustomize)
 	case f.namespace != "" && len(validation.IsDNS1123Label(f.namespace)) > 0:
 		return usageError(cmd, "--namespace %q is invalid: use at most 63 lowercase letters, digits and '-'", f.namespace)
-	case given("name") && (len(validation.IsDNS1123Subdomain(f.app)) > 0 || len(f.app) > appNameMax):
+	case given("name") && !f.isValidApp():
 		return usageError(cmd, "--name %q is invalid: use at most %d lowercase letters, digits, '-' and '.'", f.app, appNameMax)
 	case given("kubeconfig"):
 		printWarnings(cmd, []string{"--kubeconfig has no effect: this command works on the manifests of this machine, not on a cluster"})
 	}
 	return nil
+}
+
+// isValidApp reports whether --name is acceptable. Only a command with inputs creates a file. The other commands select an installed
+// application, whose file may have any name.
+func (f *manifestFlags) isValidApp() bool {
+	if len(f.files) == 0 {
+		return f.app != "" && !strings.Contains(f.app, "/")
+	}
+	return len(validation.IsDNS1123Subdomain(f.app)) == 0 && len(f.app) <= appNameMax
 }
 
 // kustomizeError shows the pipeline that replaces -k. It repeats the other flags, since omitting --dry-run or -n does harm.

@@ -73,7 +73,7 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 	case selector != "" || byName == byFile:
 		return nil, usageError(cmd, "specify exactly one of KIND/NAME, -l SELECTOR and -f FILE")
 	}
-	objects, err := target.ParseObjects(args, o)
+	objects, err := rolloutQueries(cmd, args, o)
 	if err != nil {
 		return nil, usageError(cmd, "%v", err)
 	}
@@ -101,6 +101,20 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 		return nil, usageError(cmd, "the manifests have no workload, SidecarSet or Pod")
 	}
 	return refs, nil
+}
+
+// rolloutQueries parses the arguments of rollout status. A kind alone is an error, unless an application has that name.
+func rolloutQueries(cmd *cobra.Command, args []string, o target.Options) ([]target.Query, error) {
+	if len(args) == 1 && o.KindFor(args[0]) != "" {
+		q, err := target.Parse(args, o)
+		list, _ := clientFor(cmd).Rollouts(cmd.Context(), true) // without an agent, the argument counts as a kind
+		for _, r := range list.Items {
+			if q.IsInApplication(r.Origin, r.Namespace) {
+				return []target.Query{q}, err
+			}
+		}
+	}
+	return target.ParseObjects(args, o)
 }
 
 // rolloutsByName returns the object that a query names or, for a name that no pod has, those of that application.

@@ -98,7 +98,8 @@ func (m *Manifest) images() []string {
 // Previous loads the manifest that an application had before the last apply that changed it.
 func (d *Dir) Previous(app string) (*Manifest, error) {
 	path := d.appPath(app)
-	if file := d.fileFromGit(app); file != "" && !d.existingPaths[path] { // a previous manifest may remain from before the move to git
+	wasApplied := d.existingPaths[path] && d.existingPaths[previousPath(path)] // either file alone may be left from the move to git
+	if file := d.fileFromGit(app); file != "" && !wasApplied {
 		return nil, undoInGitError(app, file)
 	}
 	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
