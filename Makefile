@@ -219,7 +219,7 @@ deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
 vulncheck: $(TOOLS)/govulncheck ## look up the code's dependencies in Go's vulnerability database, which needs a network
-	$(TOOLS)/govulncheck ./cmd/...
+	go run ./internal/test/vulncheck $(TOOLS)/govulncheck ./cmd/...
 
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary,
 # which costs resident memory. The size limit catches the other large mistake, importing the full clientset.
