@@ -341,13 +341,16 @@ test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package
 	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
-	sim-faults test-conformance 'test-conformance SPECS=storage' test-vm
+	sim-seeds sim-faults test-conformance 'test-conformance SPECS=storage' test-vm
 test-release: ## run every test that has not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
 record-kubelet: deps containerd controlplane ## record the kubelet's results for TestRealKubeletTable, as root
 	testdata/conformance/build.sh $(SUITE_DIR) kubelet
 	$(GO_TEST) $(ISOLATED) -run '^TestRealKubeletTable$$' ./cmd/nodelet/e2e -record-kubelet $(SUITE_DIR)/kubelet
+
+sim-seeds: ## run 3,000 simulations from a new seed, or from SEED
+	go test -vet=off -count=1 -timeout 4h ./internal/test/sim -sim.total=3000 -sim.seed=$(or $(SEED),$(shell shuf -i 1000000-999999999 -n 1))
 
 sim-faults: ## plant the faults that match RUN in production code, and check that the simulator detects each
 	go run ./internal/test/sim/faults -run '$(RUN)'
@@ -483,4 +486,4 @@ help: ## list the targets
 .PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
 .PHONY: check fmt vet lint arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
-.PHONY: test-release record-kubelet sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help
+.PHONY: test-release record-kubelet sim-seeds sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help

@@ -38,12 +38,21 @@ func TestReadmeNamesGoVersion(t *testing.T) {
 	require.Contains(t, string(readme), "Go "+version+" or later")
 }
 
-func TestReleaseTestsResume(t *testing.T) {
+// runWithReleaseScript runs shell commands in an empty directory. Their $0 is .ci/release.
+func runWithReleaseScript(t *testing.T, commands string) {
+	t.Helper()
 	needs.Program(t, "make", "make")
 	needs.Program(t, "git", "git")
 	script, err := filepath.Abs("../../../.ci/release")
 	require.NoError(t, err)
-	cmd := exec.CommandContext(t.Context(), "bash", "-euxc", `
+	cmd := exec.CommandContext(t.Context(), "bash", "-euxc", commands, script)
+	cmd.Dir, cmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
+func TestReleaseTestsResume(t *testing.T) {
+	runWithReleaseScript(t, `
 		git init -q; echo bin >.gitignore; mkdir bin
 		printf 'a b c:\n\tprintf $@$(RUN) >>bin/ran; test ! -e bin/$@.fails\nedit:\n\ttouch edited.go\n' >Makefile
 		git add .; git -c user.name=test -c user.email=test@example.invalid commit -qm first
@@ -56,8 +65,16 @@ func TestReleaseTestsResume(t *testing.T) {
 		touch new.go; expect 0 abc
 		git add .; expect 0 ''
 		: >bin/ran; "$0" bin a 'a RUN=1' 'a RUN=1'; [ "$(<bin/ran)" = a1 ]
-		if "$0" bin edit; then exit 1; fi`, script)
-	cmd.Dir, cmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+		if "$0" bin edit; then exit 1; fi`)
+}
+
+func TestReleaseTestsKeepTheirSeedUntilTheCodeChanges(t *testing.T) {
+	runWithReleaseScript(t, `
+		git init -q; echo bin >.gitignore; mkdir bin
+		printf 'sim:\n\t@echo $(SEED) >bin/used; false\n' >Makefile
+		attempt() { "$0" bin sim >bin/console || true; seed=$(<bin/used); grep "SEED=$seed " bin/console; }
+
+		attempt; first=$seed
+		SEED=1 attempt; [ "$seed" = "$first" ]
+		touch new.go; attempt; [ "$seed" != "$first" ]`)
 }
