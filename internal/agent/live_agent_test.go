@@ -243,6 +243,9 @@ func (f *liveAgent) checkInvariants() {
 // Many different pods run through runtime faults and agent restarts. Eventually all reach their expected state, and no
 // container has run twice.
 func TestManyPodsConvergeUnderFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for restarts and back-offs in real time")
+	}
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
