@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestTCPListenersReadsTheKernelsTable(t *testing.T) {
@@ -23,6 +25,19 @@ func TestTCPListenersReadsTheKernelsTable(t *testing.T) {
 	require.Contains(t, listeners, address)
 	require.NotContains(t, listeners, netip.MustParseAddrPort(client.LocalAddr().String()))
 	require.NoError(t, l.Close())
+}
+
+// A server that listens on both IP versions, as most do, is also listed only in the IPv6 table.
+func TestTCPListenersIncludesIPv6Sockets(t *testing.T) {
+	l, err := net.Listen("tcp6", "[::1]:0")
+	if err != nil {
+		needs.Missing(t, "needs IPv6 on the loopback interface: "+err.Error())
+	}
+	defer func() { require.NoError(t, l.Close()) }()
+
+	listeners, err := TCPListeners(os.Getpid())
+	require.NoError(t, err)
+	require.Contains(t, listeners, netip.MustParseAddrPort(l.Addr().String()))
 }
 
 // The words of these addresses are those of a little-endian machine.
