@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
-
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
@@ -32,24 +30,6 @@ func (u *workloads) applyBadVersion() {
 			}
 		}
 	})
-}
-
-// forgetPodsOfFailedRevision is the exception for the limit "recovered release" of INV-32. If a revision has failed, and is
-// superseded before it has settled, the pods that it has reached no longer count as good, even if they work.
-func (u *workloads) forgetPodsOfFailedRevision(s *apps.Status) {
-	if u.failedRevision != "" && u.failedRevision != s.Revision {
-		for _, k := range u.w.agent.activeWorkers() {
-			if p := k.pod(); p.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == u.failedRevision && !u.runsBadVersion[p.Name] {
-				delete(u.runsBadVersion, p.Name)
-			}
-		}
-		u.failedRevision = ""
-	}
-	if s.Failure != nil {
-		u.failedRevision = s.Revision
-	} else if s.Rollback.State == "Settled" {
-		u.failedRevision = ""
-	}
 }
 
 // recordGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes. A first install is

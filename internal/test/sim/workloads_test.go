@@ -42,8 +42,6 @@ type workloads struct {
 	down map[string]bool
 	// runsBadVersion has an entry for each pod that was once available: true if it last started a bad version.
 	runsBadVersion map[string]bool
-	// failedRevision is the last revision that the status has reported as failed, until it settles or is superseded.
-	failedRevision string
 	// surgePodHealthy is set if the surge pod last started a good version, so it can stand in for another pod.
 	surgePodHealthy bool
 	// rolledBack is set if the Deployment's status reports a rollback.
@@ -194,7 +192,6 @@ func (u *workloads) onStatus(list []workload.Progress) {
 	for _, v := range list {
 		u.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		if v.Key.Kind == "Deployment" {
-			u.forgetPodsOfFailedRevision(&v.Status)
 			u.recordGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
