@@ -62,6 +62,9 @@ func (j *judge) run() {
 			break
 		}
 	}
+	if j.in.Withdrawn { // a timer that began again in each call would change the history, which causes the next call
+		j.Observed.AvailableSince = pod.Timestamp{}
+	}
 	j.dropUnusedRevisions()
 
 	j.NoRollbackReason, j.Migrated = rollbackAllowed, nil

@@ -354,3 +354,13 @@ func TestOnlyANewStartEndsATrialEarly(t *testing.T) {
 		})
 	}
 }
+
+func TestHistoryOfAWithdrawnReleaseComesToRest(t *testing.T) {
+	n := settledNode(t)
+	n.Withdrawn = true
+	n.release("v2")
+	n.serve(n.a)
+	before := n.history
+	n.wait(time.Millisecond)
+	require.Equal(t, before, n.history)
+}
