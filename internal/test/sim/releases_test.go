@@ -109,6 +109,8 @@ type releases struct {
 	round  func(*releases)
 	outage dependencyOutage
 	trials trialCheck
+	// startWasPostponed is set if the last release has kept the template, and has been postponed.
+	startWasPostponed bool
 	// disturbedUntil is when the faults of the runtime end that came with the last release.
 	disturbedUntil simTime
 }
@@ -242,7 +244,7 @@ func (r *releases) edit(quality string) release {
 func (r *releases) publish(next release) {
 	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
 	r.failed = r.failed && next.sameManifests(r.declared) || next != r.served
-	r.declared, r.trials.releasedAt = next, r.w.now
+	r.declared, r.trials.releasedAt, r.startWasPostponed = next, r.w.now, false
 	r.w.node.tags[next.image] = next.build
 	r.w.user.notifyAgent()
 	r.disturbRuntime()
@@ -322,7 +324,12 @@ func (r *releases) backendReady() bool {
 
 // expectServing runs until every pod has served the last good release for stablePeriod.
 func (r *releases) expectServing(check string) {
-	if text := r.w.awaitStable(max(0, r.disturbedUntil-r.w.now)+releaseBound, r.mismatch); text != "" {
+	text := r.w.awaitStable(max(0, r.disturbedUntil-r.w.now)+releaseBound, r.mismatch)
+	if text != "" && r.startWasPostponed && !r.failed { // the limit "postponed start" in INVARIANTS.md
+		r.w.chaos.reboot()
+		text = r.w.awaitStable(releaseBound, r.mismatch)
+	}
+	if text != "" {
 		r.w.violate(check, "%s; want %+v, declared %+v, for %+v", text, r.served, r.declared, r.app)
 	}
 	r.w.logf("check passed: %s", check)

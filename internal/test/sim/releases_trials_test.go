@@ -37,6 +37,7 @@ func (r *releases) checkTrial(owner string, h revision.History) {
 	if len(h.Good) == 0 {
 		return
 	}
+	r.startWasPostponed = r.startWasPostponed || h.State == revision.Postponed && h.Desired.Template == h.LastGood().Template
 	k, now := &r.trials, r.w.now
 	good, newest := owner+describeRevision(h.LastGood()), owner+describeRevision(h.Newest())
 	// A first install has no trial. After a failure, the good revision may get the files that it has last seen.
