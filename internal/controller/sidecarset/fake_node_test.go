@@ -164,10 +164,13 @@ func (w *fakeNode) stopRemoved(name string) {
 func (w *fakeNode) run(name, container string) {
 	p := w.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
-	if c == nil || w.unpullable[c.Image] || p.running[container].hash == pod.ContainerHash(c) && !p.running[container].crashed {
-		return
+	switch {
+	case c == nil || w.unpullable[c.Image]:
+	case p.running[container].hash == pod.ContainerHash(c):
+		w.restart(p.declared.Name, container)
+	default:
+		w.start(p, c, p.running[container].restarts)
 	}
-	w.start(p, c, p.running[container].restarts)
 }
 
 func (w *fakeNode) start(p *fakePod, c *corev1.Container, restarts int32) {
