@@ -103,6 +103,9 @@ func (c *cluster) mismatch() string {
 		if sb := c.w.node.sandbox(x.SandboxID); sb == nil || !sb.Ready {
 			return fmt.Sprintf("%s of %s runs in a dead sandbox", x.ID, x.uid)
 		}
+		if x.run.stopping { // its grace period can outlast stablePeriod
+			return fmt.Sprintf("%s of %s is being stopped", x.ID, x.uid)
+		}
 		if p := c.byUID[x.uid]; p != nil && c.pods[p.Name] != p {
 			return fmt.Sprintf("%s runs although it was removed", p.UID)
 		}
