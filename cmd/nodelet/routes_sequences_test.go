@@ -61,10 +61,10 @@ func installHookSteps() []releaseStep {
 		{manifest: chart(2), ran: installed + " both", inForce: all},
 		{whileDown: true, ran: installed + " both", inForce: all},
 		{manifest: chart(1), ran: installed + " both", inForce: all},
-		{manifest: chart(3) + chartHook("Job", "added", "pre-install"), whileDown: true, ran: installed + " both both", inForce: all},
-		{manifest: chartWeb(4), ran: installed + " both both", inForce: "web init1 seed1"},
-		{delete: "job/seed1 pod/init1", ran: installed + " both both", inForce: "web"},
-		{manifest: chart(5), ran: installed + " both both both", inForce: "web both"},
+		{manifest: chart(3) + chartHook("Job", "added", "pre-install"), whileDown: true, ran: installed + strings.Repeat(" both", 2), inForce: all},
+		{manifest: chartWeb(4), ran: installed + strings.Repeat(" both", 2), inForce: "web init1 seed1"},
+		{delete: "job/seed1 pod/init1", ran: installed + strings.Repeat(" both", 2), inForce: "web"},
+		{manifest: chart(5), ran: installed + strings.Repeat(" both", 3), inForce: "web both"},
 	}
 }
 

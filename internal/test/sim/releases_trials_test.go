@@ -55,9 +55,9 @@ func (r *releases) checkTrial(owner string, h revision.History) {
 }
 
 func describeRevision(r revision.Revision) string {
-	text := " " + r.Template
+	parts := []string{r.Template}
 	for _, name := range sortedKeys(r.Containers) {
-		text += fmt.Sprintf(" %s=%s,%s", name, r.Containers[name].ImageID, r.Containers[name].ConfigMaps)
+		parts = append(parts, fmt.Sprintf("%s=%s,%s", name, r.Containers[name].ImageID, r.Containers[name].ConfigMaps))
 	}
-	return text
+	return fmt.Sprint(parts)
 }
