@@ -28,6 +28,9 @@ const (
 	maxOutage = 10 * time.Minute
 	// turnsBound covers the turns that follow an outage: twice a deadline, and then the wait for the last retry.
 	turnsBound = 35 * time.Minute
+	// hangingRetryBound covers the first retry of a release that hangs. Such a release gets that retry only if the outage has made it
+	// crash, and the retry then lasts for a whole deadline.
+	hangingRetryBound = 12 * time.Minute
 )
 
 // dependencyOutage is a time in which the released container cannot reach something that it needs.
@@ -94,13 +97,16 @@ func (r *releases) releaseGoodDuringOutage() {
 }
 
 func (r *releases) releaseBadBeforeOutage() {
-	w, next := r.w, r.edit(pick(r.w, r.app.recoverableFailures()))
-	r.publish(next)
+	w, quality := r.w, pick(r.w, r.app.recoverableFailures())
+	r.publish(r.edit(quality))
 	w.run(w.now + time.Second)
 	w.chaos.reboot() // some edits take effect only at the next start
 	w.run(w.now + w.between(0, pick(w, []time.Duration{2 * time.Minute, 25 * time.Minute})))
 	r.beginOutage("")
 	w.run(r.outage.until + turnsBound)
+	if quality == qualityUnready && r.outage.exits {
+		w.run(w.now + hangingRetryBound)
+	}
 	r.expectServingNow("bad release and outage")
 }
 
