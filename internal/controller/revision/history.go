@@ -75,7 +75,7 @@ type release struct {
 	// KeptAfterFailure means that regular pods had to keep the release after it had failed. It is cleared when the release is tried
 	// again after a rollback.
 	KeptAfterFailure bool `json:"keptAfterFailure,omitempty"`
-	// GoodIsUnstable means that the good revision was available after the last rollback, and then failed too. The program may crash
+	// GoodIsUnstable means that the good revision has failed too, and was available between its crashes. The program may crash
 	// regularly in both revisions, so the next trial does not ask the release to run without a crash.
 	GoodIsUnstable bool `json:"goodIsUnstable,omitempty"`
 	// LastTrialDuration is how long the pods had run the release when it last failed.

@@ -128,7 +128,7 @@ func (j *judge) do(s step, ended observation) {
 		j.Release.Retries++
 		j.Release.KeptAfterFailure = false
 	case extendTrial:
-		j.Release.KeptAfterFailure, j.Release.GoodIsUnstable = false, !ended.AvailableSince.IsZero()
+		j.Release.KeptAfterFailure, j.Release.GoodIsUnstable = false, ended.servedBetweenCrashes()
 		if !j.Release.GoodHasServed {
 			j.Observed.MinDuration = min(2*j.Release.LastTrialDuration, maxExtendedTrial)
 		}

@@ -30,6 +30,17 @@ func (j *judge) endFailure() {
 	j.Failure = nil
 }
 
+// servedBetweenCrashes reports whether a revision was available between the last two of the crashes that have failed it. In an
+// outage, a program stays down from its first crash on.
+func (o *observation) servedBetweenCrashes() bool {
+	for _, count := range o.Crashes {
+		if len(count.Times) == maxCrashes && count.Times[maxCrashes-2].Before(o.StartingSince) {
+			return true
+		}
+	}
+	return false
+}
+
 // userOrdersRollback reports whether the user has set on-failure to Rollback after the pods had to keep a failed release. The
 // pods then go back even if they are available at that moment.
 func (j *judge) userOrdersRollback() bool {

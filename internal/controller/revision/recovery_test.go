@@ -113,3 +113,13 @@ func TestNextReleaseDoesNotPromoteACrashLoop(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageOfTheGoodRevisionDoesNotExcuseACrashLoop(t *testing.T) {
+	n := restoredNode(t)
+	n.serve(n.a)
+	n.crash(3)
+	n.release("v2")
+	n.comeBack()
+	n.crash(1)
+	require.Equal(t, rolledBack, n.outcome())
+}
