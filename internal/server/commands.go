@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strconv"
@@ -8,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // jsonHandler returns a handler that writes f's result as JSON, or its error.
@@ -61,4 +63,13 @@ func commandRoutes(mux *http.ServeMux, a Commands) {
 		return emptyResponse{}, a.Undrain(r.Context())
 	}))
 	mux.HandleFunc("GET /drain", jsonHandler(func(r *http.Request) (agentapi.DrainState, error) { return a.Drained(r.Context()) }))
+}
+
+// readJSON decodes a request's body of at most limit bytes.
+func readJSON[T any](r *http.Request, limit int, into *T) error {
+	body, err := readlimit.All(r.Body, limit)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
 }

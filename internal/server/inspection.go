@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,7 +9,6 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // debugContainerBytesMax limits the JSON of a debug container, which is stored with its pod.
@@ -33,11 +31,7 @@ func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 	}))
 	mux.HandleFunc("POST /debugContainers/{uid}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		var c corev1.EphemeralContainer
-		body, err := readlimit.All(r.Body, debugContainerBytesMax)
-		if err == nil {
-			err = json.Unmarshal(body, &c)
-		}
-		if err != nil {
+		if err := readJSON(r, debugContainerBytesMax, &c); err != nil {
 			return emptyResponse{}, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the container: %v", err)
 		}
 		return emptyResponse{}, a.AddDebugContainer(r.Context(), types.UID(r.PathValue("uid")), c)

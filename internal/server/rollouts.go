@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"math"
 	"net/http"
 
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // shortenGraceBytesMax limits a request to shorten grace periods. It holds the UIDs of more than 20,000 pods.
@@ -54,10 +52,7 @@ func workloadRoutes(mux *http.ServeMux, w Workloads) {
 	}))
 	mux.HandleFunc("POST /delete/grace", jsonHandler(func(r *http.Request) (none agentapi.ShortenedGrace, _ error) {
 		var request agentapi.ShortenGraceRequest
-		body, err := readlimit.All(r.Body, shortenGraceBytesMax)
-		if err == nil {
-			err = json.Unmarshal(body, &request)
-		}
+		err := readJSON(r, shortenGraceBytesMax, &request)
 		switch {
 		case err != nil:
 			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)

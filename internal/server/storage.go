@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -10,7 +9,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // deleteKeptBytesMax limits a request to delete kept objects, which is enough for 20,000 objects.
@@ -45,11 +43,7 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	}))
 	mux.HandleFunc("POST /delete/kept", jsonHandler(func(r *http.Request) (none agentapi.DeletedKept, _ error) {
 		var request agentapi.DeleteKeptRequest
-		body, err := readlimit.All(r.Body, deleteKeptBytesMax)
-		if err == nil {
-			err = json.Unmarshal(body, &request)
-		}
-		if err != nil {
+		if err := readJSON(r, deleteKeptBytesMax, &request); err != nil {
 			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)
 		}
 		return s.DeleteKept(r.Context(), request)
