@@ -59,9 +59,10 @@ SUITE_DIR          := $(TOOLS)/conformance
 DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
 # Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
+# The race detector needs gcc and libc6-dev.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
 PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
-                 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu
+                 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry
 PROMETHEUS_DIR := $(BIN)/prometheus
@@ -102,7 +103,7 @@ endif
 
 # RUN selects tests, steps or stages by a regular expression.
 RUN      ?= .
-# FULL=1 runs test and test-race without -short.
+# FULL=1 runs test and test-race without -short, and test-race on more packages and all tests of the agent.
 FULL     ?=
 FUZZTIME ?= 30s
 
@@ -263,7 +264,17 @@ test-integration: ## test the commands and the agent's binary against a fake CRI
 
 # Pure packages start no goroutine, and the end-to-end tests start a build that has no race detector.
 PURE = $(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|./\1|p' .golangci.yml)
-RACE = $(filter-out $(PURE) $(ARCH) ./internal/test/sim ./cmd/nodelet/e2e ./cmd/nodelet/packaging%,$(call golist))
+RACE_FULL = $(filter-out $(PURE) $(ARCH) ./internal/test/sim ./cmd/nodelet/e2e ./cmd/nodelet/packaging%,$(call golist))
+# CI has time only for the agent's libraries that start goroutines, and for a part of the agent's tests.
+CONCURRENT = $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' \
+	'^\s*go \w|\.Go\b' $(filter-out bin/,$(wildcard */)))))
+RACE_SHORT = $(filter-out ./cmd/% ./internal/agent ./internal/test/% ./runtime/conformance,$(filter $(CONCURRENT),$(RACE_FULL)))
+RACE       = $(if $(SHORT),$(RACE_SHORT),$(RACE_FULL))
+# That part is the tests in these files, in which the agent's goroutines read each other's state.
+RACE_AGENT_FILES = cluster eviction followed_tags hooks_rollout kept_logs kubeapi_view live_agent logs node_shutdown probes \
+	problems_kinds reload rollouts sidecars_hot_upgrade snapshot stopped_pods syncloop_blocking
+RACE_AGENT_PATHS = $(RACE_AGENT_FILES:%=internal/agent/%_test.go)
+RACE_AGENT_TESTS = $(shell grep -hoP '^func \KTest\w+' $(RACE_AGENT_PATHS) | paste -sd '|')
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
@@ -274,9 +285,10 @@ test-race: export GORACE = atexit_sleep_ms=50
 test-race: export CGO_ENABLED = 1
 test-race: TIMEOUT = $(if $(SHORT),40m,2h)
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
-test-race: ## run the short tests of the packages that start goroutines under the race detector
+test-race: $(RACE_AGENT_PATHS) ## run the race detector on the concurrent packages and a fixed part of the agent's tests
 	$(GO_TEST) -race $(SHORT) -cpu 1 $(filter $(SYNCTEST),$(RACE))
 	$(GO_TEST) -race $(SHORT) $(filter-out $(SYNCTEST),$(RACE))
+	$(if $(SHORT),@$(GO_TEST) -race -short -cpu 1 ./internal/agent -run '^($(RACE_AGENT_TESTS))$$')
 	$(if $(SHORT),,$(GO_TEST) -race ./internal/test/sim -sim.n=4)
 
 # Linking the other packages' tests would take minutes.
@@ -320,7 +332,7 @@ test-packages: deps packages ## check the packages' contents, that their build i
 	go mod download
 	$(GO_TEST) $(ISOLATED) -run '^TestGoInstall$$' ./cmd/nodelet/e2e -go-install
 
-suite: PACKAGES += mmdebstrap gcc libc6-dev bzip2
+suite: PACKAGES += mmdebstrap bzip2
 suite: deps containerd ## build Kubernetes' test suite and its images, as root
 	testdata/conformance/build.sh $(SUITE_DIR)
 	unshare --mount testdata/conformance/layers.sh $(SUITE_DIR)
