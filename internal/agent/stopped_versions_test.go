@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -85,6 +86,24 @@ func TestBadReleaseOfStoppedPodsIsRolledBack(t *testing.T) {
 		r.whileStopped(func() { r.applyImage("bad"); r.advance(11 * time.Minute) })
 		r.expect(apps.ReasonRolledBack, "web-0=1", "web-1=1")
 	})
+}
+
+func TestWithdrawnVersionDoesNotReturnWhenTheRestoredVersionFails(t *testing.T) {
+	var outage atomic.Bool
+	programs := map[string]fakecri.Program{"app:1": serveIf(func(*fakecri.Process) bool { return !outage.Load() })}
+	for _, served := range []time.Duration{time.Minute, 11 * time.Minute} {
+		withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+			r.apply()
+			r.mainContainer().Image = "app:2"
+			r.applyFor(served)
+			outage.Store(true)
+			require.Empty(r, r.whileStopped(func() { r.applyImage("1") }), "app:2 does not start")
+			require.Contains(r, r.rollout("web").Message, "was undone while the pods were stopped")
+			outage.Store(false)
+			require.Empty(r, r.applyFor(15*time.Minute))
+			r.expectPod(apps.ReasonAvailable, "main=app:1")
+		})
+	}
 }
 
 func TestStoppedStatefulSetStartsWithTheVersionInForce(t *testing.T) {

@@ -11,7 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-const unknownChange = "the template or a Secret"
+const (
+	unknownChange = "the template or a Secret"
+	withdrawnText = "the version before it was undone while the pods were stopped"
+)
 
 // changes lists how the desired revision, as the failed pod ran it, differs from the good revision.
 func (j *judge) changes(failure *Failure) []string {
@@ -117,6 +120,8 @@ func (h *History) WhatHappensNext(restart string) string {
 		return "the surge pod keeps trying, and the other pods keep the last good revision until it is available"
 	case h.NoRollbackReason == userForbids:
 		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
+	case h.NoRollbackReason == goodWithdrawn:
+		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
 	}

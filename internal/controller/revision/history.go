@@ -18,6 +18,8 @@ type History struct {
 	StateSince time.Time `json:"stateSince,omitzero"`
 	// Desired is the revision that the manifests declare.
 	Desired Desired `json:"desired,omitzero"`
+	// Replaced is the [Desired.ID] of the last revision that an edit has replaced while that revision was working.
+	Replaced string `json:"replaced,omitempty"`
 	// Since is when the release of the desired revision began.
 	Since pod.Timestamp `json:"since,omitzero"`
 	// ConfiguredAt is when the ConfigMap values were last edited, or a SidecarSet's template apart from its images. A SidecarSet
@@ -78,6 +80,10 @@ type release struct {
 	// GoodIsUnstable means that the good revision has failed too, and was available between its crashes. The program may crash
 	// regularly in both revisions, so the next trial does not ask the release to run without a crash.
 	GoodIsUnstable bool `json:"goodIsUnstable,omitempty"`
+	// IsRevert means that the release returns to [History.Replaced]. GoodIsWithdrawn means that the user has also stopped all pods;
+	// see withdrawal.go.
+	IsRevert        bool `json:"isRevert,omitempty"`
+	GoodIsWithdrawn bool `json:"goodIsWithdrawn,omitempty"`
 	// LastTrialDuration is how long the pods had run the release when it last failed.
 	LastTrialDuration time.Duration `json:"lastTurn,omitempty"`
 	// TrialIsCostly means that the release has missed its deadline, or has a changed image that could migrate data. Another trial may
@@ -182,6 +188,7 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 		return j.History
 	}
 	j.apply(newRelease)
+	j.trackRevert(h)
 	// The containers of the replaced revision may have reloaded its mounted files. Record which files those were.
 	if i := j.find(h.Desired.Template); i >= 0 && h.Failure == nil && !h.ReachedNoPod && h.Since.Age(now) > reloadTime {
 		j.Good[i].Mounted = h.Desired.Values.ConfigMaps

@@ -73,6 +73,8 @@ type Pod struct {
 	OthersMayBeAtFault bool
 	// Unadmitted means that the pod waits for admission, such as for room on the node.
 	Unadmitted bool
+	// StoppedByUser means that `nodelet stop` or an annotation keeps a workload's pod from running.
+	StoppedByUser bool
 	// Surge marks the extra pod in which a workload tries a release before it updates the regular pods.
 	Surge bool
 	// HasDesiredValues means that the pod has started from the desired ConfigMap and Secret values, and that its template differs

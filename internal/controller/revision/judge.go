@@ -55,6 +55,7 @@ func (j *judge) run() {
 		j.Candidate, j.Observed.AvailableSince = nil, pod.Timestamp{}
 	}
 	j.updateGood()
+	j.trackWithdrawal()
 	for range maxTransitions {
 		j.trackMigrations()
 		j.markStartedBeforeRollout()

@@ -16,6 +16,8 @@ const (
 	isFirstInstall noRollbackReason = "FirstInstall"
 	// userForbids means that the annotation on-failure is Hold.
 	userForbids noRollbackReason = "OnFailure"
+	// goodWithdrawn means that the user has undone the good revision while the pods were stopped.
+	goodWithdrawn noRollbackReason = "Withdrawn"
 	// onlySurgePod means that only the surge pod has the release, and has never been available with it. The regular pods still run
 	// the good revision, so there is nothing to roll back.
 	onlySurgePod noRollbackReason = "Surge"
@@ -27,7 +29,6 @@ const (
 // applies is returned.
 func (j *judge) findNoRollbackReason() noRollbackReason {
 	onTrial := j.pods(j.isOnTrial)
-	onlySurge := !slices.ContainsFunc(onTrial, func(p *Pod) bool { return !p.Surge })
 	switch {
 	case len(j.Good) == 0:
 		return isFirstInstall
@@ -36,13 +37,23 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 		return rollbackAllowed
 	case j.in.OnFailure == apps.OnFailureHold && len(onTrial) > 0:
 		return userForbids
-	// The reason also stays while the surge pod is being replaced, and so no pod is on trial. It does not arise after a rollback.
-	case onlySurge && !j.Release.WasAvailable && (len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod) && !j.StartsFromGood():
+	case j.goodIsWithdrawn(j.in.OnFailure) && len(onTrial) > 0:
+		return goodWithdrawn
+	case j.reachedOnlySurgePod(onTrial):
 		return onlySurgePod
 	case j.protectsData() && len(j.LastGood().MigratedIn) > 0:
 		return dataMigrated
 	}
 	return rollbackAllowed
+}
+
+// reachedOnlySurgePod reports whether the reason onlySurgePod applies. The reason also stays while the surge pod is being replaced,
+// and so no pod is on trial. It does not arise after a rollback.
+func (j *judge) reachedOnlySurgePod(onTrial []*Pod) bool {
+	if j.Release.WasAvailable || j.StartsFromGood() || slices.ContainsFunc(onTrial, func(p *Pod) bool { return !p.Surge }) {
+		return false
+	}
+	return len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod
 }
 
 // protectsData reports whether a possible migration prevents a rollback. It does unless on-failure is Rollback.

@@ -72,13 +72,16 @@ func TestUserCanRollBackUntilAFailedReleaseHasPassed(t *testing.T) {
 	}
 }
 
-func TestRetryCanPassAfterTheUsersRollback(t *testing.T) {
+func TestReleaseReturnsAfterTheUsersRollbackOnlyIfTheGoodRevisionFails(t *testing.T) {
 	n := keptNode(t)
 	n.OnFailure = apps.OnFailureRollback
 	n.judge()
 	n.restore()
 	n.serve(n.a)
-	n.expectAfter(time.Minute, revision.Retry)
+	n.wait(time.Hour)
+	require.Equal(t, revision.Restored, n.history.State, "a retry would run the migration again")
+	n.crash(3)
+	n.expectAfter(10*time.Minute, revision.Trial)
 	n.release("v2")
 	n.serve(n.a)
 	n.expectAfter(10*time.Minute, revision.Settled)

@@ -52,6 +52,8 @@ func (h *History) howTrialFails(onFailure string) string {
 		return "it may have migrated data, so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
 	case onFailure == apps.OnFailureHold:
 		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
+	case h.goodIsWithdrawn(onFailure):
+		return "if it fails before, it is not rolled back, because " + withdrawnText
 	case len(h.Migrated) > 0:
 		return "if it fails before, it is not rolled back, because it may have migrated data"
 	}

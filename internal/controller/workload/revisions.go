@@ -98,6 +98,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
 
+			StoppedByUser:    rep.StoppedByUser,
 			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
 		}
 		if rep.RunsCurrentSpec {
