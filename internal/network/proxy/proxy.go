@@ -51,6 +51,8 @@ type Options struct {
 	APIPort int32
 	// DNS requires Rules.
 	DNS DNSOptions
+	// IsStarting reports whether a rollout waits for a pod to listen. It may be nil, and must not change once the Proxy runs.
+	IsStarting func(*corev1.Pod, pod.Observation) bool
 	// UpdateHosts writes the names of Services into the hosts file of a pod, if it has one.
 	UpdateHosts func(p *corev1.Pod, ips []string, names string) error
 }
@@ -243,6 +245,16 @@ func (p *Proxy) States() []services.State {
 	return services.Resolve(p.withAPIEndpoint(p.activeServices()), p.pods(), p.snapshot.Load().listening)
 }
 
+// TCPTargetPorts returns the ports of a pod to which Services send TCP connections.
+func (p *Proxy) TCPTargetPorts(target *corev1.Pod) (ports []uint16) {
+	for _, s := range p.activeServices() {
+		if s.Selects(target) {
+			ports = append(ports, s.TCPTargetPorts(target)...)
+		}
+	}
+	return ports
+}
+
 // pods returns the non-terminal pods, sorted by name.
 func (p *Proxy) pods() []services.Pod {
 	var out []services.Pod
@@ -250,8 +262,11 @@ func (p *Proxy) pods() []services.Pod {
 		if r.Status == nil || status.Terminal(r.Status.Phase) {
 			continue
 		}
-		draining, terminating := p.containerStops.state(r.Pod.UID)
-		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Draining: r.Deletion != nil || draining, Terminating: terminating}
+		stop, draining := p.containerStops.state(r.Pod.UID)
+		one := services.Pod{
+			Pod: r.Pod, Ready: isReady(r.Status), Draining: r.Deletion != nil || draining,
+			Terminating: stop.terminating, Lingering: stop.lingering > 0, Starting: p.IsStarting != nil && p.IsStarting(r.Pod, r.Observed),
+		}
 		one.Address = firstIPv4(podIPs(r.Status))
 		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
 			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)

@@ -178,6 +178,28 @@ func TestContainerStopDrainsTraffic(t *testing.T) {
 	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
 }
 
+func TestOnlyPodGetsTrafficUntilItsContainerExits(t *testing.T) {
+	b := newFixture(t)
+	defer b.start()()
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
+	b.Set(web())
+	b.waitForEndpoints("a")
+	done := b.BeginContainerStop("a", true)
+	b.setPodStatus("a", corev1.ConditionFalse, nil) // another container has exited
+	b.waitForEndpoints("a")
+	require.Empty(t, b.States()[0].DNSEndpoints())
+	b.setPodStatus("b", corev1.ConditionTrue, nil)
+	b.waitForEndpoints("b")
+	b.setPodStatus("b", corev1.ConditionFalse, nil)
+	b.waitForEndpoints("a")
+	done()
+	b.waitForEndpoints("")
+
+	defer b.BeginContainerStop("b", true)()
+	time.Sleep(2 * lingerDelay)
+	require.Empty(t, b.rules.currentEndpoints(), "b was not ready")
+}
+
 // TestMarkWaiting checks how long connections to a Service without endpoints are held before they are rejected.
 func TestMarkWaiting(t *testing.T) {
 	l, now := &loop{}, time.Now()

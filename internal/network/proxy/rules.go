@@ -29,6 +29,9 @@ const (
 // hasMasqueradeMark matches connections with network.MasqueradeMark.
 const hasMasqueradeMark = "ct mark and " + network.MasqueradeMark + " != 0"
 
+// refusesService matches the reset by which an endpoint refuses a connection to a Service.
+const refusesService = "tcp flags & rst != 0 tcp sequence 0 ct status dnat"
+
 // topology is the host configuration on which the rules depend.
 type topology struct {
 	// bridges are the networks whose pod-to-pod replies bypass netfilter, and so need masquerading.
@@ -111,7 +114,29 @@ func contentsOf(states []services.State, n topology) tableContents {
 			writeService(tx, s, hairpin)
 		}
 	}
+	writeDelayedRefusals(tx, states)
 	return *tx
+}
+
+// writeDelayedRefusals makes a connection wait if its endpoint has closed its socket, or has not opened it yet. The kernel refuses
+// such a connection by a reset with the sequence number 0, which also deletes the conntrack entry. These rules drop the reset, so the
+// client retransmits its SYN, and the rules of that moment choose the endpoint. Polling the sockets instead would always be late.
+func writeDelayedRefusals(tx *tableContents, states []services.State) {
+	var rules []string
+	for i := range states {
+		if !states[i].HasRules() || !states[i].DelaysRefusals() {
+			continue
+		}
+		for _, port := range states[i].Ports {
+			for _, e := range port.Endpoints {
+				rules = append(rules, fmt.Sprintf("ip saddr %s tcp sport %d %s drop", e.Addr(), e.Port(), refusesService))
+			}
+		}
+	}
+	if len(rules) > 0 {
+		tx.addBaseChain("refusals-prerouting", knftables.FilterType, knftables.PreroutingHook, knftables.FilterPriority, rules...)
+		tx.addBaseChain("refusals-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, rules...) // the host network
+	}
 }
 
 // writeBase adds the base chains.

@@ -215,7 +215,7 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 	l.emptySince = map[types.NamespacedName]time.Time{}
 	for i := range states {
 		s := &states[i]
-		if len(s.Endpoints)+len(s.ManualEndpoints) > 0 {
+		if s.MayAccept() {
 			continue
 		}
 		key := pod.KeyOf(s.Service.Service)

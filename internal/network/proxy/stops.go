@@ -15,6 +15,8 @@ const (
 	applyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
+	// lingerDelay is how long after the stop signal a pod gets no connections. A program that exits at once would break them.
+	lingerDelay = 250 * time.Millisecond
 	// handoverTime is how long a pod keeps running after its Service's standby pods became endpoints. Ingress controllers
 	// watch EndpointSlices, and may know no other endpoint until then.
 	handoverTime = time.Second
@@ -41,6 +43,8 @@ type drainState struct {
 	inProgress  int       // stops in progress
 	ended       time.Time // when the last one finished
 	terminating bool      // a serving container is getting its stop signal
+	wasReady    bool
+	lingering   int // containers that have outlived their stop signal by lingerDelay
 }
 
 func newStopTracker() *stopTracker {
@@ -49,39 +53,84 @@ func newStopTracker() *stopTracker {
 
 // BeginContainerStop must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
 // has moved to other endpoints. A Service's last endpoint keeps its traffic unless terminating is set; new connections
-// then wait for a new endpoint. It does not block for a pod that no Service selects.
+// then wait, either for a new endpoint or for lingerDelay. It does not block for a pod that no Service selects.
 func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool) (done func()) {
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}
-	if applied := p.containerStops.begin(uid, terminating); applied != nil {
+	report, _ := p.Pods.Get(uid)
+	wasReady := p.containerStops.begin(uid, terminating, isReady(report.Status))
+	p.awaitRules(uid)
+	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
+	endLingering := func() {}
+	if terminating && wasReady {
+		endLingering = p.lingerAfterDelay(uid)
+	}
+	return func() {
+		endLingering()
+		p.containerStops.end(uid)
+		p.Wake()
+	}
+}
+
+// lingerAfterDelay gives the traffic back to a pod whose container outlives its stop signal, until end is called.
+func (p *Proxy) lingerAfterDelay(uid types.UID) (end func()) {
+	began := make(chan struct{})
+	timer := time.AfterFunc(lingerDelay, func() {
+		defer close(began)
+		p.containerStops.addLingering(uid, 1)
+		p.Wake()
+	})
+	return func() {
+		if !timer.Stop() {
+			<-began
+			p.containerStops.addLingering(uid, -1)
+			p.awaitRules(uid) // a connection to the address of a removed sandbox would never reach the next pod
+		}
+	}
+}
+
+// awaitRules waits for the next sync if a pod is an endpoint. Even a sole endpoint waits, because another pod may have just become
+// ready.
+func (p *Proxy) awaitRules(uid types.UID) {
+	if applied := p.containerStops.nextSync(uid); applied != nil {
 		p.Wake()
 		select {
 		case <-applied:
 		case <-time.After(applyTimeout):
 		}
 	}
-	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
-	return func() {
-		p.containerStops.end(uid)
-		p.Wake()
-	}
 }
 
-// begin records a container stop. The result is closed once the rules reflect it, and is nil if the pod is not an endpoint. Even
-// a sole endpoint waits for a sync, because another pod may have just become ready.
-func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struct{}) {
+// begin records a container stop, and reports whether the pod was ready when one of its present stops began.
+func (s *stopTracker) begin(uid types.UID, terminating, ready bool) (wasReady bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry := s.pods[uid]
 	entry.inProgress++
 	entry.terminating = entry.terminating || terminating
+	entry.wasReady = entry.wasReady || ready
 	s.pods[uid] = entry
+	return entry.wasReady
+}
+
+// nextSync returns a channel that is closed after the next sync, or nil if the pod is not an endpoint.
+func (s *stopTracker) nextSync(uid types.UID) (applied chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.endpoints[uid] && !s.closed {
 		applied = make(chan struct{})
 		s.waiting = append(s.waiting, applied)
 	}
 	return applied
+}
+
+func (s *stopTracker) addLingering(uid types.UID, containers int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry := s.pods[uid]
+	entry.lingering += containers
+	s.pods[uid] = entry
 }
 
 // drainDeadline returns the time until which requests to a removed endpoint may be in flight.
@@ -114,12 +163,12 @@ func (s *stopTracker) clearFinished(uid types.UID) {
 	}
 }
 
-// state returns the Draining and Terminating fields of a pod's services.Pod.
-func (s *stopTracker) state(uid types.UID) (draining, terminating bool) {
+// state returns the stops of a pod, and whether it has any.
+func (s *stopTracker) state(uid types.UID) (entry drainState, draining bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	entry, known := s.pods[uid]
-	return known, entry.terminating
+	entry, draining = s.pods[uid]
+	return entry, draining
 }
 
 // takeWaiters expires old entries and returns the callers that wait for the next sync. more means that entries remain.

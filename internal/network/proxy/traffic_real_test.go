@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -66,6 +69,43 @@ func TestRealStaleUDPFlows(t *testing.T) {
 
 	require.NoError(t, table.Apply(t.Context(), nil))
 	require.NotEqual(t, "a", send(), "the Service was deleted")
+}
+
+func TestRealRefusedConnectionWaitsForTheNextPod(t *testing.T) {
+	needs.Isolation(t)
+	l := newTestNetwork(t)
+	l.serve(l.b.ns, "b", "tcp", 8080)
+	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
+	for _, ip := range []string{l.a.ip, "10.9.0.1"} { // a pod network and the host network
+		closed := podAt("a", ip)
+		l.apply(table, s, closed)
+		require.Contains(t, l.request(l.client.ns, "192.0.2.1:30080"), "refused")
+
+		closed.Terminating, closed.Lingering = true, true
+		l.apply(table, s, closed)
+		require.Contains(t, l.request(l.node, ip+":8080"), "refused", "as a probe connects")
+		sockets := []*os.File{l.beginConnecting(l.client.ns), l.beginConnecting(l.node), l.beginConnecting(l.c.ns)}
+		l.apply(table, s, closed, podAt("b", l.b.ip))
+		for _, socket := range sockets {
+			reply, err := io.ReadAll(socket)
+			require.NoError(t, err)
+			require.Regexp(t, "^b ", string(reply))
+		}
+	}
+}
+
+// beginConnecting sends a SYN to the node port, and does not wait for the answer.
+func (l *testNetwork) beginConnecting(ns netns.NsHandle) (socket *os.File) {
+	l.t.Helper()
+	unshare.InNetwork(l.t, ns, func() {
+		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+		require.NoError(l.t, err)
+		require.ErrorIs(l.t, unix.Connect(fd, &unix.SockaddrInet4{Addr: [4]byte{192, 0, 2, 1}, Port: 30080}), unix.EINPROGRESS)
+		socket = os.NewFile(uintptr(fd), "socket")
+	})
+	l.t.Cleanup(func() { _ = socket.Close() })
+	require.NoError(l.t, socket.SetDeadline(time.Now().Add(30*time.Second)))
+	return socket
 }
 
 // newAffinityNetwork returns three pods, and a function that connects from 30 consecutive client IPs and returns the names of

@@ -20,8 +20,12 @@ type Pod struct {
 	Address netip.Addr
 	Ready   bool
 	// Draining means that the pod is deleted or that a container is about to stop, so other endpoints are preferred.
-	// Terminating means that it is getting the stop signal and must receive no traffic.
+	// Terminating means that it is getting the stop signal. It then receives no traffic, unless it is Lingering.
 	Draining, Terminating bool
+	// Lingering means that the pod was ready when it got the stop signal, and has not exited at once. It may still serve.
+	Lingering bool
+	// Starting means that a rollout waits for the pod to listen.
+	Starting bool
 }
 
 // LocalPort is a port on the host.
@@ -35,7 +39,7 @@ type State struct {
 	Service
 	// SelectedPods are the pods that the selector matches, and Endpoints those that receive traffic.
 	SelectedPods, Endpoints []Pod
-	// Standby are the ready pods that receive no traffic, because their revision is unproven and other pods serve.
+	// Standby are the ready pods that receive no traffic, because other pods serve while they are unproven or do not listen yet.
 	Standby []Pod
 	Ports   []Port
 	// AwaitingEndpoints means that an endpoint is expected soon, so new connections are delayed instead of refused.
@@ -82,34 +86,68 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	return out
 }
 
-// choosePods selects the ready pods. It prefers proven pods to unproven ones, and those to draining ones.
+// preference ranks the pods of a Service. Only the pods with the best rank receive traffic.
+type preference int
+
+const (
+	proven preference = iota
+	unproven
+	draining
+	lingering
+	starting
+	excluded
+)
+
+func (s *State) preferenceOf(p Pod) preference {
+	switch {
+	case !p.Address.IsValid():
+		return excluded
+	case p.Lingering && s.Spec.ClusterIP != corev1.ClusterIPNone:
+		return lingering
+	case p.Terminating, !p.Ready && !s.Spec.PublishNotReadyAddresses:
+		return excluded
+	case s.prefersProven() && p.Starting:
+		return starting
+	case p.Draining:
+		return draining
+	case s.prefersProven() && pod.PinsOf(p.Pod).Unproven:
+		return unproven
+	}
+	return proven
+}
+
+// choosePods sets SelectedPods, Endpoints and Standby.
 func (s *State) choosePods(pods []Pod) {
-	if s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0 {
-		return
-	}
-	selector := labels.Set(s.Spec.Selector).AsSelectorPreValidated()
-	var draining []Pod
+	var ranked [excluded + 1][]Pod
 	for _, p := range pods {
-		if p.Namespace != s.Namespace || !selector.Matches(labels.Set(p.Labels)) {
-			continue
-		}
-		s.SelectedPods = append(s.SelectedPods, p)
-		switch {
-		case p.Terminating || !p.Address.IsValid() || !p.Ready && !s.Spec.PublishNotReadyAddresses:
-		case p.Draining:
-			draining = append(draining, p)
-		case s.prefersProven() && pod.PinsOf(p.Pod).Unproven:
-			s.Standby = append(s.Standby, p)
-		default:
-			s.Endpoints = append(s.Endpoints, p)
+		if s.Selects(p.Pod) {
+			rank := s.preferenceOf(p)
+			s.SelectedPods, ranked[rank] = append(s.SelectedPods, p), append(ranked[rank], p)
 		}
 	}
-	if len(s.Endpoints) == 0 {
-		s.Endpoints, s.Standby = s.Standby, nil
+	for rank := range excluded {
+		if len(s.Endpoints) == 0 {
+			s.Endpoints = ranked[rank]
+		} else if rank == unproven || rank == starting {
+			s.Standby = append(s.Standby, ranked[rank]...)
+		}
 	}
-	if len(s.Endpoints) == 0 {
-		s.Endpoints = draining
-	}
+}
+
+// Selects reports whether the Service's selector matches a pod.
+func (s *Service) Selects(p *corev1.Pod) bool {
+	hasSelector := s.Spec.Type != corev1.ServiceTypeExternalName && len(s.Spec.Selector) > 0
+	return hasSelector && p.Namespace == s.Namespace && labels.ValidatedSetSelector(s.Spec.Selector).Matches(labels.Set(p.Labels))
+}
+
+// MayAccept reports whether the Service has an endpoint apart from pods that do not listen yet.
+func (s *State) MayAccept() bool {
+	return len(s.ManualEndpoints) > 0 || slices.ContainsFunc(s.Endpoints, func(p Pod) bool { return !p.Starting || p.Lingering })
+}
+
+// DelaysRefusals reports whether a connection that an endpoint refuses should wait for the next program that listens.
+func (s *State) DelaysRefusals() bool {
+	return s.AwaitingEndpoints || slices.ContainsFunc(s.Endpoints, func(p Pod) bool { return p.Lingering })
 }
 
 // prefersProven is false for the Services through which peers find a new member.
@@ -128,6 +166,17 @@ func (s *State) NoEndpointsReason() string {
 		return "no pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
 	}
 	return "the selector matches " + printable.Count(len(s.SelectedPods), "pod") + ", but none is ready"
+}
+
+// TCPTargetPorts returns the ports of a selected pod to which a Service sends TCP connections. A headless Service has none, because
+// its clients choose the port.
+func (s *Service) TCPTargetPorts(p *corev1.Pod) (ports []uint16) {
+	for i := range s.Spec.Ports {
+		if port := &s.Spec.Ports[i]; port.Protocol == corev1.ProtocolTCP && s.hasIP() {
+			ports = append(ports, TargetPort(p, port))
+		}
+	}
+	return ports
 }
 
 // TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.

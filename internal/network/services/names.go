@@ -90,7 +90,11 @@ func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Na
 // DNSEndpoints returns the endpoints that have DNS records. With publishNotReadyAddresses these include terminating
 // pods, which their peers must still find although they get no new traffic.
 func (s *State) DNSEndpoints() []Endpoint {
-	out, pods := slices.Clone(s.ManualEndpoints), s.Endpoints
+	out := slices.Clone(s.ManualEndpoints)
+	// Whether a pod listens does not affect its records.
+	pods := slices.Concat(
+		slices.DeleteFunc(slices.Clone(s.Endpoints), func(p Pod) bool { return p.Terminating }),
+		slices.DeleteFunc(slices.Clone(s.Standby), func(p Pod) bool { return !p.Starting }))
 	if s.Spec.PublishNotReadyAddresses {
 		pods = s.SelectedPods
 	}

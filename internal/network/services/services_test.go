@@ -123,6 +123,7 @@ func TestEndpoints(t *testing.T) {
 	other.Namespace = "elsewhere"
 	with := func(p Pod, change func(*Pod)) Pod { change(&p); return p }
 	unready, stopping := func(p *Pod) { p.Ready = false }, func(p *Pod) { p.Draining = true }
+	lingers, starts := func(p *Pod) { p.Terminating, p.Lingering = true, true }, func(p *Pod) { p.Starting = true }
 	for _, tt := range []struct {
 		name string
 		spec string
@@ -137,6 +138,9 @@ func TestEndpoints(t *testing.T) {
 		{name: "one pod is stopping", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
 		{name: "all pods are stopping", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
 		{name: "the only pod is terminating", pods: []Pod{with(a, func(p *Pod) { p.Draining, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
+		{name: "one pod ignores the stop signal", pods: []Pod{with(a, lingers), b}, want: "10.1.0.2:8080"},
+		{name: "its successor does not listen yet", pods: []Pod{with(a, lingers), with(b, starts)}, want: "10.1.0.1:8080"},
+		{name: "no pod listens yet", pods: []Pod{with(b, starts)}, want: "10.1.0.2:8080"},
 		{name: "all pods are stopping, and one is not ready", pods: []Pod{with(with(a, stopping), unready), with(b, stopping)}, want: "10.1.0.2:8080"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
