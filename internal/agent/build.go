@@ -173,7 +173,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
-		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped, pathChecker: newPathChecker(overrides.checkPath),
+		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped, pathChecker: newPathChecker(overrides.checkPath), listeners: r.Listeners,
 	}
 	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports))
 	if err != nil {
@@ -218,7 +218,7 @@ func (a *Agent) newSyncLoop(
 ) *syncLoop {
 	r, view := a.components, host.view
 	record := recorder{events: a.events, metrics: r.Metrics, probeMetrics: r.ProbeMetrics, activity: r.Activity}
-	controllers := controller.New(manager, (&zones{byName: map[string]*time.Location{}}).load)
+	controllers := controller.New(manager, (&zones{byName: map[string]*time.Location{}}).load, r.Listeners.Listening)
 	return &syncLoop{
 		Executor: &executor.Executor{
 			Controllers: controllers, Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now,
@@ -235,7 +235,7 @@ func (a *Agent) newSyncLoop(
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		sourcesChanged: make(chan struct{}, 1),
-		paths:          host.pathChecker, claimsLane: newClaimsLane(),
+		paths:          host.pathChecker, claimsLane: newClaimsLane(), listeners: r.Listeners,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/agent/listeners"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -76,6 +77,7 @@ type components struct {
 	UserNamespaces *node.UserRanges
 	Prober         *probes.Manager
 	Services       *proxy.Proxy
+	Listeners      *listeners.Watcher
 	PodDNS         *poddns.Manager
 	ProbeMetrics   *metrics.Probes
 	PodAPI         *access.PodServer // nil without podAPIAccess, and in a cluster
@@ -103,6 +105,8 @@ func newComponents(ctx context.Context, d commonDeps, overrides hostOverrides) *
 		c.PodAPI = access.NewPodServer(d.Store, d.Pods, d.Objects)
 	}
 	c.Services = c.newServices(overrides)
+	c.Listeners = c.newListenerWatcher(overrides)
+	c.Services.IsStarting = c.Listeners.IsStarting
 	sources := images.NewPullHooks(images.Options{
 		Config: d.Current, Store: d.Store, Objects: d.Objects, Events: d.Events, Now: d.Now, FakeRuntime: overrides.noContainerdAPI,
 	})
@@ -214,6 +218,7 @@ func (c *components) Run(ctx context.Context) error {
 	tasks.Go(func() error { return c.Prober.Run(ctx) })
 	tasks.Go(func() error { return c.Images.Run(ctx) })
 	tasks.Go(func() error { return c.Services.Run(ctx) })
+	tasks.Go(func() error { return c.Listeners.Run(ctx) })
 	tasks.Go(func() error { return c.Devices.Run(ctx) })
 	tasks.Go(func() error { return c.containerGC.Run(ctx) })
 	tasks.Go(func() error { return c.Logs.NewRotator(c.Current, c.Events, c.Client.ReopenContainerLog).Run(ctx) })

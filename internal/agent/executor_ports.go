@@ -9,6 +9,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/listeners"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
@@ -27,13 +29,14 @@ import (
 // hostNode implements executor.Node.
 type hostNode struct {
 	*pathChecker
-	logsLane host.Lane // for reads of the log directory
-	images   *images.Manager
-	logs     *logs.Manager
-	cgroups  *cgroups.Manager
-	ports    *network.HostPorts
-	activity *activity.Tracker
-	view     *introspection.View
+	logsLane  host.Lane // for reads of the log directory
+	images    *images.Manager
+	logs      *logs.Manager
+	cgroups   *cgroups.Manager
+	ports     *network.HostPorts
+	activity  *activity.Tracker
+	listeners *listeners.Watcher
+	view      *introspection.View
 	// nodeChanged triggers an update of the cluster's Node object.
 	nodeChanged chan struct{}
 	// podsStopped is called when the pods have stopped for a shutdown, or their grace period has expired.
@@ -57,6 +60,8 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
 
 func (n *hostNode) PullImages(needed map[string]pod.PrePullOptions) { n.images.SetUpdateImages(needed) }
+
+func (n *hostNode) WatchListeners(checks map[apps.Key]pod.ListenerCheck) { n.listeners.Watch(checks) }
 
 // The limits of the log that is stored with a failed revision.
 const failureLogLines, failureLogBytes = 10, 2048

@@ -3,11 +3,9 @@ package agent
 import (
 	"context"
 	"net/http"
-	"net/netip"
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
@@ -16,8 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/host/hostnet"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -65,9 +61,8 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 	})
 	heartbeats.Period = notify.HeartbeatPeriod
 
-	checker := &listeners.Checker{Services: c.Services.States, RunningContainers: c.runningContainers, Listeners: c.listenersOf}
-	if overrides.listeners != nil {
-		checker.Listeners = overrides.listeners
+	checker := &listeners.Checker{
+		Services: c.Services.States, RunningContainers: c.runningContainers, Listeners: c.Listeners.Listeners, Watcher: c.Listeners,
 	}
 	return &monitor{
 		view: view, store: c.Store.Async(), listeners: checker, host: newHostChecker(view, c, overrides),
@@ -80,29 +75,6 @@ func newSender(view *introspection.View, setting string, transport http.RoundTri
 		Setting: setting, Node: view.NodeInfo.Name, Receiver: receiver, Problems: view.Notices, Transport: transport,
 		Changed: view.Current.Notify(make(chan struct{}, 1)),
 	}
-}
-
-// runningContainers is [listeners.Checker.RunningContainers].
-func (c *components) runningContainers(uid types.UID) (ids []string) {
-	report, _ := c.Pods.Get(uid)
-	for _, container := range report.Observed.Containers {
-		if container.State == pod.StateRunning && container.Kind != pod.KindEphemeral {
-			ids = append(ids, container.ID)
-		}
-	}
-	return ids
-}
-
-// listenersOf is [listeners.Checker.Listeners].
-func (c *components) listenersOf(ctx context.Context, containerID string) ([]netip.AddrPort, error) {
-	pid, err := c.Client.ContainerPID(ctx, containerID)
-	switch {
-	case err != nil:
-		return nil, err
-	case pid == 0:
-		return nil, listeners.ErrHidden
-	}
-	return hostnet.TCPListeners(pid)
 }
 
 // run updates the problems in each period. Its first signal makes the senders send.

@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/listeners"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/release"
@@ -66,6 +67,8 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.Handle(podmanager.ImagesPulled{States: l.images.States()})
 		case <-l.paths.answered:
 			l.handlePathAnswers()
+		case <-l.listeners.Changed:
+			l.Handle(controller.ListenersChanged{Owners: l.listeners.TakeChanged()})
 		case <-l.claimsLane.Freed:
 			l.rebindClaims()
 		case <-l.devices.Changes():
@@ -112,6 +115,7 @@ type syncLoop struct {
 	claimsLane        *host.Lane
 	claimsOutdated    bool // the last call of bindClaims has not got its result
 	paths             *pathChecker
+	listeners         *listeners.Watcher
 	userNamespaces    *node.UserRanges
 	devices           *devices.Manager
 	config            func() podmanager.Config
@@ -147,6 +151,7 @@ func (l *syncLoop) applySet(set objects.Set) {
 	}
 	if changed.Services {
 		l.updateServices()
+		l.listeners.ServicesChanged()
 	}
 	l.Handle(podmanager.SourceUpdated{
 		Snapshot: kept, Changed: changed.Objects,

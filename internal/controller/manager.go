@@ -29,12 +29,12 @@ type Manager struct {
 }
 
 // New returns the controllers of a pod manager. From then on, the pod manager must get its events only through the Manager.
-// loadZone returns the time zone of a CronJob.
-func New(pods *podmanager.Manager, loadZone func(name string) *time.Location) *Manager {
+// loadZone returns the time zone of a CronJob. listening may be nil if there are no Services.
+func New(pods *podmanager.Manager, loadZone func(name string) *time.Location, listening ListeningFunc) *Manager {
 	m := &Manager{pods: pods, changes: newChanges()}
 	m.workloads = newWorkloads(pods, m.changes)
 	m.sidecars = newSidecars(pods, m.changes, m.workloads)
-	m.planner = &planner{workloads: m.workloads, sidecars: m.sidecars, loadZone: loadZone}
+	m.planner = &planner{workloads: m.workloads, sidecars: m.sidecars, loadZone: loadZone, listening: listening}
 	m.pinner = &pinner{podView: newPodView(pods, m.changes), workloads: m.workloads, sidecars: m.sidecars}
 	pods.Register(callbacks{m.changes, m.workloads, m.sidecars, m.pinner})
 	return m

@@ -33,6 +33,7 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		Stopped:       suspended != nil && suspended.Reason != podmanager.ReasonEvicted,
 		StoppedByUser: suspended != nil && suspended.Reason == podmanager.ReasonStopped,
 	}
+	out.Stopping = isStoppingOldVersion(e)
 	out.AwaitsAdmission = instance == nil && len(e.Terminating) == 0 && suspended == nil && pl.pods.RuntimeListed
 	if out.AwaitsAdmission && e.Desired != nil { // the pod may be waiting because of a new SidecarSet
 		out.Sets = pl.sidecars.setsForNewPod(e.Desired)
@@ -41,6 +42,18 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		pl.addStatus(instance, &out)
 	}
 	return out
+}
+
+// isStoppingOldVersion reports whether an update or a deletion waits for a container of the pod to exit.
+func isStoppingOldVersion(e *podmanager.Entry) bool {
+	i := e.Active
+	if i == nil || i.Deleting {
+		return i != nil || slices.ContainsFunc(e.Terminating, func(old *podmanager.Instance) bool { return !old.IsStopped() })
+	}
+	return slices.ContainsFunc(i.Report.Observed.Containers, func(c pod.Container) bool {
+		record := i.Report.Record.Container(c.Name)
+		return c.State == pod.StateRunning && record.Replacing == c.ID && !record.Probed.Unhealthy(c.ID)
+	})
 }
 
 // addStatus adds what the pod's worker has reported.
@@ -58,6 +71,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	out.FinishedAt = instance.EndedAt()
 	if out.Admitted {
 		out.SidecarsUpdating = pl.sidecars.hasTakenDown(instance)
+		out.Listening = pl.listeningOf(instance.Pod, instance.Report.Observed)
 		pl.addContainers(instance, out)
 		out.ReadySince = instance.ReadySince()
 		out.StartLatency = instance.StartLatency()
@@ -77,6 +91,7 @@ func (pl *planner) addContainers(instance *podmanager.Instance, out *workload.Ow
 	}
 	out.Sets, out.Sidecars = setNames(instance.Sidecars), pl.sidecars.judgedWithWorkload(instance)
 	report := pl.containerReport(instance)
+	report.NotListening = out.Listening.State == pod.PortsClosed
 	for _, c := range ownContainers(instance.Desired, instance.Pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))
 	}

@@ -20,6 +20,9 @@ type planner struct {
 	*workloads
 	sidecars *sidecars // SidecarSets update the same pods, so a workload's decision depends on their rollouts
 	loadZone func(name string) *time.Location
+
+	listening      ListeningFunc
+	listenerChecks map[apps.Key]pod.ListenerCheck // as last requested
 }
 
 // plan reconciles the workloads whose inputs have changed, and declares their pods in their sources.
@@ -30,6 +33,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 		ConfigHash:         pl.node.ConfigHash,
 		LoadZone:           pl.loadZone,
 		CannotSurge:        pl.manager.CannotSurge,
+		HasTargetPort:      pl.hasTargetPort,
 		RestartsContainers: pl.manager.RestartsContainers,
 	}
 	var out []podmanager.Effect
@@ -58,6 +62,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 	}
 
 	out = append(out, pl.decideHookDependents(in)...)
+	out = append(out, pl.watchListeners()...)
 
 	pl.plannedAt = in.Now
 	pl.wakeAt = pod.Timestamp{}

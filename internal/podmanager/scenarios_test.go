@@ -50,7 +50,7 @@ func newHarness(t *testing.T, sources ...string) *harness {
 		w.uids++
 		return types.UID("uid-" + strconv.Itoa(w.uids))
 	}})
-	w.m = controller.New(pods, nil)
+	w.m = controller.New(pods, nil, nil)
 	return w
 }
 

@@ -106,6 +106,8 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Node.PullImages(e.Images)
 	case podmanager.CheckPaths:
 		x.Node.CheckPaths(e.Paths)
+	case controller.WatchListeners:
+		x.Node.WatchListeners(e.Checks)
 	case controller.ReadFailureLog:
 		return controller.FailureLogRead{ReadFailureLog: e, Lines: x.Node.LastLogLines(e.Path)}
 	case podmanager.NodeSuspended:

@@ -4,6 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/pod"
@@ -49,6 +50,7 @@ type Node interface {
 	ClaimPorts(p *corev1.Pod)
 	PullImages(images map[string]pod.PrePullOptions)
 	CheckPaths(paths []pod.RequiredPath)
+	WatchListeners(checks map[apps.Key]pod.ListenerCheck)
 	LastLogLines(path string) []string
 	SetSuspended(reason string)
 	PodsStopped(e podmanager.NodeSuspensionFinished)

@@ -125,7 +125,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		securityChecker, err := admission.NewSecurityChecker()
 		require.NoError(t, err)
 		n.manager = podmanager.New(podmanager.Settings{SecurityChecker: securityChecker, Sources: []string{objects.FileSource}})
-		n.controllers = controller.New(n.manager, nil)
+		n.controllers = controller.New(n.manager, nil, nil)
 		var stored controller.StateRecovered
 		for _, p := range n.running {
 			stored.Pods = append(stored.Pods, pod.Instance{Submitted: p, Pod: p})

@@ -25,6 +25,8 @@ type Report struct {
 	// Current is false until the worker has reported on the version of the pod that it was last given. While Current is false, the
 	// errors in the report may concern the previous version.
 	Current bool
+	// NotListening means that the pod listens on none of its target ports, and so does not serve even if it is ready.
+	NotListening bool
 	// Objects provides the ConfigMaps and Secrets that the containers read. It may be nil.
 	Objects values.Objects
 	HashKey values.Key
@@ -52,7 +54,7 @@ func (r *Report) Describe(name string) revision.Container {
 	}
 	out.Pulling = !out.Started && (r.waitsFor(name, "ContainerCreating", "") || plan.IsPullFailureOf(record.Failure, spec.Image))
 	out.Blocked = r.blocked(spec)
-	if !podutil.IsPodReadyConditionTrue(*r.Status) {
+	if r.NotListening || !podutil.IsPodReadyConditionTrue(*r.Status) {
 		out.Next = r.NextInputs(spec)
 		out.StartingSibling = r.startingSibling(name)
 	}

@@ -19,6 +19,8 @@ type Revision struct {
 	Sets *SidecarSets `json:"sidecarSets,omitempty"`
 	// Startup is how long the first available pod took to become ready, or zero if that is unknown.
 	Startup time.Duration `json:"startup,omitempty"`
+	// Listens means that a pod of the revision has been seen listening on a target port of a Service.
+	Listens bool `json:"listens,omitempty"`
 	// Adopted means that an earlier nodelet version started the revision, and stored no ConfigMap values for it.
 	Adopted bool `json:"adopted,omitempty"`
 	// Mounted has the ConfigMap versions that were mounted in the revision's running containers after they had started. The
@@ -79,9 +81,12 @@ func (h *History) Newest() Revision {
 	return *h.Candidate
 }
 
+// IsGood reports whether a good revision has the given template.
+func (h *History) IsGood(template string) bool { return h.find(template) >= 0 }
+
 // IsProven reports whether a good revision or the candidate has the given template.
 func (h *History) IsProven(template string) bool {
-	return h.find(template) >= 0 || h.Candidate != nil && h.Candidate.Template == template
+	return h.IsGood(template) || h.Candidate != nil && h.Candidate.Template == template
 }
 
 // find returns the index of the newest good revision of a template, or -1.
@@ -138,7 +143,7 @@ func (j *judge) promoteCandidate() {
 
 // revisionOf returns the revision that a pod runs.
 func (j *judge) revisionOf(p *Pod) Revision {
-	r := Revision{Template: p.Template, Containers: withStartsOf(p, nil), Startup: p.startup()}
+	r := Revision{Template: p.Template, Containers: withStartsOf(p, nil), Startup: p.startup(), Listens: p.Listens}
 	if good := j.LastGood(); good.Template == p.Template {
 		r.Sets = good.Sets
 	}
@@ -216,6 +221,7 @@ func (j *judge) updateGood() {
 // confirm completes the record of a good revision from an available pod that runs it, because an earlier nodelet version may have
 // stored only the template. It also removes the pod from MigratedIn.
 func (j *judge) confirm(p *Pod, good *Revision) {
+	good.Listens = good.Listens || p.Listens
 	containers := withStartsOf(p, good.Containers)
 	if maps.Equal(containers, good.Containers) && !slices.Contains(good.MigratedIn, p.name()) || !j.isAvailable(p) {
 		return

@@ -142,7 +142,7 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 	switch {
 	case p.ready():
 		return ready, nil
-	case !p.isStarting():
+	case p.Stopping, !p.isStarting():
 		return idle, nil
 	}
 	if failure := j.missedDeadline(p); failure != nil {
@@ -183,6 +183,8 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	cause := fmt.Sprintf("did not become ready within the progress deadline of %s", deadline)
 	switch {
+	case p.AwaitsListener:
+		cause = fmt.Sprintf("did not listen on the target port of its Service within %s", deadline)
 	case j.Candidate != nil:
 		cause = fmt.Sprintf("stayed unready for %s, although the release had been serving", deadline)
 	case j.retriesAfterDeadline():
@@ -226,7 +228,8 @@ func (p *Pod) isStarting() bool {
 
 func (p *Pod) firstUnready() (unready Container, found bool) {
 	for _, c := range p.allContainers() {
-		if c.Started && !c.Ready {
+		shouldListen := p.AwaitsListener && !c.Init
+		if c.Started && (!c.Ready || shouldListen) {
 			return c, true
 		}
 	}

@@ -73,6 +73,11 @@ type Pod struct {
 	OthersMayBeAtFault bool
 	// Unadmitted means that the pod waits for admission, such as for room on the node.
 	Unadmitted bool
+	// Stopping means that an old container has yet to exit.
+	Stopping bool
+	// Listens means that the pod has listened on a target port of a Service. AwaitsListener means that the pod is Down only because
+	// it does not listen there.
+	Listens, AwaitsListener bool
 	// StoppedByUser means that `nodelet stop` or an annotation keeps a workload's pod from running.
 	StoppedByUser bool
 	// Surge marks the extra pod in which a workload tries a release before it updates the regular pods.

@@ -30,6 +30,11 @@ func (r *reconciler) deadlineApplies() bool {
 	if r.deadline == 0 || r.rollout.Complete || r.failed() || r.awaitsHook {
 		return false
 	}
+	for _, owned := range r.in.OwnedPods {
+		if owned.Stopping {
+			return false // unlike in Kubernetes, the new version waits for the old version to exit
+		}
+	}
 	return !r.paused && !r.anyRegular(isStopped)
 }
 

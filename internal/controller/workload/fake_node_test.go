@@ -74,6 +74,7 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 		owned := workload.OwnedPod{
 			Pod: p.pod, View: revision.View{InspectedAt: n.at(n.now)}, RunsCurrentSpec: p.oldImage == "",
 			Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created),
+			Listening: pod.Listening{State: pod.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
 		}
 		if n.ready(p) {
 			owned.ReadySince = n.at(p.changed + n.startDelay)
@@ -131,6 +132,7 @@ func (n *fakeNode) step() {
 		RunsAsOrphan: noOrphan,
 		LoadZone:     func(name string) *time.Location { zone, _ := time.LoadLocation(name); return zone },
 
+		HasTargetPort:      func(*corev1.Pod) bool { return true },
 		RestartsContainers: n.restartsContainers,
 	})
 	n.state, n.status = d.State, d.Status

@@ -7,6 +7,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // reconciler holds the state of one reconcile of a workload with long-running replicas.
@@ -20,6 +21,8 @@ type reconciler struct {
 	declared, current, good, target version
 	// awaitsHook means that no pod may get the desired revision yet, because the workload waits for a Helm hook; see hooks.go.
 	awaitsHook bool
+	// awaitsListeners means that a pod without a readiness probe must listen before it can be available; see listeners.go.
+	awaitsListeners bool
 	// regular holds the replicas by ordinal, without the surge pod.
 	regular []*replica
 	surge   *replica
@@ -49,8 +52,10 @@ func decideReplicas(in Input) Decision {
 	r.assignMissingPods()
 
 	// Step 5: Update pods. The budgets depend on whether a surge pod can run.
-	r.checkSurge()
-	r.updatePods()
+	if !r.awaitsFirstReading() {
+		r.checkSurge()
+		r.updatePods()
+	}
 
 	// Step 6: List the desired pods.
 	r.addRegularPods()
@@ -60,6 +65,7 @@ func decideReplicas(in Input) Decision {
 	// Step 7: Report.
 	out.Status = r.status()
 	out.Disruption = r.disruption()
+	out.ListenerCheck = r.listenerCheck()
 	out.Paused = r.paused || r.onDelete || r.partition >= r.replicas
 	r.recordEvents()
 	return out
@@ -79,6 +85,10 @@ func newReconciler(in *Input, out *Decision) *reconciler {
 	}
 	r.surge = in.replica(r.declared.surgeName())
 	r.awaitsHook = out.awaitsHook(in, in.Hooks.Pending != apps.Key{} && len(in.State.Released) == 0 && r.startedWithoutRecord())
+	r.awaitsListeners = r.listenerCheck() == pod.AwaitListeners
+	for _, rep := range r.all() {
+		r.awaitListener(rep)
+	}
 	return r
 }
 
@@ -124,6 +134,8 @@ type replica struct {
 	exists bool
 	// available means that the pod runs its revision and has been ready for long enough.
 	available bool
+	// awaitsListener means that the pod is ready, but does not listen yet. ReadySince is then zero.
+	awaitsListener bool
 	// servesOldVersion means that the pod is still available with its old version, because its update is postponed.
 	servesOldVersion bool
 	// updateDisabled means that the strategy does not update the pod.

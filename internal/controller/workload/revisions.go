@@ -76,7 +76,9 @@ func (r *reconciler) existing() []*replica {
 	all := r.all()
 	for _, owned := range r.surplus() {
 		if !pod.IsSurge(owned.Pod) {
-			all = append(all, r.in.replica(owned.Pod.Name))
+			rep := r.in.replica(owned.Pod.Name)
+			r.awaitListener(rep)
+			all = append(all, rep)
 		}
 	}
 	return slices.DeleteFunc(all, func(rep *replica) bool { return !rep.exists })
@@ -98,6 +100,9 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Sets:       rep.Sets,
 			Sidecars:   rep.Sidecars,
 
+			Stopping:         rep.Stopping,
+			Listens:          rep.Listening.WasOpen && rep.RunsCurrentSpec,
+			AwaitsListener:   rep.awaitsListener,
 			StoppedByUser:    rep.StoppedByUser,
 			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
 		}

@@ -54,7 +54,7 @@ func (r *reconciler) replicaCounts() apps.Status {
 		if rep.revision == r.declared.id && !updatePending {
 			updated++
 		}
-		if rep.ready() {
+		if rep.ready() || rep.awaitsListener {
 			ready++
 		}
 		if rep.available || rep.servesOldVersion {
@@ -84,8 +84,12 @@ func (r *reconciler) describeWait(status *apps.Status, progress string) {
 		status.Message = progress
 	}
 	if waiting := r.unavailablePods(); len(waiting) > 0 {
-		status.Pod = r.podToReport(waiting).Pod.Name
+		reported := r.podToReport(waiting)
+		status.Pod = reported.Pod.Name
 		status.Message += "; waiting for " + status.Pod
+		if reported.awaitsListener {
+			status.Message += " to listen on the target port of its Service"
+		}
 		if !slices.ContainsFunc(waiting, isNotStopped) {
 			status.Reason = apps.ReasonStopped
 			status.Message += ", which is stopped"

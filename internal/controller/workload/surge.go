@@ -35,6 +35,9 @@ func (r *reconciler) checkSurge() {
 		return
 	}
 	why := r.in.CannotSurge(r.surgePod(), r.replicas)
+	if why == "" && !surgeStarted && r.cannotTellStart() {
+		why = "neither a readiness probe nor the port of a Service shows when the program has started"
+	}
 	if why == "" {
 		r.out.wakeAt(r.in.Now.Add(admissionCheckPeriod))
 		return
@@ -84,5 +87,5 @@ func (r *reconciler) rolloutNeedsSurge() bool {
 		return false // a stopped workload runs nothing
 	}
 	// If the target is already failing, a new surge pod would only repeat the attempt.
-	return r.surge.exists || !r.anyRegular(r.updatedButUnavailable)
+	return r.surge.exists || !r.anyRegular(r.updatedButUnavailable) && !r.awaitsFirstReading()
 }

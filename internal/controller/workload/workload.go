@@ -27,6 +27,8 @@ type OwnedPod struct {
 	RunsCurrentSpec bool
 	// Terminating means that the pod is terminating because it is no longer desired.
 	Terminating bool
+	// Stopping means that an old container of the pod, or the pod's predecessor, has yet to exit. No deadline runs meanwhile.
+	Stopping bool
 	// Admitted means that the pod has a worker and is not being deleted.
 	Admitted bool
 	// AwaitsAdmission means that the pod has no worker yet, and only needs to be admitted to get a worker.
@@ -43,6 +45,7 @@ type OwnedPod struct {
 	Postponed bool
 	// ReadySince is when the pod became ready. It is zero for a pod that is not ready.
 	ReadySince pod.Timestamp
+	Listening  pod.Listening
 	// StartLatency is how long the runtime took to start the pod's slowest container.
 	StartLatency time.Duration
 	// Phase is the phase that the pod's worker has reported, or "" before the first report. Created is when the agent first accepted
@@ -106,6 +109,8 @@ type Input struct {
 	LoadZone func(name string) *time.Location
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
+	// HasTargetPort reports whether a Service would send TCP connections to a pod.
+	HasTargetPort func(*corev1.Pod) bool
 	// RestartsContainers reports whether updating the existing pod with next's name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool
 	// RunsAsOrphan looks for a pod with the given pod's name that is running although the agent has no stored state for it. runs
@@ -132,8 +137,9 @@ type Decision struct {
 	// The message of Status then ends with [PostInstallAdvice].
 	HookMayNeedWorkload bool
 	// Paused means that the strategy updates no existing pod.
-	Paused     bool
-	Disruption Disruption
+	Paused        bool
+	Disruption    Disruption
+	ListenerCheck pod.ListenerCheck
 }
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }

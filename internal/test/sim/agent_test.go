@@ -98,7 +98,7 @@ func (w *simulation) startAgent() {
 	w.cluster.agentStarts(a, &settings)
 	rt := modelRuntime{a.scheduler, a, w.node, w.oracle}
 	a.manager, a.podWorkers = podmanager.New(settings), openWorkers(a, rt)
-	a.controllers = controller.New(a.manager, nil)
+	a.controllers = controller.New(a.manager, nil, nil)
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -154,4 +155,5 @@ func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
 func (executorDeps) CountRejection(string)                            {}
 func (executorDeps) CountResize(_, _ *corev1.Pod)                     {}
 func (executorDeps) DeleteMetrics(types.NamespacedName, types.UID)    {}
+func (executorDeps) WatchListeners(map[apps.Key]pod.ListenerCheck)    {}
 func (executorDeps) LastLogLines(string) []string                     { return nil }

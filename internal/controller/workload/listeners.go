@@ -1,0 +1,75 @@
+package workload
+
+import (
+	"slices"
+
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// This file has the rules for a release without a readiness probe, whose pods are ready long before their program serves. If the
+// previous version listened on a target port of its Service, the rollout waits for the new pods to listen too.
+
+// listenerCheck returns what the rollout needs to know about the sockets of its pods.
+func (r *reconciler) listenerCheck() pod.ListenerCheck {
+	history := &r.rollout.History
+	isUnfinished := history.State != revision.Settled || r.surge.exists || r.anyRegular(r.lacksDeclared)
+	if r.rollout.Complete || !isUnfinished || len(history.Good) == 0 {
+		return pod.NoListenerCheck
+	}
+	lacksProbe := func(rep *replica) bool { return rep.exists && !pod.HasReadinessProbe(&rep.Pod.Spec) }
+	switch {
+	case pod.HasReadinessProbe(&r.declared.spec.Spec) && !slices.ContainsFunc(r.all(), lacksProbe):
+		return pod.NoListenerCheck
+	case history.LastGood().Listens, r.anyRegular(func(rep *replica) bool { return rep.Listening.WasOpen && history.IsGood(rep.revision) }):
+		return pod.AwaitListeners
+	}
+	return pod.ReadListeners
+}
+
+func (r *reconciler) lacksDeclared(rep *replica) bool { return rep.revision != r.declared.id }
+
+// awaitListener makes the rollout regard a pod as ready only from the moment when it listens. A pod that keeps a good revision, or
+// has gone back to it, is exempt, because the release may have changed the target port.
+func (r *reconciler) awaitListener(rep *replica) {
+	if !r.awaitsListeners || !rep.ready() || pod.HasReadinessProbe(&rep.Pod.Spec) {
+		return
+	}
+	keepsGood := r.rollout.History.IsGood(rep.revision) && (r.lacksDeclared(rep) || r.startsFromGood())
+	switch {
+	case keepsGood, !rep.RunsCurrentSpec:
+	case rep.Listening.IsPending():
+		rep.awaitsListener, rep.ReadySince = true, pod.Timestamp{}
+		// The pod may have begun to listen while the agent was down, so it must not miss a deadline before it has been read.
+		rep.Unobserved = rep.Unobserved || rep.Listening.State == pod.PortsUnchecked
+	case !rep.Listening.Since.IsZero() && rep.ReadySince.Before(rep.Listening.Since):
+		rep.ReadySince = rep.Listening.Since
+	}
+}
+
+// awaitsFirstReading reports whether it is still unknown if the previous version listens. No pod is updated until that is known.
+func (r *reconciler) awaitsFirstReading() bool {
+	if r.listenerCheck() != pod.ReadListeners || r.verified(r.target.id) {
+		return false
+	}
+	return r.anyRegular(func(rep *replica) bool {
+		return rep.ready() && r.verified(rep.revision) && rep.Listening.State == pod.PortsUnchecked
+	})
+}
+
+// cannotTellStart reports whether nothing shows when the target's program has started. A surge pod would then be stopped after a few
+// seconds, perhaps in the middle of a migration. If the sockets cannot be read, a pod behind a Service is assumed to serve at once.
+func (r *reconciler) cannotTellStart() bool {
+	for c := range pod.Containers(&r.target.spec.Spec) {
+		if c.ReadinessProbe != nil || c.StartupProbe != nil {
+			return false
+		}
+	}
+	if !r.in.HasTargetPort(r.surgePod()) {
+		return true
+	}
+	mayListen := func(rep *replica) bool {
+		return rep.Listening.State == pod.PortsUnreadable || rep.Listening.State == pod.PortsUnchecked && rep.ready()
+	}
+	return r.listenerCheck() != pod.AwaitListeners && !r.anyRegular(mayListen)
+}

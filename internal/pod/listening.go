@@ -1,0 +1,55 @@
+package pod
+
+import corev1 "k8s.io/api/core/v1"
+
+// PortState says whether a pod listens on a TCP target port of a Service that selects it.
+type PortState int
+
+// The states of a pod's target ports.
+const (
+	// NoTargetPort means that no Service with a ClusterIP sends TCP connections to the pod.
+	NoTargetPort PortState = iota
+	// PortsUnchecked means that the sockets of the pod's present containers have not been read.
+	PortsUnchecked
+	// PortsUnreadable means that the sockets cannot be read, as with a runtime that has its own network stack.
+	PortsUnreadable
+	// PortsClosed means that the pod listens on none of its target ports.
+	PortsClosed
+	// PortOpen means that the pod listens on at least one target port.
+	PortOpen
+)
+
+// Listening is what is known about the sockets of a pod. During a rollout, it takes the place of a missing readiness probe.
+type Listening struct {
+	State PortState
+	// Since is when a target port was found open after all had been closed, or zero.
+	Since Timestamp
+	// WasOpen means that the present containers have listened on a target port, which the Service may have changed since.
+	WasOpen bool
+}
+
+// IsPending reports whether the pod has a target port, and has yet to be seen listening there.
+func (l Listening) IsPending() bool { return l.State == PortsUnchecked || l.State == PortsClosed }
+
+// ListenerCheck is what the rollout of a workload needs to know about the sockets of its pods.
+type ListenerCheck int
+
+// The checks. Each includes the checks before it.
+const (
+	NoListenerCheck ListenerCheck = iota
+	// ReadListeners finds out whether the pods listen on a target port.
+	ReadListeners
+	// AwaitListeners also makes Services prefer the pods that listen.
+	AwaitListeners
+)
+
+// HasReadinessProbe reports whether a container that the manifest declares has a readiness probe. The probe of an injected sidecar
+// says nothing about the application.
+func HasReadinessProbe(spec *corev1.PodSpec) bool {
+	for c := range Containers(spec) {
+		if c.ReadinessProbe != nil && !Injected(c) {
+			return true
+		}
+	}
+	return false
+}
