@@ -47,6 +47,7 @@ func chartHook(kind, name, events string) string {
 func releaseSequences() map[string][]releaseStep {
 	return map[string][]releaseStep{
 		"install hooks": installHookSteps(), "failed install": failedInstallSteps(), "hook Secrets": hookSecretSteps(), "keep": keepSteps(),
+		"corrected Secret": correctedSecretSteps(),
 	}
 }
 
@@ -112,5 +113,26 @@ func keepSteps() []releaseStep {
 		{manifest: reader(4), whileDown: true, inForce: "web data key=two"},
 		{manifest: reader(4) + chartSecret("key", "", "three"), inForce: "web data key=three"},
 		{manifest: chartWeb(5), inForce: "web data"},
+	}
+}
+
+// The hook that has succeeded has used the Secret used, and only the failed hook has read the Secret typo.
+func correctedSecretSteps() []releaseStep {
+	reading := func(manifest, secret string) string {
+		return strings.Replace(manifest, "image:", "envFrom: [{secretRef: {name: "+secret+"}}], image:", 1)
+	}
+	chart := func(second string) string {
+		return reading(chartWeb(1), "used") +
+			reading(chartHook("Job", "a", "pre-install"), "used") + reading(chartHook("Job", second, "pre-install"), "typo")
+	}
+	secrets := func(value string) string {
+		return chartSecret("used", preInstall, value) +
+			chartObject("v1", "Secret", "typo", preInstall, "immutable: true, stringData: {k: "+value+"}")
+	}
+	return []releaseStep{
+		{manifest: chart("bad") + secrets("one"), ran: "a bad", inForce: "web a bad used=one typo=one"},
+		{manifest: chart("bad") + secrets("two"), ran: "a bad bad", inForce: "web a bad used=one typo=two"},
+		{manifest: chart("fixed"), ran: "a bad bad fixed", inForce: "web a fixed used=one typo=two"},
+		{manifest: chart("fixed") + secrets("four"), ran: "a bad bad fixed", inForce: "web a fixed used=one typo=two"},
 	}
 }

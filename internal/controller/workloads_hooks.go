@@ -283,6 +283,21 @@ func (m *Manager) HookIsRunning(job apps.Key) bool {
 	return started && run.Result == nil
 }
 
+// HookIsWorking reports whether a Job has an unfinished run whose containers have started and have not crashed. A run whose pods
+// are not known yet, after a restart of the agent, counts too. It implements [release.Workloads].
+func (m *Manager) HookIsWorking(job apps.Key) bool {
+	p := m.workloads.plans[job]
+	if isRunning := m.HookIsRunning(job); !isRunning || p == nil {
+		return isRunning
+	}
+	for _, owned := range m.workloads.ownedPods[job] {
+		if owned.Unobserved || owned.Working && owned.Restarts == 0 {
+			return p.Status.Failed == 0
+		}
+	}
+	return false
+}
+
 // HookHasSucceeded reports whether the last run of a Job was for the given release and has succeeded. It implements
 // [release.Workloads].
 func (m *Manager) HookHasSucceeded(job apps.Key, release int) bool {

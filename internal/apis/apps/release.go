@@ -50,6 +50,8 @@ type Install struct {
 	IsInstalling bool `json:"installing,omitempty"`
 	// PendingHooks names the Jobs and Pods of the install that may still be corrected.
 	PendingHooks []string `json:"pendingHooks,omitempty"`
+	// UnusedHooks names the other install hooks that may still be corrected, such as a Secret that only a failed Job has read.
+	UnusedHooks []string `json:"unusedHooks,omitempty"`
 }
 
 // Deletion is something that a command has deleted on purpose, so that no application may keep it.

@@ -28,7 +28,10 @@ type Member[T any] struct {
 	Annotations map[string]string
 	// IsPending marks an installed hook that has not succeeded. It may be corrected or removed.
 	IsPending bool
-	Value     T
+	// IsUnused marks an installed hook that nothing depends on yet, because the first install has not succeeded. It may be corrected.
+	// It stays if the new manifest lacks it, because a chart may omit a Secret that its lookup finds.
+	IsUnused bool
+	Value    T
 }
 
 // Upgraded is the result of an upgrade.
@@ -64,7 +67,7 @@ func (u Upgrade[T]) Decide() (out Upgraded[T]) {
 		// An install hook may share its name with an upgrade hook, which replaces it at the first upgrade.
 		yieldsToTwin := upgradeHooks.Has(m.Ref) && apis.IsUpgradeHook(old.Annotations)
 		switch {
-		case !apis.IsInstallHook(m.Annotations), old.IsPending, yieldsToTwin:
+		case !apis.IsInstallHook(m.Annotations), old.IsPending, old.IsUnused, yieldsToTwin:
 			out.Declared = append(out.Declared, m.Value)
 		case skipped.Has(m.Ref), apis.RunsAtUpgrades(old.Kind, old.Annotations): // such an installed version would run again
 			out.Ignored = append(out.Ignored, m.Value)

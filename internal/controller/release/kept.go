@@ -53,12 +53,14 @@ type delivery struct {
 	// declared and inForce have the same objects by name. An object that moves changes both of its origins.
 	declared sets.Set[objects.Ref]
 	inForce  map[objects.Ref]objects.Object
+	// allBefore has the objects in force of all origins.
+	allBefore []objects.Object
 }
 
 func (s *Stage) newDelivery(set *objects.Set, before []objects.Object, changed sets.Set[string], now time.Time) *delivery {
 	d := &delivery{
 		set: set, now: now, changed: changed, manifests: map[string][]objects.Object{}, before: map[string][]objects.Object{},
-		declared: sets.New[objects.Ref](), inForce: map[objects.Ref]objects.Object{},
+		declared: sets.New[objects.Ref](), inForce: map[objects.Ref]objects.Object{}, allBefore: before,
 	}
 	for _, o := range declaredIn(set) {
 		if origin := pod.Origin(o); changed.Has(origin) {
@@ -119,8 +121,12 @@ func (s *Stage) upgrade(d *delivery, origin string, installed []objects.Object) 
 	}
 	isInstalling := isFirst || s.isInstalling(app, installed)
 	next, _ := objects.Diff(manifest, repeated)
+	var unused []objects.Ref
+	if isInstalling && !isFirst {
+		unused = s.unusedHooks(installed, d.allBefore)
+	}
 	result := objects.Upgrade[objects.Object]{
-		Installed: s.members(d.withMoves(origin, installed), origin), Next: s.members(next, origin), IsInstalling: isInstalling,
+		Installed: s.members(d.withMoves(origin, installed), origin, unused), Next: s.members(next, origin, nil), IsInstalling: isInstalling,
 		Equal: func(a, b objects.Object) bool { return a == b || digestOf(a) == digestOf(b) },
 	}.Decide()
 	kept := withoutExcessHooks(result.Kept)
@@ -194,14 +200,17 @@ func (a *Application) awaitsInstall() bool {
 }
 
 // members describes objects for an upgrade, and assigns them to an origin, because their file may have been renamed.
-func (s *Stage) members(list []objects.Object, origin string) (out []objects.Member[objects.Object]) {
+func (s *Stage) members(list []objects.Object, origin string, unused []objects.Ref) (out []objects.Member[objects.Object]) {
 	for _, o := range list {
 		isPending := s.isPending(s.apps[origin], o)
 		if pod.Origin(o) != origin {
 			o = objects.Copy(o)
 			o.SetAnnotations(apps.Merge(o.GetAnnotations(), map[string]string{pod.OriginAnnotation: origin}))
 		}
-		out = append(out, objects.Member[objects.Object]{Ref: declaredRef(o), Annotations: o.GetAnnotations(), IsPending: isPending, Value: o})
+		out = append(out, objects.Member[objects.Object]{
+			Ref: declaredRef(o), Annotations: o.GetAnnotations(), Value: o,
+			IsPending: isPending, IsUnused: slices.Contains(unused, declaredRef(o)),
+		})
 	}
 	return out
 }

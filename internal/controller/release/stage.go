@@ -24,6 +24,8 @@ type Workloads interface {
 	AwaitsHook(origin string) bool
 	// HookIsRunning reports whether a Job has a run without a result.
 	HookIsRunning(job apps.Key) bool
+	// HookIsWorking reports whether a Job has a run without a result, whose containers have started and have not crashed.
+	HookIsWorking(job apps.Key) bool
 	// HookHasSucceeded reports whether the last run of a Job was for this release, and has succeeded.
 	HookHasSucceeded(job apps.Key, release int) bool
 	// WasReleased reports whether some version of a workload has passed its hooks.
@@ -303,9 +305,10 @@ func (s *Stage) TakeUnsaved() map[string]*Application {
 
 // Histories returns the history of each application, sorted by origin.
 func (s *Stage) Histories() (out []apps.History) {
-	pending := map[string][]objects.Object{}
+	installed, pending := map[string][]objects.Object{}, map[string][]objects.Object{}
 	for _, src := range s.sources {
 		for _, o := range contents(&src.inForce) {
+			installed[pod.Origin(o)] = append(installed[pod.Origin(o)], o)
 			if app := s.apps[pod.Origin(o)]; app != nil && !apps.IsSkippedHook(o) && s.isPending(app, o) {
 				pending[pod.Origin(o)] = append(pending[pod.Origin(o)], asDeclared(o))
 			}
@@ -313,10 +316,13 @@ func (s *Stage) Histories() (out []apps.History) {
 	}
 	for _, origin := range slices.Sorted(maps.Keys(s.apps)) {
 		app := s.apps[origin]
+		install := apps.Install{IsInstalling: s.isInstalling(app, pending[origin]), PendingHooks: namesOf(refsOf(pending[origin]))}
+		if src := s.sources[app.Source]; src != nil && install.IsInstalling && len(installed[origin]) > 0 {
+			install.UnusedHooks = namesOf(s.unusedHooks(installed[origin], contents(&src.inForce)))
+		}
 		out = append(out, apps.History{
 			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: slices.Clone(app.Releases),
-			Kept: namesOf(app.Kept), IgnoredHooks: namesOf(app.ignored),
-			Install: apps.Install{IsInstalling: s.isInstalling(app, pending[origin]), PendingHooks: namesOf(refsOf(pending[origin]))},
+			Kept: namesOf(app.Kept), IgnoredHooks: namesOf(app.ignored), Install: install,
 		})
 	}
 	return out

@@ -21,6 +21,7 @@ type node struct {
 	*Stage
 	released map[apps.Key]bool
 	failing  bool
+	working  bool
 	inForce  objects.Set
 }
 
@@ -28,6 +29,7 @@ func (n *node) AwaitsHook(string) bool        { return n.failing }
 func (n *node) WasReleased(key apps.Key) bool { return n.released[key] }
 
 func (n *node) HookIsRunning(apps.Key) bool         { return false }
+func (n *node) HookIsWorking(apps.Key) bool         { return n.working }
 func (n *node) HookHasSucceeded(apps.Key, int) bool { return !n.failing }
 
 func newNode() *node {

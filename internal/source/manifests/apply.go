@@ -317,7 +317,7 @@ func (a *applier) compare(plan *Plan) error {
 				unchanged := installed[i].byRef[ref].Equal(in.byRef[ref])
 				if before != nil && after != nil && !unchanged {
 					errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after))
-					if len(errs) > 0 && ref.Kind != apis.KindSidecarSet { // admission reports all faults of the sets together
+					if len(errs) > 0 && !isRecreated(before, after) && ref.Kind != apis.KindSidecarSet { // admission reports the sets' faults together
 						return fmt.Errorf("%s: cannot change %s: %w", in.name, ref, errs.ToAggregate())
 					}
 					unchanged = equalIgnoringOrigin(before, after)

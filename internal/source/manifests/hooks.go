@@ -68,6 +68,7 @@ func (a *applier) installedMembers(in, f *Manifest, install apps.Install) (membe
 		isInOtherInput := slices.ContainsFunc(a.inputs, func(other *Manifest) bool { return other.has(ref) })
 		leaves := !in.has(ref) && (isInOtherInput || isMove && apis.SurvivesUpgrade(m.Kind, m.Annotations))
 		replacesInvalid := in.has(ref) && f.isReconciled(ref) && f.reconciled[ref] == nil
+		m.IsUnused = slices.Contains(install.UnusedHooks, m.String())
 		if m.IsPending = replacesInvalid || slices.Contains(install.PendingHooks, m.String()); !leaves {
 			members = append(members, m)
 		}
@@ -93,6 +94,12 @@ func formatDocuments(documents []apis.RawDocument) string {
 		refs[i] = refOfDocument(&documents[i])
 	}
 	return formatRefs(refs)
+}
+
+// isRecreated reports whether a change that the upgrade has allowed corrects an install hook. Helm deletes such a hook and creates it
+// again, so no field is immutable.
+func isRecreated(before, after objects.Object) bool {
+	return apis.IsInstallHook(before.GetAnnotations()) && apis.IsInstallHook(after.GetAnnotations())
 }
 
 // isHookCopy reports whether a document is a hook that is unused, because other is the regular object of the same name.
