@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -200,4 +201,31 @@ func (m *routeMachine) inForce(c *assert.CollectT) (names []string) {
 		}
 	}
 	return names
+}
+
+func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short omits the integration tests")
+	}
+	unshare.Require(t)
+	m := newRouteMachine(t, "file")
+	release := func(version int) {
+		m.deliver(chartWeb(version) + chartHook("Job", "seed", "pre-install"))
+		m.run("rollout", "status", "deployment/web", "--timeout", "1m")
+	}
+	release(1)
+	require.NoError(t, os.Remove(m.dir+"/m/shop.yaml"))
+	require.Eventually(t, func() bool {
+		pods, err := m.client.Pods(t.Context())
+		return err == nil && len(pods) == 0
+	}, time.Minute, 100*time.Millisecond)
+	before := len(m.cri.Calls())
+	release(2)
+	var created []string
+	for _, call := range m.cri.Calls()[before:] {
+		if request, is := call.Request.(*runtimeapi.CreateContainerRequest); is {
+			created = append(created, request.GetConfig().GetImage().GetUserSpecifiedImage())
+		}
+	}
+	require.Equal(t, []string{"web:2"}, created)
 }

@@ -46,6 +46,7 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 		state := before.AdjustedForClockSteps(now)
 		if state.ManifestRemovedAt.IsZero() {
 			state.ManifestRemovedAt = now
+			state.Rollout.Replicas = 0 // as after a scale to zero, the next pods start with the version that is declared by then
 			if result := state.Runs[key.Name].Result; result != nil {
 				state.ManifestRemovedAt = result.At.AdvanceTo(now)
 			}
