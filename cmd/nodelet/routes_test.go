@@ -229,3 +229,25 @@ func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
 	}
 	require.Equal(t, []string{"web:2"}, created)
 }
+
+func TestUndoAndDeleteExplainTheOtherRoutes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short omits the integration tests")
+	}
+	unshare.Require(t)
+	for _, c := range []struct{ route, app, undo, delete string }{
+		{"file", "shop", "put the earlier version into /tmp/", "use nodelet delete -f /tmp/"},
+		{"url", "url", "publish the earlier manifest", "publish a List without items"},
+	} {
+		m := newRouteMachine(t, c.route)
+		m.deliver(chartWeb(1))
+		for args, advice := range map[string]string{
+			"rollout undo " + c.app: c.undo, "delete --name " + c.app: c.delete,
+			"rollout undo typo": `"typo" is not installed; nodelet applications lists`,
+		} {
+			out, err := m.command(strings.Fields(args)...).CombinedOutput()
+			assert.Contains(t, string(out), advice, args)
+			require.Error(t, err, args)
+		}
+	}
+}

@@ -62,10 +62,13 @@ type Deletion struct {
 	Object Key `json:"object,omitzero"`
 }
 
+// URLApplication is the name of the application that comes from the manifest URL.
+const URLApplication = "url"
+
 // ApplicationOf returns the name of the application that a file or URL defines.
 func ApplicationOf(origin string) string {
 	if strings.Contains(origin, "://") {
-		return "url"
+		return URLApplication
 	}
 	return strings.TrimSuffix(strings.TrimSuffix(path.Base(origin), path.Ext(origin)), ".app")
 }

@@ -103,7 +103,7 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 		return nil, undoInGitError(app, file)
 	}
 	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
-		return nil, fmt.Errorf("the application %q is not installed with apply --name; revert its file instead, or see nodelet applications", app)
+		return nil, d.cannotUndoError(app)
 	}
 	data, err := readlimit.File(previousPath(path), source.BytesMax)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,7 +10,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // Selection is what to delete. One of Refs, Inputs and App is set.
@@ -34,7 +33,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	targets, missing := d.locate(s)
 	missing = d.addTerminating(plan, s, plan.addKept(s, missing))
 	if s.App != "" && len(targets)+len(plan.Changes) == 0 && !s.IgnoreNotFound {
-		return nil, d.notInstalledError(s.App)
+		return nil, d.cannotDeleteError(s.App)
 	}
 	for _, f := range d.files {
 		if refs, ok := targets[f]; ok {
@@ -53,15 +52,6 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	}
 	s.sort(plan.Changes)
 	return plan, nil
-}
-
-func (d *Dir) notInstalledError(app string) error {
-	for _, f := range d.files {
-		if apps.ApplicationOf(f.name) == app {
-			return fmt.Errorf("the application %q is not installed with apply --name; use nodelet delete -f %s", app, printable.ShellWord(f.name))
-		}
-	}
-	return fmt.Errorf("the application %q is not installed: there is no %s", app, d.appPath(app))
 }
 
 // addKept records the selected objects that only the agent has, and returns the other missing objects.

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
@@ -18,12 +16,12 @@ const indexBytesMax = 16 << 20
 // fileFromGit returns the path of an application's file within the git clone that has the manifest directory, or "". A repository
 // without a remote, such as the repository of etckeeper, delivers nothing and does not count.
 func (d *Dir) fileFromGit(app string) string {
-	i := slices.IndexFunc(d.files, func(f *Manifest) bool { return apps.ApplicationOf(f.name) == app })
+	path := d.fileOf(app)
 	dir, err := filepath.EvalSymlinks(d.path)
-	if i < 0 || err != nil {
+	if path == "" || err != nil {
 		return ""
 	}
-	for file := filepath.Base(d.files[i].name); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for file := filepath.Base(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, ".git", "refs", "remotes")); err == nil && isTracked(dir, file) {
 			return file
 		}
