@@ -67,6 +67,9 @@ func (l *syncLoop) recordOutcomes() {
 // applyReleases stores the changed applications, and then applies some sets. The save of a hook's run thus includes its release.
 func (l *syncLoop) applyReleases(sets ...objects.Set) {
 	db, kind := l.store.Async(), string(storedApplications)
+	for origin, count := range l.releases.TakeExcessHooks() {
+		klog.InfoS("Deleting Helm hooks that the manifest no longer has, because too many are kept", "origin", origin, "count", count)
+	}
 	unsaved := l.releases.TakeUnsaved()
 	if len(unsaved) > 0 {
 		l.view.SetRemovedOrigins(l.releases.RemovedOrigins())

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -130,6 +131,9 @@ func (s *Stage) upgrade(d *delivery, origin string, installed []objects.Object) 
 		Equal: func(a, b objects.Object) bool { return a == b || digestOf(a) == digestOf(b) },
 	}.Decide()
 	kept := withoutExcessHooks(result.Kept)
+	if excess := len(result.Kept) - len(kept); excess > 0 {
+		s.excessHooks[origin] += excess
+	}
 	amended := slices.Concat(result.Declared, kept)
 	app.omitted, app.added = objects.Diff(manifest, amended)
 	if !d.isRejected(origin) { // after a restart of the agent, the last good objects include the kept objects
@@ -225,6 +229,12 @@ func withoutExcessHooks(kept []objects.Object) []objects.Object {
 		count++
 		return count > keptHooksMax
 	})
+}
+
+// TakeExcessHooks returns how many hooks of each origin have been deleted since the last call, because of keptHooksMax.
+func (s *Stage) TakeExcessHooks() map[string]int {
+	defer clear(s.excessHooks)
+	return maps.Clone(s.excessHooks)
 }
 
 // amended returns a delivered set with the results of the upgrades of its applications.

@@ -165,4 +165,6 @@ func TestKeptHooksAreLimited(t *testing.T) {
 	n.deliver(map[string]string{"/m": web("b")})
 	require.Len(t, n.inForce.Objects, keptHooksMax+1)
 	require.Contains(t, n.secrets(), "z=a")
+	require.Equal(t, map[string]int{"/m": 1}, n.TakeExcessHooks())
+	require.Empty(t, n.TakeExcessHooks())
 }

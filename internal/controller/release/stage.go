@@ -47,6 +47,8 @@ type Stage struct {
 	unsaved sets.Set[string]
 	// unpassed has the origins whose latest release may still be waiting for hooks.
 	unpassed sets.Set[string]
+	// excessHooks is the next result of TakeExcessHooks.
+	excessHooks map[string]int
 }
 
 type sourceState struct {
@@ -62,7 +64,7 @@ type sourceState struct {
 func NewStage(w Workloads, applications map[string]Application, stored map[string]map[string][]objects.Object) *Stage {
 	s := &Stage{
 		workloads: w, apps: map[string]*Application{}, sources: map[string]*sourceState{}, stored: stored,
-		unsaved: sets.New[string](), unpassed: sets.New[string](),
+		unsaved: sets.New[string](), unpassed: sets.New[string](), excessHooks: map[string]int{},
 	}
 	for _, byOrigin := range stored {
 		for _, list := range byOrigin {
