@@ -18,6 +18,10 @@ import (
 func SelectPodsToUpdate(strategy *kruise.UpdateStrategy, pods []RolloutPod) []types.NamespacedName {
 	candidates := slices.DeleteFunc(slices.Clone(pods), func(p RolloutPod) bool { return !p.isCandidate(strategy) })
 	sortCandidates(strategy, candidates)
+	if len(strategy.ScatterStrategy) > 0 {
+		updated := slices.DeleteFunc(slices.Clone(pods), func(p RolloutPod) bool { return !p.Updated })
+		scatter(strategy.ScatterStrategy, updated, candidates)
+	}
 	limit := len(candidates) - Partition(strategy.Partition, len(pods))
 	budget := MaxUnavailable(strategy.MaxUnavailable, len(pods))
 	for i := range pods {
@@ -126,7 +130,7 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 	return percent, err == nil
 }
 
-// sortCandidates sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
+// sortCandidates sorts the candidates, least disruptive first and then by name, and applies the priority strategy.
 func sortCandidates(strategy *kruise.UpdateStrategy, list []RolloutPod) {
 	slices.SortFunc(list, func(a, b RolloutPod) int {
 		return cmp.Or(
@@ -140,9 +144,6 @@ func sortCandidates(strategy *kruise.UpdateStrategy, list []RolloutPod) {
 	})
 	if strategy.PriorityStrategy != nil {
 		byPriority(strategy.PriorityStrategy, list)
-	}
-	if len(strategy.ScatterStrategy) > 0 {
-		scatter(strategy.ScatterStrategy, list)
 	}
 }
 

@@ -157,7 +157,7 @@ func TestSelectPodsToUpdate(t *testing.T) {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "a"}}},
 			func(p []sidecarset.RolloutPod) {
 				p[0].Labels, p[1].Labels = map[string]string{"rack": "a"}, map[string]string{"rack": "a"}
-			}, "1 3 4 2 5",
+			}, "1 3 4 5 2",
 		},
 		"scattered by every value": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "*"}}},
@@ -165,7 +165,7 @@ func TestSelectPodsToUpdate(t *testing.T) {
 				for i, rack := range []string{"a", "a", "b", "b", "b"} {
 					p[i].Labels = map[string]string{"rack": rack}
 				}
-			}, "3 1 4 2 5",
+			}, "1 3 4 5 2",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -173,6 +173,37 @@ func TestSelectPodsToUpdate(t *testing.T) {
 			c.change(pods)
 			require.Equal(t, c.want, names(sidecarset.SelectPodsToUpdate(&c.strategy, pods)))
 		})
+	}
+}
+
+// Each letter is the rack of one pod. The order must not depend on how many pods one step updates.
+func TestScatterSpansTheWholeRollout(t *testing.T) {
+	for _, c := range []struct{ value, racks, want string }{
+		{"a", "aaa.......", "a....a...a"},
+		{"a", ".......aaa", "a....a...a"},
+		{"a", "aaa....", "a..a..a"},
+		{"a", "..aaaaa", "a.aa.aa"},
+		{"a", "..a..", "..a.."},
+		{"a", "aaa", "aaa"},
+		{"*", "aaabbbb", "abbabba"},
+	} {
+		for _, batch := range []string{"1", "2", "100%"} {
+			strategy := kruise.UpdateStrategy{
+				MaxUnavailable: intOrPercent(batch), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: c.value}},
+			}
+			pods, byKey := outdatedPods(len(c.racks)), map[types.NamespacedName]*sidecarset.RolloutPod{}
+			for i := range pods {
+				pods[i].Labels["rack"], byKey[pods[i].Key] = c.racks[i:i+1], &pods[i]
+			}
+			var order strings.Builder
+			for range pods {
+				for _, key := range sidecarset.SelectPodsToUpdate(&strategy, pods) {
+					byKey[key].Updated = true
+					order.WriteString(byKey[key].Labels["rack"])
+				}
+			}
+			require.Equal(t, c.want, order.String(), "%s in steps of %s", c.racks, batch)
+		}
 	}
 }
 

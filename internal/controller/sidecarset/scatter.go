@@ -9,14 +9,19 @@ import (
 // wildcardValue is the value of a scatter term that matches every value of the term's label.
 const wildcardValue = "*"
 
-// scatter reorders the pods so that those that match a term are spread evenly among the others. It applies one term after
-// another. For each term, the matching pods keep their relative order, and so do the other pods.
-func scatter(terms []kruise.ScatterTerm, list []RolloutPod) {
-	for _, t := range expandWildcards(terms, list) {
-		spread(list, func(p RolloutPod) bool {
-			value, has := p.Labels[t.Key]
-			return has && value == t.Value
-		})
+// scatter reorders the candidates so that the pods that match a term are spread evenly over the whole rollout, which begins with
+// the updated pods. As in OpenKruise, it applies one term after another, the term with the most pods first.
+func scatter(terms []kruise.ScatterTerm, updated, candidates []RolloutPod) {
+	all := slices.Concat(updated, candidates)
+	terms = expandWildcards(terms, all)
+	counts := map[kruise.ScatterTerm]int{}
+	for _, t := range terms {
+		matching, _ := splitByTerm(t, all)
+		counts[t] = len(matching)
+	}
+	slices.SortStableFunc(terms, func(a, b kruise.ScatterTerm) int { return counts[b] - counts[a] })
+	for _, t := range terms {
+		spread(t, updated, candidates)
 	}
 }
 
@@ -47,28 +52,34 @@ func expandWildcards(terms []kruise.ScatterTerm, list []RolloutPod) []kruise.Sca
 	return out
 }
 
-// spread places the selected pods at even intervals.
-func spread(list []RolloutPod, selected func(RolloutPod) bool) {
-	var in, out []RolloutPod
-	for _, p := range list {
-		if selected(p) {
-			in = append(in, p)
-		} else {
-			out = append(out, p)
-		}
-	}
-	if len(in) == 0 || len(out) == 0 {
+// spread orders the candidates so that the rollout begins and ends with a matching pod, and the other pods fill the gaps evenly.
+// Both groups keep their relative order. As in OpenKruise, a group of one pod changes nothing.
+func spread(t kruise.ScatterTerm, updated, candidates []RolloutPod) {
+	matching, others := splitByTerm(t, slices.Concat(updated, candidates))
+	if len(matching) <= 1 || len(others) <= 1 {
 		return
 	}
-	// The i-th of k selected pods goes to position i*n/k, rounded up.
-	n, k := len(list), len(in)
-	placed := 0
-	for at := range list {
-		if placed < k && at*k >= placed*n {
-			list[at] = in[placed]
-			placed++
-			continue
+	updatedMatching, updatedOthers := splitByTerm(t, updated)
+	nextMatching, nextOther, gaps := len(updatedMatching), len(updatedOthers), len(matching)-1
+	for at := range candidates {
+		// The i-th matching pod follows i/gaps of the other pods.
+		if nextOther*gaps >= nextMatching*len(others) {
+			candidates[at] = matching[nextMatching]
+			nextMatching++
+		} else {
+			candidates[at] = others[nextOther]
+			nextOther++
 		}
-		list[at] = out[at-placed]
 	}
+}
+
+func splitByTerm(t kruise.ScatterTerm, list []RolloutPod) (matching, others []RolloutPod) {
+	for _, p := range list {
+		if value, has := p.Labels[t.Key]; has && value == t.Value {
+			matching = append(matching, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	return matching, others
 }
