@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +58,43 @@ func TestFailedJobKeepsItsLogs(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The program takes 30 seconds to stop.
+func TestNextRunWaitsUntilOldPodsHaveStopped(t *testing.T) {
+	const job = `{activeDeadlineSeconds: 60, template: {spec: {restartPolicy: Never, terminationGracePeriodSeconds: 40,
+  containers: [{name: main, image: "app:%d"}]}}}`
+	const cronJob = `{schedule: "* * * * *", concurrencyPolicy: Forbid, jobTemplate: {spec: ` + job + `}`
+	for name, c := range map[string]struct{ kind, spec string }{
+		"edited Job":             {"Job", job},
+		"Forbid":                 {"CronJob", cronJob + "}"},
+		"Forbid without history": {"CronJob", cronJob + ", failedJobsHistoryLimit: 0}"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var running, overlaps atomic.Int32
+			program := func(ctx context.Context, p *fakecri.Process) int {
+				overlaps.Add(running.Add(1) - 1)
+				defer running.Add(-1)
+				select {
+				case <-ctx.Done():
+				case <-p.Terminated():
+					p.Sleep(30 * time.Second)
+				}
+				return 1
+			}
+			withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app": program}}, fileSource, func(s *testAgent) {
+				s.sendSet(jobSet(t, c.kind, fmt.Sprintf(c.spec, 1)))
+				s.advance(10 * time.Second)
+				for _, wait := range []time.Duration{10 * time.Second, 110 * time.Second, 40 * time.Second} { // restarts during the stop
+					s.restart()
+					s.sendSet(jobSet(t, c.kind, fmt.Sprintf(c.spec, 2)))
+					s.advance(wait)
+				}
+				require.Len(s, s.calls("StartContainer", ""), 2)
+				require.Zero(s, overlaps.Load())
+			})
+		})
 	}
 }
 

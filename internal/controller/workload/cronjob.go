@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
@@ -23,15 +25,7 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 	if out.State.Runs == nil {
 		out.State.Runs = map[string]Run{}
 	}
-	if out.State.FirstSeen.IsZero() {
-		out.State.FirstSeen = in.Now.Wall
-		out.State.Created = in.Now
-	}
-	// If the clock jumps forward, the creation time moves with it, so that no run starts for a time before the CronJob existed. If
-	// the clock jumps back again, that correction is undone.
-	if created := &out.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
-		created.Wall = pod.Latest(out.State.FirstSeen, created.Wall.Add(created.Stepped(in.Now)))
-	}
+	out.State.trackSchedule(object, in.Now)
 	if !out.awaitsHook(&in, false) {
 		out.State.JobTemplate = &object.Spec.JobTemplate
 	}
@@ -41,6 +35,7 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 	for _, name := range slices.Sorted(maps.Keys(out.State.Runs)) {
 		run := out.State.Runs[name]
 		j := newJob(&in, &out, jobOf(object, name, run.Spec), run)
+		j.awaitOldPods(c.awaitsOldPods()) // for a manual run
 		j.decide()
 		out.State.Runs[name] = j.run
 		if run.Result == nil && j.run.Result != nil {
@@ -55,6 +50,21 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 	}
 	out.Status = c.status()
 	return out
+}
+
+// trackSchedule records since when a CronJob has had its schedule. No run starts for an earlier time.
+func (s *State) trackSchedule(object *batchv1.CronJob, now pod.Timestamp) {
+	previous := cmp.Or(s.Schedule, s.Missed.Schedule) // an earlier nodelet version stored only Missed.Schedule
+	s.Schedule = object.Spec.Schedule + " " + ptr.Deref(object.Spec.TimeZone, "")
+	switch since := &s.ScheduleSince; {
+	case s.FirstSeen.IsZero():
+		s.FirstSeen, *since = now.Wall, now
+	case previous != "" && previous != s.Schedule:
+		*since = now
+	case !since.IsZero() && since.Stepped(now).Abs() > pod.MinClockStep:
+		// If the clock jumps forward, the time moves with it. If the clock jumps back again, that correction is undone.
+		since.Wall = pod.Latest(s.FirstSeen, since.Wall.Add(since.Stepped(now)))
+	}
 }
 
 // clockTolerance is how far the clock may be behind a CronJob's stored times without a warning.
@@ -72,6 +82,11 @@ type cronJob struct {
 }
 
 func (c *cronJob) suspended() bool { return isTrue(c.object.Spec.Suspend) }
+
+// awaitsOldPods reports whether the policy Forbid delays the next run, because a failed or deleted run is still stopping.
+func (c *cronJob) awaitsOldPods() bool {
+	return c.object.Spec.ConcurrencyPolicy == batchv1.ForbidConcurrent && c.in.hasOldPods(c.out.State.Runs)
+}
 
 // jobOf returns the Job that Kubernetes would create for a run.
 func jobOf(object *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.Job {
@@ -100,10 +115,10 @@ func (c *cronJob) dueTime() time.Time {
 		}
 		now = now.In(zone)
 	}
-	created := pod.Latest(c.out.State.FirstSeen, c.out.State.Created.Wall)
-	last := pod.Latest(created, c.out.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
+	since := pod.Latest(c.out.State.FirstSeen, c.out.State.ScheduleSince.Wall)
+	last := pod.Latest(since, c.out.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
 	if behind := last.Sub(now); behind > clockTolerance {
-		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created or last scheduled; "+
+		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created, edited or last scheduled; "+
 			"set the clock, or if it is right, delete the CronJob and apply it again", last.UTC().Format(time.RFC3339))
 		c.out.recordEvent(corev1.EventTypeWarning, "ClockBehind", c.warning)
 		c.out.wakeAt(c.in.Now.Add(behind))
@@ -138,6 +153,9 @@ func (c *cronJob) startDueRun() {
 		if policy == batchv1.ForbidConcurrent {
 			return // starts when the active run has finished
 		}
+	}
+	if c.awaitsOldPods() {
+		return
 	}
 	c.out.State.StartRun(c.object, name, c.in.Now)
 	c.out.State.Scheduled = at

@@ -3,8 +3,6 @@ package workload
 import (
 	"time"
 
-	"k8s.io/utils/ptr"
-
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -35,7 +33,7 @@ func (c *cronJob) watchSchedule() (wasInForce bool) {
 		missed.Since = c.in.Now.Wall
 	}
 	if !c.suspended() {
-		schedule = c.object.Spec.Schedule + " " + ptr.Deref(c.object.Spec.TimeZone, "")
+		schedule = c.out.State.Schedule
 	}
 	wasInForce, missed.Schedule = missed.Schedule == schedule, schedule
 	return wasInForce

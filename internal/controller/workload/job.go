@@ -53,9 +53,13 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		run.Waiting = in.Hooks.retryToken()
 	}
 	j := newJob(&in, &out, object, run)
+	j.awaitOldPods(in.hasOldPods(map[string]Run{object.Name: run}))
 	j.decide()
 	out.State.Runs = map[string]Run{object.Name: j.run}
 	out.Status = j.status()
+	if j.run.AwaitsOldPods {
+		out.Status.Message = "waiting for the pods of the previous run to stop"
+	}
 	if in.Hooks.IsHook && out.WaitingVersion == "" {
 		j.describeHookRun()
 	}
@@ -126,7 +130,32 @@ func (j *job) indexOutOfRange(owned OwnedPod) bool {
 	return j.indexed() && j.completionIndex(owned) >= int(*j.object.Spec.Completions)
 }
 
+// hasOldPods reports whether a pod that belongs to none of the active runs has yet to stop.
+func (in *Input) hasOldPods(runs map[string]Run) bool {
+	for _, owned := range in.OwnedPods {
+		run, found := runs[nameOfJob(owned.Pod)]
+		isActive := found && run.Result == nil && ordinalOf(owned.Pod) >= run.FirstOrdinal
+		if !isActive && !owned.finished() {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitOldPods delays a run that has no pods yet while old pods are stopping, because both may use the same data. The run's deadline
+// counts from the end of the wait.
+func (j *job) awaitOldPods(stopping bool) {
+	waits := stopping && j.run.Result == nil && len(j.pods) == 0
+	if j.run.AwaitsOldPods && !waits {
+		j.run.Started = j.run.Started.AdvanceTo(j.in.Now)
+	}
+	j.run.AwaitsOldPods = waits
+}
+
 func (j *job) decide() {
+	if j.run.AwaitsOldPods {
+		return
+	}
 	if j.run.Result == nil {
 		j.checkFinished()
 	}

@@ -160,7 +160,6 @@ func TestCronJobRecordsOnlyDroppedRunsThatWereDue(t *testing.T) {
 		wantDropped bool
 	}{
 		"unchanged": {cronJob("0 */4 * * *", late), true},
-		"edited":    {cronJob("0 0 1 7 *", late), false},
 		"resumed":   {cronJob("0 */4 * * *", late, suspended), false},
 	} {
 		w := newFakeNode(t, c.before)
@@ -204,5 +203,71 @@ func TestCronJobTimeZones(t *testing.T) {
 		now := time.Date(2026, 3, 28, 20, 0, 0, 0, berlin)
 		d := workload.Decide(workload.Input{Workload: o, Now: pod.Timestamp{Wall: now}, LoadZone: func(string) *time.Location { return time.UTC }})
 		require.Equal(t, want, d.Status.NextScheduleTime.In(berlin).Format(time.RFC3339))
+	}
+}
+
+// The first decision is at 00:00, the second at 05:00, and the third at 05:30. A run for 04:00 is due only if that time was in
+// the schedule by then.
+func TestEditedScheduleStartsNoEarlierRun(t *testing.T) {
+	const four, noon = "0 4 * * *", "0 12 * * *"
+	suspended := func(s *batchv1.CronJobSpec) { s.Suspend = new(true) }
+	late := func(s *batchv1.CronJobSpec) { s.StartingDeadlineSeconds = new(int64(120)) }
+	inLima := func(s *batchv1.CronJobSpec) { s.TimeZone = new("America/Lima") }
+	otherImage := func(s *batchv1.CronJobSpec) { s.JobTemplate.Spec.Template = templateOf("a:2") }
+	for name, c := range map[string]struct {
+		first, second  *batchv1.CronJob
+		upgraded, runs bool
+	}{
+		"schedule":                 {first: cronJob(noon), second: cronJob(four)},
+		"schedule with a deadline": {first: cronJob(noon, late), second: cronJob(four, late)},
+		"time zone":                {first: cronJob(four, inLima), second: cronJob(four)},
+		"while suspended":          {first: cronJob(noon, suspended), second: cronJob(four, suspended)},
+		"with the resumption":      {first: cronJob(noon, suspended), second: cronJob(four)},
+		"with an upgrade":          {first: cronJob(noon), second: cronJob(four), upgraded: true},
+		"only the template":        {first: cronJob(four, otherImage), second: cronJob(four), runs: true},
+		"only a resumption":        {first: cronJob(four, suspended), second: cronJob(four), runs: true},
+		"only an upgrade":          {first: cronJob(four, suspended), second: cronJob(four), upgraded: true, runs: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeNode(t, c.first)
+			w.run(1)
+			if c.upgraded {
+				w.state.Schedule = ""
+			}
+			w.now, w.workload = 5*time.Hour, c.second
+			log := w.run(1)
+			w.now, w.workload = w.now+30*time.Minute, cronJob(four)
+			log += w.run(1)
+			require.Equal(t, c.runs, log != "", log)
+			require.Zero(t, w.state.Missed.Dropped)
+			w.now += 24 * time.Hour
+			require.Contains(t, w.run(1), "SuccessfulCreate", "a run that is missed after the edit is caught up")
+		})
+	}
+}
+
+func TestEditedJobWaitsForOldPods(t *testing.T) {
+	w := newFakeNode(t, job(1, 1))
+	w.stopDelay = 30 * time.Second
+	w.run(2)
+	w.workload = job(1, 1, func(s *batchv1.JobSpec) { s.Template, s.ActiveDeadlineSeconds = templateOf("a:2"), new(int64(10)) })
+	require.Equal(t, "   2  fill-0 ends", w.run(20))
+	require.Contains(t, w.status.Message, "previous run")
+	require.Equal(t, lines("  32  fill-0 is gone", "  32  fill-1 starts with a:2",
+		"  42  DeadlineExceeded: Job was active longer than specified deadline"), w.run(30))
+}
+
+func TestForbidWaitsForPodsOfDeletedRun(t *testing.T) {
+	for _, next := range []string{"manual", "backup-29538722"} {
+		o := cronJob("* * * * *", func(s *batchv1.CronJobSpec) { s.ConcurrencyPolicy = batchv1.ForbidConcurrent })
+		w := newFakeNode(t, o)
+		w.stopDelay = 30 * time.Second
+		w.run(110)
+		w.state.DeleteRun("backup-29538721")
+		if next == "manual" {
+			w.state.StartRun(o, next, w.at(w.now))
+		}
+		require.Equal(t, " 110  backup-29538721-0 ends", w.run(30))
+		require.Contains(t, w.run(1), " 140  "+next+"-0 starts")
 	}
 }

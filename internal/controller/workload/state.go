@@ -28,9 +28,10 @@ type State struct {
 	LastFailure string `json:"lastFailure,omitempty"`
 	// Missed records the runs of a CronJob that have not taken place.
 	Missed MissedRuns `json:"missed,omitzero"`
-	// Created is the same moment as FirstSeen, but corrected for jumps of the wall clock during the boot in which the CronJob was
-	// first seen. It is zero in a state that an earlier nodelet version has stored.
-	Created pod.Timestamp `json:"created,omitzero"`
+	// Schedule is the schedule and the time zone of a CronJob, even while the CronJob is suspended. ScheduleSince is when nodelet first
+	// saw that schedule, corrected for jumps of the wall clock during that boot. An earlier nodelet version may have stored neither.
+	Schedule      string        `json:"schedule,omitempty"`
+	ScheduleSince pod.Timestamp `json:"created,omitzero"`
 	// Followed has the image builds that replace the followed tags in the template. FollowsTags means that the manifest asks nodelet
 	// to follow its tags. FollowsTags is stored because a restarted agent starts pods before it has read their manifests.
 	Followed    tags.State `json:"followed,omitzero"`
@@ -73,6 +74,8 @@ type Run struct {
 	// Waiting is the retry token that a Helm hook last had: the value of [Hooks.Waiting] or, if that was empty, the value of
 	// [Hooks.Restarts]. A failed hook gets another run when the token changes.
 	Waiting string `json:"waiting,omitempty"`
+	// AwaitsOldPods means that the run has no pod yet, because a pod of an earlier run is still stopping.
+	AwaitsOldPods bool `json:"awaitsOldPods,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
 }
