@@ -30,7 +30,9 @@ func restartCommand() *cobra.Command {
 ready before the next restarts. The pod keeps its sandbox, addresses and volumes. Without
 --container, sidecars restart first, then regular containers. The pods of a workload, such
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
-restart one after another. A SidecarSet restarts only its sidecars, as it would update them.`,
+restart one after another. A SidecarSet restarts only its sidecars, as it would update them.
+A workload's pod with a privileged or NET_ADMIN container gets a new sandbox and address
+if all its containers restart.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web

@@ -48,20 +48,25 @@ func logSidecarSet(fields string) string {
 
 const logReadsLabel = `env: [{name: TIER, valueFrom: {fieldRef: {fieldPath: "metadata.labels['tier']"}}}]`
 
-// newWebApp has the init container init, the native sidecar proxy, and the containers main and helper.
+// newWebApp has the native sidecar proxy, and the containers main and helper. An edit that names init adds that init container.
 func newWebApp(kind string) *webApp {
 	w := &webApp{kind: kind, replicas: 1, value: "a", overhead: "10m", sidecarSet: logSidecarSet("")}
 	w.Labels, w.Annotations = map[string]string{"app": "web", "tier": "v1", "logs": "v1"}, map[string]string{}
-	container := func(name string) corev1.Container {
-		return corev1.Container{Name: name, Image: name + ":1", Resources: corev1.ResourceRequirements{
-			Requests: corev1.ResourceList{"cpu": resource.MustParse("10m"), "memory": resource.MustParse("16Mi")},
-			Limits:   corev1.ResourceList{"cpu": resource.MustParse("200m"), "memory": resource.MustParse("128Mi")},
-		}}
-	}
-	w.Spec.InitContainers = []corev1.Container{container("init"), container("proxy")}
-	w.Spec.Containers = []corev1.Container{container("main"), container("helper")}
+	w.Spec.InitContainers = []corev1.Container{webContainer("proxy")}
+	w.Spec.Containers = []corev1.Container{webContainer("main"), webContainer("helper")}
 	w.container("proxy").RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return w
+}
+
+func webContainer(name string) corev1.Container {
+	return corev1.Container{Name: name, Image: name + ":1", Resources: corev1.ResourceRequirements{
+		Requests: corev1.ResourceList{"cpu": resource.MustParse("10m"), "memory": resource.MustParse("16Mi")},
+		Limits:   corev1.ResourceList{"cpu": resource.MustParse("200m"), "memory": resource.MustParse("128Mi")},
+	}}
+}
+
+func withNetAdmin() *corev1.SecurityContext {
+	return &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
 }
 
 func (w *webApp) clone() *webApp {
@@ -84,7 +89,7 @@ func (w *webApp) container(name string) *corev1.Container {
 func (w *webApp) edit(edits string) *webApp {
 	for edit := range strings.SplitSeq(edits, ",") {
 		f := append(strings.Fields(edit), "", "", "")
-		switch c := w.container(f[1]); f[0] {
+		switch f[0] {
 		case "":
 		case "label":
 			w.Labels[f[1]] = f[2]
@@ -92,18 +97,6 @@ func (w *webApp) edit(edits string) *webApp {
 			w.Annotations[f[1]] = f[2]
 		case "value":
 			w.value = f[1]
-		case "image":
-			c.Image = c.Name + ":" + f[2]
-		case "limit":
-			c.Resources.Limits[corev1.ResourceName(f[2])] = resource.MustParse(f[3])
-		case "request":
-			c.Resources.Requests[corev1.ResourceName(f[2])] = resource.MustParse(f[3])
-		case "set":
-			c.Env = append(c.Env, corev1.EnvVar{Name: f[2], Value: f[3]})
-		case "env":
-			c.Env = append(c.Env, corev1.EnvVar{Name: f[2], ValueFrom: variableSource(f[2], f[3])})
-		case "mount":
-			w.mount(c, f[2], f[3] == "ro")
 		case "sidecar":
 			w.sidecarSet = logSidecarSet(map[string]string{
 				"label":    logReadsLabel,
@@ -115,10 +108,39 @@ func (w *webApp) edit(edits string) *webApp {
 				w.sidecarSet += "\nvolumes: [{name: disk, emptyDir: {}}]"
 			}
 		default:
-			panic("unknown edit: " + edit)
+			w.editContainer(f)
 		}
 	}
 	return w
+}
+
+// editContainer applies an edit whose second field names a container.
+func (w *webApp) editContainer(f []string) {
+	if f[1] == "init" && w.container("init") == nil {
+		w.Spec.InitContainers = slices.Insert(w.Spec.InitContainers, 0, webContainer("init"))
+	}
+	switch c := w.container(f[1]); f[0] {
+	case "image":
+		c.Image = c.Name + ":" + f[2]
+	case "limit":
+		c.Resources.Limits[corev1.ResourceName(f[2])] = resource.MustParse(f[3])
+	case "request":
+		c.Resources.Requests[corev1.ResourceName(f[2])] = resource.MustParse(f[3])
+	case "set":
+		c.Env = append(c.Env, corev1.EnvVar{Name: f[2], Value: f[3]})
+	case "env":
+		c.Env = append(c.Env, corev1.EnvVar{Name: f[2], ValueFrom: variableSource(f[2], f[3])})
+	case "mount":
+		w.mount(c, f[2], f[3] == "ro")
+	case "probe":
+		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
+	case "netadmin":
+		c.SecurityContext = withNetAdmin()
+	case "resizerestart":
+		c.ResizePolicy = []corev1.ContainerResizePolicy{{ResourceName: corev1.ResourceName(f[2]), RestartPolicy: corev1.RestartContainer}}
+	default:
+		panic("unknown edit: " + f[0])
+	}
 }
 
 func variableSource(name, container string) *corev1.EnvVarSource {

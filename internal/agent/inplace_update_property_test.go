@@ -22,6 +22,8 @@ var (
 type editGenerator struct {
 	*rand.Rand
 	serial int
+	// hasInit is rarely set, because an init container turns every swap into a replacement.
+	hasInit bool
 }
 
 func (g *editGenerator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
@@ -30,6 +32,9 @@ func (g *editGenerator) pick(choices ...string) string { return choices[g.IntN(l
 // bugs.
 func (g *editGenerator) setup() string {
 	var edits []string
+	if g.hasInit {
+		edits = append(edits, "image init 1")
+	}
 	for _, c := range []string{"init", "proxy", "main", "helper"} {
 		for _, feature := range []struct {
 			percent int
@@ -48,7 +53,7 @@ func (g *editGenerator) setup() string {
 			{15, "mount @ memory-@"},
 			{25, "mount @ " + g.pick("disk", "disk", "disk ro", "memory")},
 		} {
-			if g.IntN(100) < feature.percent && (c != "init" || g.IntN(2) == 0) {
+			if g.IntN(100) < feature.percent && (c != "init" || g.hasInit) {
 				edits = append(edits, strings.ReplaceAll(feature.edit, "@", c))
 			}
 		}
@@ -63,6 +68,9 @@ func (g *editGenerator) setup() string {
 // edit picks from few values, so that an edit often reverts an earlier one.
 func (g *editGenerator) edit() string {
 	c := g.pick("main", "main", "main", "main", "main", "helper", "helper", "proxy", "proxy", "init")
+	if c == "init" && !g.hasInit {
+		c = "main"
+	}
 	g.serial++
 	switch n := g.IntN(100); {
 	case n < 30:
@@ -127,7 +135,7 @@ type rolloutResult struct {
 
 func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 	t.Helper()
-	g := &editGenerator{Rand: rand.New(rand.NewPCG(seed, 0))}
+	g := &editGenerator{Rand: rand.New(rand.NewPCG(seed, 0)), hasInit: seed%5 == 0}
 	setup := g.setup()
 	app := newWebApp(g.pick("Deployment", "StatefulSet", "DaemonSet")).edit(setup)
 	app.replicas += g.Int32N(2)

@@ -25,13 +25,14 @@ func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
 	for _, c := range []struct{ name, setup, edit, action, reason string }{
 		{"image", "env main tier, env helper config, mount main config, mount helper disk, label logs v2", image, "start main", ""},
 		{"image of a native sidecar", "mount proxy disk", "image proxy 2", "start proxy", ""},
-		{"image of an init container", "", "image init 2", "replace", "spec.initContainers[0].image changed"},
+		{"image of an init container", "image init 1", "image init 2", "replace", "spec.initContainers[0].image changed"},
 		{"exclusive emptyDir", "mount main disk, mount main memory", image, "start main", ""},
 		{"subPath of an exclusive emptyDir", "mount main disk/sub", image, "start main", ""},
 		{"shared emptyDir", "mount main disk, mount helper disk ro", image, "replace", "can write emptyDir disk"},
 		{"emptyDir of an init container", "mount main disk, mount init disk", image, "replace", "can write emptyDir disk"},
 		{"emptyDir of an injected sidecar", "mount main disk, sidecar disk, label logs v2", image, "replace", "can write emptyDir disk"},
-		{"read-only emptyDir", "mount main disk ro, mount init disk", image, "start main", ""},
+		{"read-only emptyDir", "mount main disk ro, mount helper disk", image, "start main", ""},
+		{"read-only emptyDir of an init container", "mount main disk ro, mount init disk", image, "replace", "runs only in a new pod"},
 		{"label in a volume", "mount main downward, mount helper downward/limit", label, "", ""},
 		{"label in a variable", "env main tier, mount main disk", label, "start main", ""},
 		{"label in a subPath", "mount main downward/tier", label, "start main", ""},
@@ -48,7 +49,7 @@ func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
 		{"larger memory emptyDir", "mount main memory", raiseLimit, "resize main", ""},
 		{"smaller memory emptyDir", "mount main memory", lowerLimit, "replace", "gets smaller"},
 		{"lower memory limit", "", lowerLimit, "start main", ""},
-		{"lower memory limit of an init container", "", "limit init memory 64Mi", "replace", "lower memory limit"},
+		{"lower memory limit of an init container", "image init 1", "limit init memory 64Mi", "replace", "lower memory limit"},
 		{"changed ConfigMap in the updated container", "env main config", "value b, " + image, "start main", ""},
 		{"changed ConfigMap that another container mounts", "mount helper config", "value b, " + image, "start helper, start main", ""},
 		{"outdated ConfigMap", "mount helper config/value", "value b, " + image, "replace", "helper has outdated values"},
@@ -174,7 +175,7 @@ func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWebApp(t, app, func(r *webFixture) {
 				require.Equal(r, "start helper, start main", r.actions("image main 2, image helper 2")["web-0"])
-				start, stop := r.calls("StartContainer", "web-0")[4], r.calls("StopContainer", "web-0")[1]
+				start, stop := r.calls("StartContainer", "web-0")[3], r.calls("StopContainer", "web-0")[1]
 				require.Equal(r, []string{"helper", "main"}, []string{start.Container, stop.Container})
 				require.GreaterOrEqual(r, stop.Began.Sub(start.Began), time.Second)
 
@@ -212,7 +213,7 @@ func (r *webFixture) restartFromEarlierRelease() {
 func TestUpgradeRestartsNoWorkload(t *testing.T) {
 	for _, kind := range []string{"Deployment", "StatefulSet", "DaemonSet"} {
 		t.Run(kind, func(t *testing.T) {
-			requireAction(t, newWebApp(kind).edit("env main tier, mount main disk"), func(r *webFixture) {
+			requireAction(t, newWebApp(kind).edit("image init 1, env main tier, mount main disk"), func(r *webFixture) {
 				r.restartFromEarlierRelease()
 				r.apply("")
 				require.Len(r, r.calls("CreateContainer", ""), 4)

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -140,27 +141,36 @@ func (m *Manager) updatePins() {
 	for _, instance := range m.pods.Pods.LiveByKeys(podmanager.SortedKeys(podmanager.TakeAll(&m.changes.toPin))) {
 		m.restoreSidecarSets(instance)
 		next := m.pinner.WithPins(instance.Pod, instance, instance.Desired, instance.Sidecars)
-		switch name := outdatedInitContainer(instance, next); {
+		switch reason := replaceReasonForPins(instance, next); {
 		case instance.Terminated(), instance.Deleting:
 		case m.sidecars.needsNewPodForRetry(instance):
 			m.pods.Replace(instance, "its SidecarSets are tried again")
-		case name != "":
-			m.pods.Replace(instance, "init container "+name+" must run again with another image or other values")
+		case reason != "":
+			m.pods.Replace(instance, reason)
 		case next != instance.Pod:
 			m.pods.SetPins(instance, next)
 		}
 	}
 }
 
-// outdatedInitContainer names an outdated init container that is running or has completed. A worker cannot repeat such a container,
-// so the pod must be replaced.
-func outdatedInitContainer(i *podmanager.Instance, next *corev1.Pod) string {
+// replaceReasonForPins returns why a pod must be replaced to restart the containers that the pins of next list as outdated, or "".
+func replaceReasonForPins(i *podmanager.Instance, next *corev1.Pod) string {
 	sandbox, _ := i.Report.Observed.Newest()
+	var swapped []string
 	for _, id := range pod.PinsOf(next).Outdated {
 		c, _ := i.Report.Observed.ByID(id)
-		if c.Kind == pod.KindInit && sandbox.Ready && c.SandboxID == sandbox.ID && c.State != pod.StateCreated && c.ExitCode == 0 {
-			return c.Name
+		startedInSandbox := sandbox.Ready && c.SandboxID == sandbox.ID && c.State != pod.StateCreated
+		restartsOnRequest := i.AwaitsRestartRequestOf(next) || i.Report.Record.Restart.Replaces(c) // which must keep the emptyDirs
+		switch {
+		case !startedInSandbox:
+		case c.Kind == pod.KindInit && c.ExitCode == 0: // a worker repeats only an init container that has failed
+			return "init container " + c.Name + " must run again with another image or other values"
+		case c.Kind != pod.KindInit && !restartsOnRequest:
+			swapped = append(swapped, c.Name)
 		}
 	}
-	return ""
+	if len(swapped) == 0 || i.IsPostponed() { // the replacement of a postponed pod could not start
+		return ""
+	}
+	return specdiff.SwapDrift(i.Desired, swapped)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -20,6 +21,53 @@ const InPlaceGraceAnnotation = "nodelet.dev/inplace-update-grace-seconds"
 func HasInPlaceGate(p *corev1.Pod) bool {
 	isGate := func(g corev1.PodReadinessGate) bool { return g.ConditionType == InPlaceGate }
 	return !FromCluster(p) && slices.ContainsFunc(p.Spec.ReadinessGates, isGate)
+}
+
+// AlwaysSwaps reports whether a pod's containers restart in its sandbox even where a new pod would behave differently. That is so
+// for a pod without rollouts, and for a template that asks for it.
+func AlwaysSwaps(p *corev1.Pod) bool {
+	hasRollouts := FromWorkload(p) && !RunsToCompletion(&p.Spec)
+	return !hasRollouts || p.Annotations[KeepEmptyDirsAnnotation] == "true" || HasInPlaceGate(p)
+}
+
+// CanChangePodNetwork reports whether a container can leave routes, interfaces or firewall rules in the pod's own network namespace.
+func CanChangePodNetwork(spec *corev1.PodSpec, c *corev1.Container) bool {
+	security := c.SecurityContext
+	switch {
+	case spec.HostNetwork || security == nil:
+		return false
+	case security.Privileged != nil && *security.Privileged:
+		return true
+	case security.Capabilities == nil:
+		return false
+	}
+	// The runtime applies ALL before single capabilities, and in both steps a drop overrides an add.
+	for _, name := range []string{"NET_ADMIN", "ALL"} {
+		matches := func(given corev1.Capability) bool { return CapabilityName(given) == name }
+		if slices.ContainsFunc(security.Capabilities.Drop, matches) {
+			return false
+		}
+		if slices.ContainsFunc(security.Capabilities.Add, matches) {
+			return true
+		}
+	}
+	return false
+}
+
+// ResizeRestarts reports whether a pod asks for a restart of a container that runs with other resources than its spec has.
+func ResizeRestarts(p *corev1.Pod, c *corev1.Container, current Resources) bool {
+	desired := ResourcesOfContainer(&p.Spec, c)
+	if desired.LowersMemoryLimit(current) && !Injected(c) && RestartsOnLowerMemoryLimit(p) {
+		return true
+	}
+	return slices.ContainsFunc(c.ResizePolicy, func(policy corev1.ContainerResizePolicy) bool {
+		return policy.RestartPolicy == corev1.RestartContainer && !current.Same(policy.ResourceName, desired)
+	})
+}
+
+// CapabilityName returns the name of a capability in upper case, without the prefix CAP_.
+func CapabilityName(c corev1.Capability) string {
+	return strings.TrimPrefix(strings.ToUpper(string(c)), "CAP_")
 }
 
 // ParseInPlaceGrace parses the value of InPlaceGraceAnnotation.

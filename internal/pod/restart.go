@@ -2,6 +2,7 @@ package pod
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -75,6 +76,8 @@ type Restart struct {
 	// Asked is the time of the request.
 	Asked Timestamp     `json:"asked,omitzero"`
 	Steps []RestartStep `json:"steps,omitempty"`
+	// OldSandbox is the ID of the sandbox that the restart replaces, or "" if the containers restart in place.
+	OldSandbox string `json:"oldSandbox,omitempty"`
 }
 
 // RestartStep is the restart of one container.
@@ -112,6 +115,14 @@ func (r *Restart) InProgress(container string) bool {
 		}
 	}
 	return false
+}
+
+// Replaces reports whether an unfinished step is going to replace a CRI container.
+func (r *Restart) Replaces(c Container) bool {
+	return r != nil && slices.ContainsFunc(r.Steps, func(s RestartStep) bool {
+		isOld := s.State == RestartPending || s.State == RestartInProgress && c.Attempt < s.From
+		return s.Container == c.Name && isOld
+	})
 }
 
 // Succeeded reports whether every container of the request was restarted.

@@ -71,27 +71,32 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 		update.unobserved = true
 	default:
 		p.compareWithNew(update, instance, desired, now)
-		// Recreate promises that two versions never run together, so it cannot restart containers pod by pod.
-		recreates := apps.UsesRecreateStrategy(owner) && update.disrupts()
-		if update.replaceReason != "" || recreates {
-			update.class = specdiff.Replace
-		}
+	}
+	// Recreate promises that two versions never run together, so it cannot restart containers pod by pod.
+	recreates := apps.UsesRecreateStrategy(owner) && update.disrupts()
+	if update.replaceReason != "" || recreates {
+		update.class = specdiff.Replace
 	}
 	return update
 }
 
-// planRestart turns a restart request into a replacement if a new pod would get other sidecars.
+// planRestart plans an update that keeps the template: a restart for new values, or on request. It fills in replaceReason if the
+// restart for new values would not equal a new pod, or if a request finds that a new pod would get other sidecars.
 func (p *updatePlanner) planRestart(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
-	if desired.Annotations[pod.RestartAnnotation] == instance.Desired.Annotations[pod.RestartAnnotation] {
+	changed := func(key string) bool { return desired.Annotations[key] != instance.Desired.Annotations[key] }
+	if changed(pod.ConfigHashAnnotation) {
+		update.unobserved = !instance.IsObserved()
+		if next, err := p.injector.renderUpdate(instance, desired, update.sidecars); err == nil { // updateInPlace reports an error
+			update.replaceReason = specdiff.SwapDrift(desired, p.runningPod(instance).SwappedContainers(next))
+		}
+	}
+	if update.replaceReason != "" || !changed(pod.RestartAnnotation) {
 		return
 	}
 	if fresh, err := p.controllers.SidecarsFor(desired, now); err != nil {
 		update.replaceReason = err.Error() // admission reports it for the replacement
 	} else {
 		update.replaceReason = p.controllers.SidecarDrift(desired, instance.Sidecars, fresh)
-	}
-	if update.replaceReason != "" {
-		update.class = specdiff.Replace
 	}
 }
 
@@ -114,12 +119,17 @@ func (p *updatePlanner) compareWithNew(update *updatePlan, instance *Instance, d
 		update.replaceReason = err.Error() // admission reports it for the replacement
 		return
 	}
-	running := specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.Report.Observed, ConfigHash: p.node.ConfigHash}
+	running := p.runningPod(instance)
 	update.recreated = running.RecreatedContainers(update.next)
 	update.replaceReason = cmp.Or(
 		p.controllers.SidecarDrift(desired, instance.Sidecars, freshSidecars),
 		running.Drift(update.next, apis.Default(p.node.withClasses(fresh))),
+		specdiff.SwapDrift(desired, running.SwappedContainers(update.next)),
 	)
+}
+
+func (p *updatePlanner) runningPod(instance *Instance) specdiff.RunningPod {
+	return specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.Report.Observed, ConfigHash: p.node.ConfigHash}
 }
 
 // RestartsContainers reports whether an update of the running pod to next would stop a container.

@@ -3,11 +3,12 @@ package convert
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	linuxcap "github.com/containerd/containerd/v2/pkg/cap"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // allCapabilities is the wildcard for add and drop.
@@ -33,7 +34,7 @@ func capabilities(in ContainerInput, c *corev1.Capabilities) (*runtimeapi.Capabi
 func capabilityNames(in ContainerInput, list string, names []corev1.Capability) ([]string, error) {
 	var out []string
 	for i, given := range names {
-		name := strings.TrimPrefix(strings.ToUpper(string(given)), "CAP_")
+		name := pod.CapabilityName(given)
 		if name != allCapabilities && !slices.Contains(linuxcap.Known(), "CAP_"+name) {
 			return nil, in.invalid(fmt.Sprintf("securityContext.capabilities.%s[%d]", list, i),
 				"is not a Linux capability: %q", given)

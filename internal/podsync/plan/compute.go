@@ -86,6 +86,9 @@ func (b *builder) killContainers() (all bool) {
 	if b.restartOnChange() { // it has made a new request, which can begin in this sync
 		b.restartOnRequest()
 	}
+	if b.restartReplaces(b.sandbox) {
+		return b.killForNewSandbox(b.sandbox, reasonRestart)
+	}
 	b.killOrphans()
 	b.pruneContainerRecords()
 	return false

@@ -178,12 +178,10 @@ func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container)
 	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
 	// A workload's pod must get its limit even if the running program uses more.
 	refused := resized && cr.MemoryFailure != nil && cr.MemoryFailure.Class != pod.ClassUnavailable && pod.FromWorkload(b.Pod)
-	if desired.LowersMemoryLimit(applied.Resources) && !pod.Injected(c) && (refused || pod.RestartsOnLowerMemoryLimit(b.Pod)) {
+	if desired.LowersMemoryLimit(applied.Resources) && !pod.Injected(c) && refused {
 		return true
 	}
-	return slices.ContainsFunc(c.ResizePolicy, func(p corev1.ContainerResizePolicy) bool {
-		return p.RestartPolicy == corev1.RestartContainer && !applied.Resources.Same(p.ResourceName, desired)
-	})
+	return pod.ResizeRestarts(b.Pod, c, applied.Resources)
 }
 
 // Resized reports whether a running instance is known to have the resources of its spec.

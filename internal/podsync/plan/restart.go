@@ -110,14 +110,20 @@ func (b *builder) readRestartAnnotation() {
 	}
 }
 
-// restartOnRequest restarts the requested containers one at a time, each after the previous one is ready. A failure
-// aborts the request.
+// restartOnRequest restarts the requested containers one at a time, each after the previous one is ready, or else together in a
+// new sandbox. A failure aborts the request.
 func (b *builder) restartOnRequest() {
 	b.readRestartAnnotation()
 	if b.rec.Restart.Finished() {
 		return
 	}
 	r := b.mutableRestart()
+	if b.restartNeedsNewSandbox() {
+		if !b.ensureAllImages() {
+			return // keep the containers running until they can start again
+		}
+		r.OldSandbox = b.sandbox.ID
+	}
 	for i := range r.Steps {
 		s := &r.Steps[i]
 		if s.State == pod.RestartPending {
@@ -126,17 +132,46 @@ func (b *builder) restartOnRequest() {
 		if s.State == pod.RestartInProgress {
 			b.advanceRestart(s)
 		}
-		switch s.State {
-		case pod.RestartDone:
-			continue
-		case pod.RestartFailed:
+		if s.State == pod.RestartFailed {
 			abortRestart(r, "container "+s.Container+" failed", b.Now)
 			b.recordEvent("", corev1.EventTypeWarning, "RestartFailed", "Restart of containers failed: "+r.String())
-		default:
+			return
 		}
-		return
+		if s.State != pod.RestartDone && r.OldSandbox == "" {
+			return
+		}
 	}
-	b.recordEvent("", corev1.EventTypeNormal, "Restarted", "Containers were restarted: "+r.String())
+	if r.Finished() {
+		b.recordEvent("", corev1.EventTypeNormal, "Restarted", "Containers were restarted: "+r.String())
+	}
+}
+
+// reasonRestart explains why a restart request replaces the sandbox.
+const reasonRestart = "a restart was requested, and a container may have changed the pod's network"
+
+// restartNeedsNewSandbox reports whether a restart of all containers is about to begin, and a container would find the routes or
+// firewall rules of its previous instance. Unlike a new pod, a new sandbox keeps the emptyDirs.
+func (b *builder) restartNeedsNewSandbox() bool {
+	spec, steps := &b.Pod.Spec, b.rec.Restart.Steps
+	beginsForAll := steps[0].State == pod.RestartPending && len(steps) == len(longRunningContainers(spec))
+	return beginsForAll && !pod.AlwaysSwaps(b.Pod) && slices.ContainsFunc(steps, func(s pod.RestartStep) bool {
+		c, _ := pod.Find(spec, s.Container)
+		return c != nil && pod.CanChangePodNetwork(spec, c)
+	})
+}
+
+// restartReplaces reports whether the latest restart request replaces an existing sandbox.
+func (b *builder) restartReplaces(sandbox pod.Sandbox) bool {
+	return b.rec.Restart != nil && b.rec.Restart.OldSandbox == sandbox.ID
+}
+
+// ensureAllImages calls ensureImage for every container that a new sandbox runs.
+func (b *builder) ensureAllImages() bool {
+	present := true
+	for c := range pod.Containers(&b.Pod.Spec) {
+		present = b.ensureImage(c) && present
+	}
+	return present
 }
 
 // beginRestart starts a step. A container that is not running skips its back-off, but one that has completed fails the

@@ -23,6 +23,8 @@ func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 		return "the node rebooted"
 	case !newest.Ready:
 		return "it is no longer ready"
+	case b.restartReplaces(newest):
+		return reasonRestart
 	case ready > 1:
 		return fmt.Sprintf("the pod has %d ready sandboxes", ready)
 	case !pod.SameHash(newest.Spec, b.RequiredSpec):

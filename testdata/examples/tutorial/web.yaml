@@ -11,6 +11,7 @@ spec:
   template:
     metadata:
       labels: {app: web}
+      annotations: {nodelet.dev/keep-empty-dirs: "true"} # swap images despite the init container
     spec:
       terminationGracePeriodSeconds: 2
       initContainers:

@@ -1,0 +1,117 @@
+package agent
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// unequalSwaps has the edits after which a swap of the container main differs from a new pod, each with the reason in the event.
+var unequalSwaps = map[string]string{
+	"image init 1": "runs only in a new pod", "probe helper": "must pass again", "netadmin main": "the pod's network",
+}
+
+func TestReleaseReplacesPodIfSwapDiffers(t *testing.T) {
+	for template, reason := range unequalSwaps {
+		for name, c := range map[string]struct{ setup, edit, action string }{
+			"image":              {"", "image main 2", "replace"},
+			"label that is read": {"env main tier", "label tier v2", "replace"},
+			"restart on change":  {"env main config, annotate nodelet.dev/restart-on-change true", "value b", "replace"},
+			"lower memory limit": {"", "limit main memory 64Mi", "replace"},
+			"resize policy":      {"resizerestart main cpu", "limit main cpu 300m", "replace"},
+			"resize":             {"", "limit main cpu 300m", "resize main"},
+			"label":              {"", "label tier v2", ""},
+			"own annotation":     {"env main config", "annotate nodelet.dev/restart-on-change true", ""},
+			"keep-empty-dirs":    {"annotate nodelet.dev/keep-empty-dirs true", "image main 2", "start main"},
+		} {
+			t.Run(template+" "+name, func(t *testing.T) {
+				requireAction(t, newWebApp("StatefulSet").edit(template).edit(c.setup), func(*webFixture) {}, c.edit, c.action, reason)
+			})
+		}
+	}
+}
+
+func TestSwapRuleSparesUpgradesAndSidecarSets(t *testing.T) {
+	const setup = "image init 1, probe helper, netadmin main, label logs v2, env main config, annotate nodelet.dev/restart-on-change true"
+	withWebApp(t, newWebApp("Deployment").edit(setup), func(r *webFixture) {
+		require.Empty(r, r.actionsOf(func() { r.restartFromEarlierRelease(); r.apply("") }))
+		r.app.sidecarSet = strings.Replace(r.app.sidecarSet, "log:1", "log:2", 1)
+		require.Equal(r, map[string]string{"web-0": "start log"}, r.actions(""))
+	})
+}
+
+// The bad value changes no template, so only the pins restart the container.
+func TestRollbackAndRetryReplacePodIfSwapDiffers(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.mainContainer().SecurityContext = withNetAdmin()
+		r.setConfig("env", "a")
+		r.setEnvFrom("env")
+		r.apply()
+		r.setConfig("env", "bad")
+		r.apply()
+		require.NoError(r, r.cri.ExitNamed(fakecri.ContainerKey{UID: string(r.uid("web-0")), Name: "main"}, 1, "Error"))
+		r.advance(40 * time.Second)
+		r.expect(apps.ReasonRolledBack, "web-0=1a")
+		require.Len(r, r.calls("RunPodSandbox", "web-0"), 2)
+
+		r.advance(2 * time.Hour)
+		r.expect(apps.ReasonRolledBack, "web-0=1a")
+		retries := strings.Count(r.apply(), "+web-0=1a") - 1
+		require.Positive(r, retries)
+		require.Len(r, r.calls("RunPodSandbox", "web-0"), 2+2*retries)
+	})
+}
+
+func (r *webFixture) requestRestart() {
+	_, err := r.a.RestartWorkload(r.Context(), r.app.kind, "shop", "web")
+	require.NoError(r, err)
+}
+
+func TestRestartRenewsOnlyChangeableNetwork(t *testing.T) {
+	for setup, sandboxes := range map[string]int{
+		"netadmin main": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init": 1, "probe helper": 1,
+		"netadmin main, annotate " + pod.KeepEmptyDirsAnnotation + " true": 1,
+	} {
+		for name, disturb := range map[string]func(r *webFixture){
+			"undisturbed":   func(*webFixture) {},
+			"agent restart": func(r *webFixture) { r.advance(time.Second); r.restart() },
+		} {
+			t.Run(setup+" "+name, func(t *testing.T) {
+				withWebApp(t, newWebApp("StatefulSet").edit("mount main disk, env main config, env helper config, "+setup), func(r *webFixture) {
+					r.touch("web-0", "main", "/disk/cache")
+					r.apply("value b")
+					r.requestRestart()
+					disturb(r)
+					r.apply("")
+					require.Len(r, r.calls("RunPodSandbox", "web-0"), sandboxes)
+					require.Contains(r, r.observedState()["web-0 main /disk"], "cache=x")
+					for _, c := range r.getPod("web-0").Status.ContainerStatuses {
+						require.EqualValues(r, 1, c.RestartCount, c.Name)
+					}
+					require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+				})
+			})
+		}
+	}
+}
+
+func TestRestartKeepsSandboxUntilImagesArePresent(t *testing.T) {
+	app := newWebApp("StatefulSet").edit("netadmin main, image init 1")
+	app.container("init").ImagePullPolicy = corev1.PullAlways
+	withWebApp(t, app, func(r *webFixture) {
+		r.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "init:1", Times: 2, Err: errors.New("denied")})
+		r.requestRestart()
+		r.advance(5 * time.Second)
+		require.Empty(r, r.calls("StopContainer", "web-0"))
+		require.Equal(r, 1, r.a.Status(r.Context()).Workloads[0].Status.Ready)
+		require.Equal(r, "replace", r.actions("")["web-0"])
+	})
+}
