@@ -361,6 +361,9 @@ record-kubelet: deps containerd controlplane ## record the kubelet's results for
 	testdata/conformance/build.sh $(SUITE_DIR) kubelet
 	$(GO_TEST) $(ISOLATED) -run '^TestRealKubeletTable$$' ./cmd/nodelet/e2e -record-kubelet $(SUITE_DIR)/kubelet
 
+record-releases: deps containerd controlplane ## record Kubernetes' results for TestRealReleaseTable, as root
+	$(GO_TEST) $(ISOLATED) -run '^TestRealReleaseTable$$' ./cmd/nodelet/e2e -record-kubelet $(KUBERNETES_DIR)/bin/kubelet
+
 sim-seeds: ## run 3,000 simulations from a new seed, or from SEED
 	go test -vet=off -count=1 -timeout 4h ./internal/test/sim -sim.total=3000 -sim.seed=$(or $(SEED),$(shell shuf -i 1000000-999999999 -n 1))
 
@@ -498,4 +501,4 @@ help: ## list the targets
 .PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
 .PHONY: check fmt vet lint arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
-.PHONY: test-release record-kubelet sim-seeds sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help
+.PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help

@@ -193,12 +193,7 @@ func (r *tableRun) compare(standalone bool) {
 
 // expected returns the kubelet's results, except where the table lists a difference.
 func (r *tableRun) expected(standalone bool) map[string]string {
-	want := map[string]string{}
-	for line := range strings.Lines(readTableFile(r.t, tableResults)) {
-		if row, result, isRow := strings.Cut(strings.TrimSuffix(line, "\n"), "\t"); isRow {
-			want[row] = result
-		}
-	}
+	want := readTableResults(r.t, tableResults)
 	require.ElementsMatch(r.t, slices.Collect(maps.Keys(r.results())), slices.Collect(maps.Keys(want)), "run make record-kubelet")
 	require.GreaterOrEqual(r.t, len(want), 100)
 	for _, p := range r.table {
@@ -212,4 +207,16 @@ func (r *tableRun) expected(standalone bool) map[string]string {
 		}
 	}
 	return want
+}
+
+// readTableResults returns the recorded results by row.
+func readTableResults(t *testing.T, file string) map[string]string {
+	t.Helper()
+	results := map[string]string{}
+	for line := range strings.Lines(readTableFile(t, file)) {
+		if row, result, isRow := strings.Cut(strings.TrimSuffix(line, "\n"), "\t"); isRow {
+			results[row] = result
+		}
+	}
+	return results
 }

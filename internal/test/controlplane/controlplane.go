@@ -195,6 +195,7 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 		"--kubelet-client-key", key, "--kubelet-preferred-address-types", "InternalIP",
 		"--service-account-issuer", "https://kubernetes.default.svc", "--service-account-key-file", key,
 		"--service-account-signing-key-file", key, "--service-cluster-ip-range", serviceRange,
+		"--allow-privileged", // as with kubeadm
 		"--authorization-mode", "Node,RBAC", "--enable-admission-plugins", "NodeRestriction", "--feature-gates", c.FeatureGates); err != nil {
 		return err
 	}
@@ -211,6 +212,13 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+// StartProxy starts kube-proxy for a node. It changes the firewall of the caller's network namespace.
+func (c *ControlPlane) StartProxy(node string) error {
+	_, err := c.run("kube-proxy", "--kubeconfig", c.admin, "--hostname-override", node, "--proxy-mode", "nftables",
+		"--conntrack-max-per-core", "0") // the size of the conntrack table is global
+	return err
 }
 
 // KillAPIServer simulates an API server crash. The other components keep running.
