@@ -44,7 +44,8 @@ func (b *bench) stages(subject string, round int) []stage {
 		{name: "flushes", run: b.flushes, once: true, onlyNodelet: true},
 		{name: "workloads", run: b.workloads, once: true, onlyNodelet: true},
 		{name: "rollback", run: b.rollback, once: true, onlyNodelet: true}, // after the stages that measure memory
-		{name: "cluster", run: b.cluster, once: true},                      // last: it restarts the agent as a node
+		{name: "release", run: b.release, once: true, onlyNodelet: true},
+		{name: "cluster", run: b.cluster, once: true}, // last: it restarts the agent as a node
 	}, func(s stage) bool {
 		return !b.o.stages.MatchString(s.name) || s.once && round > 0 ||
 			s.onlyNodelet && subject == subjectKubelet || !s.crun && subject == subjectCrun
