@@ -46,6 +46,7 @@ type agent struct {
 	pendingReports int // scheduled calls of HandleReports
 	runtimeListed  bool
 	pulls          prePulls
+	sockets        *socketWatcher
 	probes         map[probeKey]*probeWorker
 	gcRuns         int // rounds of the garbage collector
 
@@ -98,7 +99,8 @@ func (w *simulation) startAgent() {
 	w.cluster.agentStarts(a, &settings)
 	rt := modelRuntime{a.scheduler, a, w.node, w.oracle}
 	a.manager, a.podWorkers = podmanager.New(settings), openWorkers(a, rt)
-	a.controllers = controller.New(a.manager, nil, nil)
+	a.sockets = startSocketWatcher(a)
+	a.controllers = controller.New(a.manager, nil, a.sockets.listening)
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })

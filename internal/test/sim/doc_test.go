@@ -27,7 +27,8 @@
 //   - TestDirected: scripted cases that random runs rarely reach.
 //
 // A container reads its image and its ConfigMap values through the pod's pins when it is created. The model has no
-// mounted files, so it does not cover a program that reloads them, nor Secrets or Services.
+// mounted files, so it does not cover a program that reloads them, nor Secrets or the traffic of Services. By seed, the
+// workloads have no Service, sockets that cannot be read, or programs that listen some time after their start.
 //
 // The sync loop's select statement, the API handlers, the sources, the evictor and the cluster reporter are modelled.
 // INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches. A probe's run is modelled too, but

@@ -86,6 +86,10 @@ func (s podStore) Delete(uid types.UID) error {
 
 func (p executorDeps) PullImages(needed map[string]pod.PrePullOptions) { p.a.prepull(needed) }
 
+func (p executorDeps) WatchListeners(checks map[apps.Key]pod.ListenerCheck) {
+	p.a.sockets.watch(checks)
+}
+
 func (p executorDeps) CheckPaths(paths []pod.RequiredPath) {
 	for _, path := range paths {
 		p.w.after(time.Millisecond, func() {
@@ -155,5 +159,4 @@ func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
 func (executorDeps) CountRejection(string)                            {}
 func (executorDeps) CountResize(_, _ *corev1.Pod)                     {}
 func (executorDeps) DeleteMetrics(types.NamespacedName, types.UID)    {}
-func (executorDeps) WatchListeners(map[apps.Key]pod.ListenerCheck)    {}
 func (executorDeps) LastLogLines(string) []string                     { return nil }

@@ -23,7 +23,8 @@ const maxWakesPerSecond = 500
 
 // simulation is the state of one simulation run.
 type simulation struct {
-	rng *rand.Rand
+	rng     *rand.Rand
+	sockets socketMode
 
 	now             simTime
 	seq             uint64
@@ -67,6 +68,7 @@ type violation struct{ text string }
 func newSimulation(seed uint64) *simulation {
 	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a simulation must be reproducible
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
+	w.sockets = socketModeOf(seed)
 	w.node.tags = map[string]string{}
 	w.disk = &disk{w: w}
 	w.disk.deleteStateFile()

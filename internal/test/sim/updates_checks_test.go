@@ -34,7 +34,7 @@ type stopDecision struct {
 	at simTime
 	// minServing is how many pods must keep serving.
 	minServing int
-	// ready are the containers that were last reported as ready. The agent cannot foresee their failures.
+	// ready are the containers that were last reported as ready, unless they had to listen first. The agent cannot foresee their failures.
 	ready []*container
 }
 
@@ -54,14 +54,36 @@ func (s *testWorkload) effectiveMaxUnavailable() int {
 
 // onSurgeSkipped accepts the agent's reason to exceed maxUnavailable only if the user's manifests allow for it.
 func (k *updateChecks) onSurgeSkipped(s *testWorkload) {
-	if !s.writesToVolume && !k.nodeMayBeFull && !k.node.backupRestored {
+	startIsUnknown := !s.probed && (k.w.sockets == noService || k.cannotAskOldVersion(s))
+	mustSkip := s.writesToVolume || startIsUnknown
+	if !mustSkip && !k.nodeMayBeFull && !k.node.backupRestored {
 		k.w.violate("INV-39", "%s is updated without a surge pod, although the node has room for one", s.name)
 	}
 	s.surgeSkipped = true
 }
 
+// cannotAskOldVersion is the limit "release while down" in INVARIANTS.md.
+func (k *updateChecks) cannotAskOldVersion(s *testWorkload) bool {
+	ready := k.reportedReady()
+	return k.w.sockets == hiddenSockets && len(k.pods(s, func(c *container) bool { return c.alive && slices.Contains(ready, c) })) == 0
+}
+
 func (k *updateChecks) serves(c *container) bool {
-	return c.alive && !neverServes(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
+	if !c.alive || neverServes(c.Image) || k.stopping[c] {
+		return false
+	}
+	if c.spec.ReadinessProbe != nil {
+		return k.w.now >= max(c.healthyAt, c.unhealthyUntil)
+	}
+	return k.w.sockets != visibleSockets || k.w.hasListened(c)
+}
+
+// mustListenFirst reports whether a container of a new release cannot replace an old container yet, even if it is ready.
+// Other containers count as soon as they are ready, as in Kubernetes.
+func (k *updateChecks) mustListenFirst(c, old *container) bool {
+	s := k.workloadOf(old.key.Name)
+	isNewRelease := c.Image == s.observedImage && c.Image != s.lastGood.image && c.Image != old.Image
+	return k.awaitsListeners(s) && isNewRelease && !k.w.hasListened(c)
 }
 
 // pods returns the sorted names of a workload's pods that have a matching container.
@@ -110,6 +132,7 @@ func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disr
 		wasAvailable := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBadVersions
 		if s != nil && wasAvailable && k.serves(c) && slices.Contains(ready, c) && !k.node.backupRestored && !k.removed {
 			if _, known := k.toStop[c]; !known {
+				ready = slices.DeleteFunc(ready, func(other *container) bool { return k.mustListenFirst(other, c) })
 				k.toStop[c] = stopDecision{at: k.w.now, minServing: s.observedReplicas - s.effectiveMaxUnavailable(), ready: ready}
 			}
 			disrupts = true

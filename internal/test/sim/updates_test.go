@@ -110,6 +110,11 @@ func (u *updates) newWorkload(name string) *testWorkload {
 
 func (u *updates) allWorkloads() []*testWorkload { return []*testWorkload{u.app, u.db} }
 
+// awaitsListeners reports whether an open port takes the place of a workload's readiness probe.
+func (u *updates) awaitsListeners(s *testWorkload) bool {
+	return !s.probed && u.w.sockets == visibleSockets
+}
+
 // workloadOf returns the owner of a pod, or nil.
 func (u *updates) workloadOf(podName string) *testWorkload {
 	for _, s := range u.allWorkloads() {
@@ -233,7 +238,7 @@ func (u *updates) declareBadVersion(s *testWorkload) {
 		v.config = "missing"
 	case n == 3:
 		v.claim = "missing" // for the StatefulSet, a renamed template
-	case n < 7 && s.probed:
+	case n < 7 && (s.probed || u.awaitsListeners(s)):
 		v.image = u.unique(pick(u.w, []string{"crash", "unready"}))
 	default:
 		v.image = u.unique("delayed-crash")

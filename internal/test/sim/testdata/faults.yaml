@@ -385,3 +385,9 @@
   old: 'return !p.Reached || c.PinHash != ""'
   new: 'return false'
   test: TestReleases
+
+- name: workload/rollout-ignores-closed-port
+  file: internal/controller/workload/listeners.go
+  old: 'case rep.Listening.IsPending():'
+  new: 'case rep.Listening.State == pod.PortsUnchecked:'
+  test: TestUpdates
