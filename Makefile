@@ -271,7 +271,7 @@ CONCURRENT = $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*.go' --exclud
 RACE_SHORT = $(filter-out ./cmd/% ./internal/agent ./internal/test/% ./runtime/conformance,$(filter $(CONCURRENT),$(RACE_FULL)))
 RACE       = $(if $(SHORT),$(RACE_SHORT),$(RACE_FULL))
 # That part is the tests in these files, in which the agent's goroutines read each other's state.
-RACE_AGENT_FILES = cluster eviction followed_tags hooks_rollout kept_logs kubeapi_view live_agent logs node_shutdown probes \
+RACE_AGENT_FILES = cluster eviction followed_tags hooks_rollout kept_logs kubeapi_view listeners live_agent logs node_shutdown probes \
 	problems_kinds reload rollouts sidecars_hot_upgrade snapshot stopped_pods syncloop_blocking
 RACE_AGENT_PATHS = $(RACE_AGENT_FILES:%=internal/agent/%_test.go)
 RACE_AGENT_TESTS = $(shell grep -hoP '^func \KTest\w+' $(RACE_AGENT_PATHS) | paste -sd '|')

@@ -106,6 +106,11 @@ func (s *testAgent) start() {
 	}
 	a, err := build(s.cfg, "v0", m)
 	require.NoError(s, err)
+	if s.listeners == nil {
+		// Most templates of the tests have no probe, and would get no surge pod. So each pod counts as having a Service, whose
+		// sockets the fake runtime hides.
+		a.components.Listeners.TargetPorts = func(*corev1.Pod) []uint16 { return []uint16{80} }
+	}
 	s.a = a
 	a.start(func() {})
 	require.NoError(s, a.loop.call(s.Context(), func() error { forbidIO(); return nil }))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -82,6 +83,7 @@ func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAg
 		rewriteState(s, state, func(text string) string { return shiftBootClock(s, move.Replace(text), shift) })
 		require.NoError(s, os.Rename(state, filepath.Join(s.cfg.RootDirectory, stateFile)))
 
+		s.listeners = func(context.Context, string) ([]netip.AddrPort, error) { return nil, nil } // only the recorded Services count
 		s.start()
 		s.sendSet(manifests)
 		test(s, manifests)

@@ -63,7 +63,7 @@ func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
 			require.NoError(s, s.cri.ExitNamed(containerKey(s, hook, "main"), 0, ""))
 		}
 		s.advance(15 * time.Minute)
-		rest := []string{"pre-running-surge", "pre-running-0", "pre-running-post-0"}
+		rest := []string{"pre-running-0", "pre-running-post-0"}
 		require.ElementsMatch(s, rest, startedPods(0), "only the release that waited for its hook continues")
 
 		s.stop()

@@ -187,7 +187,7 @@ func TestFirstEditAfterAnUpgradeRestartsTheReleasedContainer(t *testing.T) {
 		}
 		s.sendSet(manifests)
 		s.advance(2 * time.Minute)
-		require.Equal(s, []string{"mounts-0", "mounts-surge"}, s.changedPods())
+		require.Equal(s, []string{"mounts-0"}, s.changedPods())
 		require.Len(s, s.calls("StartContainer", "mounts-0"), 1)
 		require.Equal(s, apps.RolloutComplete, s.rollout("mounts").Phase)
 	})

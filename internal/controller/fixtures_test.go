@@ -60,7 +60,7 @@ func testManager(tb testing.TB, sources ...string) *Manager {
 	m := New(podmanager.New(podmanager.Settings{
 		NodeName: "node", Sources: sources, SecurityChecker: checker,
 		NewUID: func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) },
-	}), nil)
+	}), nil, nil)
 	m.pods.Apply(t0, podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: cpus("2"), MaxPods: 10}})
 	return m
 }
