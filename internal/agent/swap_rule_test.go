@@ -115,3 +115,14 @@ func TestRestartKeepsSandboxUntilImagesArePresent(t *testing.T) {
 		require.Equal(r, "replace", r.actions("")["web-0"])
 	})
 }
+
+func TestRestartEndsWithTheProbedContainer(t *testing.T) {
+	for _, probed := range []string{"main", "helper"} {
+		withWebApp(t, newWebApp("StatefulSet").edit("probe "+probed), func(r *webFixture) {
+			r.actionsOf(r.restartWorkload)
+			stops := r.calls("StopContainer", "web-0")
+			require.Len(r, stops, 3)
+			require.Equal(r, probed, stops[2].Container)
+		})
+	}
+}

@@ -22,7 +22,7 @@ func RequestRestart(rec pod.Record, p *corev1.Pod, req pod.RestartRequest, now p
 	invalid := false
 	names := req.Containers
 	if len(names) == 0 {
-		names = longRunningContainers(&p.Spec)
+		names = restartOrder(p)
 	}
 	for _, name := range names {
 		s := pod.RestartStep{Container: name, State: pod.RestartPending}
@@ -40,6 +40,22 @@ func RequestRestart(rec pod.Record, p *corev1.Pod, req pod.RestartRequest, now p
 	}
 	rec.Restart = &r
 	return rec
+}
+
+// restartOrder returns the containers for a restart of a whole pod. In a workload's pod, the normal containers with a readiness probe
+// come last. Such a container may be a proxy, whose probe must pass again with the restarted program before the next pod restarts.
+func restartOrder(p *corev1.Pod) []string {
+	var first, last []string
+	for _, name := range longRunningContainers(&p.Spec) {
+		c, kind := pod.Find(&p.Spec, name)
+		isProbedApp := kind == pod.KindNormal && c.ReadinessProbe != nil && !pod.Injected(c)
+		if isProbedApp && !pod.AlwaysSwaps(p) {
+			last = append(last, name)
+		} else {
+			first = append(first, name)
+		}
+	}
+	return append(first, last...)
 }
 
 // longRunningContainers returns the names of the native sidecars and normal containers.
