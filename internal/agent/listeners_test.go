@@ -51,7 +51,8 @@ func withServer(t *testing.T, replicas int32, test func(f *serverFixture)) {
 func (f *serverFixture) socketsOf(containerID string) []netip.AddrPort {
 	addresses := map[string]string{"app:1": "0.0.0.0:80", "app:2": "[::]:80", "app:loopback": "127.0.0.1:80", "app:moved": "0.0.0.0:81"}
 	for _, report := range f.a.components.Pods.Started() {
-		if c, found := report.Observed.ByID(containerID); found && addresses[c.Image] != "" && time.Since(c.StartedAt) >= 20*time.Second {
+		_, isThisPod := report.Observed.ByID(containerID)
+		if c, _ := report.Observed.Latest("main"); isThisPod && addresses[c.Image] != "" && time.Since(c.StartedAt) >= 20*time.Second {
 			return []netip.AddrPort{netip.MustParseAddrPort(addresses[c.Image])}
 		}
 	}
@@ -144,18 +145,24 @@ func TestNextReleaseDoesNotPromoteAReleaseThatNeverListened(t *testing.T) {
 }
 
 func TestWhichReleasesWaitForAListener(t *testing.T) {
+	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
 	for name, c := range map[string]struct {
 		from, to      string
 		hidden        bool
 		edit          func(f *serverFixture)
 		waits, surges bool
 	}{
-		"the target port moves too":          {from: "1", to: "moved", edit: func(f *serverFixture) { f.setTargetPort(81) }, waits: true, surges: true},
+		"the target port moves too": {from: "1", to: "moved", edit: func(f *serverFixture) { f.setTargetPort(81) }, waits: true, surges: true},
+		"only an exporter has a probe": {from: "1", to: "2", waits: true, surges: true, edit: func(f *serverFixture) {
+			f.mainContainer().Ports = []corev1.ContainerPort{{ContainerPort: 80}}
+			spec := &f.web.Spec.Template.Spec
+			spec.Containers = append(spec.Containers, corev1.Container{Name: "exporter", Image: "exporter:1", ReadinessProbe: probe})
+		}},
 		"the sockets cannot be read":         {from: "1", to: "silent", hidden: true, surges: true},
 		"the release removes the Service":    {from: "1", to: "silent", edit: func(f *serverFixture) { f.set.Objects = nil }},
 		"the previous version had no socket": {from: "silent", to: "2"},
 		"a startup probe shows the start": {from: "silent", to: "2", surges: true, edit: func(f *serverFixture) {
-			f.mainContainer().StartupProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
+			f.mainContainer().StartupProbe = probe
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -168,7 +175,7 @@ func TestWhichReleasesWaitForAListener(t *testing.T) {
 				processes := f.release(c.to, 19*time.Second)
 				require.Equal(f, c.surges, strings.Contains(processes, "+web-surge"), processes)
 				require.Equal(f, c.waits, !strings.Contains(processes, "+web-0"), processes)
-				f.advance(time.Minute)
+				f.advance(2 * time.Minute)
 				f.expect(apps.ReasonAvailable, "web-0="+c.to)
 			})
 		})

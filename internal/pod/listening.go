@@ -43,13 +43,17 @@ const (
 	AwaitListeners
 )
 
-// HasReadinessProbe reports whether a container that the manifest declares has a readiness probe. The probe of an injected sidecar
-// says nothing about the application.
-func HasReadinessProbe(spec *corev1.PodSpec) bool {
+// ServersAreProbed reports whether a pod's readiness shows that it serves: some container has a readiness probe, and so has every
+// container that declares a port. The probe of an exporter or of an injected sidecar says nothing about the application.
+func ServersAreProbed(spec *corev1.PodSpec) (probed bool) {
 	for c := range Containers(spec) {
-		if c.ReadinessProbe != nil && !Injected(c) {
-			return true
+		switch {
+		case Injected(c):
+		case c.ReadinessProbe != nil:
+			probed = true
+		case len(c.Ports) > 0:
+			return false
 		}
 	}
-	return false
+	return probed
 }

@@ -128,7 +128,7 @@ func (w *Watcher) Listening(p *corev1.Pod, observed pod.Observation) pod.Listeni
 
 // IsStarting reports whether a rollout waits for a pod to listen.
 func (w *Watcher) IsStarting(p *corev1.Pod, observed pod.Observation) bool {
-	return w.checkOf(p) == pod.AwaitListeners && !pod.HasReadinessProbe(&p.Spec) && w.Listening(p, observed).IsPending()
+	return w.checkOf(p) == pod.AwaitListeners && !pod.ServersAreProbed(&p.Spec) && w.Listening(p, observed).IsPending()
 }
 
 // Run reads sockets until ctx is done.
@@ -182,7 +182,7 @@ func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 // recordOpen takes over the result of a Checker. The next rollout then knows that the pod has listened, even if the pod is down by
 // then, or if that release changes the target port.
 func (w *Watcher) recordOpen(t target, listening []netip.AddrPort) {
-	if report, exists := w.Pods.Get(t.uid); exists && pod.FromWorkload(report.Pod) && !pod.HasReadinessProbe(&report.Pod.Spec) {
+	if report, exists := w.Pods.Get(t.uid); exists && pod.FromWorkload(report.Pod) && !pod.ServersAreProbed(&report.Pod.Spec) {
 		w.record(report.Pod, t, listening, nil)
 	}
 }

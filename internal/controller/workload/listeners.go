@@ -17,9 +17,9 @@ func (r *reconciler) listenerCheck() pod.ListenerCheck {
 	if r.rollout.Complete || !isUnfinished || len(history.Good) == 0 {
 		return pod.NoListenerCheck
 	}
-	lacksProbe := func(rep *replica) bool { return rep.exists && !pod.HasReadinessProbe(&rep.Pod.Spec) }
+	lacksProbe := func(rep *replica) bool { return rep.exists && !pod.ServersAreProbed(&rep.Pod.Spec) }
 	switch {
-	case pod.HasReadinessProbe(&r.declared.spec.Spec) && !slices.ContainsFunc(r.all(), lacksProbe):
+	case pod.ServersAreProbed(&r.declared.spec.Spec) && !slices.ContainsFunc(r.all(), lacksProbe):
 		return pod.NoListenerCheck
 	case history.LastGood().Listens, r.anyRegular(func(rep *replica) bool { return rep.Listening.WasOpen && history.IsGood(rep.revision) }):
 		return pod.AwaitListeners
@@ -32,7 +32,7 @@ func (r *reconciler) lacksDeclared(rep *replica) bool { return rep.revision != r
 // awaitListener makes the rollout regard a pod as ready only from the moment when it listens. A pod that keeps a good revision, or
 // has gone back to it, is exempt, because the release may have changed the target port.
 func (r *reconciler) awaitListener(rep *replica) {
-	if !r.awaitsListeners || !rep.ready() || pod.HasReadinessProbe(&rep.Pod.Spec) {
+	if !r.awaitsListeners || !rep.ready() || pod.ServersAreProbed(&rep.Pod.Spec) {
 		return
 	}
 	keepsGood := r.rollout.History.IsGood(rep.revision) && (r.lacksDeclared(rep) || r.startsFromGood())

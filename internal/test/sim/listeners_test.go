@@ -113,7 +113,7 @@ func (s *socketWatcher) readPods(keep func(socketReading) bool) {
 	for _, uid := range sortedKeys(s.a.reports) {
 		report := s.a.reports[uid]
 		ids := listeners.RunningContainers(report.Observed)
-		if len(ids) == 0 || !pod.FromWorkload(report.Pod) || pod.HasReadinessProbe(&report.Pod.Spec) {
+		if len(ids) == 0 || !pod.FromWorkload(report.Pod) || pod.ServersAreProbed(&report.Pod.Spec) {
 			continue
 		}
 		owner, _ := apps.OwnerOf(report.Pod)
