@@ -123,6 +123,11 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 	if pod.FromCluster(e.Desired) {
 		return nil, q.rejectOrKeepPending(e, in.Pod, why, admittedPods)
 	}
+	if c.rank == rankReplacement && why.Reason == ReasonEvicted {
+		// Node pressure holds back the other waiting pods too, and they must not overtake the replacement when it ends (INV-38).
+		// A reservation would also block critical pods, which start despite the pressure.
+		q.prioritizeReplacement(c.key)
+	}
 	out := q.keepPending(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
 	if why.mayFitLater {
 		out = append(out, q.preempt(admittedPods, in.Pod)...)

@@ -24,6 +24,9 @@ import (
 func TestUpdates(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withUpdates(t))
 	runSeed(t, t.Name(), 1065, withUpdates(t)) // a preempted pod is retried
+	// Node pressure refuses a replacement while another pod waits for resources.
+	runSeed(t, t.Name(), 128, withUpdates(t))
+	runSeed(t, t.Name(), 712653243, withUpdates(t))
 }
 
 func withUpdates(t *testing.T) func(*simulation, uint64) {
