@@ -48,10 +48,18 @@ func (in *injector) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev
 	return pod.WithPins(out, pins), sidecars, nil
 }
 
-// injectOrphan is injectNewPod for a pod that is adopted. It gets only the sidecars that it runs.
+// injectOrphan is injectNewPod for a pod that is adopted. It gets only the sidecars that it runs. An orphan without containers
+// says nothing about its sidecars, so it gets the sidecars of a new pod.
 func (in *injector) injectOrphan(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
-	sidecars := in.controllers.SidecarsOfOrphan(desired, o, now)
-	out, err := in.inject(desired, sidecars)
+	var out *corev1.Pod
+	var sidecars pod.Sidecars
+	var err error
+	if len(o.Containers) == 0 {
+		out, sidecars, err = in.injectNewPod(desired, now)
+	} else {
+		sidecars = in.controllers.SidecarsOfOrphan(desired, o, now)
+		out, err = in.inject(desired, sidecars)
+	}
 	if err != nil {
 		message := "Adopted the running pod without its sidecars: " + err.Error()
 		return desired, nil, []Effect{PodEvent(desired, corev1.EventTypeWarning, ReasonInjection, message)}

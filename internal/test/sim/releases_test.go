@@ -26,6 +26,8 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	}
 	runSeeds(t, defaultSeeds/4, with)
 	runSeed(t, t.Name(), 34, with) // a new sidecar hangs beside an application that has exited before
+	// A cancelled call creates its sandbox late, and the next pod adopts that sandbox.
+	runSeed(t, t.Name(), 712653409, with)
 }
 
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
