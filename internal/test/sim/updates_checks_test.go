@@ -221,8 +221,23 @@ func (k *updateChecks) onStart(c *container) {
 // exitsToFail is the number of exits of one container that fails its revision.
 const exitsToFail = 3
 
+// migrationTime is how long a new image must run with a writable volume before its pod is no longer rolled back.
+const migrationTime = 10 * time.Second
+
+// recordMigration records the exit of a container that had the time to migrate data, but not to become the good revision.
+func (k *updateChecks) recordMigration(c *container) {
+	s := k.workloadOf(c.key.Name)
+	if s == nil || s.onlyBadVersions {
+		return
+	}
+	if k.w.now-c.run.startedAt >= migrationTime && k.w.now-s.minReady < c.healthyAt {
+		s.mayHaveMigrated = true
+	}
+}
+
 // onExit records a crash, unless a fault or a starting pod of another workload may excuse it.
 func (k *updateChecks) onExit(c *container) {
+	k.recordMigration(c)
 	if !c.run.selfExited || k.w.agent == nil || k.w.oracle.pod(c.uid).faultsUntil >= k.w.now {
 		return
 	}
@@ -325,7 +340,7 @@ func (k *updateChecks) checkAvailability() {
 		} else if k.competingPodMilliCPU > 0 {
 			minServing = s.minReplicas - s.effectiveMaxUnavailable() // the competing pod may have taken the failed pod's CPU
 		}
-		if s.writesToVolume && s.hasHung { // it is held for its data
+		if s.writesToVolume && (s.hasHung || s.mayHaveMigrated) { // it is held for its data
 			minServing = s.minReplicas - s.effectiveMaxUnavailable()
 		}
 		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.backupRestored {

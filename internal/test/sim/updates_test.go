@@ -27,6 +27,8 @@ func TestUpdates(t *testing.T) {
 	// Node pressure refuses a replacement while another pod waits for resources.
 	runSeed(t, t.Name(), 128, withUpdates(t))
 	runSeed(t, t.Name(), 712653243, withUpdates(t))
+	// A reboot interrupts an image that may have migrated data, and the next version cannot start.
+	runSeed(t, t.Name(), 712653447, withUpdates(t))
 }
 
 func withUpdates(t *testing.T) func(*simulation, uint64) {
@@ -75,6 +77,8 @@ type testWorkload struct {
 	startable bool
 	// hasHung is set if such a version runs, but is never ready.
 	hasHung bool
+	// mayHaveMigrated is set if this round declared a good version, and a container ran for migrationTime but was never available.
+	mayHaveMigrated bool
 	// minReplicas is the lowest number of replicas in this round, and observedReplicas the number that the agent read last.
 	minReplicas, observedReplicas int
 	observedImage                 string // likewise
@@ -150,7 +154,7 @@ func (u *updates) runRound() {
 	u.nodeMayBeFull = u.app.declared.milliCPU > baseMilliCPU
 	for _, s := range u.allWorkloads() {
 		s.lastGood, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
-		s.hasHung = false
+		s.hasHung, s.mayHaveMigrated = false, false
 	}
 	if w.chance(0.5) {
 		u.node.backUp()
