@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/controller/minready"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -160,12 +161,22 @@ func (r *rollouts) recordGoodRevisions(p *rolloutPod) {
 			continue
 		}
 		readyFor := r.w.now - max(p.availableSince, r.lastStart(p, s))
-		r.hasGoodRevision[s.name] = readyFor > max(s.minReady(), minStabilization) && r.updateFinished(p, p.storedPod, s)
+		r.hasGoodRevision[s.name] = readyFor > max(s.minReady(), r.stabilizationPeriod(s)) && r.updateFinished(p, p.storedPod, s)
 	}
 }
 
-// minStabilization is the shortest time for which the first pod of a revision must stay ready.
-const minStabilization = 3 * time.Second
+// stabilizationPeriod returns how long the first pod of a revision must stay ready. Slow starts in the set's pods prolong it.
+func (r *rollouts) stabilizationPeriod(s *desiredSet) time.Duration {
+	var latency time.Duration
+	if r.w.agent != nil {
+		for _, instance := range r.w.agent.manager.Pods.Instances {
+			if _, injected := instance.Sidecars[s.name]; injected {
+				latency = max(latency, instance.StartLatency())
+			}
+		}
+	}
+	return minready.StabilizationPeriod(latency)
+}
 
 // minRetryDelay is the minute before the first retry, less the time that a pod may take to go back.
 const minRetryDelay = 45 * time.Second
@@ -181,14 +192,15 @@ func (r *rollouts) mayRetry(p *rolloutPod, s *desiredSet) bool {
 }
 
 // createdWithBrokenSidecar reports whether a pod is down with a broken sidecar that it has had from the start. Its rollback
-// may need a new pod.
+// may need a new pod. A sidecar that has never started because its image cannot be pulled for now counts as broken.
 func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
 	if r == nil || r.pods[uid] == nil || r.pods[uid].available {
 		return false
 	}
 	p := r.pods[uid]
 	for c := range pod.Containers(&p.storedPod.Spec) {
-		if !r.isBrokenSidecar(c) {
+		lacksImage := r.setOf(c.Name) != nil && r.cannotPull(c.Image) && r.latestContainer(uid, c.Name) == nil
+		if !r.isBrokenSidecar(c) && !lacksImage {
 			continue
 		}
 		// A failed hot upgrade takes the pod back to its first revision.

@@ -51,6 +51,8 @@ type rollouts struct {
 // checks the slots, the rollout budget, each pod's revision and the published status throughout. See TestSimulator.
 func TestRollouts(t *testing.T) {
 	runSeeds(t, defaultSeeds, withRollouts)
+	runSeed(t, t.Name(), 712653325, withRollouts) // a slow start delays the first good revision
+	runSeed(t, t.Name(), 712653391, withRollouts) // a new pod cannot pull its sidecar for a while, under NotUpdate
 }
 
 func newRollouts(w *simulation, seed uint64) *rollouts {
