@@ -38,9 +38,18 @@ func (t *oracle) checkDecisionPersisted(k *worker, a plan.Action) {
 		return
 	}
 	want, got := decided.Containers[a.Container], stored.Containers[a.Container]
+	if k.withdrewStop(want, got) {
+		got.Replacing = want.Replacing
+	}
 	if stored.Phase < decided.Phase || got.Replacing != want.Replacing || (got.Exit == nil) != (want.Exit == nil) {
 		t.w.violate("INV-42", "%s: %v before its record is on disk", k.uid, a)
 	}
+}
+
+// withdrewStop is the exception for the limit "withdrawn stop". It reports whether the worker has dropped its decision to replace a
+// running container after a failed flush, and the store's own retry has written that decision nevertheless.
+func (k *worker) withdrewStop(decided, stored pod.ContainerRecord) bool {
+	return k.diskFailed && decided.Replacing == "" && stored.Replacing == decided.Running
 }
 
 // checkContainerObserved checks that the action's container is in the status that the plan was computed from.

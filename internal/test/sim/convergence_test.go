@@ -154,10 +154,15 @@ func (w *simulation) keepsRestarting(k *worker) bool {
 			return true
 		}
 	}
-	for _, c := range k.pod().Spec.Containers {
+	return keepsRestartingAll(k.pod())
+}
+
+// keepsRestartingAll reports whether a container repeatedly triggers RestartAllContainers.
+func keepsRestartingAll(p *corev1.Pod) bool {
+	for _, c := range p.Spec.Containers {
 		for _, text := range c.Args {
 			if parseRunScript(text).code == 42 && len(c.RestartPolicyRules) > 0 {
-				return true // it repeatedly triggers RestartAllContainers
+				return true
 			}
 		}
 	}

@@ -32,6 +32,7 @@ func TestDirected(t *testing.T) {
 		"CrashLoop":          (*scriptedScenario).crashLoop,
 		"ImageUpdate":        (*scriptedScenario).imageUpdate,
 		"FullDisk":           (*scriptedScenario).fullDisk,
+		"WithdrawnStop":      (*scriptedScenario).withdrawnStop,
 		"StopDuringStart":    (*scriptedScenario).stopDuringStart,
 		"LateStatus":         (*scriptedScenario).lateStatus,
 		"FailedInspection":   (*scriptedScenario).failedInspection,
@@ -236,6 +237,29 @@ func (d *scriptedScenario) fullDisk() {
 	d.sleep(20 * time.Second)
 	d.disk.full = false
 	d.awaitRunning("first")
+}
+
+// An update waits for a full disk, and is reverted after only the store's own retry has succeeded. The container keeps running.
+func (d *scriptedScenario) withdrawnStop() {
+	c := d.start("first")
+	d.sleep(time.Minute)
+	d.disk.full = true
+	d.manifest.Spec.Containers[0].Image = "good-b"
+	d.apply()
+	d.sleep(20 * time.Second)
+	d.disk.full = false
+	if d.disk.commit() != nil || d.disk.durableRecord(c.uid).Containers[c.Name].Replacing != c.ID {
+		d.violate("INV-42", "the decision to replace %s is not on disk", c.ID)
+	}
+	d.disk.full = true
+	d.manifest.Spec.Containers[0].Image = c.Image
+	d.apply()
+	d.sleep(20 * time.Second)
+	d.disk.full = false
+	d.sleep(time.Minute)
+	if !c.alive || d.disk.durableRecord(c.uid).Containers[c.Name].Replacing != "" {
+		d.violate("INV-21", "%s is replaced although its update was reverted", c.ID)
+	}
 }
 
 // A stop request cancels the remaining starts of a batch.

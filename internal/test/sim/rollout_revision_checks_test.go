@@ -33,6 +33,8 @@ type revisionHistory struct {
 	rolledBackBeforeTrial bool
 	// failed is set if an update has failed since the last one began.
 	failed bool
+	// returns counts the attempts to return to the good revision since the last update began.
+	returns int
 }
 
 func (p *rolloutPod) history(set string) *revisionHistory {
@@ -144,7 +146,10 @@ func (r *rollouts) onEvent(e podmanager.RecordEvent) {
 		switch {
 		case e.Reason == "SidecarUpgradeFailed":
 			p.history(s.name).failed = true // the message does not always name the set
+		case e.Reason == "SidecarRolledBack" && strings.Contains(e.Message, "SidecarSet "+s.name+","):
+			p.history(s.name).returns++
 		case e.Reason == "SidecarUpdate" && strings.HasPrefix(e.Message, "SidecarSet "+s.name+" "):
+			p.history(s.name).returns = 0
 			r.checkUpdateAllowed(p, r.delivered[s.name])
 		}
 	}
@@ -226,6 +231,13 @@ func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
 		return announced && !postponed && createdWithNewest
 	}
 	return slices.ContainsFunc(p.submitted.Spec.Containers, keepsExiting) && slices.ContainsFunc(r.sets, isBlamed)
+}
+
+// repeatsReturn is the exception for the limit "endless return". It reports whether a pod that keeps restarting all its containers
+// has failed to return to the good revision, and tries again.
+func (r *rollouts) repeatsReturn(p *rolloutPod, s *desiredSet) bool {
+	h := p.history(s.name)
+	return h.failed && h.returns > 1 && keepsRestartingAll(p.storedPod)
 }
 
 // checkUpdateAllowed checks the start of a pod's update to the newest version.
