@@ -177,10 +177,16 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 func Describe(index injection.RevisionIndex, inj pod.Injection, describe func(string) revision.Container) (out []revision.Container) {
 	for _, name := range judgedNames(index, inj) {
 		nameInPod := name
-		if slots, hot := inj.HotUpgrades[name]; hot {
+		slots, hot := inj.HotUpgrades[name]
+		if hot {
 			nameInPod = kruise.SlotNames(name)[slots.Working()]
 		}
 		c := describe(nameInPod)
+		// After abandonRollback, a slot may belong to another revision than its pod. No restart would change that, so package revision
+		// gets no instance to restart.
+		if hot && !index.KeepsContainer(name, slots.Slot[slots.Working()].Revision, inj.Revision) {
+			c.ID = ""
+		}
 		c.Name = name
 		c.ConfigHash = inj.Revision.ConfigHashes[name]
 		out = append(out, c)
