@@ -126,3 +126,20 @@ func TestRestartEndsWithTheProbedContainer(t *testing.T) {
 		})
 	}
 }
+
+func TestNativeSidecarIsNotSwappedTogetherWithItsProgram(t *testing.T) {
+	requireAction(t, newWebApp("StatefulSet"), func(*webFixture) {}, "image main 2, image proxy 2", "replace", "must stop after")
+}
+
+func TestRestartRunsInitContainerWithEditedValues(t *testing.T) {
+	for setup, replaces := range map[string]bool{
+		"env init config": true, "env init secret": true, "mount init config": true, "image init 1, env main config": false,
+		"env init config, annotate " + pod.KeepEmptyDirsAnnotation + " true": false,
+	} {
+		withWebApp(t, newWebApp("StatefulSet").edit(setup), func(r *webFixture) {
+			require.NotEqual(r, "replace", r.actionsOf(r.restartWorkload)["web-0"], setup)
+			require.Empty(r, r.actions("value b"), setup)
+			require.Equal(r, replaces, r.actionsOf(r.restartWorkload)["web-0"] == "replace", setup)
+		})
+	}
+}

@@ -81,7 +81,8 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 }
 
 // planRestart plans an update that keeps the template: a restart for new values, or on request. It fills in replaceReason if the
-// restart for new values would not equal a new pod, or if a request finds that a new pod would get other sidecars.
+// restart for new values would not equal a new pod, or if a request finds that a new pod would get other sidecars or initialize
+// itself from other values.
 func (p *updatePlanner) planRestart(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
 	changed := func(key string) bool { return desired.Annotations[key] != instance.Desired.Annotations[key] }
 	if changed(pod.ConfigHashAnnotation) {
@@ -96,7 +97,8 @@ func (p *updatePlanner) planRestart(update *updatePlan, instance *Instance, desi
 	if fresh, err := p.controllers.SidecarsFor(desired, now); err != nil {
 		update.replaceReason = err.Error() // admission reports it for the replacement
 	} else {
-		update.replaceReason = p.controllers.SidecarDrift(desired, instance.Sidecars, fresh)
+		update.replaceReason = cmp.Or(
+			p.controllers.SidecarDrift(desired, instance.Sidecars, fresh), p.runningPod(instance).RestartDrift(desired))
 	}
 }
 

@@ -1,6 +1,7 @@
 package specdiff
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -19,6 +20,7 @@ func SwapDrift(declared *corev1.Pod, swapped []string) string {
 	}
 	spec := &declared.Spec
 	inits, probed := regularInitContainers(spec), firstWithReadinessProbe(spec)
+	swapsRegular := slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool { return slices.Contains(swapped, c.Name) })
 	for c := range pod.Containers(spec) {
 		switch {
 		case !slices.Contains(swapped, c.Name):
@@ -28,9 +30,24 @@ func SwapDrift(declared *corev1.Pod, swapped []string) string {
 			return fmt.Sprintf("container %s has no readiness probe, so the probe of container %s must pass again", c.Name, probed)
 		case pod.CanChangePodNetwork(spec, c):
 			return fmt.Sprintf("container %s may have changed the pod's network", c.Name)
+		case swapsRegular && pod.KindOf(spec, c.Name) == pod.KindSidecar: // the program's last writes may go through the sidecar
+			return fmt.Sprintf("sidecar %s must stop after the regular containers, and start before them", c.Name)
 		}
 	}
 	return ""
+}
+
+// RestartDrift describes why a requested restart in place would keep what an init container has made from outdated ConfigMap or Secret
+// values, or returns "". Such a restart is how users release those values.
+func (r RunningPod) RestartDrift(declared *corev1.Pod) (drift string) {
+	if pod.AlwaysSwaps(declared) {
+		return ""
+	}
+	for _, c := range regularInitContainers(&declared.Spec) {
+		status, _ := r.Observed.Latest(c.Name)
+		drift = cmp.Or(drift, r.configDrift(declared, status))
+	}
+	return drift
 }
 
 func firstWithReadinessProbe(spec *corev1.PodSpec) (name string) {
