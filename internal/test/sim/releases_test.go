@@ -14,8 +14,8 @@ import (
 // and lost events. What served before a bad release must serve again, and a good release must end up running.
 func TestReleases(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withReleases(t))
-	runSeed(t, t.Name(), 9049, withReleases(t)) // a long power cut during the trial
-	runSeed(t, t.Name(), 9185, withReleases(t)) // the agent restarts while the backend is replaced, and its source is late
+	runSeed(t, t.Name(), 9049, withReleases(t))
+	runSeed(t, t.Name(), 9185, withReleases(t))
 }
 
 // TestReleasesThatChangeSidecarSets also adds, deletes and renames a SidecarSet with each release.
@@ -25,7 +25,7 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 		app.forcesRollback, app.changesSets = app.hasData(), true
 	}
 	runSeeds(t, defaultSeeds/4, with)
-	runSeed(t, t.Name(), 34, with) // a new sidecar hangs beside an application that has exited before
+	runSeed(t, t.Name(), 34, with)
 	// A cancelled call creates its sandbox late, and the next pod adopts that sandbox.
 	runSeed(t, t.Name(), 712653409, with)
 }
@@ -38,9 +38,9 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
 	}
 	runSeeds(t, defaultSeeds/8, with)
-	runSeed(t, t.Name(), 4, with)  // the restored application exits after a reboot, and is then reverted
-	runSeed(t, t.Name(), 43, with) // the clock is set back between the release and its correction
-	runSeed(t, t.Name(), 50, with) // the restored application is ready before its sidecar has gone back
+	runSeed(t, t.Name(), 4, with) // the restored application exits after a reboot, and is then reverted
+	runSeed(t, t.Name(), 43, with)
+	runSeed(t, t.Name(), 50, with)
 }
 
 // releaseWorkload sets up releases whose new builds are the workload's own, and returns the application for further settings.

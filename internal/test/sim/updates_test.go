@@ -23,7 +23,7 @@ import (
 // edits with faults, waits with the last edit still applied, and then reverts or fixes it. See TestSimulator.
 func TestUpdates(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withUpdates(t))
-	runSeed(t, t.Name(), 1065, withUpdates(t)) // a preempted pod is retried
+	runSeed(t, t.Name(), 1065, withUpdates(t))
 	// Node pressure refuses a replacement while another pod waits for resources.
 	runSeed(t, t.Name(), 128, withUpdates(t))
 	runSeed(t, t.Name(), 712653243, withUpdates(t))
