@@ -265,7 +265,7 @@ func (p *Proxy) pods() []services.Pod {
 		stop, draining := p.containerStops.state(r.Pod.UID)
 		one := services.Pod{
 			Pod: r.Pod, Ready: isReady(r.Status), Draining: r.Deletion != nil || draining,
-			Terminating: stop.terminating, Lingering: stop.lingering > 0, Starting: p.IsStarting != nil && p.IsStarting(r.Pod, r.Observed),
+			Terminating: stop.terminating, Lingering: stop.lingers(), Starting: p.IsStarting != nil && p.IsStarting(r.Pod, r.Observed),
 		}
 		one.Address = firstIPv4(podIPs(r.Status))
 		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach

@@ -146,7 +146,7 @@ func (l *loop) shutdown(ctx context.Context) {
 
 // sync updates the rules, DNS and hosts files. It returns the delay until the next sync, or 0 if none is needed.
 func (l *loop) sync(ctx context.Context) time.Duration {
-	waiting, hasRecentStops := l.containerStops.takeWaiters()
+	waiting, recheckStops := l.containerStops.takeWaiters()
 	release := sync.OnceFunc(func() {
 		for _, c := range waiting {
 			close(c)
@@ -184,20 +184,20 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 		return 0
 	}
 	l.lookUp(ctx)
-	if !hasServices && !hasRecentStops && dnsState.address.IsValid() {
+	if !hasServices && recheckStops == 0 && dnsState.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
-	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, hasRecentStops, expires)
+	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, recheckStops, expires)
 }
 
 // nextSync returns the time until the earliest check, retry, lookup or expiry.
-func (l *loop) nextSync(failed, draining bool, expires time.Duration) time.Duration {
+func (l *loop) nextSync(failed bool, recheckStops, expires time.Duration) time.Duration {
 	next := time.Until(l.lastHostCheck.Add(checkPeriod))
 	if failed {
 		next = min(next, retryPeriod)
 	}
-	if draining {
-		next = min(next, drainingHoldTime)
+	if recheckStops > 0 {
+		next = min(next, recheckStops)
 	}
 	if expires > 0 {
 		next = min(next, expires)

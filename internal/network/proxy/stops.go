@@ -44,7 +44,13 @@ type drainState struct {
 	ended       time.Time // when the last one finished
 	terminating bool      // a serving container is getting its stop signal
 	wasReady    bool
-	lingering   int // containers that have outlived their stop signal by lingerDelay
+	signalled   int // serving containers that have got their stop signal, and have not exited
+	signalledAt time.Time
+}
+
+// lingers reports whether a container has outlived its stop signal, so that its pod may get traffic again.
+func (d drainState) lingers() bool {
+	return d.signalled > 0 && time.Since(d.signalledAt) >= lingerDelay
 }
 
 func newStopTracker() *stopTracker {
@@ -62,31 +68,18 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool) (done func()
 	wasReady := p.containerStops.begin(uid, terminating, isReady(report.Status))
 	p.awaitRules(uid)
 	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
-	endLingering := func() {}
-	if terminating && wasReady {
-		endLingering = p.lingerAfterDelay(uid)
-	}
-	return func() {
-		endLingering()
-		p.containerStops.end(uid)
+	mayLinger := terminating && wasReady
+	if mayLinger {
+		p.containerStops.signal(uid)
 		p.Wake()
 	}
-}
-
-// lingerAfterDelay gives the traffic back to a pod whose container outlives its stop signal, until end is called.
-func (p *Proxy) lingerAfterDelay(uid types.UID) (end func()) {
-	began := make(chan struct{})
-	timer := time.AfterFunc(lingerDelay, func() {
-		defer close(began)
-		p.containerStops.addLingering(uid, 1)
-		p.Wake()
-	})
 	return func() {
-		if !timer.Stop() {
-			<-began
-			p.containerStops.addLingering(uid, -1)
+		if mayLinger {
+			p.containerStops.exited(uid)
 			p.awaitRules(uid) // a connection to the address of a removed sandbox would never reach the next pod
 		}
+		p.containerStops.end(uid)
+		p.Wake()
 	}
 }
 
@@ -125,11 +118,22 @@ func (s *stopTracker) nextSync(uid types.UID) (applied chan struct{}) {
 	return applied
 }
 
-func (s *stopTracker) addLingering(uid types.UID, containers int) {
+// signal records that a serving container gets its stop signal now.
+func (s *stopTracker) signal(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry := s.pods[uid]
-	entry.lingering += containers
+	entry.signalled++
+	entry.signalledAt = time.Now()
+	s.pods[uid] = entry
+}
+
+// exited records the end of a stop for which signal was called.
+func (s *stopTracker) exited(uid types.UID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry := s.pods[uid]
+	entry.signalled--
 	s.pods[uid] = entry
 }
 
@@ -171,11 +175,16 @@ func (s *stopTracker) state(uid types.UID) (entry drainState, draining bool) {
 	return entry, draining
 }
 
-// takeWaiters expires old entries and returns the callers that wait for the next sync. more means that entries remain.
-func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
+// takeWaiters expires old entries and returns the callers that wait for the next sync. recheck is when the remaining entries
+// need another sync, or 0 if there are none.
+func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	recheck = drainingHoldTime
 	for uid, entry := range s.pods {
+		if entry.signalled > 0 && !entry.lingers() {
+			recheck = lingerDelay
+		}
 		if entry.inProgress == 0 && time.Since(entry.ended) >= drainingHoldTime {
 			delete(s.pods, uid)
 		}
@@ -186,7 +195,10 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 		}
 	}
 	waiting, s.waiting = s.waiting, nil
-	return waiting, len(s.pods)+len(s.removedAt) > 0
+	if len(s.pods)+len(s.removedAt) == 0 {
+		return waiting, 0
+	}
+	return waiting, recheck
 }
 
 // recordEndpoints records the endpoints of the applied rules.
