@@ -129,6 +129,7 @@ func correctedSecretSteps() []releaseStep {
 		return chartSecret("used", preInstall, value) +
 			chartObject("v1", "Secret", "typo", preInstall, "immutable: true, stringData: {k: "+value+"}")
 	}
+	//nolint:dupword // the hook runs twice
 	return []releaseStep{
 		{manifest: chart("bad") + secrets("one"), ran: "a bad", inForce: "web a bad used=one typo=one"},
 		{manifest: chart("bad") + secrets("two"), ran: "a bad bad", inForce: "web a bad used=one typo=two"},

@@ -39,6 +39,8 @@ const laneWait = 500 * time.Millisecond
 
 // run is the sync loop. It turns every change into an event for the controllers and the pod manager, whose decisions
 // are dispatched to the pod workers. It waits only for the state file; all other I/O belongs to other goroutines (INV-45).
+//
+//nolint:cyclop // one flat case per channel
 func (l *syncLoop) run(ctx context.Context) error {
 	plegCh := l.pleg.Changes().Wait()
 	syncCh := time.Tick(syncPeriod)

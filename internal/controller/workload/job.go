@@ -57,9 +57,6 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	j.decide()
 	out.State.Runs = map[string]Run{object.Name: j.run}
 	out.Status = j.status()
-	if j.run.AwaitsOldPods {
-		out.Status.Message = "waiting for the pods of the previous run to stop"
-	}
 	if in.Hooks.IsHook && out.WaitingVersion == "" {
 		j.describeHookRun()
 	}

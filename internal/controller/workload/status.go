@@ -143,6 +143,8 @@ func (j *job) status() apps.Status {
 		}
 	case j.suspended():
 		status.Reason = apps.ReasonSuspended
+	case j.run.AwaitsOldPods:
+		status.Message = "waiting for the pods of the previous run to stop"
 	}
 	return status
 }
