@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// A pod that does not listen is read again after a fraction of the time that it has taken so far, within these limits. A release
-	// that never listens then costs little.
-	minReadPeriod, maxReadPeriod = 250 * time.Millisecond, 10 * time.Second
-	readPeriodDivisor            = 30
+	// A pod that does not listen is read again after a fraction of the time that it has taken so far, within these limits. A read is
+	// not cheap, because the kernel walks its whole table of connections.
+	minReadPeriod, maxReadPeriod = 500 * time.Millisecond, 10 * time.Second
+	readPeriodDivisor            = 20
 	// readTimeout limits how long a runtime that hangs delays the other pods.
 	readTimeout = 3 * time.Second
 )

@@ -27,7 +27,7 @@
 // decideReplicas (reconcile.go) runs these steps:
 //
 //  1. Judge the revisions, and find the target (revisions.go).
-//  2. Find the available pods (rollout.go).
+//  2. Find the available pods (rollout.go, listeners.go).
 //  3. Record whether the rollout has completed or missed its deadline (rollout.go, deadline.go).
 //  4. Choose a revision for each missing pod (scale.go).
 //  5. Update pods to the target, within the budgets (update.go).
@@ -39,5 +39,5 @@
 // With a maxUnavailable of 0, one extra pod starts with the target. This is the surge pod, named web-surge for the Deployment
 // web. While the surge pod is available, the regular pods are updated one at a time. Afterwards the surge pod is removed. If the
 // surge pod cannot run next to the regular pods, because of a host port for example, the rollout continues without a surge pod,
-// as if maxUnavailable were 1 ([Rollout.InPlace]).
+// as if maxUnavailable were 1 ([Rollout.InPlace]). So it does if nothing shows when the program has started.
 package workload
