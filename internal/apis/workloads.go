@@ -205,7 +205,7 @@ func workloadTable() map[string]rules {
 		"CronJob":         workloadRules(),
 		"PodTemplateSpec": supports("metadata", "spec"),
 		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
-			supportsWithDifference("adds or keeps old pods if the rollout stalled", "replicas"),
+			supportsWithDifference("adds or keeps old pods until the release is available", "replicas"),
 			supportsWithDifference("starts its pods even if created paused", "paused"),
 			supportsWithDifference("rolls back a failed revision", "progressDeadlineSeconds")),
 		"DeploymentStrategy": supports("type", "rollingUpdate"),

@@ -47,7 +47,8 @@ func (r *reconciler) awaitListener(rep *replica) {
 	}
 }
 
-// awaitsFirstReading reports whether it is still unknown if the previous version listens. No pod is updated until that is known.
+// awaitsFirstReading reports whether it is still unknown if the previous version listens. The surge pod waits until that is known.
+// Other updates must not wait, because new pods would overtake them.
 func (r *reconciler) awaitsFirstReading() bool {
 	if r.listenerCheck() != pod.ReadListeners || r.verified(r.target.id) {
 		return false

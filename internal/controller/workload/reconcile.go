@@ -52,10 +52,8 @@ func decideReplicas(in Input) Decision {
 	r.assignMissingPods()
 
 	// Step 5: Update pods. The budgets depend on whether a surge pod can run.
-	if !r.awaitsFirstReading() {
-		r.checkSurge()
-		r.updatePods()
-	}
+	r.checkSurge()
+	r.updatePods()
 
 	// Step 6: List the desired pods.
 	r.addRegularPods()
