@@ -68,6 +68,9 @@ func (r *Report) Describe(name string) revision.Container {
 			out.ImageID = record.Pulled.Ref
 		}
 	}
+	if latest, _ := r.latestInstance(name); !out.RunningSince.IsZero() && r.Record.Restart.Replaces(latest) {
+		out.Next = pod.Inputs{} // the requested restart brings the new values, so they must not cause a restart of their own
+	}
 	return out
 }
 
