@@ -68,10 +68,21 @@ func (r *Report) Describe(name string) revision.Container {
 			out.ImageID = record.Pulled.Ref
 		}
 	}
-	if latest, _ := r.latestInstance(name); !out.RunningSince.IsZero() && r.Record.Restart.Replaces(latest) {
-		out.Next = pod.Inputs{} // the requested restart brings the new values, so they must not cause a restart of their own
+	if r.leavesValuesToRestart(out) {
+		out.Next = pod.Inputs{}
 	}
 	return out
+}
+
+// leavesValuesToRestart reports whether edited values must not restart a container while a requested restart makes its pod unready.
+// A container that waits for its turn would restart twice. A completed init container would need a new pod, which loses the emptyDirs
+// that the template asks to keep.
+func (r *Report) leavesValuesToRestart(c revision.Container) bool {
+	if c.Init {
+		return c.Ready && !r.Record.Restart.Finished() && pod.AlwaysSwaps(r.Pod)
+	}
+	latest, _ := r.latestInstance(c.Name)
+	return !c.RunningSince.IsZero() && r.Record.Restart.Replaces(latest)
 }
 
 // hasLostTag reports whether a container cannot start because its tag cannot be pulled, and pinning the good revision's image
