@@ -1,7 +1,9 @@
 package workerdeps
 
 import (
+	"math"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -77,6 +79,7 @@ func (s Sink) BeginAction(p *corev1.Pod, a plan.Action) (done func()) {
 	}
 	// A sidecar may take long to stop while the app containers keep serving.
 	isApp := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
-	stopped := s.Services.BeginContainerStop(p.UID, isApp && a.Op == plan.OpStopContainer)
+	grace := time.Duration(min(a.GraceSeconds, math.MaxInt32)) * time.Second
+	stopped := s.Services.BeginContainerStop(p.UID, isApp && a.Op == plan.OpStopContainer, grace)
 	return func() { stopped(); ended() }
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -133,10 +134,10 @@ func TestContainerStopDrainsTraffic(t *testing.T) {
 	b.Set(web())
 	b.waitForEndpoints("a")
 	began := time.Now()
-	b.BeginContainerStop("a", false)()
+	b.BeginContainerStop("a", false, time.Hour)()
 	require.Less(t, time.Since(began), drainTime, "there is no other pod")
 	began = time.Now()
-	done := b.BeginContainerStop("a", true)
+	done := b.BeginContainerStop("a", true, time.Hour)
 	require.Empty(t, b.rules.currentEndpoints(), "connections wait for the next endpoint")
 	require.GreaterOrEqual(t, time.Since(began), drainTime/2)
 	done()
@@ -145,12 +146,12 @@ func TestContainerStopDrainsTraffic(t *testing.T) {
 
 	b.setPodStatus("b", corev1.ConditionTrue, nil)
 	b.waitForEndpoints("ab")
-	b.BeginContainerStop("unknown", true)()
+	b.BeginContainerStop("unknown", true, time.Hour)()
 	b.rules.mu.Lock()
 	b.rules.latency = 50 * time.Millisecond
 	b.rules.mu.Unlock()
 	began = time.Now()
-	done = b.BeginContainerStop("a", true)
+	done = b.BeginContainerStop("a", true, time.Hour)
 	require.Equal(t, "b", b.rules.currentEndpoints())
 	require.GreaterOrEqual(t, time.Since(began), 50*time.Millisecond+drainTime)
 	b.setPodStatus("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
@@ -165,7 +166,7 @@ func TestContainerStopDrainsTraffic(t *testing.T) {
 	b.setPodStatus("b", corev1.ConditionFalse, nil)
 	b.waitForEndpoints("a")
 	b.setPodStatus("b", corev1.ConditionTrue, nil)
-	b.BeginContainerStop("a", false)()
+	b.BeginContainerStop("a", false, time.Hour)()
 	require.Equal(t, "b", b.rules.currentEndpoints())
 	b.setPodStatus("a", corev1.ConditionFalse, nil)
 	b.setPodStatus("a", corev1.ConditionTrue, nil)
@@ -174,7 +175,7 @@ func TestContainerStopDrainsTraffic(t *testing.T) {
 	b.setPodStatus("b", corev1.ConditionTrue, &pod.Stop{})
 	b.waitForEndpoints("a")
 	began = time.Now()
-	b.BeginContainerStop("b", true)()
+	b.BeginContainerStop("b", true, time.Hour)()
 	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
 }
 
@@ -184,7 +185,7 @@ func TestOnlyPodGetsTrafficUntilItsContainerExits(t *testing.T) {
 	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	b.waitForEndpoints("a")
-	done := b.BeginContainerStop("a", true)
+	done := b.BeginContainerStop("a", true, time.Hour)
 	b.setPodStatus("a", corev1.ConditionFalse, nil) // another container has exited
 	b.waitForEndpoints("a")
 	require.Empty(t, b.States()[0].DNSEndpoints())
@@ -195,9 +196,25 @@ func TestOnlyPodGetsTrafficUntilItsContainerExits(t *testing.T) {
 	done()
 	b.waitForEndpoints("")
 
-	defer b.BeginContainerStop("b", true)()
+	defer b.BeginContainerStop("b", true, time.Hour)()
 	time.Sleep(2 * lingerDelay)
 	require.Empty(t, b.rules.currentEndpoints(), "b was not ready")
+}
+
+func TestOnlyPodLosesItsTrafficBeforeItIsKilled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grace = 30 * time.Second
+		b := newFixture(t)
+		defer b.start()()
+		b.setPodStatus("a", corev1.ConditionTrue, nil)
+		b.Set(web())
+		b.waitForEndpoints("a")
+		defer b.BeginContainerStop("a", true, grace)()
+		time.Sleep(grace - time.Second)
+		require.Equal(t, "a", b.rules.currentEndpoints())
+		time.Sleep(time.Second - drainTime)
+		require.Empty(t, b.rules.currentEndpoints())
+	})
 }
 
 // TestMarkWaiting checks how long connections to a Service without endpoints are held before they are rejected.

@@ -184,20 +184,20 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 		return 0
 	}
 	l.lookUp(ctx)
-	if !hasServices && recheckStops == 0 && dnsState.address.IsValid() {
+	if !hasServices && recheckStops.IsZero() && dnsState.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
 	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, recheckStops, expires)
 }
 
 // nextSync returns the time until the earliest check, retry, lookup or expiry.
-func (l *loop) nextSync(failed bool, recheckStops, expires time.Duration) time.Duration {
+func (l *loop) nextSync(failed bool, recheckStops time.Time, expires time.Duration) time.Duration {
 	next := time.Until(l.lastHostCheck.Add(checkPeriod))
 	if failed {
 		next = min(next, retryPeriod)
 	}
-	if recheckStops > 0 {
-		next = min(next, recheckStops)
+	if !recheckStops.IsZero() {
+		next = min(next, time.Until(recheckStops))
 	}
 	if expires > 0 {
 		next = min(next, expires)

@@ -43,7 +43,7 @@ func TestStandbyPodTakesOverBeforeStop(t *testing.T) {
 			if provenFirst {
 				b.setPodStatus("b", corev1.ConditionTrue, nil)
 			}
-			defer b.BeginContainerStop("a", true)()
+			defer b.BeginContainerStop("a", true, time.Hour)()
 			require.Equal(t, "b", b.rules.currentEndpoints())
 			require.GreaterOrEqual(t, time.Since(began), handoverTime, "Ingress controllers must see the new endpoint first")
 		})

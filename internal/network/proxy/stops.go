@@ -17,6 +17,10 @@ const (
 	drainTime = 100 * time.Millisecond
 	// lingerDelay is how long after the stop signal a pod gets no connections. A program that exits at once would break them.
 	lingerDelay = 250 * time.Millisecond
+	// The kill at the end of the grace period breaks the requests in flight, so a pod gets no connections for killMargin before it.
+	// A busy machine needs longer, so the margin grows by killMarginSyncs times the duration of a rule sync.
+	killMargin      = 300 * time.Millisecond
+	killMarginSyncs = 4
 	// handoverTime is how long a pod keeps running after its Service's standby pods became endpoints. Ingress controllers
 	// watch EndpointSlices, and may know no other endpoint until then.
 	handoverTime = time.Second
@@ -45,12 +49,14 @@ type drainState struct {
 	terminating bool      // a serving container is getting its stop signal
 	wasReady    bool
 	signalled   int // serving containers that have got their stop signal, and have not exited
-	signalledAt time.Time
+	// The pod may get traffic again between these times.
+	lingersFrom, lingersUntil time.Time
 }
 
 // lingers reports whether a container has outlived its stop signal, so that its pod may get traffic again.
 func (d drainState) lingers() bool {
-	return d.signalled > 0 && time.Since(d.signalledAt) >= lingerDelay
+	now := time.Now()
+	return d.signalled > 0 && !now.Before(d.lingersFrom) && now.Before(d.lingersUntil)
 }
 
 func newStopTracker() *stopTracker {
@@ -59,18 +65,21 @@ func newStopTracker() *stopTracker {
 
 // BeginContainerStop must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
 // has moved to other endpoints. A Service's last endpoint keeps its traffic unless terminating is set; new connections
-// then wait, either for a new endpoint or for lingerDelay. It does not block for a pod that no Service selects.
-func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool) (done func()) {
+// then wait, either for a new endpoint or for lingerDelay. It does not block for a pod that no Service selects. grace is the
+// time until the container is killed.
+func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.Duration) (done func()) {
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}
 	report, _ := p.Pods.Get(uid)
 	wasReady := p.containerStops.begin(uid, terminating, isReady(report.Status))
+	began := time.Now()
 	p.awaitRules(uid)
+	margin := killMargin + killMarginSyncs*time.Since(began)
 	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
 	mayLinger := terminating && wasReady
 	if mayLinger {
-		p.containerStops.signal(uid)
+		p.containerStops.signal(uid, grace-margin)
 		p.Wake()
 	}
 	return func() {
@@ -118,13 +127,13 @@ func (s *stopTracker) nextSync(uid types.UID) (applied chan struct{}) {
 	return applied
 }
 
-// signal records that a serving container gets its stop signal now.
-func (s *stopTracker) signal(uid types.UID) {
+// signal records that a serving container gets its stop signal now, and may get traffic for at most limit.
+func (s *stopTracker) signal(uid types.UID, limit time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry := s.pods[uid]
 	entry.signalled++
-	entry.signalledAt = time.Now()
+	entry.lingersFrom, entry.lingersUntil = time.Now().Add(lingerDelay), time.Now().Add(limit)
 	s.pods[uid] = entry
 }
 
@@ -176,14 +185,17 @@ func (s *stopTracker) state(uid types.UID) (entry drainState, draining bool) {
 }
 
 // takeWaiters expires old entries and returns the callers that wait for the next sync. recheck is when the remaining entries
-// need another sync, or 0 if there are none.
-func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Duration) {
+// need another sync, or zero if there are none.
+func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	recheck = drainingHoldTime
+	now := time.Now()
+	recheck = now.Add(drainingHoldTime)
 	for uid, entry := range s.pods {
-		if entry.signalled > 0 && !entry.lingers() {
-			recheck = lingerDelay
+		for _, change := range []time.Time{entry.lingersFrom, entry.lingersUntil} {
+			if entry.signalled > 0 && change.After(now) && change.Before(recheck) {
+				recheck = change
+			}
 		}
 		if entry.inProgress == 0 && time.Since(entry.ended) >= drainingHoldTime {
 			delete(s.pods, uid)
@@ -196,7 +208,7 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Durat
 	}
 	waiting, s.waiting = s.waiting, nil
 	if len(s.pods)+len(s.removedAt) == 0 {
-		return waiting, 0
+		return waiting, time.Time{}
 	}
 	return waiting, recheck
 }
