@@ -89,6 +89,7 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 	a.WaitForSync(ctx)
 	snapshot := a.Snapshot()
 	out.StateChanged, in.Workloads, in.Namespaces = snapshot.Outdated, snapshot.Workloads, snapshot.Namespaces
+	in.Failures = a.FailedReleases(snapshot)
 	in.Events, _, out.EventsChanged = a.events.Since(0)
 	in.Now, in.Pods, in.Services = time.Now(), a.PodList(snapshot).Items, a.services.States()
 	for _, kind := range apis.Kinds() {

@@ -231,7 +231,8 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		require.Equal(r, withChanges, r.rollout("web").Message)
 		histories, err := r.a.Releases(r.Context())
 		require.NoError(r, err)
-		require.Equal(r, apps.Outcome{Result: apps.RolloutFailed, Cause: "shop/deployment/web: " + withChanges}, histories.Items[0].Releases[1].Outcome)
+		want := apps.Outcome{Result: apps.RolloutFailed, Object: apps.KeyOf(r.web), Cause: "shop/deployment/web: " + withChanges}
+		require.Equal(r, want, histories.Items[0].Releases[1].Outcome)
 
 		r.advance(30 * time.Minute)
 		require.Equal(r, "ReleaseFailed shop/deployment/web, Unavailable shop/deployment/web", r.problems())

@@ -15,6 +15,8 @@ type Status struct {
 	podmanager.Status
 	Workloads   []workload.Progress
 	SidecarSets []SidecarSetView
+	// Releases has the releases of each origin, oldest first. They come from the release stage, so Apply keeps them.
+	Releases map[string][]apps.Release
 }
 
 // Apply applies the status of a [Publish] effect. It modifies the map s.BarePods.

@@ -168,8 +168,8 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 			continue
 		}
 		state := w.states[h.plan.key]
-		if passed, failure := state.HookResult(h.job); !passed {
-			out.Pending, out.Failure = h.plan.key, failure
+		if passed, failed := state.HookResult(h.job); !passed {
+			out.Pending, out.HasFailed = h.plan.key, failed
 			out.MayNeedWorkload = !isUpgrade && !p.isHook() && h.plan.HookIsSlow
 			break
 		}

@@ -1,6 +1,7 @@
 package apiview
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -90,7 +91,8 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress,
 	}
 	// Tools depend on Kubernetes' reasons, although there are no ReplicaSets here.
 	progress := appsv1.DeploymentCondition{
-		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated", Message: w.Status.Message,
+		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated",
+		Message: cmp.Or(p.Failures[w.Key], w.Status.Message),
 	}
 	switch phase := apps.RolloutPhase(w.Key.Kind, &w.Status); {
 	case phase == apps.RolloutFailed:

@@ -26,13 +26,13 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 	}
 	for _, w := range v.published.Workloads {
 		if w.Status.Reason != apps.ReasonHookFailed { // the hook has the cause
-			r := workloadRollout(w, nil)
+			r := workloadRollout(w, nil, nil)
 			r.Failure = cmp.Or(r.Failure, w.State.Rollout.History.RecoversFrom()) // a crash loop serves now and then
 			add(pod.Origin(w.Object), w.Key, r)
 		}
 	}
 	for _, s := range v.published.SidecarSets {
-		r := sidecarSetRollout(s, nil)
+		r := sidecarSetRollout(s, nil, nil)
 		latest, _ := s.Revisions.Latest()
 		for _, key := range slices.Sorted(maps.Keys(latest.Groups)) {
 			group := latest.Groups[key]
@@ -58,7 +58,7 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 func outcomeOf(key apps.Key, r *agentapi.Rollout) apps.Outcome {
 	switch f := r.Failure; {
 	case f != nil:
-		o := apps.Outcome{Result: apps.RolloutFailed, Cause: key.String() + ": " + f.Summary()}
+		o := apps.Outcome{Result: apps.RolloutFailed, Object: key, Cause: key.String() + ": " + f.Summary()}
 		if r.Reason == apps.ReasonRolledBack {
 			o.Result = r.Reason
 		}
@@ -66,7 +66,7 @@ func outcomeOf(key apps.Key, r *agentapi.Rollout) apps.Outcome {
 	case r.Phase == apps.RolloutPaused:
 		return apps.Outcome{Result: apps.ReasonPaused}
 	case r.Phase == apps.RolloutFailed:
-		return apps.Outcome{Result: r.Phase, Cause: key.String() + ": " + cmp.Or(r.Message, r.Reason)}
+		return apps.Outcome{Result: r.Phase, Object: key, Cause: key.String() + ": " + cmp.Or(r.Message, r.Reason)}
 	}
 	return apps.Outcome{Result: r.Phase}
 }

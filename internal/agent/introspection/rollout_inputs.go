@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
@@ -17,7 +18,7 @@ import (
 func addInputs(r *agentapi.Rollout, updating bool, namespace string, spec *corev1.PodSpec) {
 	for _, ref := range objects.ReferencesOf(&corev1.Pod{Spec: *spec}) {
 		in := agentapi.RolloutInput{Kind: ref.Kind, Namespace: namespace, Name: ref.Name}
-		failed := r.Failure != nil && slices.Contains(r.Failure.Changes, in.Kind+" "+in.Name)
+		failed := r.Failure != nil && slices.Contains(r.Failure.Changed, apps.Change{What: in.Kind, Name: in.Name})
 		if ref.Kind != objects.Claim && (updating || failed) {
 			r.Inputs = append(r.Inputs, in)
 		}

@@ -11,10 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
@@ -25,7 +27,7 @@ import (
 
 // RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
 func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
-	snapshot = v.withFailuresDescribed(snapshot)
+	failures := v.FailedReleases(snapshot)
 	pods := v.withDiagnoses(ctx, v.PodList(snapshot)).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
@@ -48,13 +50,13 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 		}
 	}
 	for _, w := range snapshot.Workloads {
-		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods))
+		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods, failures))
 		if w.Object.GetAnnotations()[apps.HookPodAnnotation] != "" { // apply waits for what its input has
-			add(apis.KindPod, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods))
+			add(apis.KindPod, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods, failures))
 		}
 	}
 	for _, s := range snapshot.SidecarSets {
-		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, s.Set.Annotations[pod.OriginAnnotation], sidecarSetRollout(s, pods))
+		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, pod.Origin(s.Set), sidecarSetRollout(s, pods, failures))
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(snapshot.BarePods), pod.ObjectKey.Compare) {
 		p := snapshot.BarePods[key]
@@ -63,8 +65,8 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	return out
 }
 
-func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
-	s := &w.Status
+func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.Failures) agentapi.Rollout {
+	s := new(failures.StatusOf(&w))
 	r := agentapi.Rollout{
 		Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision, Failure: s.Failure,
 	}
@@ -87,11 +89,11 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	return r
 }
 
-func sidecarSetRollout(set controller.SidecarSetView, pods []corev1.Pod) agentapi.Rollout {
+func sidecarSetRollout(set controller.SidecarSetView, pods []corev1.Pod, failures problems.Failures) agentapi.Rollout {
 	s := set.Progress
 	r := agentapi.Rollout{
-		Kind: kruise.Kind, Name: set.Set.Name, Revision: set.Status.LatestRevision,
-		Reason: s.State, Message: s.Message, Pod: blockingPod(pods, hasKey(s.Pod)), Failure: s.Failure,
+		Kind: kruise.Kind, Name: set.Set.Name, Revision: set.Status.LatestRevision, Reason: s.State,
+		Message: cmp.Or(failures[objects.RefOf(set.Set)], s.Message), Pod: blockingPod(pods, hasKey(s.Pod)), Failure: s.Failure,
 	}
 	addSidecarInputs(&r, set, pods)
 	switch s.State {

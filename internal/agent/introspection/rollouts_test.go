@@ -17,7 +17,7 @@ import (
 )
 
 func TestRevisionFailureIsPublished(t *testing.T) {
-	failure := &apps.RevisionFailure{Changes: []string{"ConfigMap edited"}}
+	failure := &apps.RevisionFailure{Changed: []apps.Change{{What: "ConfigMap", Name: "edited"}}}
 	web := &appsv1.Deployment{}
 	for _, name := range []string{"edited", "unchanged"} {
 		source := corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}}
@@ -30,9 +30,9 @@ func TestRevisionFailureIsPublished(t *testing.T) {
 			{Set: &kruise.SidecarSet{}, Progress: sidecarset.Progress{State: sidecarset.StateRolledBack, Failure: failure}},
 		},
 	}}
-	r := workloadRollout(s.Workloads[0], nil)
+	r := workloadRollout(s.Workloads[0], nil, nil)
 	require.Same(t, failure, r.Failure)
 	require.Equal(t, []agentapi.RolloutInput{{Kind: "ConfigMap", Name: "edited"}}, r.Inputs)
-	require.Equal(t, []agentapi.Rollout{{Kind: kruise.Kind, Phase: apps.RolloutFailed, Reason: apps.ReasonRolledBack, Failure: failure}}, failedSidecarSets(s))
+	require.Equal(t, []agentapi.Rollout{{Kind: kruise.Kind, Phase: apps.RolloutFailed, Reason: apps.ReasonRolledBack, Failure: failure}}, failedSidecarSets(s, nil))
 	require.Equal(t, []metrics.Revision{{Kind: "Deployment", Failed: true}, {Kind: kruise.Kind}, {Kind: kruise.Kind, Failed: true}}, revisionsOf(s))
 }

@@ -5,14 +5,16 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // SidecarSets implements server.Agent.
 func (v *View) SidecarSets() []agentapi.SidecarSetState {
-	out := []agentapi.SidecarSetState{}
-	for _, s := range v.withFailuresDescribed(v.Snapshot()).SidecarSets {
+	snapshot := v.Snapshot()
+	out, failures := []agentapi.SidecarSetState{}, v.FailedReleases(snapshot)
+	for _, s := range snapshot.SidecarSets {
 		raw, err := json.Marshal(s.Object())
 		if err != nil {
 			klog.ErrorS(err, "Cannot encode a SidecarSet", "sidecarSet", s.Set.Name)
@@ -22,7 +24,7 @@ func (v *View) SidecarSets() []agentapi.SidecarSetState {
 			Name: s.Set.Name, Source: s.Set.Annotations[pod.SourceAnnotation], Origin: s.Set.Annotations[pod.OriginAnnotation],
 			Paused: s.Set.Spec.UpdateStrategy.Paused, InjectionPaused: s.Set.Spec.InjectionStrategy.Paused,
 			UpdateType: string(s.Set.Spec.UpdateStrategy.Type), Status: s.Status, Object: raw,
-			Pods: []agentapi.SidecarPodState{}, Rollout: sidecarSetRollout(s, nil),
+			Pods: []agentapi.SidecarPodState{}, Rollout: sidecarSetRollout(s, nil, failures),
 		}
 		for _, r := range s.Revisions {
 			state.Revisions = append(state.Revisions, agentapi.SidecarRevision{
@@ -43,10 +45,10 @@ func (v *View) SidecarSets() []agentapi.SidecarSetState {
 	return out
 }
 
-func failedSidecarSets(snapshot *Snapshot) (out []agentapi.Rollout) {
+func failedSidecarSets(snapshot *Snapshot, failures problems.Failures) (out []agentapi.Rollout) {
 	for _, s := range snapshot.SidecarSets {
 		if s.Progress.Failure != nil {
-			out = append(out, sidecarSetRollout(s, nil))
+			out = append(out, sidecarSetRollout(s, nil, failures))
 		}
 	}
 	return out

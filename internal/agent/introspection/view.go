@@ -68,7 +68,7 @@ type View struct {
 	lowDisks  atomic.Pointer[[]eviction.LowDisk]
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 
-	releases       releaseTimes
+	releases       releaseIndex
 	removedOrigins atomic.Pointer[[]string]
 	closedServices atomic.Pointer[[]problems.ClosedService]
 	networkFaults  atomic.Pointer[problems.Network]
@@ -93,7 +93,7 @@ type ReloadResult struct {
 // NewView returns a View.
 func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o, tracker: problems.NewTracker(nil, time.Time{})}
-	v.releases.byOrigin = map[string][]releaseTime{}
+	v.releases.byOrigin.Store(&map[string][]apps.Release{})
 	v.SetRemovedOrigins(nil)
 	v.SetClosedServices(nil)
 	v.SetNetworkFaults(problems.Network{})
@@ -145,24 +145,25 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 	if v.Storage != nil { // apply --wait asks about containers that the monitor has not seen yet
 		v.Storage.InspectContainers(ctx)
 	}
-	snapshot, reload, nodeInfo := v.withFailuresDescribed(v.Snapshot()), v.reload.Load(), v.NodeInfoWithDevices()
+	snapshot, reload, nodeInfo := v.Snapshot(), v.reload.Load(), v.NodeInfoWithDevices()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.NodeInfo.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.SuspensionReason(),
 		Cgroups: v.cgroupState(), Capacity: nodeInfo.Capacity, Allocatable: nodeInfo.Allocatable,
 		Sources: v.sourceStates(snapshot), Pressures: v.pressureStates(), ActiveProblems: v.Problems(),
 	}
+	failures := v.FailedReleases(snapshot)
 	for _, w := range snapshot.Workloads {
 		ignored, _ := apps.IgnoredProblems(w.Object.GetAnnotations())
 		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
-			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status, IgnoredProblems: ignored,
+			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: failures.StatusOf(&w), IgnoredProblems: ignored,
 			Source: w.Source, Origin: pod.Origin(w.Object), Images: pod.Images(&apis.TemplateOf(w.Object).Spec),
 		})
 	}
 	if err := v.checkLoop(stallThreshold); err != nil {
 		out.Problem = err.Error()
 	}
-	out.FailedSidecarSets = failedSidecarSets(snapshot)
+	out.FailedSidecarSets = failedSidecarSets(snapshot, failures)
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	out.Prepull = append(out.Prepull, v.Images.Prepulls()...)
 	out.FollowedTags = v.FollowedTags()

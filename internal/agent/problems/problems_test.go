@@ -72,10 +72,11 @@ func TestRemedyForDiskPressureNamesClaims(t *testing.T) {
 
 func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 	failure := &apps.RevisionFailure{
-		Pod: "web-0", Cause: `exited 3 times, last with code 128 (StartError: command "hunter2": not found)`, Log: []string{"hunter2"},
+		Pod: "web-0", Cause: `exited 3 times, last with code 128 (StartError): command "hunter2": not found`, Log: []string{"hunter2"},
+		Brief:   "exited 3 times, last with code 128 (StartError)",
+		Changed: []apps.Change{revision.ImageChange("web:1", "web@sha256:"+strings.Repeat("a", 64))},
 	}
 	failed := newFailedRevision(apps.ParseKey("deployment/web"), failure, &revision.History{}, nil, readiness{desired: 1})
-	failed.image = "web@sha256:" + strings.Repeat("a", 64)
 	var f findings
 	f.addFailedRelease(failed)
 	require.Equal(t, "the application is down (0 of 1 pods are ready); its release (image web@sha256:aaaaaaaaaaaa) has failed: "+

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -33,21 +35,31 @@ type failedRelease struct {
 	isTransient bool
 	// number is the number of the release, or 0 if the history of releases no longer has the release.
 	number int
-	// image is "" for a hook, whose cause names the image. That image may be a tool which the release has not changed.
-	image string
-	// cause says why the release has failed. It may end with a colon and a message of the runtime. That message may quote a command,
-	// so addFailedRelease removes it from the text that notifications send.
-	cause string
-	// next says what happens next. changes lists how the release differs from the last good revision.
-	next    string
-	changes []string
-	remedy  string
+	// changes lists how the release differs from the last good revision.
+	changes []apps.Change
+	// cause says why the release has failed, and may quote the runtime. brief says the same without quoted text, for notifications.
+	cause, brief string
+	// next says what happens next.
+	next, remedy string
+}
+
+// changesMax is how many changes a notification names.
+const changesMax = 3
+
+// Failures has the description of each object whose release has failed.
+type Failures map[apps.Key]string
+
+// StatusOf returns the status of a workload for users. Its message describes the failure, or else the progress.
+func (f Failures) StatusOf(w *workload.Progress) apps.Status {
+	status := w.Status
+	status.Message = cmp.Or(f[w.Key], status.Message)
+	return status
 }
 
 // DescribeFailedReleases returns a description for each workload, SidecarSet and hook whose release has failed, and for each workload
 // that waits for such a hook. Only the fields Status, Now, Pods, ReleaseAt and Services of the state are needed.
-func DescribeFailedReleases(s *State) map[apps.Key]string {
-	in, out := newInventory(s), map[apps.Key]string{}
+func DescribeFailedReleases(s *State) Failures {
+	in, out := newInventory(s), Failures{}
 	for i := range in.Workloads {
 		w := &in.Workloads[i]
 		failed := in.failureOf(w)
@@ -76,13 +88,16 @@ func DescribeFailedReleases(s *State) map[apps.Key]string {
 	return out
 }
 
-// description returns the full text, including the runtime's message and the changes. This text is never sent in a notification.
+// description returns the full text, including the runtime's message. This text is never sent in a notification.
 func (r *failedRelease) description() string {
-	text := r.describeWith(r.cause)
-	if len(r.changes) > 0 {
-		text += "; changed: " + strings.Join(r.changes, ", ")
+	if len(r.changes) <= changesMax && !slices.ContainsFunc(r.changes, func(c apps.Change) bool { return c.Note != "" }) {
+		return r.describeWith(r.cause)
 	}
-	return text
+	var all []string
+	for _, c := range r.changes {
+		all = append(all, c.String())
+	}
+	return r.describeWith(r.cause) + "; changed: " + strings.Join(all, ", ")
 }
 
 func (r *failedRelease) describeWith(cause string) string {
@@ -90,17 +105,19 @@ func (r *failedRelease) describeWith(cause string) string {
 	if r.number > 0 {
 		release = fmt.Sprintf("release %d", r.number)
 	}
-	if r.image != "" {
-		release += " (image " + printable.Image(r.image) + ")"
+	var names []string
+	for _, c := range r.changes {
+		names = append(names, apps.Change{What: c.What, Name: printable.Image(c.Name)}.String())
+	}
+	if len(names) > 0 {
+		release += " (" + printable.List(slices.Compact(names), ", ", changesMax) + ")"
 	}
 	return sentence(r.effect, release+" has failed: "+cause, r.next)
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
-	cause, _, _ := strings.Cut(r.cause, ": ")
-	cause += strings.Repeat(")", max(0, strings.Count(cause, "(")-strings.Count(cause, ")")))
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(cause), Remedy: r.remedy,
+		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(r.brief), Remedy: r.remedy,
 		Down: r.isDown, Release: r.number,
 	}})
 }
@@ -110,12 +127,13 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	var out *failedRelease
 	switch failure := w.Status.Failure; {
 	case failure != nil:
-		spec, history := &apis.TemplateOf(w.Object).Spec, &w.State.Rollout.History
+		history := &w.State.Rollout.History
 		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
-		out.image = imageOf(slices.Concat(spec.Containers, spec.InitContainers), failure.Container)
+		out.addSecrets(in.changedObjects(w.Object, history.Since.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
 	case hasFailed(w) && apis.IsHook(w.Object.GetAnnotations()):
 		out = in.newFailedHook(w)
+		out.addSecrets(in.changedObjects(w.Object, w.State.Runs[w.Key.Name].Started.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	default:
 		return nil
 	}
@@ -143,16 +161,12 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	regular := slices.DeleteFunc(slices.Clone(pods), pod.IsSurge)
 	history := cmp.Or(progress.History, &revision.History{})
 	out := newFailedRevision(objects.RefOf(set.Set), progress.Failure, history, pods, readinessOf(pods, len(regular)))
-	var containers []corev1.Container
-	for _, c := range slices.Concat(set.Set.Spec.Containers, set.Set.Spec.InitContainers) {
-		containers = append(containers, c.Container)
-	}
-	out.image = imageOf(containers, progress.Failure.Container)
 	since := in.Now
 	if out.next = "the pod's workload runs without the set"; progress.History != nil {
 		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
 	}
 	out.number = in.ReleaseAt(pod.Origin(set.Set), since)
+	out.addSecrets(in.changedObjects(set.Set, since), progress.Pod.Namespace, injection.AsPodSpec(set.Set))
 	return out
 }
 
@@ -172,7 +186,8 @@ func newFailedRevision(
 	}
 	return &failedRelease{
 		object: object, effect: measured.describe(serving), isDown: measured.isDown(), isTransient: isTransient,
-		cause: f.Summary(), changes: f.Changes, remedy: advice + "; nodelet status " + object.String() + " shows the log",
+		cause: f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: f.Changed,
+		remedy: advice + "; nodelet status " + object.String() + " shows the log",
 	}
 }
 
@@ -180,9 +195,9 @@ func newFailedRevision(
 // workloads in the hook's manifest file.
 func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	name, image := hook.Key.String(), printable.Image(apis.TemplateOf(hook.Object).Spec.Containers[0].Image)
+	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
 	out := &failedRelease{
-		object: hook.Key, next: "nothing is rolled back",
-		cause: fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason),
+		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back",
 		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run nodelet restart " +
 			apps.ApplicationOf(pod.Origin(hook.Object)),
 	}
@@ -208,14 +223,38 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	return out
 }
 
-// imageOf returns the image of the container that has failed, or else the image of the first container.
-func imageOf(containers []corev1.Container, failed string) string {
-	if len(containers) == 0 {
-		return "unknown"
+// LatestRelease returns the release that was the latest at the given time. It is zero if the list no longer has that release.
+func LatestRelease(releases []apps.Release, at time.Time) apps.Release {
+	for _, release := range slices.Backward(releases) {
+		if !release.Time.After(at) {
+			return release
+		}
 	}
-	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == failed })
-	if i < 0 { // the two containers of a hot-upgrade sidecar have the sidecar's name with a suffix
-		i = slices.IndexFunc(containers, func(c corev1.Container) bool { return strings.HasPrefix(failed, c.Name+"-") })
+	return apps.Release{}
+}
+
+// changedObjects names the objects that have changed between the release of an object's manifest and the beginning of the object's
+// rollout. It includes the other manifests, because Secrets often have their own file.
+func (in *inventory) changedObjects(o objects.Object, began time.Time) (names []string) {
+	own := LatestRelease(in.Releases[pod.Origin(o)], began)
+	for _, releases := range in.Releases {
+		if latest := LatestRelease(releases, began); own.Number > 0 && !latest.Time.Before(own.Time) {
+			names = append(names, latest.Changed...)
+		}
 	}
-	return containers[max(0, i)].Image
+	return names
+}
+
+// addSecrets adds the changed Secrets that a spec reads, which revisions do not record. They come first, as no rollback restores them.
+func (r *failedRelease) addSecrets(changed []string, namespace string, spec *corev1.PodSpec) {
+	var secrets []apps.Change
+	for _, ref := range objects.ReferencesOf(&corev1.Pod{Spec: *spec}) {
+		if ref.Namespace = namespace; ref.Kind == objects.Secret && slices.Contains(changed, ref.String()) {
+			secrets = append(secrets, apps.Change{What: ref.Kind, Name: ref.Name})
+		}
+	}
+	if len(secrets) > 0 {
+		slices.SortFunc(secrets, func(a, b apps.Change) int { return cmp.Compare(a.Name, b.Name) })
+		r.changes = slices.DeleteFunc(append(secrets, r.changes...), func(c apps.Change) bool { return c.What == apps.UnknownChange })
+	}
 }

@@ -26,8 +26,9 @@ type Release struct {
 type Outcome struct {
 	// Result is RolloutProgressing, RolloutComplete, RolloutFailed, ReasonRolledBack, ReasonPaused or ReasonSuperseded.
 	Result string `json:"outcome"`
-	// Cause explains a failure.
-	Cause string `json:"cause,omitempty"`
+	// Cause explains a failure. Object is what has failed; the agent knows it only for the latest release.
+	Cause  string `json:"cause,omitempty"`
+	Object Key    `json:"-"`
 }
 
 // History has the last releases of an application, oldest first.

@@ -1,6 +1,9 @@
 package apps
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // Status is the progress of a workload.
 type Status struct {
@@ -25,7 +28,8 @@ type Status struct {
 	NextScheduleTime time.Time `json:"nextScheduleTime,omitzero"`
 	// ScheduleBlocked says why a CronJob starts no run: the clock is behind, or the time zone cannot be read.
 	ScheduleBlocked string `json:"-"`
-	// Reason is the state in one word; Message describes what the workload is waiting for.
+	// Reason is the state in one word; Message describes what the workload is waiting for. The controllers leave it to
+	// package problems to describe a failed release.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 	// Pod is the pod that a rollout waits for, or that caused its failure.
@@ -53,23 +57,46 @@ type RevisionFailure struct {
 	// Pod and Container are where the revision failed. Container is empty if no single one is the cause.
 	Pod       string `json:"pod,omitempty"`
 	Container string `json:"container,omitempty"`
-	// Cause completes a sentence about them, such as "exited 3 times, last with code 1 (Error)".
+	// Cause completes a sentence about them, such as "exited 3 times, last with code 1 (Error)". It may quote the runtime, and so a
+	// command. Brief is the cause without quoted text, for notifications. It is empty if an earlier nodelet version stored the failure.
 	Cause string `json:"cause"`
+	Brief string `json:"brief,omitempty"`
 	// Log has the last lines of the container's log.
 	Log []string `json:"log,omitempty"`
-	// Changes lists what distinguishes the revision from the last good one, such as "ConfigMap web".
+	// Changed lists what distinguishes the revision from the last good revision. Changes is the same list as text.
+	Changed []Change `json:"changed,omitempty"`
 	Changes []string `json:"changes,omitempty"`
 }
 
+// Change is a difference between two revisions, such as {"image", "web:2", "was web:1"} or {"ConfigMap", "web"}. It never has a value.
+type Change struct {
+	What string `json:"what"`
+	Name string `json:"name,omitempty"`
+	Note string `json:"note,omitempty"`
+}
+
+// UnknownChange is the [Change.What] of a revision that differs in nothing that the good revision records. State files contain it.
+const UnknownChange = "the template or a Secret"
+
+func (c Change) String() string {
+	if c.Note != "" {
+		return c.What + " " + c.Name + " (" + c.Note + ")"
+	}
+	return strings.TrimSpace(c.What + " " + c.Name)
+}
+
 // Summary returns a sentence that says where and how the revision has failed.
-func (f *RevisionFailure) Summary() string {
+func (f *RevisionFailure) Summary() string { return f.Subject() + " " + f.Cause }
+
+// Subject names the container or the pod that has failed.
+func (f *RevisionFailure) Subject() string {
 	switch {
 	case f.Pod == "":
-		return "a pod " + f.Cause
+		return "a pod"
 	case f.Container != "":
-		return "container " + f.Container + " of pod " + f.Pod + " " + f.Cause
+		return "container " + f.Container + " of pod " + f.Pod
 	}
-	return "pod " + f.Pod + " " + f.Cause
+	return "pod " + f.Pod
 }
 
 // Reasons of a Status.

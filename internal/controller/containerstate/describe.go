@@ -215,17 +215,17 @@ func (r *Report) inLiveSandbox(id string) bool {
 }
 
 func describeCrash(exit *pod.Exit) revision.Crash {
-	reason := cmp.Or(exit.Reason, "Error")
+	reason, quote := cmp.Or(exit.Reason, "Error"), ""
 	switch {
 	case exit.Unhealthy:
 		reason = "stopped after a failed probe or postStart hook"
 	case exit.Reason == pod.ReasonStartError:
-		reason += ": " + status.Cause(exit.Message)
+		quote = status.Cause(exit.Message)
 	}
 	forced := exit.Unhealthy || exit.Reason == pod.ReasonOOMKilled
 	return revision.Crash{
 		ContainerID: exit.ContainerID, Attempt: exit.Attempt, At: exit.At, Clean: exit.ExitCode == 0 && !forced,
-		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason),
+		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), Quote: quote,
 	}
 }
 

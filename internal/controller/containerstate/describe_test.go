@@ -40,7 +40,7 @@ func TestDescribeCrashes(t *testing.T) {
 	}{
 		"crash":           {pod.Exit{ExitCode: 1}, []revision.Crash{{Reason: "code 1 (Error)"}}, time.Minute},
 		"completed":       {pod.Exit{Reason: "Completed"}, []revision.Crash{{Clean: true, Reason: "code 0 (Completed)"}}, time.Minute},
-		"start error":     {pod.Exit{ExitCode: 128, Reason: pod.ReasonStartError, Message: "no file"}, []revision.Crash{{Reason: "code 128 (StartError: no file)"}}, time.Minute},
+		"start error":     {pod.Exit{ExitCode: 128, Reason: pod.ReasonStartError, Message: "no file"}, []revision.Crash{{Reason: "code 128 (StartError)", Quote: "no file"}}, time.Minute},
 		"out of memory":   {pod.Exit{ExitCode: 137, Reason: "OOMKilled"}, []revision.Crash{{Reason: "code 137 (OOMKilled)"}}, time.Minute},
 		"failed probe":    {pod.Exit{ExitCode: 143, Unhealthy: true}, []revision.Crash{{Reason: "code 143 (stopped after a failed probe or postStart hook)"}}, time.Minute},
 		"probe, code 0":   {pod.Exit{Unhealthy: true}, []revision.Crash{{Reason: "code 0 (stopped after a failed probe or postStart hook)"}}, time.Minute},

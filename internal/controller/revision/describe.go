@@ -11,22 +11,19 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-const (
-	unknownChange = "the template or a Secret"
-	withdrawnText = "the version before it was undone while the pods were stopped"
-)
+const withdrawnText = "the version before it was undone while the pods were stopped"
 
-// changes lists how the desired revision, as the failed pod ran it, differs from the good revision.
-func (j *judge) changes(failure *Failure) []string {
-	out := slices.Clone(failure.Changes)
+// recordChanges stores in the failure how the desired revision, as the failed pod ran it, differs from the good revision.
+func (j *judge) recordChanges(failure *Failure) {
+	out := slices.Clone(failure.Changed)
 	good := j.LastGood()
 	for _, p := range j.pods(func(p *Pod) bool { return p.name() == failure.Pod }) {
 		gained, lost := good.Sets.Changes(p.Sets)
 		for _, name := range gained {
-			out = append(out, "SidecarSet "+name+" (added)")
+			out = append(out, apps.Change{What: "SidecarSet", Name: name, Note: "added"})
 		}
 		for _, name := range lost {
-			out = append(out, "SidecarSet "+name+" (removed)")
+			out = append(out, apps.Change{What: "SidecarSet", Name: name, Note: "removed"})
 		}
 		for _, c := range p.Containers {
 			before := good.Containers[c.Name]
@@ -34,29 +31,35 @@ func (j *judge) changes(failure *Failure) []string {
 			case before.Image != "" && c.Image != before.Image:
 				out = append(out, ImageChange(before.Image, c.Image))
 			case c.TagLost:
-				out = append(out, "the tag of image "+c.Image)
+				out = append(out, apps.Change{What: "the tag of image", Name: c.Image})
 			case c.ImageDiffers(before.Inputs):
-				out = append(out, "the build of image "+c.Image)
+				out = append(out, apps.Change{What: "the build of image", Name: c.Image})
 			case p.Template != good.Template && c.SpecHash != before.SpecHash && c.Name == c.NameInPod:
-				out = append(out, "the spec of container "+c.Name)
+				out = append(out, apps.Change{What: "the spec of container", Name: c.Name})
 			}
 			tried := c.Inputs
 			if !p.Reached { // a hot upgrade has gone back already
 				tried = j.Desired.Values
 			}
 			for _, name := range tried.ChangedConfigMaps(before.Inputs) {
-				out = append(out, "ConfigMap "+name)
+				out = append(out, apps.Change{What: "ConfigMap", Name: name})
 			}
 		}
 	}
 	if len(out) == 0 {
-		return []string{unknownChange}
+		out = []apps.Change{{What: apps.UnknownChange}}
 	}
-	return union(out, nil)
+	slices.SortFunc(out, func(a, b apps.Change) int { return strings.Compare(a.String(), b.String()) })
+	failure.Changed, failure.Changes = slices.Compact(out), nil
+	for _, change := range failure.Changed {
+		failure.Changes = append(failure.Changes, change.String())
+	}
 }
 
 // ImageChange describes a change of an image's name.
-func ImageChange(before, after string) string { return fmt.Sprintf("image %s (was %s)", after, before) }
+func ImageChange(before, after string) apps.Change {
+	return apps.Change{What: "image", Name: after, Note: "was " + before}
+}
 
 // Published returns the failure that the status shows, or nil. A postponed release has not failed, and so has no such failure.
 func (h *History) Published() *apps.RevisionFailure {
@@ -72,8 +75,7 @@ type Report struct {
 	Reason string
 	// EventReason is the reason of the event that reports the failure.
 	EventReason string
-	// Message says why the release has failed, what it has changed, what the pods start from, and what happens next. It does not
-	// claim that the pods are serving.
+	// Message is the text of that event, and the status of a postponed release. It does not claim that the pods are serving.
 	Message string
 	// Pod is the pod in which the release has failed.
 	Pod string

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -174,7 +175,7 @@ func (h *History) retryDelay() (delay time.Duration, left bool) {
 // runsDesiredValues reports whether the release has changed only Secrets, and a pod that went back is now available. Every start
 // gets the current Secrets, so that pod already runs all that the release has changed, and the release works after all.
 func (j *judge) runsDesiredValues() bool {
-	return slices.Equal(j.Failure.Changes, []string{unknownChange}) &&
+	return slices.Equal(j.Failure.Changed, []apps.Change{{What: apps.UnknownChange}}) &&
 		len(j.pods(func(p *Pod) bool { return p.HasDesiredValues && !p.Reached && j.isAvailable(p) })) > 0
 }
 

@@ -39,6 +39,8 @@ type crashCount struct {
 	// Reason describes the last crash that counts. It is cleared when the pod is available again. While it is "", the crashes in
 	// Times do not fail the revision, but they are counted together with the next crash.
 	Reason string `json:"reason,omitempty"`
+	// Brief is Reason without the runtime's message. Earlier nodelet versions did not store it.
+	Brief string `json:"brief,omitempty"`
 	// Uncounted has the latest crashes that did not count, since the last crash that did.
 	Uncounted []uncountedCrash `json:"excused,omitempty"`
 }
@@ -72,7 +74,7 @@ func (j *judge) countCrashes(pods []*Pod) {
 				count.Next = max(count.Next, crash.Attempt+1)
 			}
 			if count.Reason != "" && j.isAvailable(p) {
-				count.Reason = ""
+				count.Reason, count.Brief = "", ""
 			}
 			if count.Next > 0 {
 				if counts == nil {
@@ -120,7 +122,11 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 			count.Times = appendLatest(count.Times, earlier.At)
 		}
 	}
-	count.Times, count.Reason, count.Uncounted = appendLatest(count.Times, crash.At), crash.Reason, nil
+	count.Times, count.Uncounted = appendLatest(count.Times, crash.At), nil
+	count.Reason, count.Brief = crash.Reason, crash.Reason
+	if crash.Quote != "" {
+		count.Reason += ": " + crash.Quote
+	}
 }
 
 // healthOf returns the health of a pod. For a pod that is blocked, broken or overdue, it also returns the cause.
@@ -135,7 +141,7 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 		return broken, failure
 	}
 	if why := p.blockedBy(); why != "" && !p.Surge {
-		failure := NewFailure(p.name(), Container{}, "cannot start: "+why)
+		failure := NewFailure(p.name(), Container{}, "cannot start").ending(": "+why, "")
 		failure.Waiting = true
 		return blocked, failure
 	}
@@ -156,16 +162,16 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 func (j *judge) containerFailure(p *Pod) *Failure {
 	for _, c := range p.allContainers() {
 		count := j.Observed.Crashes[crashKey(p, c)]
-		switch {
+		switch brief := cmp.Or(count.Brief, "an error"); {
 		case c.CreateError != "":
-			return NewFailure(p.name(), c, "cannot be created: "+c.CreateError)
+			return NewFailure(p.name(), c, "cannot be created").ending(": "+c.CreateError, "")
 		case count.Reason == "":
 		case j.State == Retry:
-			return NewFailure(p.name(), c, "exited in a retry, with "+count.Reason)
+			return NewFailure(p.name(), c, "exited in a retry, with ").ending(count.Reason, brief)
 		case j.isRecovering():
-			return NewFailure(p.name(), c, "exited again, with "+count.Reason)
+			return NewFailure(p.name(), c, "exited again, with ").ending(count.Reason, brief)
 		case len(count.Times) == maxCrashes && count.Times[0].Since(count.Times[maxCrashes-1]) <= crashWindow:
-			return NewFailure(p.name(), c, fmt.Sprintf("exited %d times, last with %s", maxCrashes, count.Reason))
+			return NewFailure(p.name(), c, fmt.Sprintf("exited %d times, last with ", maxCrashes)).ending(count.Reason, brief)
 		}
 	}
 	return nil

@@ -159,12 +159,18 @@ type Failure struct {
 	LogPath string `json:"-"`
 }
 
-// NewFailure returns the failure of a container, or of the whole pod if c is zero.
+// NewFailure returns the failure of a container, or of the whole pod if c is zero. cause must quote nothing.
 func NewFailure(podName string, c Container, cause string) *Failure {
 	return &Failure{
-		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause},
+		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause, Brief: cause},
 		ImageID:         c.ImageID, Set: c.Set, LogPath: c.LogPath,
 	}
+}
+
+// ending completes the cause with text that may quote the runtime. Notifications get brief instead.
+func (f *Failure) ending(text, brief string) *Failure {
+	f.Cause, f.Brief = f.Cause+text, f.Brief+brief
+	return f
 }
 
 // IsEditedBy reports whether a desired revision is a new release. That is the case if the template differs, or a ConfigMap or

@@ -156,8 +156,8 @@ type Crash struct {
 	// Clean means that the container exited with code 0 by itself. If a pod has been available with the revision, such an exit does
 	// not count as a crash, because some programs exit regularly by design.
 	Clean bool
-	// Reason is, for example, "code 1 (Error)".
-	Reason string
+	// Reason is, for example, "code 1 (Error)". Quote is the runtime's message, if the command could not be started.
+	Reason, Quote string
 }
 
 func (p *Pod) name() string { return p.Key.Name }

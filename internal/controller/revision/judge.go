@@ -148,7 +148,7 @@ func (j *judge) recordFailure(ended observation) {
 	if j.Failure != nil {
 		failure.At = j.Failure.At
 	}
-	failure.Changes = j.changes(failure)
+	j.recordChanges(failure)
 	j.recordChangedSets(failure)
 	inheritsData := len(j.pods(func(p *Pod) bool { return len(p.successors(&good)) > 0 })) > 0
 	if inheritsData || !good.Sets.Excludes(failure.Set) {

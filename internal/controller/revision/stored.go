@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -31,6 +32,11 @@ func (h *History) UnmarshalJSON(text []byte) error {
 	type plain History
 	if err := json.Unmarshal(text, (*plain)(h)); err != nil {
 		return err
+	}
+	if f := h.Failure; f != nil && f.Changed == nil { // earlier versions stored only the text
+		for _, change := range f.Changes {
+			f.Changed = append(f.Changed, apps.Change{What: change})
+		}
 	}
 	switch {
 	case h.State == storedNoRollback:

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/hotupgrade"
 	"nodelet.dev/nodelet/internal/controller/revision"
@@ -222,7 +223,7 @@ func isRetried(h *revision.History, inj pod.Injection) bool {
 func (d *decider) hotFailure(p *PodState) *revision.Failure {
 	inj := p.Injection
 	var failed revision.Container
-	var changes []string
+	var changes []apps.Change
 	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
 		if slots := inj.HotUpgrades[name]; hotupgrade.IsEmptyingSlot(slots.State) {
 			failed = p.Describe(kruise.SlotNames(name)[hotupgrade.FailedSlot(slots)])
@@ -233,7 +234,7 @@ func (d *decider) hotFailure(p *PodState) *revision.Failure {
 		}
 	}
 	failure := revision.NewFailure(p.Pod.Name, failed, cmp.Or(inj.Cause, "did not become ready"))
-	failure.At, failure.Changes = inj.AssignedAt, changes
+	failure.At, failure.Changed = inj.AssignedAt, changes
 	return failure
 }
 

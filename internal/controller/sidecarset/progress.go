@@ -98,12 +98,14 @@ func (d *decider) failedProgress() Progress {
 		if report.Reason == "" {
 			continue
 		}
-		return Progress{
-			State:   stateOf(report),
-			Message: fmt.Sprintf("%s; %d of %d pods ready", report.Message, status.ReadyPods, status.MatchedPods),
-			Pod:     types.NamespacedName{Namespace: NamespaceOfGroup(key), Name: report.Pod},
+		out := Progress{
+			State: stateOf(report), Pod: types.NamespacedName{Namespace: NamespaceOfGroup(key), Name: report.Pod},
 			Failure: report.Failure, FailedGroup: key, History: new(d.out.Groups[key]),
 		}
+		if report.Failure == nil { // the release is only postponed; package problems describes a failure
+			out.Message = fmt.Sprintf("%s; %d of %d pods ready", report.Message, status.ReadyPods, status.MatchedPods)
+		}
+		return out
 	}
 	return Progress{}
 }

@@ -33,10 +33,10 @@ const PostInstallAdvice = "; if the hook needs this workload, such as a database
 
 // Hooks is what a decision needs to know of the Helm hooks in the workload's manifest.
 type Hooks struct {
-	// Pending is the first hook that must run before the workload and has not succeeded, if there is such a hook. Failure is why the
-	// pending hook has failed, or "" if it has not failed.
-	Pending apps.Key
-	Failure string
+	// Pending is the first hook that must run before the workload and has not succeeded, if there is such a hook.
+	// HasFailed means that the pending hook has failed.
+	Pending   apps.Key
+	HasFailed bool
 	// MayNeedWorkload means that Pending is a pre-install hook that has crashed or is slow ([Decision.HookIsSlow]). The cause may be
 	// that the hook needs this workload, such as a database, which does not start before the hook has succeeded.
 	MayNeedWorkload bool
@@ -91,10 +91,8 @@ func (d *Decision) describeHook(hooks Hooks) {
 	if hooks.Rollout != (apps.Key{}) {
 		d.Status.Reason, d.Status.Message = apps.ReasonWaitingForRollout, "this Helm hook starts when "+hooks.Rollout.String()+" has rolled out"
 	}
-	if hooks.Failure != "" {
+	if hooks.HasFailed {
 		d.Status.Reason = apps.ReasonHookFailed
-		d.Status.Message = "the Helm hook " + hooks.Pending.String() + " has failed (" + hooks.Failure +
-			"), so the change is not applied; to retry, correct the release or run `nodelet restart` on a workload that waits"
 	}
 	if hooks.MayNeedWorkload {
 		d.HookMayNeedWorkload = true
@@ -152,18 +150,17 @@ func (j *job) describeHookRun() {
 	j.out.HookIsSlow = hasCrashed || j.run.Result == nil && j.out.reached(j.run.Started.Expiry(slowHook, j.in.Now), j.in.Now)
 }
 
-// HookResult reports whether the workloads and hooks that wait for a hook may start. If they may not, failure is the reason why
-// the hook has failed, or "" if the hook has not finished yet.
-func (s *State) HookResult(object *batchv1.Job) (passed bool, failure string) {
+// HookResult reports whether the workloads and hooks that wait for a hook may start, and whether the hook has failed.
+func (s *State) HookResult(object *batchv1.Job) (passed, failed bool) {
 	switch run := s.Runs[object.Name]; {
 	case apps.IsSkippedHook(object):
-		return true, ""
+		return true, false
 	case run.Result == nil || !run.isFor(object):
-		return false, ""
+		return false, false
 	case run.Result.Complete || run.isUndone(object):
-		return true, ""
+		return true, false
 	default:
-		return false, run.Result.Reason
+		return false, true
 	}
 }
 

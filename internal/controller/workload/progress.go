@@ -17,7 +17,6 @@ type Progress struct {
 	State     State
 	OwnedPods map[string]OwnedPod
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
-	// A reader that replaces the message of Status must then append [PostInstallAdvice] to its own message.
 	HookMayNeedWorkload bool
 }
 

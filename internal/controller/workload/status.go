@@ -22,7 +22,9 @@ func (r *reconciler) status() apps.Status {
 	case r.failed():
 		report := r.report()
 		status.Reason, status.Failure, status.Pod = report.Reason, report.Failure, report.Pod
-		status.Message = fmt.Sprintf("%s; %d of %d pods available", report.Message, status.Available, status.Replicas)
+		if report.Failure == nil { // the release is only postponed
+			status.Message = fmt.Sprintf("%s; %d of %d pods available", report.Message, status.Available, status.Replicas)
+		}
 	case r.anyRegular(isUnavailable) || r.anyRegular(r.outdated):
 		r.describeWait(&status, progress)
 	case status.Updated == status.Replicas:

@@ -1,0 +1,23 @@
+package problems
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
+)
+
+func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
+	const cause = "exited 3 times, last with code 128 (StartError: hunter2)"
+	const stored = `{"state": "Restored", "failure": {"pod": "web-0", "cause": "` + cause + `", "changes": ["ConfigMap env"]}}`
+	var history revision.History
+	require.NoError(t, json.Unmarshal([]byte(stored), &history))
+	failed := newFailedRevision(apps.ParseKey("deployment/web"), history.Published(), &history, nil, readiness{})
+	var f findings
+	f.addFailedRelease(failed)
+	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 did not work", f[0].Cause)
+	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 "+cause, failed.description())
+}

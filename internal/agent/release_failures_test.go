@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
+	// setSecrets also edits a Secret that web does not read.
+	setSecrets := func(r *rolloutFixture, origin, value string) {
+		r.set.Objects = r.set.Objects[:1:1]
+		for _, name := range []string{"env", "unread"} {
+			secret := &corev1.Secret{ObjectMeta: metaOf(name), Data: map[string][]byte{"VALUE": []byte(value)}}
+			secret.Annotations[pod.OriginAnnotation] = origin
+			r.set.Objects = append(r.set.Objects, secret)
+		}
+	}
+	for name, tt := range map[string]struct{ origin, secret, image, variable, want string }{
+		"Secret":                 {"/file/web", "bad-hunter2", "app:1", "", "Secret env"},
+		"Secret in another file": {"/file/secrets", "bad-hunter2", "app:1", "", "Secret env"},
+		"Secret and image":       {"/file/web", "bad-hunter2", "app:2", "", "Secret env, image app:2"},
+		"image":                  {"/file/web", "a", "app:bad", "", "image app:bad"},
+		"variable":               {"/file/web", "a", "app:1", "bad-hunter2", "the spec of container main"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
+				r.setConfig("env", "a")
+				r.setEnvFrom("env")
+				setSecrets(r, tt.origin, "a")
+				r.applyFor(time.Minute)
+
+				setSecrets(r, tt.origin, tt.secret)
+				r.mainContainer().Image, r.web.Spec.Template.Annotations = tt.image, map[string]string{"checksum/config": "2"}
+				if tt.variable != "" {
+					r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: tt.variable}}
+				}
+				r.applyFor(time.Minute)
+				r.restart()
+				r.apply()
+				for _, text := range []string{r.cause(agentapi.ProblemReleaseFailed), r.rollout("web").Message} {
+					require.Contains(r, text, "release 2 ("+tt.want+") has failed: container main")
+					require.NotContains(r, text, "hunter2")
+					require.NotContains(r, text, apps.UnknownChange)
+				}
+			})
+		})
+	}
+}
