@@ -32,7 +32,7 @@ ready before the next restarts. The pod keeps its sandbox, addresses and volumes
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
 restart one after another. A SidecarSet restarts only its sidecars, as it would update them.
 A workload's pod with a privileged or NET_ADMIN container gets a new sandbox and address
-if all its containers restart.`,
+if all its containers restart. For a Helm hook that has failed, job/NAME runs the hook again.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web

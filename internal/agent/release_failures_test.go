@@ -53,3 +53,32 @@ func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
 		})
 	}
 }
+
+func TestAdviceForAFailedHookRunsOnlyThatHook(t *testing.T) {
+	for _, event := range []string{"pre-install", "post-install", "pre-upgrade", "post-upgrade"} {
+		t.Run(event, func(t *testing.T) {
+			withChart(t, func(c chartFixture) {
+				cache := deploymentOf(1, "app:1")
+				cache.SetName("cache")
+				c.put(cache)
+				c.setHook("backup", event, -1, "backup")
+				c.setHook("migrate", event, 0, "bad")
+				c.applyFor(5 * time.Minute)
+				if event == "pre-upgrade" || event == "post-upgrade" {
+					c.mainContainer().Image = "app:2"
+					c.applyFor(5 * time.Minute)
+				}
+				require.Equal(c, "ReleaseFailed shop/job/migrate", c.problems())
+				require.Regexp(c, "run nodelet restart shop/job/migrate$", c.a.Problems()[0].Remedy)
+
+				for range 2 {
+					_, err := c.a.RestartWorkload(c.Context(), "Job", "shop", "migrate")
+					require.NoError(c, err)
+					require.Equal(c, "bad", c.applyFor(5*time.Minute))
+				}
+				_, err := c.a.RestartWorkload(c.Context(), "Job", "shop", "backup")
+				require.ErrorContains(c, err, "cannot be restarted", "the hook has succeeded")
+			})
+		})
+	}
+}

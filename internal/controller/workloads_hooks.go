@@ -190,7 +190,8 @@ func (w *workloads) finishingHook(c *chart) apps.Key {
 
 // waitingFor returns a hash of the workload versions that wait for a hook, or "" if no workload waits. The result becomes
 // [workload.Hooks.Waiting], so a failed hook runs again when the hash changes. The hash also covers the ConfigMap and Secret
-// values that the hook reads, because an edit of those values may be the fix for the failure.
+// values that the hook reads, because an edit of those values may be the fix for the failure. A restart request for the hook
+// changes the result too.
 func (w *workloads) waitingFor(hook *workloadPlan, c *chart) string {
 	var versions []string
 	for _, p := range c.all {
@@ -202,7 +203,7 @@ func (w *workloads) waitingFor(hook *workloadPlan, c *chart) string {
 		return ""
 	}
 	values := w.valuesOf(hook.templatePod())
-	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, versions, values.ValuesHash, values.SecretsHash)))
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, versions, values.ValuesHash, values.SecretsHash))) + w.states[hook.key].Restart
 }
 
 // restartsOf joins the tokens of the latest restart requests for the workloads of a chart. The result becomes

@@ -131,7 +131,7 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
 		out.addSecrets(in.changedObjects(w.Object, history.Since.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
-	case hasFailed(w) && apis.IsHook(w.Object.GetAnnotations()):
+	case w.IsFailedHook():
 		out = in.newFailedHook(w)
 		out.addSecrets(in.changedObjects(w.Object, w.State.Runs[w.Key.Name].Started.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	default:
@@ -196,16 +196,16 @@ func newFailedRevision(
 func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	name, image := hook.Key.String(), printable.Image(apis.TemplateOf(hook.Object).Spec.Containers[0].Image)
 	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
+	retry := "nodelet restart " + name
 	out := &failedRelease{
 		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back",
-		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run nodelet restart " +
-			apps.ApplicationOf(pod.Origin(hook.Object)),
+		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
 	var all, down readiness
 	serving := applicationIsServing
 	for _, w := range in.applicationOf(hook) {
 		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
-			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `nodelet restart`"
+			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `"+retry+"`"
 		}
 		if apps.RunsToCompletion(w.Key.Kind) || isIdle(w) {
 			continue

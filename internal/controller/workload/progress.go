@@ -4,6 +4,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
@@ -18,6 +19,12 @@ type Progress struct {
 	OwnedPods map[string]OwnedPod
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	HookMayNeedWorkload bool
+}
+
+// IsFailedHook reports whether the workload is a Helm hook whose own run has failed. A restart request runs such a hook again.
+func (p *Progress) IsFailedHook() bool {
+	hasFailed := p.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(p.Key.Kind, &p.Status) == apps.RolloutFailed
+	return hasFailed && p.Key.Kind == "Job" && apis.IsHook(p.Object.GetAnnotations())
 }
 
 // Replicas returns the pod counts that the Kubernetes API reports. The counts include the surge pod and omit terminating pods.

@@ -12,7 +12,6 @@ import (
 func (r *reconciler) status() apps.Status {
 	status := r.replicaCounts()
 	status.Revision = r.declared.hash
-	status.Restart = r.in.State.Restart
 	status.Rollback = r.rollout.History.Status(r.onFailure(), RestartCommand(r.in.Workload))
 	progress := fmt.Sprintf("%d of %d pods updated", status.Updated, status.Replicas)
 	switch {

@@ -169,6 +169,7 @@ func Decide(in Input) (out Decision) {
 		out = decideReplicas(in)
 	}
 	out.State.ManifestRemovedAt = pod.Timestamp{}
+	out.Status.Restart = in.State.Restart
 	if out.WaitingVersion != "" {
 		out.describeHook(in.Hooks)
 	}
