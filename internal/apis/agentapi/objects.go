@@ -109,6 +109,8 @@ type Rollout struct {
 	Inputs []RolloutInput `json:"inputs,omitempty"`
 	// Unproven means that a workload has a good revision, but that its declared one has not worked yet or has crashed soon after.
 	Unproven bool `json:"unproven,omitempty"`
+	// Serving means that the application serves although the rollout is not complete. It does not say which version serves.
+	Serving bool `json:"serving,omitempty"`
 }
 
 // RolloutInput names a ConfigMap or a Secret.
