@@ -22,6 +22,8 @@ const (
 	monitorPeriod = 10 * time.Second
 	// listenersTimeout limits one check of all Services, so that a runtime which hangs does not delay the message about it.
 	listenersTimeout = 3 * time.Second
+	// recheckPeriod is how often open ports are checked again while there are problems, whose text may say that an application serves.
+	recheckPeriod = time.Minute
 	// remeasureTime is how long the first message waits for a problem of the previous agent to show again.
 	remeasureTime = time.Minute
 	// podStartTime is how long the pods may take to start after a reboot, before they confirm an outage that the previous agent saw.
@@ -80,12 +82,18 @@ func newSender(view *introspection.View, setting string, transport http.RoundTri
 // run updates the problems in each period. Its first signal makes the senders send.
 func (m *monitor) run(ctx context.Context) error {
 	saved, isStarting := m.view.Notices(), true
+	var recheckedAt time.Time
 	for host.Sleep(ctx, monitorPeriod) {
 		m.checkListeners(ctx)
 		if m.host != nil {
 			m.host.check(ctx)
 		}
-		m.view.Problems()
+		if len(m.view.Problems()) > 0 && time.Since(recheckedAt) >= recheckPeriod {
+			recheckedAt = time.Now()
+			m.listeners.ForgetListeners()
+			m.checkListeners(ctx)
+			m.view.Problems()
+		}
 		notices := m.view.Notices()
 		if !slices.EqualFunc(saved, notices, isSameConfirmed) && m.save(notices) {
 			saved = notices

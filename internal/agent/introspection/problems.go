@@ -30,17 +30,23 @@ func (v *View) SetClosedServices(closed []problems.ClosedService) { v.closedServ
 // SetNetworkFaults publishes what keeps traffic from pods that run.
 func (v *View) SetNetworkFaults(faults problems.Network) { v.networkFaults.Store(&faults) }
 
+// servingState returns the part of the state that describes releases, and that decides whether applications serve.
+func (v *View) servingState(s *Snapshot, pods []corev1.Pod) *problems.State {
+	return &problems.State{
+		Status: s.Status, Now: v.Now().Wall, Pods: pods, ReleaseAt: v.releases.numberAt,
+		Services: v.LocalServices, ClosedServices: *v.closedServices.Load(), Network: *v.networkFaults.Load(),
+	}
+}
+
 // Problems returns the things that need a person. It calls neither the runtime nor the sync loop.
 func (v *View) Problems() []agentapi.Problem {
 	snapshot := v.Snapshot()
-	s := &problems.State{
-		Status: snapshot.Status, Now: v.Now().Wall, Pods: v.PodList(snapshot).Items, ReleaseAt: v.releases.numberAt,
-		MemoryKills: map[types.UID]map[string][]time.Duration{}, Outdated: map[types.UID][]string{}, Downloading: len(v.Images.Progress()) > 0,
-		ClosedServices: *v.closedServices.Load(), RemovedOrigins: *v.removedOrigins.Load(), FollowedTags: v.FollowedTags(),
-		Pressures: v.pressureStates(), Drained: v.SuspensionReason() != "" && !v.shuttingDown.Load(), RuntimeErr: v.PLEG.Health().Err,
-		ConfigProblem: v.reload.Load().Problem, Notifications: v.Notifications(), Services: v.LocalServices, Network: *v.networkFaults.Load(),
-		LowDisks: v.LowDisks(), RefusedPulls: v.Images.Refusals(),
-	}
+	s := v.servingState(snapshot, v.PodList(snapshot).Items)
+	s.MemoryKills, s.Outdated = map[types.UID]map[string][]time.Duration{}, map[types.UID][]string{}
+	s.Downloading, s.RefusedPulls, s.FollowedTags = len(v.Images.Progress()) > 0, v.Images.Refusals(), v.FollowedTags()
+	s.Pressures, s.LowDisks = v.pressureStates(), v.LowDisks()
+	s.Drained, s.RuntimeErr = v.SuspensionReason() != "" && !v.shuttingDown.Load(), v.PLEG.Health().Err
+	s.RemovedOrigins, s.ConfigProblem, s.Notifications = *v.removedOrigins.Load(), v.reload.Load().Problem, v.Notifications()
 	if v.Storage != nil {
 		s.Storage = v.Storage.Faults()
 	}

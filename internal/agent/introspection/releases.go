@@ -40,9 +40,7 @@ func (v *View) FailedReleases(s *Snapshot) problems.Failures {
 	if !slices.ContainsFunc(s.Workloads, workloadFailed) && !slices.ContainsFunc(s.SidecarSets, setFailed) {
 		return nil
 	}
-	return problems.DescribeFailedReleases(&problems.State{
-		Status: s.Status, Now: v.Now().Wall, Pods: v.PodList(s).Items, ReleaseAt: v.releases.numberAt, Services: v.LocalServices,
-	})
+	return problems.DescribeFailedReleases(v.servingState(s, v.PodList(s).Items))
 }
 
 // DescribeLatestFailures gives the latest release of each history the wording of its problem, if that release has failed. The stored

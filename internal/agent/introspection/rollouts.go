@@ -29,6 +29,7 @@ import (
 func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
 	failures := v.FailedReleases(snapshot)
 	pods := v.withDiagnoses(ctx, v.PodList(snapshot)).Items
+	isServing := problems.Serving(v.servingState(snapshot, pods))
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
 	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely
@@ -38,6 +39,7 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 				r = rejection
 			}
 			r.Kind, r.Namespace, r.Name, r.Origin = kind, key.Namespace, key.Name, origin
+			r.Serving = r.Phase != apps.RolloutComplete && isServing(id)
 			out, listed[id] = append(out, r), true
 		}
 	}

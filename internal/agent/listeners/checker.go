@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
@@ -55,11 +57,16 @@ func (c *Checker) Check(ctx context.Context) (closed []problems.ClosedService) {
 			}
 		}
 		if results[key] = last; last.isClosed {
-			closed = append(closed, problems.ClosedService{Service: s.Service.Service, Listening: last.listening})
+			closed = append(closed, problems.ClosedService{Service: s.Service.Service, Listening: last.listening, CheckedAt: time.Now()})
 		}
 	}
 	c.results = results
 	return closed
+}
+
+// ForgetListeners makes the next Check read every Service, because a program can close its port and keep running.
+func (c *Checker) ForgetListeners() {
+	maps.DeleteFunc(c.results, func(_ types.NamespacedName, r result) bool { return !r.isClosed })
 }
 
 // targetsOf returns the ready pods of a Service, or nil if the Service is not checked.

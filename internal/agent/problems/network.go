@@ -56,10 +56,14 @@ func (s *State) hasPodIn(prefix netip.Prefix) bool {
 	})
 }
 
+func lacksAllPorts(s *services.Service) bool { return len(s.Outages) >= len(s.Spec.Ports) }
+
+func blocksHostPorts(f network.RuleFault) bool { return f.LostHostPorts || len(f.ShadowedBy) > 0 }
+
 func (f *findings) addServiceOutages(list []services.Service) {
 	for _, s := range list {
 		f.add(networkGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: len(s.Outages) >= len(s.Spec.Ports),
+			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: lacksAllPorts(&s),
 			Cause: "connections do not reach its endpoints, because " + s.Outages[0].Cause, Remedy: s.Outages[0].Remedy,
 		})
 	}
@@ -86,7 +90,7 @@ func (f *findings) addRuleFaults(s subject) {
 			steps = append(steps, "run nodelet stop "+s.name+" && nodelet start "+s.name)
 		}
 		f.add(rulesGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: fault.LostHostPorts || len(fault.ShadowedBy) > 0,
+			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: blocksHostPorts(fault),
 			Cause: sentence(causes...), Remedy: sentence(steps...),
 		})
 	}

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -57,7 +55,7 @@ func (f Failures) StatusOf(w *workload.Progress) apps.Status {
 }
 
 // DescribeFailedReleases returns a description for each workload, SidecarSet and hook whose release has failed, and for each workload
-// that waits for such a hook. Only the fields Status, Now, Pods, ReleaseAt and Services of the state are needed.
+// that waits for such a hook.
 func DescribeFailedReleases(s *State) Failures {
 	in, out := newInventory(s), Failures{}
 	for i := range in.Workloads {
@@ -147,20 +145,9 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	if progress.Failure == nil {
 		return nil
 	}
-	matched := sets.New[types.NamespacedName]()
-	for _, p := range set.Pods {
-		matched.Insert(p.Key)
-	}
-	var pods []*corev1.Pod
-	for i := range in.Pods {
-		p := &in.Pods[i]
-		if matched.Has(pod.KeyOf(p)) && (progress.FailedGroup == "" || progress.FailedGroup == sidecarset.GroupOf(p)) {
-			pods = append(pods, p)
-		}
-	}
-	regular := slices.DeleteFunc(slices.Clone(pods), pod.IsSurge)
+	key := objects.RefOf(set.Set)
 	history := cmp.Or(progress.History, &revision.History{})
-	out := newFailedRevision(objects.RefOf(set.Set), progress.Failure, history, pods, readinessOf(pods, len(regular)))
+	out := newFailedRevision(key, progress.Failure, history, in.podsOfSet(set), in.readinessOfObject(key))
 	since := in.Now
 	if out.next = "the pod's workload runs without the set"; progress.History != nil {
 		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
@@ -179,7 +166,7 @@ func newFailedRevision(
 	}
 	// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
 	// failed revision are ready, they will soon either crash again or become available, which ends the failure.
-	isTransient := measured.ready == 0 && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
+	isTransient := measured.isDown() && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
 	advice := "correct or revert the release"
 	if h.KeepsFailedPods() { // the previous version may be unable to read the data
 		advice = "correct the release"
@@ -191,8 +178,7 @@ func newFailedRevision(
 	}
 }
 
-// newFailedHook describes the failure of a hook. A hook serves no customer itself, so the effect is measured on the other
-// workloads in the hook's manifest file.
+// newFailedHook describes the failure of a hook.
 func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	name, image := hook.Key.String(), printable.Image(apis.TemplateOf(hook.Object).Spec.Containers[0].Image)
 	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
@@ -201,24 +187,13 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back",
 		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
-	var all, down readiness
 	serving := applicationIsServing
 	for _, w := range in.applicationOf(hook) {
 		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
 			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `"+retry+"`"
 		}
-		if apps.RunsToCompletion(w.Key.Kind) || isIdle(w) {
-			continue
-		}
-		// A workload without pods is new in this release. It does not count as an outage, because the other workloads can serve without
-		// it.
-		r := readinessOf(in.podsOf[w.Key], w.Status.Replicas)
-		all.ready, all.desired, all.workloads = all.ready+r.ready, all.desired+r.desired, all.workloads+1
-		if r.isDown() && len(in.podsOf[w.Key]) > 0 {
-			down = r
-		}
 	}
-	measured := cmp.Or(down, all)
+	measured := in.readinessOfHook(hook)
 	out.effect, out.isDown = measured.describe(serving), measured.isDown()
 	return out
 }

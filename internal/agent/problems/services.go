@@ -2,6 +2,8 @@ package problems
 
 import (
 	"net/netip"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -18,6 +20,20 @@ type ClosedService struct {
 	Service *corev1.Service
 	// Listening are the addresses on which those pods do listen.
 	Listening []netip.AddrPort
+	CheckedAt time.Time
+}
+
+// isOutage is false for a Service that may serve on another protocol, because only TCP sockets are read.
+func (c ClosedService) isOutage() bool {
+	return !slices.ContainsFunc(c.Service.Spec.Ports, func(p corev1.ServicePort) bool { return p.Protocol != corev1.ProtocolTCP })
+}
+
+// covers is false if a container has started since the check, as after a rollback.
+func (c ClosedService) covers(pods []*corev1.Pod) bool {
+	isNew := func(s corev1.ContainerStatus) bool {
+		return s.State.Running != nil && s.State.Running.StartedAt.After(c.CheckedAt)
+	}
+	return !slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return slices.ContainsFunc(p.Status.ContainerStatuses, isNew) })
 }
 
 func (f *findings) addClosedServices(list []ClosedService) {
@@ -37,7 +53,7 @@ func (f *findings) addClosedServices(list []ClosedService) {
 		}
 		targets := printable.List(ports, " or ", addressesMax)
 		f.add(notListeningGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNotListening, Object: objects.RefOf(closed.Service).String(), Down: true,
+			Kind: agentapi.ProblemNotListening, Object: objects.RefOf(closed.Service).String(), Down: closed.isOutage(),
 			Cause:  "it refuses every connection, because no ready pod accepts any on target port " + targets + "; " + actual,
 			Remedy: "correct targetPort, or make the program listen on that port of 0.0.0.0",
 		})

@@ -61,8 +61,8 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 		return
 	}
 	s := subject{inventory: in, name: objects.RefOf(p).String(), pods: []*corev1.Pod{p}, release: in.ReleaseAt(progress.Origin, in.Now)}
-	s.readiness = readinessOf(s.pods, 1)
-	if s.isDown() && p.Status.Phase != corev1.PodSucceeded && !progress.Outdated {
+	s.readiness = in.readinessOf(s.pods, 1)
+	if s.ready == 0 && p.Status.Phase != corev1.PodSucceeded && !progress.Outdated {
 		f.addUnavailable(s, false)
 	}
 	f.addBlockedUpdate(s, false)
@@ -130,7 +130,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 		return // the pod may only be waiting for its image
 	}
 	grace := max(unavailableGrace, startupBudget(p))
-	if !s.isDown() && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
+	if s.ready > 0 && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
 	row := status.RowOf(p)
