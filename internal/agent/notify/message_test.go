@@ -105,6 +105,15 @@ func TestTwoCrashLoopsDoNotTakeTurnsInSendingMessages(t *testing.T) {
 	require.Empty(t, c.text(confirmed(outage, other)...), "the last message has listed both as present")
 }
 
+func TestUnsteadyProblemIsNotCalledDownWhileItIsAbsent(t *testing.T) {
+	var c conversation
+	c.text(seemsOver(outage))
+	require.Contains(t, c.text(confirmed(outage)...), "edge: pod/a is down\n")
+	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log.\nReported earlier:\n- pod/a: ReleaseFailed, for 3h.",
+		c.text(seemsOver(outage), confirmed(backup)[0]))
+	require.Empty(t, c.text(confirmed(outage, backup)...), "the receiver has not heard of an end")
+}
+
 func TestMessageIsShortAndMentionsNobody(t *testing.T) {
 	for _, long := range []string{strings.Repeat(`"é`, 1000), strings.Repeat(`\`, 1000)} {
 		list := make([]agentapi.Problem, 500)

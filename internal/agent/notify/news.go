@@ -14,17 +14,18 @@ type report struct {
 	agentapi.Problem
 	// wasUnconfirmed means that a message about something else has reported this state before it was confirmed.
 	wasUnconfirmed bool
-	// isUnsteady means that such a state had to be corrected. From then on only confirmed states are reported, because two crash loops
+	// isUnsteady means that such a state had to be corrected. From then on only confirmed states are news, because two crash loops
 	// would otherwise take turns in causing messages, each with good news about the other.
 	isUnsteady bool
 }
 
-// followedBy returns what the next message says about a problem.
-func (r *report) followedBy(n problems.Notice) report {
-	if r.isUnsteady {
-		return report{Problem: n.Confirmed, isUnsteady: true}
+// followedBy returns what the receiver knows about a problem after the next message, and how that message lists the problem.
+func (r *report) followedBy(n problems.Notice) (next report, listed agentapi.Problem) {
+	if r.isUnsteady && n.IsChanging() { // no correction would follow, so the message announces neither an end nor a new outage
+		n.Latest.SeemsOver, n.Latest.Down = false, n.Latest.Down && r.Down
+		return *r, n.Latest
 	}
-	return report{Problem: n.Latest, wasUnconfirmed: n.IsChanging()}
+	return report{Problem: n.Latest, wasUnconfirmed: n.IsChanging(), isUnsteady: r.isUnsteady}, n.Latest
 }
 
 // news is the content of a message, as compared with what the receiver already knows.
@@ -48,12 +49,12 @@ func (before reported) compare(notices []problems.Notice) news {
 		if !known && !out.isFirst && n.Latest.SeemsOver { // its first mention must not be its end
 			continue
 		}
-		next := old.followedBy(n)
+		next, listed := old.followedBy(n)
 		mayEndSoon = mayEndSoon || n.Latest.SeemsOver
 		if before.covers(&next.Problem) {
-			out.unchanged = append(out.unchanged, next.Problem)
+			out.unchanged = append(out.unchanged, listed)
 		} else {
-			out.changed = append(out.changed, next.Problem)
+			out.changed = append(out.changed, listed)
 			out.isDue = out.isDue || !known || !next.wasUnconfirmed
 			next.isUnsteady = old.isUnsteady || old.wasUnconfirmed
 		}

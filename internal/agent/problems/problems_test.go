@@ -97,6 +97,12 @@ func TestAwaitedQuotesOnlyNames(t *testing.T) {
 	}
 }
 
+func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
+	s := State{Drained: isDrained}
+	s.Initialized = true
+	return s.Undecided
+}
+
 // A timeline has one character for every 30 seconds:
 //
 //	.  the condition is absent
@@ -146,8 +152,7 @@ func TestTracker(t *testing.T) {
 				if c == '.' || c == '?' {
 					found = nil
 				}
-				whyUndecided := func(Key) string { return map[rune]string{'?': "the node is drained"}[c] }
-				listed.WriteString(symbol(tracker.Update(found, whyUndecided, now)...))
+				listed.WriteString(symbol(tracker.Update(found, undecidedIf(c == '?'), now)...))
 				var states []agentapi.Problem
 				for _, n := range tracker.Notices() {
 					require.Empty(t, n.Confirmed.Detail+n.Latest.Detail)
@@ -176,7 +181,7 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 		for _, c := range measured {
 			now = now.Add(time.Minute)
 			found := map[rune][]Finding{'x': {{Problem: agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web"}}}}[c]
-			listed = tracker.Update(found, func(Key) string { return map[rune]string{'?': "the node is drained"}[c] }, now)
+			listed = tracker.Update(found, undecidedIf(c == '?'), now)
 		}
 		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
 	}

@@ -59,9 +59,9 @@ type entry struct {
 	latest agentapi.Problem
 	seenAt time.Time
 	holds  bool
-	// whyUndecided says why the condition may not be over although it is absent, or is "". It is only set if the condition has been
-	// undecided ever since it was last found. See [State.WhyUndecided].
-	whyUndecided string
+	// undecided is the present state of a condition that is absent but may not be over. It is only set if the condition has been
+	// undecided ever since it was last found. See [State.Undecided].
+	undecided *agentapi.Problem
 	// lasted is the sum of the periods in which the condition was present. downFor is how much of that time the object has been down
 	// since it last served.
 	lasted, downFor time.Duration
@@ -83,15 +83,16 @@ func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
 	t := &Tracker{entries: map[Key]*entry{}}
 	for _, p := range confirmed {
 		p.SeemsOver = false
-		t.entries[KeyOf(&p)] = &entry{latest: p, seenAt: now, holds: true, downAt: now, isListed: true, confirmed: &p}
+		t.entries[KeyOf(&p)] = &entry{
+			latest: p, undecided: new(State).Undecided(p), seenAt: now, holds: true, downAt: now, isListed: true, confirmed: &p,
+		}
 	}
 	return t
 }
 
 // Update takes the conditions that are present now, and returns the conditions that have lasted long enough to be problems. If
-// several conditions have the same kind and object, only the first counts. For a condition that has disappeared, whyUndecided
-// returns why the condition may not be over, or ""; callers pass [State.WhyUndecided].
-func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now time.Time) (current []agentapi.Problem) {
+// several conditions have the same kind and object, only the first counts. Callers pass [State.Undecided] as undecided.
+func (t *Tracker) Update(found []Finding, undecided func(agentapi.Problem) *agentapi.Problem, now time.Time) (current []agentapi.Problem) {
 	seen := map[Key]bool{}
 	for _, f := range found {
 		k := KeyOf(&f.Problem)
@@ -110,7 +111,7 @@ func (t *Tracker) Update(found []Finding, whyUndecided func(Key) string, now tim
 	}
 	for k, e := range t.entries {
 		if !seen[k] {
-			e.observeAbsence(whyUndecided(k), now)
+			e.observeAbsence(undecided(e.latest), now)
 		}
 		if now.Sub(e.seenAt) >= resolveDelay {
 			delete(t.entries, k)
@@ -141,21 +142,21 @@ func (e *entry) observe(f Finding, now time.Time) {
 		e.downFor = 0
 	}
 	f.Since, f.Intermittent = e.latest.Since, e.latest.Intermittent || hasReturned
-	e.latest, e.seenAt, e.holds, e.whyUndecided = f.Problem, now, true, ""
+	e.latest, e.seenAt, e.holds, e.undecided = f.Problem, now, true, nil
 }
 
 // observeAbsence records that the condition was not found. While the condition is undecided, its end is postponed. But a
 // condition that already seemed to be over does not count as present again just because it has become undecided.
-func (e *entry) observeAbsence(whyUndecided string, now time.Time) {
-	if whyUndecided != "" {
+func (e *entry) observeAbsence(undecided *agentapi.Problem, now time.Time) {
+	if undecided != nil {
 		e.seenAt = now
 	}
 	if e.isPresent() {
-		e.holds, e.whyUndecided = false, whyUndecided
+		e.holds, e.undecided = false, undecided
 	}
 }
 
-func (e *entry) isPresent() bool { return e.holds || e.whyUndecided != "" }
+func (e *entry) isPresent() bool { return e.holds || e.undecided != nil }
 
 // confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed
 // during a short outage, such as the outage during a retry, because its message would be outdated within seconds.
@@ -183,10 +184,11 @@ func (t *Tracker) Notices() (out []Notice) {
 		if e.confirmed == nil {
 			continue
 		}
-		n := Notice{Confirmed: *e.confirmed, Latest: e.latest, IsUndecided: e.whyUndecided != ""}
+		n := Notice{Confirmed: *e.confirmed, Latest: *cmp.Or(e.undecided, &e.latest), IsUndecided: e.undecided != nil}
 		n.Confirmed.Detail, n.Latest.Detail = "", ""
-		n.Latest.SeemsOver, n.Latest.Down = !e.isPresent(), e.isPresent() && e.latest.Down
-		n.Latest.Cause = cmp.Or(e.whyUndecided, e.latest.Cause)
+		if !e.isPresent() { // the last cause may say that the application is down
+			n.Latest.SeemsOver, n.Latest.Down, n.Latest.Cause = true, false, "the problem was absent at the last check"
+		}
 		out = append(out, n)
 	}
 	slices.SortFunc(out, func(a, b Notice) int { return CompareUrgency(a.Confirmed, b.Confirmed) })

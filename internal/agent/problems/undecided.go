@@ -10,32 +10,38 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// WhyUndecided is called for a problem that [Find] no longer returns. Usually that means that the problem is over, and the result
-// is "". Otherwise the result says why nodelet cannot tell yet, for example because the node is drained or a new attempt is still
-// running.
-func (s *State) WhyUndecided(k Key) string {
-	switch {
-	case k.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), k.Kind): // a problem of the node or of a file
-		return ""
+// Undecided is called for a problem that [Find] no longer returns. Usually that means that the problem is over, and the result is
+// nil. Otherwise the result is the problem as it stands now, with a cause that says why nodelet cannot tell yet.
+func (s *State) Undecided(p agentapi.Problem) *agentapi.Problem {
+	isFailure := p.Kind == agentapi.ProblemReleaseFailed || p.Kind == agentapi.ProblemJobFailed
+	switch key, isTried := s.newAttemptOf(p.Object); {
+	case p.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), p.Kind): // a problem of the node or of a file
+		return nil
 	case !s.Initialized:
-		return "the agent is starting, so it cannot tell yet whether the problem is over"
-	case s.Drained:
-		return "the node is drained, so nodelet cannot tell whether the problem is over"
-	case k.Kind != agentapi.ProblemReleaseFailed && k.Kind != agentapi.ProblemJobFailed:
-		return ""
+		p.Cause, p.Down = "the agent is starting, so it cannot tell yet whether the problem is over", false
+	case s.Drained: // no pod runs, so an outage continues
+		p.Cause = "the node is drained, so nodelet cannot tell whether the problem is over"
+	case isFailure && isTried:
+		r := newInventory(s).readinessOfObject(key)
+		p.Cause, p.Down = sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
+	default:
+		return nil
 	}
-	const newAttempt = "it has failed, and a new attempt has not succeeded yet"
+	return &p
+}
+
+func (s *State) newAttemptOf(object string) (key apps.Key, isTried bool) {
 	for i := range s.Workloads {
-		if w := &s.Workloads[i]; w.Key.String() == k.Object && isBeingTried(w) {
-			return newAttempt
+		if w := &s.Workloads[i]; w.Key.String() == object {
+			return w.Key, isBeingTried(w)
 		}
 	}
 	for _, set := range s.SidecarSets {
-		if objects.RefOf(set.Set).String() == k.Object && set.Progress.State == sidecarset.StateUpdating {
-			return newAttempt
+		if key = objects.RefOf(set.Set); key.String() == object {
+			return key, set.Progress.State == sidecarset.StateUpdating
 		}
 	}
-	return ""
+	return apps.Key{}, false
 }
 
 // isBeingTried reports whether the run of a Job, or the revision of another workload, has yet to show that it works.
