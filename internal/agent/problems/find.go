@@ -108,6 +108,9 @@ type Finding struct {
 	// IsTransient means that the condition is expected to change soon, as during a retry. A notification about the condition would
 	// be outdated at once, so the notification waits longer.
 	IsTransient bool
+	// IsOrdinary means that a healthy start or update passes through the condition too. Such a condition must last for Grace without
+	// a break, so it neither revives a problem that seems to be over nor adds up over several starts.
+	IsOrdinary bool
 }
 
 type findings []Finding

@@ -93,6 +93,14 @@ func isInitializing(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodPending && slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning)
 }
 
+// hasSetback reports whether a pod was rejected, or a container waits for a reason that a healthy start does not have.
+func hasSetback(p *corev1.Pod) bool {
+	isHeld := func(c corev1.ContainerStatus) bool {
+		return c.State.Waiting != nil && c.State.Waiting.Reason != "ContainerCreating" && c.State.Waiting.Reason != "PodInitializing"
+	}
+	return p.Status.Reason != "" || slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), isHeld)
+}
+
 // sentence joins the clauses that are not empty.
 func sentence(clauses ...string) string {
 	return strings.Join(slices.DeleteFunc(clauses, func(clause string) bool { return clause == "" }), "; ")

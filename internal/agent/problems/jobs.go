@@ -43,7 +43,7 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 		row := status.RowOf(stuck)
 		failed.Cause = "its pod cannot start, and waits for " + awaited(row.Status, row.Why)
 		failed.Remedy, failed.Detail = "see nodelet status "+s.name, row.Why
-		f.add(stuckJobGrace, failed)
+		*f = append(*f, Finding{Problem: failed, Grace: stuckJobGrace, IsOrdinary: !hasSetback(stuck)})
 	}
 	f.addMissedRuns(s, w.State.Missed)
 	if w.Status.ScheduleBlocked != "" {

@@ -109,6 +109,7 @@ func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
 //	x  the condition is present
 //	D  the condition is present, with an outage
 //	r  the condition is present, with the outage of a retry
+//	o  the condition is present, but ordinary
 //	2  the condition is present for a later release
 //	?  the condition is absent, but undecided
 func TestTracker(t *testing.T) {
@@ -130,6 +131,10 @@ func TestTracker(t *testing.T) {
 		"waits for a restart":   {0, false, "xxDxx", "xxDxx", "...xx"},
 		"retry":                 {0, true, "xrrrrxrrrrrrrrrrr", "xDDDDxDDDDDDDDDDD", "xxxxxxxxxxxxxxxxD"},
 		"undecided":             {0, true, "x????????????...........", "x.......................", "xxxxxxxxxxxxxxxxxxxxxx.."},
+		"starts do not add up":  {2 * time.Minute, false, "ooo.ooo.ooo", "...........", "..........."},
+		"start revives nothing": {2 * time.Minute, true, "x.oo.oo.oo.o", "x...........", "xxxxxxxxxx.."},
+		"start hangs":           {2 * time.Minute, false, "oooooo", "....xx", "....xx"},
+		"start fails":           {2 * time.Minute, false, "ooxoxo", "....xx", "....xx"},
 		"later release":         {0, true, "xx.2222", "xx.2222", "xxxxx22"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -146,9 +151,12 @@ func TestTracker(t *testing.T) {
 			tracker := NewTracker(map[bool][]agentapi.Problem{true: {problem}}[tt.wasConfirmed], now)
 			var listed, confirmed strings.Builder
 			for _, c := range tt.measured {
-				f := Finding{Problem: problem, Grace: tt.grace, IsTransient: c == 'r'}
+				f := Finding{Problem: problem, Grace: tt.grace, IsTransient: c == 'r', IsOrdinary: c == 'o'}
 				f.Down, f.Release = c == 'D' || c == 'r', cmp.Or(map[rune]int{'2': 2}[c], 1)
 				found := []Finding{f, {Problem: problem}}
+				if c == 'o' {
+					found = found[:1]
+				}
 				if c == '.' || c == '?' {
 					found = nil
 				}
@@ -156,7 +164,7 @@ func TestTracker(t *testing.T) {
 				var states []agentapi.Problem
 				for _, n := range tracker.Notices() {
 					require.Empty(t, n.Confirmed.Detail+n.Latest.Detail)
-					require.Equal(t, c == '.', n.Latest.SeemsOver)
+					require.Equal(t, c == '.' || c == 'o' && strings.HasSuffix(listed.String(), "."), n.Latest.SeemsOver)
 					states = append(states, n.Confirmed)
 				}
 				confirmed.WriteString(symbol(states...))

@@ -59,6 +59,8 @@ type entry struct {
 	latest agentapi.Problem
 	seenAt time.Time
 	holds  bool
+	// isFailure means that the latest finding had no grace period.
+	isFailure bool
 	// undecided is the present state of a condition that is absent but may not be over. It is only set if the condition has been
 	// undecided ever since it was last found. See [State.Undecided].
 	undecided *agentapi.Problem
@@ -76,7 +78,11 @@ type entry struct {
 }
 
 // Tracker remembers how long each condition has been present.
-type Tracker struct{ entries map[Key]*entry }
+type Tracker struct {
+	entries map[Key]*entry
+	// ordinarySince has the beginning of each ordinary condition that does not count yet.
+	ordinarySince map[Key]time.Time
+}
 
 // NewTracker returns a Tracker that continues the confirmed problems of the previous agent.
 func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
@@ -93,14 +99,23 @@ func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
 // Update takes the conditions that are present now, and returns the conditions that have lasted long enough to be problems. If
 // several conditions have the same kind and object, only the first counts. Callers pass [State.Undecided] as undecided.
 func (t *Tracker) Update(found []Finding, undecided func(agentapi.Problem) *agentapi.Problem, now time.Time) (current []agentapi.Problem) {
-	seen := map[Key]bool{}
+	seen, ordinarySince := map[Key]bool{}, map[Key]time.Time{}
 	for _, f := range found {
 		k := KeyOf(&f.Problem)
 		if seen[k] {
 			continue
 		}
-		e := cmp.Or(t.entries[k], &entry{latest: agentapi.Problem{Since: now.Truncate(time.Second)}})
+		since := cmp.Or(t.ordinarySince[k], now)
+		e := cmp.Or(t.entries[k], &entry{latest: agentapi.Problem{Since: since.Truncate(time.Second)}})
+		if f.IsOrdinary && now.Sub(since) < f.Grace && !e.isWaiting() {
+			ordinarySince[k] = since
+			continue
+		}
 		t.entries[k], seen[k] = e, true
+		delete(ordinarySince, k)
+		if since.Before(now) { // the condition now counts from its beginning
+			e.observe(f, since)
+		}
 		e.observe(f, now)
 		if e.isListed = e.isListed || e.lasted >= f.Grace; e.isListed {
 			current = append(current, e.latest)
@@ -109,6 +124,7 @@ func (t *Tracker) Update(found []Finding, undecided func(agentapi.Problem) *agen
 			e.confirmed = new(e.latest)
 		}
 	}
+	t.ordinarySince = ordinarySince
 	for k, e := range t.entries {
 		if !seen[k] {
 			e.observeAbsence(undecided(e.latest), now)
@@ -143,6 +159,7 @@ func (e *entry) observe(f Finding, now time.Time) {
 	}
 	f.Since, f.Intermittent = e.latest.Since, e.latest.Intermittent || hasReturned
 	e.latest, e.seenAt, e.holds, e.undecided = f.Problem, now, true, nil
+	e.isFailure = f.Grace == 0
 }
 
 // observeAbsence records that the condition was not found. While the condition is undecided, its end is postponed. But a
@@ -157,6 +174,9 @@ func (e *entry) observeAbsence(undecided *agentapi.Problem, now time.Time) {
 }
 
 func (e *entry) isPresent() bool { return e.holds || e.undecided != nil }
+
+// isWaiting reports whether an ordinary condition would continue the entry. A start that follows a failure is a new attempt instead.
+func (e *entry) isWaiting() bool { return e.isPresent() && !e.isFailure }
 
 // confirms reports whether the state of a finding has lasted long enough to be worth a message. A new problem is not confirmed
 // during a short outage, such as the outage during a retry, because its message would be outdated within seconds.

@@ -39,10 +39,10 @@ func awaited(reason, message string) string {
 }
 
 func (f *findings) addWaiting(s subject, grace time.Duration, what, detail string) {
-	f.add(grace, agentapi.Problem{
+	*f = append(*f, Finding{Grace: grace, IsOrdinary: s.isStarting, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUpdateWaiting, Object: s.name, Cause: sentence(s.describe(applicationIsServing), "its update waits for "+what),
 		Remedy: "see nodelet status " + s.name, Detail: detail, Down: s.isDown(), Release: s.release,
-	})
+	}})
 }
 
 // addWaitForHook adds the condition of a workload that waits for a Helm hook. A running hook gets the longer hookGrace. A hook
@@ -50,11 +50,13 @@ func (f *findings) addWaiting(s subject, grace time.Duration, what, detail strin
 func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
 	for _, hook := range s.applicationOf(w) {
 		if stuck := s.stuckPod(s.podsOf[hook.Key]); stuck != nil && hook.Key.Kind == "Job" && apis.IsHook(hook.Object.GetAnnotations()) {
+			s.isStarting = !hasSetback(stuck)
 			row := status.RowOf(stuck)
 			f.addWaiting(s, waitingGrace, "the Helm hook "+hook.Key.String()+", which waits for "+awaited(row.Status, row.Why), row.Why)
 			return
 		}
 	}
+	s.isStarting = true
 	f.addWaiting(s, hookGrace, "a Helm hook", w.Status.Message)
 }
 
@@ -68,6 +70,8 @@ func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 		row := status.RowOf(p)
 		cannotStart := agentapi.StateOf(p) == agentapi.PodCannotStart || p.Status.Phase == corev1.PodPending && p.Status.Reason != ""
 		i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == pod.ConditionUpdatePending })
+		// Every update is postponed briefly, while its images are checked.
+		s.isStarting = i >= 0 && s.Now.Sub(p.Status.Conditions[i].LastTransitionTime.Time) < confirmDelay
 		switch {
 		case i >= 0:
 			f.addWaiting(s, waitingGrace, awaited(p.Status.Conditions[i].Reason, p.Status.Conditions[i].Message), row.Why)

@@ -39,6 +39,8 @@ type subject struct {
 	pods []*corev1.Pod
 	// release is the number of the release that has brought the subject's current version, or 0.
 	release int
+	// isStarting means that the subject is in a step of a healthy start or update. See [Finding.IsOrdinary].
+	isStarting bool
 }
 
 func (f *findings) addWorkloads(in *inventory) {
@@ -63,6 +65,7 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	s := subject{inventory: in, name: objects.RefOf(p).String(), pods: []*corev1.Pod{p}, release: in.ReleaseAt(progress.Origin, in.Now)}
 	s.readiness = in.readinessOf(s.pods, 1)
 	if s.ready == 0 && p.Status.Phase != corev1.PodSucceeded && !progress.Outdated {
+		s.isStarting = p.Status.Phase == corev1.PodPending
 		f.addUnavailable(s, false)
 	}
 	f.addBlockedUpdate(s, false)
@@ -108,6 +111,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		if len(history.Good) > 0 {
 			s.release = 0
 		}
+		s.isStarting = !w.State.Rollout.Complete && st.Failure == nil
 		f.addUnavailable(s, history.IsRetrying())
 	}
 }
@@ -138,7 +142,8 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if row.Status == volumes.ReasonFailedMount {
 		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
 	}
-	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, Problem: agentapi.Problem{
+	isOrdinary := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback)
+	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
 		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row)),
 		Remedy: remedy, Detail: row.Why,
