@@ -109,7 +109,8 @@ func TestUnsteadyProblemIsNotCalledDownWhileItIsAbsent(t *testing.T) {
 	var c conversation
 	c.text(seemsOver(outage))
 	require.Contains(t, c.text(confirmed(outage)...), "edge: pod/a is down\n")
-	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log.\nReported earlier:\n- pod/a: ReleaseFailed, for 3h.",
+	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log.\n"+
+		"Reported earlier:\n- pod/a: ReleaseFailed, for 3h.",
 		c.text(seemsOver(outage), confirmed(backup)[0]))
 	require.Empty(t, c.text(confirmed(outage, backup)...), "the receiver has not heard of an end")
 }
