@@ -19,8 +19,8 @@ type Problem struct {
 	Since  time.Time `json:"since"`
 	// Intermittent means that the problem has been absent for a part of the time since it began.
 	Intermittent bool `json:"intermittent,omitempty"`
-	// Down means that the object answers no request: a workload has no ready pod, a Service refuses every connection, or its
-	// ports on the machine do not lead to it.
+	// Down means that the object answers no request: a workload has no ready pod that its Services reach, a Service refuses every
+	// connection, or its ports on the machine do not lead to it.
 	Down bool `json:"down,omitempty"`
 	// Release is the number of the release that has the problem, or 0 if the problem does not belong to a release.
 	Release int `json:"release,omitempty"`
