@@ -7,10 +7,11 @@ const DefaultStorageClass = "nodelet.dev/local"
 
 // claimTable is the part of the support table about claims.
 func claimTable() map[string]rules {
+	const size = "the size is not enforced, and only selects a PersistentVolume"
 	return map[string]rules{
 		"PersistentVolumeClaim":      merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status")),
 		"PersistentVolumeClaimSpec":  claimRules(),
-		"VolumeResourceRequirements": ignores("the size is not enforced, and only selects a PersistentVolume", "requests", "limits"),
+		"VolumeResourceRequirements": merge(ignoresSilently(size, "requests"), ignores(size, "limits")), // Kubernetes requires requests
 	}
 }
 

@@ -15,11 +15,20 @@ func TestClaimsOfAnyClass(t *testing.T) {
 		require.Empty(t, ValidateObject(DefaultObject(documents[0].Object)))
 		return NoEffectMessages(documents[0].Object)
 	}
-	const size = "spec.resources.requests has no effect: the size is not enforced, and only selects a PersistentVolume"
-	require.Equal(t, []string{size}, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
+	const size = "spec.resources.limits has no effect: the size is not enforced, and only selects a PersistentVolume"
+	require.Empty(t, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
 	require.Equal(t, []string{
 		"spec.accessModes has no effect: ReadWriteOncePod is not enforced", size,
-	}, warnings("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}, storageClassName: longhorn"))
+	}, warnings("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}, limits: {storage: 1Gi}}, storageClassName: longhorn"))
+}
+
+func TestSizeOfClaimTemplateGetsNoNote(t *testing.T) {
+	const spec = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}"
+	documents, errs := decodeAll([]byte(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {
+  volumeClaimTemplates: [{metadata: {name: data}, ` + spec + `}],
+  template: {spec: {volumes: [{name: scratch, ephemeral: {volumeClaimTemplate: {` + spec + `}}}]}}}}`))
+	require.Empty(t, errs)
+	require.Empty(t, NoEffectMessages(documents[0].Object))
 }
 
 // Claims are validated as by the API server and get the local storage class. Unsupported fields are rejected.
