@@ -110,14 +110,15 @@ func startResult(err error) Result {
 
 func startFix(err error) string {
 	fix := "see journalctl -u containerd"
-	switch reason := err.Error(); {
+	message, _ := errors.AsType[runtimeError](err)
+	switch reason := string(message); {
 	case errors.Is(err, errTrialTimeout):
 		fix = "run the check again when the machine is less busy; if it is idle, " + fix
 	case isDiskFull(err):
 		fix = freeDiskFix
 	case strings.Contains(reason, "no IP addresses available"):
 		fix = "the pod subnet is full: delete pods, or enlarge the range of ipam in the CNI configuration"
-	case strings.Contains(reason, "CNI plug-in"):
+	case strings.Contains(reason, "plugin type="):
 		fix = "correct the CNI configuration, or reinstall that plugin; " + fix
 	case strings.Contains(reason, "executable file not found"), strings.Contains(reason, "binary not installed"):
 		fix = "install that program, such as with apt install runc containerd"

@@ -96,8 +96,13 @@ func (t *trial) start(ctx context.Context, handler string, network runtimeapi.Na
 	case ctx.Err() != nil, status.Code(err) == codes.DeadlineExceeded:
 		return "", errTrialTimeout
 	}
-	return "", errors.New(printable.Line(podstatus.Cause(status.Convert(err).Message())))
+	return "", runtimeError(status.Convert(err).Message())
 }
+
+// runtimeError is a message of the runtime. Advice depends on that text, and Error rewords it for people.
+type runtimeError string
+
+func (e runtimeError) Error() string { return printable.Line(podstatus.Cause(string(e))) }
 
 // uninterruptible returns the context of a step that would leave something behind if it were canceled.
 func uninterruptible(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -150,7 +155,7 @@ func (t *trial) removeSandboxes(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("cannot remove the sandbox %s: %s", trialName, printable.Line(podstatus.Cause(err.Error())))
+		return fmt.Errorf("cannot remove the sandbox %s: %w", trialName, runtimeError(err.Error()))
 	}
 	return nil
 }

@@ -81,6 +81,7 @@ func TestTrialPod(t *testing.T) {
 			Result{},
 			`command "runc": executable file not found in $PATH | install that program`, 1,
 		},
+		"named plugin": {fails(`plugin type="bridge" name="pods" failed (add): no IP ranges specified`), Result{}, "| correct the CNI", 1},
 		"plugin": {
 			fails("failed to setup network for sandbox " + id + `: plugin type="bridge" failed (add): no IP ranges specified`),
 			Result{},
