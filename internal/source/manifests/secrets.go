@@ -23,15 +23,19 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 	}
 	advice := "a rollback does not restore it; if a chart generated it, see nodelet help helm"
 	if a.Undo {
-		advice = "running containers keep the value in their environment until nodelet restart"
+		advice = restoredAdvice + "; running containers keep their variables until nodelet restart"
 	}
 	in := a.inputs[0] // an application is one input
 	for _, ref := range filter(in.refs, func(r Ref) bool { return r.Kind == apis.KindSecret && in.isReconciled(r) }) {
-		i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) })
-		if i < 0 {
-			continue
+		var before map[string]string
+		if i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) }); i >= 0 {
+			before = installed[i].byRef[ref].SecretValues()
 		}
-		changed, dropped := compareKeys(installed[i].byRef[ref].SecretValues(), in.byRef[ref].SecretValues())
+		after := in.byRef[ref].SecretValues()
+		if _, added := compareKeys(after, before); a.Undo && added != "" {
+			plan.Notes = append(plan.Notes, fmt.Sprintf("%s: %s gets back %.1000s; %s", a.App, ref, added, restoredAdvice))
+		}
+		changed, dropped := compareKeys(before, after)
 		if changed != "" {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s: %s gets a different value for %.1000s; %s", a.App, ref, changed, advice))
 		}
@@ -40,6 +44,8 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 		}
 	}
 }
+
+const restoredAdvice = "the undo restores the earlier value, even if you have revoked it"
 
 const droppedKeyAdvice = "a rollback does not restore a key for envFrom or a mount of the whole Secret, " +
 	"so remove it in a later release if the running version reads it that way"
