@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
@@ -59,6 +60,16 @@ func loadSources(s config.Sources) (config.Loaded, error) {
 		return l, &exitError{exitConfig, err}
 	}
 	return l, nil
+}
+
+// withConfigError adds the errors of the configuration to the error that the agent is not running. The exit code stays the same.
+func withConfigError(cmd *cobra.Command, err error) error {
+	if errors.Is(err, client.ErrNotRunning) {
+		if _, invalid := loadConfig(cmd); exitCode(invalid) == exitConfig {
+			return fmt.Errorf("%w\nThe agent cannot start until you correct this: %s", err, invalid.Error())
+		}
+	}
+	return err
 }
 
 func configCommand() *cobra.Command {

@@ -71,14 +71,14 @@ the problems that need a person, if there are any; see nodelet help monitoring.`
 		case problems && (watch || q.Kind != "" || q.Namespace != "" || q.Selector != nil):
 			return usageError(cmd, "--problems covers the whole node, and cannot be combined with a selection or --watch")
 		case problems:
-			return runProblems(cmd, out)
+			return withConfigError(cmd, runProblems(cmd, out))
 		}
 		q.PreferWorkload = true
 		c := clientFor(cmd)
 		s, err := takeSnapshot(cmd.Context(), c, q)
 		switch {
 		case err != nil:
-			return err
+			return withConfigError(cmd, err)
 		case watch:
 			if err := watchStatus(cmd.Context(), cmd.OutOrStdout(), c, out, s); cmd.Context().Err() == nil {
 				return err
