@@ -137,11 +137,12 @@ func printTableToWidth(w io.Writer, rows []string, command string) error {
 	return err
 }
 
-// printWrapped prints an indented line. On a terminal, it breaks the line between words.
-func printWrapped(w io.Writer, indent, text string) {
-	line, width := indent, widthOf(w)
+// printWrapped prints a line after a label, which may be empty. On a terminal, it breaks the line between words.
+func printWrapped(w io.Writer, label, text string) {
+	const indent = "         "
+	line, width := fmt.Sprintf("%-*s", len(indent), label), widthOf(w)
 	for word := range strings.SplitSeq(text, " ") {
-		if width > 0 && line != indent && utf8.RuneCountInString(line+word) > width {
+		if width > 0 && len(line) > len(indent) && utf8.RuneCountInString(line+word) > width {
 			fmt.Fprintln(w, strings.TrimRight(line, " "))
 			line = indent
 		}

@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // statusView is the output of status -o json and -o yaml.
@@ -298,11 +299,8 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 		fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
 	}
 	fmt.Fprintln(w)
-	err := table.print(w, st.Workloads, pods)
-	for _, r := range st.FailedSidecarSets {
-		printFailure(w, r)
-	}
-	return err
+	table.problems = st.ActiveProblems
+	return table.print(w, st.Workloads, pods, st.FailedSidecarSets...)
 }
 
 // podTable is the format of the table of workloads and pods.
@@ -310,20 +308,42 @@ type podTable struct {
 	now   time.Time
 	wide  bool
 	width int // of the terminal, or 0
+	// problems have been printed above the table.
+	problems []agentapi.Problem
 }
 
-func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Pod) error {
+// print writes the table, and below it each failed release that was not printed as a problem. A row only refers to that text.
+func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Pod, failed ...agentapi.Rollout) (err error) {
+	workloads = slices.Clone(workloads)
+	for i, o := range workloads {
+		s := &workloads[i].Status
+		r := agentapi.Rollout{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name, Reason: s.Reason, Message: s.Message, Failure: s.Failure}
+		switch {
+		case t.hasPrintedFailure(r):
+			s.Message = "the release has failed; see above"
+		case s.Failure != nil:
+			s.Message, failed = "the release has failed; see below", append(failed, r)
+		case s.Reason == apps.ReasonHookFailed: // the failure is printed for the hook
+			s.Message = "see nodelet status " + target.KeyOf(&o).String()
+		}
+	}
 	if len(pods)+len(workloads) == 0 {
 		fmt.Fprintln(w, "no pods")
-		return nil
+	} else {
+		err = printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
 	}
-	err := printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
-	for _, o := range workloads {
-		printFailure(w, agentapi.Rollout{
-			Kind: o.Kind, Namespace: o.Namespace, Name: o.Name, Reason: o.Status.Reason, Message: o.Status.Message, Failure: o.Status.Failure,
-		})
+	for _, r := range failed {
+		if !t.hasPrintedFailure(r) {
+			printFailure(w, r)
+		}
 	}
 	return err
+}
+
+func (t podTable) hasPrintedFailure(r agentapi.Rollout) bool {
+	return slices.ContainsFunc(t.problems, func(p agentapi.Problem) bool {
+		return p.Kind == agentapi.ProblemReleaseFailed && p.Object == manifests.NewRef(r.Kind, r.Namespace, r.Name).String()
+	})
 }
 
 // imageName keeps the tag of an image visible on a terminal, at the cost of its registry and most of its digest.

@@ -43,7 +43,7 @@ func printActiveProblems(w io.Writer, list []agentapi.Problem, now time.Time) {
 		fmt.Fprintf(w, "problem  %s: %s, %s\n", printable.Line(p.Object), p.Kind, p.DescribeDuration(now))
 		for _, line := range []string{p.Cause, p.Detail, "fix: " + p.Remedy} {
 			if line != "" {
-				printWrapped(w, "         ", printable.Line(line))
+				printWrapped(w, "", printable.Line(line))
 			}
 		}
 	}

@@ -216,6 +216,51 @@ func TestFailedRevisionIsShownWithItsLog(t *testing.T) {
 	check(printSidecarSet(&out, mesh, time.Now()), "RolledBack: ")
 }
 
+func TestStatusPrintsEachFailureOnce(t *testing.T) {
+	failure := &apps.RevisionFailure{}
+	st := agentapi.Status{
+		Workloads: []agentapi.WorkloadState{
+			{Kind: "Deployment", Namespace: "shop", Name: "web", Status: apps.Status{Message: "web broke", Failure: failure}},
+			{Kind: "Deployment", Name: "api", Status: apps.Status{Reason: apps.ReasonHookFailed, Message: "hook broke"}},
+			{Kind: "Job", Name: "migrate", Status: apps.Status{Message: "hook broke"}},
+		},
+		FailedSidecarSets: []agentapi.Rollout{{Kind: "SidecarSet", Name: "mesh", Message: "mesh broke", Failure: failure}},
+	}
+	for name, problems := range map[string][]agentapi.Problem{
+		"ignored":    nil,
+		"other kind": {{Kind: agentapi.ProblemOutOfMemory, Object: "shop/deployment/web"}},
+		"listed": {
+			{Kind: agentapi.ProblemReleaseFailed, Object: "shop/deployment/web", Cause: "web broke"},
+			{Kind: agentapi.ProblemReleaseFailed, Object: "job/migrate", Cause: "hook broke"},
+			{Kind: agentapi.ProblemReleaseFailed, Object: "sidecarset/mesh", Cause: "mesh broke"},
+		},
+	} {
+		var out strings.Builder
+		st.ActiveProblems = problems
+		require.NoError(t, printStatus(&out, st, nil, podTable{}))
+		for _, cause := range []string{"web broke", "hook broke", "mesh broke"} {
+			require.Equal(t, 1, strings.Count(out.String(), cause), "%s: %s in\n%s", name, cause, &out)
+		}
+	}
+}
+
+func TestFailedWorkloadIsExplainedOnceAndFitsTheTerminal(t *testing.T) {
+	for _, c := range []struct {
+		reason, state string
+		onlySurgePod  bool
+	}{{"RolledBack", "NoRollback", true}, {"RolledBack", "Restored", false}, {"ProgressDeadlineExceeded", "NoRollback", false}} {
+		web := agentapi.WorkloadState{Kind: "Deployment", Name: "web", Status: apps.Status{
+			Reason: c.reason, Message: strings.Repeat("long ", 80) + "retry", Failure: &apps.RevisionFailure{},
+			Rollback: apps.RollbackStatus{State: c.state, Next: "retry"},
+		}}
+		got := onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &web, nil, nil, podTable{}) })
+		require.Contains(t, got, "\nstate    "+c.state+"\n")
+		require.Equal(t, 1, strings.Count(got, "retry"), got)
+		require.Equal(t, c.onlySurgePod, strings.Contains(got, "nothing to roll back"), got)
+		require.NotRegexp(t, ".{81}", got)
+	}
+}
+
 func TestWideStatusKeepsTheTagOnANarrowTerminal(t *testing.T) {
 	now := time.Now()
 	pods := workloadPods(now)[2:]

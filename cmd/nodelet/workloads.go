@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -25,7 +26,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
 	if why := workloadWhy(s, table.now); why != "" {
-		fmt.Fprintf(w, "why      %s\n", why)
+		printWrapped(w, "why", why)
 	}
 	switch state.Kind {
 	case "Job", "CronJob":
@@ -36,7 +37,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	default:
 		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
 	}
-	printRollback(w, s.Rollback, table.now)
+	printRollback(w, s, table.now)
 	printWorkloadImages(w, state.Images, pods)
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	printFollowedTags(w, followed, table.now)
@@ -52,7 +53,8 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 }
 
 // printRollback prints the state of a workload's release. Jobs, CronJobs and the workloads of an older agent have none.
-func printRollback(w io.Writer, r apps.RollbackStatus, now time.Time) {
+func printRollback(w io.Writer, s *apps.Status, now time.Time) {
+	r := s.Rollback
 	if r.State == "" {
 		return
 	}
@@ -60,7 +62,13 @@ func printRollback(w io.Writer, r apps.RollbackStatus, now time.Time) {
 	if !r.Since.IsZero() {
 		since = fmt.Sprintf(" since %s (%s ago)", r.Since.Format(time.RFC3339), age(r.Since, now))
 	}
-	fmt.Fprintf(w, "state    %s%s\nnext     %s\n", r.State, since, printable.Line(r.Next))
+	printWrapped(w, "state", r.State+since)
+	switch {
+	case s.Failure == nil: // the message of a failure says what happens next
+		printWrapped(w, "next", printable.Line(r.Next))
+	case s.Reason == apps.ReasonRolledBack && r.State == revision.NoRollback.String():
+		printWrapped(w, "", "the release has failed in an extra pod, the surge pod; no other pod runs it, so there is nothing to roll back")
+	}
 }
 
 // printWorkloadImages prints the declared images of a workload, and any others that its pods have, as after a rollback or with sidecars.
