@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -45,6 +46,7 @@ type watchedRollout struct {
 	// statusSince is when the pod got its present status. reportedCause is the last result of newCause, without its countdown.
 	statusSince, reportedAt time.Time
 	reportedCause           string
+	reportedMissingImage    bool
 }
 
 // diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
@@ -100,6 +102,28 @@ func (r *watchedRollout) newCause(now time.Time) string {
 	}
 	r.reportedCause, r.reportedAt = p.Name+cause, now
 	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(withDetail(p.Status, cause)))
+}
+
+// newMissingImage explains once why the wait continues although the registry lacks an image. A timeout of 0 means no limit.
+func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
+	if !r.state.Pod.ImageNotFound || r.state.Phase != apps.RolloutProgressing || r.reportedMissingImage {
+		return ""
+	}
+	r.reportedMissingImage = true
+	serving, limit := "", "without a timeout"
+	if r.state.Serving && r.state.Reason == apps.ReasonUpdating {
+		serving = " The previous version is serving."
+	} else if r.state.Serving { // the pod replaces no other, so the version is unknown
+		serving = " The application is serving."
+	}
+	if timeout > 0 {
+		limit = "for up to " + duration.HumanDuration(timeout)
+	}
+	if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
+		limit += ", or until the progress deadline (10m by default)"
+	}
+	return fmt.Sprintf("%s: the registry does not have the image.%s\nA build may still be pushing it, so this command waits %s.\n"+
+		"You can interrupt it with Ctrl-C; the agent keeps trying. If the tag is wrong, correct it and apply again.\n", r.ref, serving, limit)
 }
 
 // String returns the status of the pod, the exit reason and the log excerpt.

@@ -26,6 +26,7 @@ type rolloutWaiter struct {
 	appliedDir string
 
 	rollouts       []*watchedRollout
+	timeout        time.Duration
 	agentResponded bool
 	synced         bool   // the agent has read the manifests since the wait began
 	pendingReason  string // why the last poll had no result
@@ -34,6 +35,7 @@ type rolloutWaiter struct {
 // wait returns when every rollout is complete or held (for example, paused), or one has failed. A timeout of 0 means no
 // limit.
 func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
+	w.timeout = timeout
 	for _, ref := range refs {
 		w.watch(ref)
 	}
@@ -148,6 +150,9 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
 	}
 	fmt.Fprint(w.out, r.newCause(time.Now()), r.newCrash())
+	if !w.once {
+		fmt.Fprint(w.out, r.newMissingImage(w.timeout))
+	}
 	return nil
 }
 

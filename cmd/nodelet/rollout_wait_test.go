@@ -23,6 +23,7 @@ import (
 type agentStep struct {
 	phase, reason, revision, log string
 	disconnects, deleted         bool
+	serving                      bool
 	pod                          agentapi.RolloutPod
 	failure                      *apps.RevisionFailure
 	inputs                       []agentapi.RolloutInput
@@ -34,6 +35,11 @@ func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
 }
 
 func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) error {
+	t.Helper()
+	return waitWithOutput(t, io.Discard, applied, steps...)
+}
+
+func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ...agentStep) error {
 	t.Helper()
 	dir := t.TempDir()
 	var polls atomic.Int32
@@ -50,7 +56,8 @@ func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) err
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
-				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
+				Serving: step.serving,
+				Pod:     cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
 	}))
@@ -61,7 +68,7 @@ func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) err
 	require.NoError(t, err)
 	s.Start()
 	defer s.Close()
-	w := rolloutWaiter{client: c, out: io.Discard, appliedDir: dir}
+	w := rolloutWaiter{client: c, out: out, appliedDir: dir}
 	return w.wait(t.Context(), []manifests.Ref{applied}, scriptTimeout)
 }
 
@@ -107,4 +114,21 @@ func TestWaitFollowsRolloutsOfAppliedConfigMap(t *testing.T) {
 	require.EqualError(t, waitForApplied(t, conf, agentStep{disconnects: true}, started, failed), "deployment/web failed: RolledBack")
 	require.NoError(t, waitForApplied(t, conf, started, agentStep{phase: apps.RolloutComplete}))
 	require.NoError(t, waitForApplied(t, manifests.NewRef("ConfigMap", "other", "conf"), started, failed))
+}
+
+func TestWaitExplainsMissingImageAndContinues(t *testing.T) {
+	output := func(reason string, serving, notFound bool) string {
+		var out strings.Builder
+		pod := agentapi.RolloutPod{Name: "web-0", State: agentapi.PodCannotStart, Why: "not found", ImageNotFound: notFound}
+		step := agentStep{phase: apps.RolloutProgressing, reason: reason, serving: serving, pod: pod}
+		pushed := agentStep{phase: apps.RolloutComplete}
+		require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"), step, step, pushed))
+		return out.String()
+	}
+	got := output(apps.ReasonUpdating, true, true)
+	require.Regexp(t, `does not have the image. The previous version is serving.\n.*for up to \d+[ms], or until the progress deadline`, got)
+	require.Equal(t, 1, strings.Count(got, "Ctrl-C"))
+	require.Contains(t, output(apps.ReasonUpdating, false, true), "does not have the image.\n")
+	require.Contains(t, output(apps.ReasonStarting, true, true), "image. The application is serving.\n")
+	require.NotContains(t, output(apps.ReasonUpdating, true, false), "registry")
 }

@@ -133,6 +133,8 @@ type RolloutPod struct {
 	Container string `json:"container,omitempty"`
 	// LastExit is the exit code and reason of Container, if it has failed and is not running.
 	LastExit string `json:"lastExit,omitempty"`
+	// ImageNotFound means that the pod waits for an image, and the registry has answered that the image does not exist.
+	ImageNotFound bool `json:"imageNotFound,omitempty"`
 }
 
 // The states of a claim.
