@@ -49,6 +49,7 @@ func resultEvent(r ActionResult) Event {
 
 func failureEvent(a Action, err error) Event {
 	e := warningEvent(a.Container, "Failed", err.Error())
+	summary := pod.CauseOf(err).String()
 	switch a.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
 		e.Reason = "FailedMount"
@@ -73,12 +74,13 @@ func failureEvent(a Action, err error) Event {
 		if pod.ClassOf(err) == pod.ClassUnavailable { // the node reports an outage
 			return Event{}
 		}
-		return hookWarning(a, "failed: "+err.Error())
+		e, summary = hookWarning(a, "failed: "+err.Error()), hookWarning(a, "failed: "+summary).Message
 	case plan.OpResizeSandbox, plan.OpResizeContainer:
 		e.Reason = "ResizeError"
 	default:
 		e.Reason = "FailedKillPod"
 	}
+	e.Summary = summary
 	return e
 }
 

@@ -3,6 +3,7 @@ package podworkers
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -60,7 +61,7 @@ func (r *HookRunner) exec(ctx context.Context, q HookRequest) error {
 	command := q.Handler.Exec.Command
 	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, noTimeout, maxOutputBytes)
 	if err != nil {
-		return pod.Errorf(pod.ClassOf(err), "", "cannot run %q: %w", strings.Join(command, " "), err)
+		return pod.OperationError(pod.ClassOf(err), "", fmt.Sprintf("run %q", strings.Join(command, " ")), err)
 	}
 	klog.V(2).InfoS("Exec hook finished", "pod", klog.KObj(q.Pod), "container", q.Container.Name, "command", command,
 		"exitCode", code, "output", output)

@@ -383,7 +383,8 @@ func TestHostPorts(t *testing.T) {
 		require.Zero(b, b.callCount("create-sandbox", "second"))
 		require.Contains(b, b.sink.takeEvents(), "Warning FailedCreatePodSandBox : cannot use port 8080: uid-first has it")
 		why := b.sink.waitingReasons(second.UID)
-		require.Contains(b, why, pod.Wait{Reason: "HostPortConflict", Message: "cannot use port 8080: uid-first has it"})
+		const message = "cannot use port 8080: uid-first has it"
+		require.Contains(b, why, pod.Wait{Reason: "HostPortConflict", Message: message, Cause: pod.Cause{Text: message}})
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Minute)
 		b.settle()

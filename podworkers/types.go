@@ -120,6 +120,7 @@ type ActionResult = plan.Result
 //	Type       "Normal" or "Warning"
 //	Reason     one word, such as "BackOff"
 //	Message
+//	Summary    for a failed action, a shorter Message that begins with the cause
 type Event = plan.Event
 
 // Mount is a HostPath that is mounted at a ContainerPath, and may be ReadOnly. See [runtime.Mount].

@@ -39,6 +39,10 @@ type Event struct {
 	Container string
 	Reason    string
 	Message   string
+	// Kind, Output and Err are the facts from which Message was written. Err is set if the probe could not run.
+	Kind   ProbeKind
+	Output string
+	Err    error
 }
 
 // Options configure a Manager. Execer is required.

@@ -128,11 +128,11 @@ func (w *worker) report(run probeRun) {
 		klog.V(2).InfoS("Cannot probe a container while the runtime is unavailable", "pod", klog.KObj(w.pod),
 			"container", w.target.Container.Name, "err", err)
 	case err != nil:
-		w.recordEvent(reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
+		w.recordEvent(run, reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
 	case r.fails():
-		w.recordEvent(reasonUnhealthy, "probe failed: "+output)
+		w.recordEvent(run, reasonUnhealthy, "probe failed: "+output)
 	case r == Warning:
-		w.recordEvent(reasonWarning, "probe warning: "+output)
+		w.recordEvent(run, reasonWarning, "probe warning: "+output)
 	default:
 	}
 }
@@ -157,9 +157,9 @@ func (w *worker) probeWithRetries(ctx context.Context) (r Result, output string,
 	return None, "", err
 }
 
-func (w *worker) recordEvent(reason, message string) {
+func (w *worker) recordEvent(run probeRun, reason, message string) {
 	w.m.opts.Event(w.pod, Event{
-		Container: w.target.Container.Name, Reason: reason,
+		Container: w.target.Container.Name, Reason: reason, Kind: w.target.Kind, Output: run.output, Err: run.err,
 		Message: truncate(fmt.Sprintf("%s %s", w.target.Kind, message), maxMessageBytes),
 	})
 }

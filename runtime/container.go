@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -72,8 +73,8 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	})
 	endCreation(err)
 	if err != nil {
-		return "", pod.Errorf(classifyCreateError(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
-			r.Name, key, trimRPCPrefix(err))
+		return "", pod.OperationError(classifyCreateError(err), ReasonCreateContainer,
+			fmt.Sprintf("create container %s of pod %s", r.Name, key), trimRPCPrefix(err))
 	}
 	c.cache.setOwner(created.GetContainerId(), r.Pod.UID)
 	return created.GetContainerId(), nil
@@ -140,7 +141,7 @@ func (c *Client) StartContainer(ctx context.Context, id string) error {
 	}
 	_, err := c.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: id})
 	if err != nil {
-		return pod.Errorf(classifyStartError(err), ReasonRunContainer, "cannot start container %s: %w", id, trimRPCPrefix(err))
+		return pod.OperationError(classifyStartError(err), ReasonRunContainer, "start container "+id, trimRPCPrefix(err))
 	}
 	// This also caches the status for the next inspection. Errors are not returned, because the container has started.
 	status, err := c.cache.fetchContainer(ctx, id)

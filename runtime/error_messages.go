@@ -127,15 +127,25 @@ func tlsAdvice(err error, registry string) string {
 	return ""
 }
 
-// registryUnreachableError adds advice to a failed pull of an image that is not on the node.
+// imageError reports that an image cannot be pulled or used, as verb says.
+func imageError(class pod.Class, reason, verb, image string, err error) error {
+	subject := fmt.Sprintf("image %q", image)
+	cause := pod.Cause{Subject: subject, Awaited: pod.Awaited{Kind: pod.AwaitedImage, Name: image}}
+	return pod.OperationError(class, reason, verb+" "+subject, pod.WithCause(err, cause))
+}
+
+func registryUnreachable(err error, advice string) error {
+	return pod.WithCause(&registryUnreachableError{advice, err}, pod.CauseOf(pod.WithAdvice(err, advice)))
+}
+
+// registryUnreachableError adds advice to a failed pull.
 type registryUnreachableError struct {
-	registry string
-	cause    error
+	advice string
+	cause  error
 }
 
 func (e *registryUnreachableError) Error() string {
-	return fmt.Sprintf("registry unreachable: check that this node can reach %s, or load the image with nodelet images import: %v",
-		e.registry, e.cause)
+	return fmt.Sprintf("registry unreachable: %s: %v", e.advice, e.cause)
 }
 
 func (e *registryUnreachableError) Unwrap() error { return e.cause }
@@ -151,9 +161,10 @@ func explainPullError(class pod.Class, reason, image string, err error) error {
 	case messageContains(err, "unexpected commit"):
 		return fmt.Errorf("a layer arrived damaged: if that repeats, push the image again or check the proxy: %w", err)
 	case reason == ReasonRegistry:
-		return &registryUnreachableError{registry, err}
+		return registryUnreachable(err, "check that this node can reach "+registry+", or load the image with nodelet images import")
 	case reason == ReasonPull && class == pod.ClassNotFound:
-		return fmt.Errorf("not found: check the image name and that it exists in %s: %w", registry, err)
+		text := "not found: check the image name and that it exists in " + registry
+		return pod.WithCause(fmt.Errorf("%s: %w", text, err), pod.Cause{Text: text, ImageNotFound: true})
 	case reason == ReasonPull && class == pod.ClassUnauthorized:
 		return fmt.Errorf("unauthorized: add credentials for %s to one of registryConfigFiles: %w", registry, err)
 	}

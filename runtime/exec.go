@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -147,7 +148,7 @@ func (s *execSession) exec(ctx context.Context, timeout time.Duration, limit int
 	case status.Code(err) == codes.DeadlineExceeded:
 		out.err = pod.Errorf(pod.ClassDeadline, "", "command %q in container %s timed out after %v", command, id, timeout)
 	case err != nil:
-		out.err = wrapError(err, "", "run %q in container %s", command, id)
+		out.err = pod.OperationError(classOf(err), "", fmt.Sprintf("run %q in container %s", command, id), trimRPCPrefix(err))
 	}
 	return out
 }

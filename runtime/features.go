@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"strings"
@@ -135,8 +136,9 @@ func checkSeccompProfile(r ContainerRequest, profile *runtimeapi.SecurityProfile
 	}
 	_, err := os.Stat(profile.GetLocalhostRef())
 	if errors.Is(err, fs.ErrNotExist) {
-		return pod.Errorf(pod.ClassMissing, convert.ReasonContainerConfig,
-			"cannot configure container %s of pod %s: its seccomp profile %s does not exist", r.Name, pod.KeyOf(r.Pod), profile.GetLocalhostRef())
+		return pod.OperationError(pod.ClassMissing, convert.ReasonContainerConfig,
+			fmt.Sprintf("configure container %s of pod %s", r.Name, pod.KeyOf(r.Pod)),
+			fmt.Errorf("its seccomp profile %s does not exist", profile.GetLocalhostRef()))
 	}
 	return wrapError(err, convert.ReasonContainerConfig, "read the seccomp profile of container %s of pod %s", r.Name, pod.KeyOf(r.Pod))
 }

@@ -104,7 +104,7 @@ func withCredentialDetail(err error, detail string, lookupErr error) error {
 	if lookupErr != nil {
 		detail += "; " + lookupErr.Error()
 	}
-	return pod.Errorf(pod.ClassOf(err), pod.ReasonOf(err, ReasonPull), "%w; %s", err, detail)
+	return &pod.Error{Class: pod.ClassOf(err), Reason: pod.ReasonOf(err, ReasonPull), Err: pod.WithAdvice(err, detail)}
 }
 
 func registryOf(image string) string {

@@ -46,8 +46,7 @@ func newImageManager(cri runtimeapi.ImageServiceClient, pulls *pullScheduler, o 
 func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, error) {
 	name, err := imageWithTag(r.Container.Image)
 	if err != nil {
-		return Image{}, pod.Errorf(pod.ClassInvalid, ReasonInvalidImage, "cannot use image %q of container %s of pod %s: %w",
-			r.Container.Image, r.Container.Name, pod.KeyOf(r.Pod), err)
+		return Image{}, imageError(pod.ClassInvalid, ReasonInvalidImage, "use", r.Container.Image, err)
 	}
 	policy := pullPolicy(r.Container.ImagePullPolicy, name)
 	if policy != corev1.PullAlways {
@@ -58,12 +57,11 @@ func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, 
 		case usable:
 			return image, nil
 		case policy == corev1.PullNever && found:
-			return Image{}, pod.Errorf(pod.ClassUnauthorized, ReasonNeverPull,
-				"cannot use image %q: it is on this node, but it was pulled with credentials that this pod does not have, and "+
-					"its pull policy is Never", name)
+			return Image{}, imageError(pod.ClassUnauthorized, ReasonNeverPull, "use", name,
+				errors.New("it is on this node, but it was pulled with credentials that this pod does not have, and its pull policy is Never"))
 		case policy == corev1.PullNever:
-			return Image{}, pod.Errorf(pod.ClassNotFound, ReasonNeverPull,
-				"cannot use image %q: it is not on this node, and its pull policy is Never", name)
+			return Image{}, imageError(pod.ClassNotFound, ReasonNeverPull, "use", name,
+				errors.New("it is not on this node, and its pull policy is Never"))
 		}
 	}
 	if r.Pulling != nil {
@@ -79,7 +77,7 @@ func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, 
 func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, refresh bool) (Image, error) {
 	name, err := imageWithTag(image)
 	if err != nil {
-		return Image{}, pod.Errorf(pod.ClassInvalid, ReasonInvalidImage, "cannot pull image %q: %w", image, err)
+		return Image{}, imageError(pod.ClassInvalid, ReasonInvalidImage, "pull", image, err)
 	}
 	if !refresh || pullPolicy("", name) != corev1.PullAlways {
 		found, _, usable, err := m.localImage(ctx, name, ImageRequest{Auths: auths})
@@ -116,8 +114,8 @@ func (m *imageManager) fallBackToLocal(
 		cause = e.cause // the advice to import the image does not apply
 	}
 	if !r.FallbackLocal {
-		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: to use the local copy, "+
-			"set imagePullFallback: Local in the configuration or imagePullPolicy: IfNotPresent in the pod: %w", name, cause)
+		return Image{}, imageError(class, reason, "pull", name, registryUnreachable(cause,
+			"to use the local copy, set imagePullFallback: Local in the configuration or imagePullPolicy: IfNotPresent in the pod"))
 	}
 	pullErr := pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: %w", name, cause)
 	image.Instead = pullErr // why the local image is used
@@ -163,7 +161,7 @@ func (m *imageManager) pullAndRecordAccess(ctx, pullCtx context.Context, shared 
 		return Image{}, wrapError(err, ReasonInspectImage, "look up image %q", key.image)
 	}
 	if err := m.access.Pulling(pullCtx, key.image, before.Ref); err != nil {
-		return Image{}, pod.Errorf(pod.ClassOf(err), ReasonPull, "cannot pull image %q: %w", key.image, err)
+		return Image{}, imageError(pod.ClassOf(err), ReasonPull, "pull", key.image, err)
 	}
 	image, err := m.pull(pullCtx, shared, before.Ref != "")
 	if err == nil {
@@ -200,8 +198,7 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull, isPresent b
 			// The runtime cancelled the pull because it made no progress.
 			class, reason = pod.ClassUnavailable, ReasonRegistry
 		}
-		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image,
-			explainPullError(class, reason, key.image, trimRPCPrefix(err)))
+		return Image{}, imageError(class, reason, "pull", key.image, explainPullError(class, reason, key.image, trimRPCPrefix(err)))
 	}
 	image, found, err := m.imageStatus(ctx, pulled.GetImageRef())
 	if err != nil {

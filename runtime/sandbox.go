@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -151,7 +152,7 @@ func (c *Client) sandboxFailure(ctx context.Context, key types.NamespacedName, e
 	if cause := c.networkNotReadyError(ctx, class, "create the sandbox of pod "+key.String()); cause != nil {
 		return cause
 	}
-	return pod.Errorf(class, ReasonCreateSandbox, "cannot create the sandbox of pod %s: %w", key, trimRPCPrefix(err))
+	return pod.OperationError(class, ReasonCreateSandbox, "create the sandbox of pod "+key.String(), trimRPCPrefix(err))
 }
 
 // networkNotReadyError returns an error if the NetworkReady condition explains a failed sandbox operation. CRI has no
@@ -164,6 +165,6 @@ func (c *Client) networkNotReadyError(ctx context.Context, class pod.Class, oper
 	if err != nil || status.NetworkReady {
 		return nil //nolint:nilerr // the caller reports the original error
 	}
-	return pod.Errorf(pod.ClassNetwork, ReasonNetwork, "cannot %s: the network of the container runtime is not ready: %s",
-		operation, status.NetworkMessage)
+	return pod.OperationError(pod.ClassNetwork, ReasonNetwork, operation+": the network of the container runtime is not ready",
+		errors.New(status.NetworkMessage))
 }

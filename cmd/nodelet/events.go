@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // eventFlags are the flags of the events command.
@@ -142,12 +143,9 @@ func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) e
 	return table.Flush()
 }
 
-// eventText puts the cause of a pod's warning first. The event itself has the kubelet's wording.
+// eventText prefers the summary of an event, which begins with the cause.
 func eventText(e *corev1.Event) string {
-	if e.Type == corev1.EventTypeWarning && e.InvolvedObject.Kind == "Pod" {
-		return status.Cause(e.Message)
-	}
-	return strings.TrimSpace(e.Message)
+	return strings.TrimSpace(cmp.Or(e.Annotations[events.SummaryAnnotation], e.Message))
 }
 
 // lastSeen formats an event's age and count, as kubectl does.

@@ -166,7 +166,7 @@ func (w *watchedWriter) Write(text []byte) (int, error) {
 func printCauses(w io.Writer, pods []*corev1.Pod) {
 	for _, p := range pods {
 		if row := status.RowOf(p); row.Why != "" && row.Ready < row.Total {
-			fmt.Fprintf(w, "pod %s: %s: %s\n", p.Name, row.Status, status.WithCountdown(row.Why, time.Now()))
+			fmt.Fprintf(w, "pod %s: %s: %s\n", p.Name, row.Status, row.Why+row.Expiry.Countdown(time.Now()))
 		}
 	}
 }

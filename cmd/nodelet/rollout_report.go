@@ -17,7 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -43,7 +42,7 @@ type watchedRollout struct {
 	readAt time.Time
 	// reportedCrashes has the containers whose crash was printed, and whether that included a log.
 	reportedCrashes map[string]bool
-	// statusSince is when the pod got its present status. reportedCause is the last result of newCause, without its countdown.
+	// statusSince is when the pod got its present status. reportedCause is the last result of newCause.
 	statusSince, reportedAt time.Time
 	reportedCause           string
 	reportedMissingImage    bool
@@ -95,7 +94,7 @@ func (r *watchedRollout) newCrash() string {
 // reports exits.
 func (r *watchedRollout) newCause(now time.Time) string {
 	p := r.state.Pod
-	cause := status.WithoutRetryTime(p.Why)
+	cause := p.Why
 	isDue := now.Sub(r.reportedAt) >= causePeriod && (p.State == agentapi.PodCannotStart || now.Sub(r.statusSince) >= causeDelay)
 	if cause == "" || p.LastExit != "" || p.Name+cause == r.reportedCause || !isDue {
 		return ""
@@ -129,7 +128,7 @@ func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
 // String returns the status of the pod, the exit reason and the log excerpt.
 func (d diagnostics) String() string {
 	text := fmt.Sprintf("%s: %s", manifests.NewRef("Pod", d.pod.Namespace, d.pod.Name),
-		printable.Line(withDetail(d.pod.Status, status.WithCountdown(d.pod.Why, time.Now()))))
+		printable.Line(withDetail(d.pod.Status, d.pod.Why+d.pod.Expiry.Countdown(time.Now()))))
 	if d.pod.LastExit != "" {
 		text += fmt.Sprintf("\nContainer %s terminated with %s", d.pod.Container, printable.Line(d.pod.LastExit))
 	}

@@ -375,7 +375,7 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 			images = append(images, printable.Line(t.imageName(p.Spec.Containers[i].Image)))
 		}
 		add(fmt.Sprintf("%s\t%s%s\t%d/%d\t%s\t%d\t%s", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status, row.Restarts,
-			age(p.CreationTimestamp.Time, t.now)), cmp.Or(p.Status.PodIP, "-")+"\t"+strings.Join(images, ","), status.WithCountdown(row.Why, t.now))
+			age(p.CreationTimestamp.Time, t.now)), cmp.Or(p.Status.PodIP, "-")+"\t"+strings.Join(images, ","), row.Why+row.Expiry.Countdown(t.now))
 	}
 	shown := map[apps.Key]bool{}
 	for i := range workloads {

@@ -24,7 +24,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 	}
 	fmt.Fprintln(w)
 	if row.Why != "" {
-		fmt.Fprintf(w, "why      %s\n", status.WithCountdown(row.Why, now))
+		fmt.Fprintf(w, "why      %s\n", row.Why+row.Expiry.Countdown(now))
 	}
 	fmt.Fprintf(w, "uid      %s\n", p.UID)
 	if len(p.Status.PodIPs) > 0 {

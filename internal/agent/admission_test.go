@@ -52,7 +52,7 @@ func TestAdmissionWaitsForResources(t *testing.T) {
 		s.send("file", a, c)
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Equal(s, "OutOfcpu", s.getPod("c").Status.Reason)
-		require.Equal(s, "cannot start Pod shop/c: cpu: requested 2, other pods hold 2 of 3; it starts when enough resources are free", s.getPod("c").Status.Message)
+		require.Equal(s, "cpu: requested 2, other pods hold 2 of 3; it starts when enough resources are free", s.getPod("c").Status.Message)
 		s.send("file", a, c, d, podWithCPU("b", "2"), podWithCPU("z", "1"))
 		require.Equal(s, []string{"a main", "z main"}, s.running(), "a pod that does not fit does not block others")
 		s.advance(time.Minute)

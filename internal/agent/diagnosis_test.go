@@ -22,7 +22,7 @@ func execProbe(command ...string) *corev1.Probe {
 
 // why returns the reason of the only pod, as the commands show it.
 func (s *testAgent) why() string {
-	return status.WithoutRetryTime(status.RowOf(&socketAgent{s.a}.Pods(s.Context()).Items[0]).Why)
+	return status.RowOf(&socketAgent{s.a}.Pods(s.Context()).Items[0]).Why
 }
 
 func TestReasonNamesTheCause(t *testing.T) {

@@ -33,7 +33,7 @@ func TestMaxPods(t *testing.T) {
 		pending := s.getPod("c").Status
 		require.Equal(s, corev1.PodPending, pending.Phase)
 		require.Equal(s, "OutOfpods", pending.Reason)
-		require.Equal(s, "cannot start Pod shop/c: the node has reached maxPods (2); it starts when another pod terminates", pending.Message)
+		require.Equal(s, "the node has reached maxPods (2); it starts when another pod terminates", pending.Message)
 		s.advance(time.Minute)
 		require.GreaterOrEqual(s, time.Since(s.getPod("c").CreationTimestamp.Time), time.Minute)
 		require.Equal(s, 1, s.eventCounts("c")["OutOfpods"])

@@ -76,7 +76,7 @@ func TestPriorityClass(t *testing.T) {
 		s.requirePriority("a", "gold", 1000)
 		require.Nil(s, s.getPod("plain").Spec.Priority)
 		require.Equal(s, "PriorityClassNotFound", s.getPod("late").Status.Reason)
-		require.Equal(s, `cannot start Pod shop/late: spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`, s.getPod("late").Status.Message)
+		require.Equal(s, `spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`, s.getPod("late").Status.Message)
 		require.Equal(s, 1, s.eventCounts("late")["PriorityClassNotFound"])
 		require.Equal(s, "PriorityMismatch", s.getPod("wrong").Status.Reason)
 		require.Equal(s, 1, s.eventCounts("wrong")["PriorityMismatch"])

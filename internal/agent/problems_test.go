@@ -116,6 +116,8 @@ func TestUpdateThatWaitsIsAProblem(t *testing.T) {
 					require.Equal(r, []string{"", "UpdateWaiting shop/deployment/web"}, r.announcements(90*time.Second))
 					require.Regexp(r, `^the application is serving \(1 of 1 pods are ready\); its update waits for `+awaited+` \(\w+\)$`,
 						r.cause(agentapi.ProblemUpdateWaiting))
+					rollout := r.a.RolloutsOf(r.Context(), r.a.Snapshot())[0]
+					require.Equal(r, awaited == "image typo:1", rollout.Pod.ImageNotFound)
 					require.Len(r, r.announcements(30*time.Minute), 1)
 					r.web = good
 					r.apply()

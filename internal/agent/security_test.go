@@ -30,7 +30,7 @@ func TestPodSecurity(t *testing.T) {
 		pending := s.getPod("later").Status
 		require.Equal(s, corev1.PodPending, pending.Phase)
 		require.Equal(s, "PodSecurity", pending.Reason)
-		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)", pending.Message)
+		require.Equal(s, "it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)", pending.Message)
 		s.advance(time.Minute)
 		s.restart()
 		s.send("file", old, later, newPod("plain"))

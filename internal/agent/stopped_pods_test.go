@@ -131,6 +131,6 @@ func TestResizeWithStoppedPod(t *testing.T) {
 		require.Equal(s, "2", s.getPod("b").Status.ContainerStatuses[0].AllocatedResources.Cpu().String())
 		require.NoError(s, s.a.StartPod(s.Context(), "shop", "a"))
 		s.advance(15 * time.Second)
-		require.Equal(s, "cannot start Pod shop/a: cpu: requested 3, other pods hold 2 of 3; it starts when enough resources are free", s.getPod("a").Status.Message)
+		require.Equal(s, "cpu: requested 3, other pods hold 2 of 3; it starts when enough resources are free", s.getPod("a").Status.Message)
 	})
 }

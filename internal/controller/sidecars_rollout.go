@@ -105,7 +105,8 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 				continue
 			}
 			if state.BlockReason == "" {
-				state.BlockReason = s.startBlockReason(name, instance, state.ConfigHashes, now)
+				cause := s.startBlockReason(name, instance, state.ConfigHashes, now)
+				state.BlockReason, state.Awaited = cause.String(), cause.Awaited
 			}
 		}
 		// Only pods that have the set count, because a change to another pod does not discard the set's cached decision.
@@ -117,13 +118,13 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 	return in
 }
 
-// startBlockReason returns why the containers of a set's latest revision cannot start in a working pod, or "" if they can.
+// startBlockReason returns why the containers of a set's latest revision cannot start in a working pod, or the zero value.
 // hashes identifies the configuration that the pod would get with that revision.
-func (s *sidecars) startBlockReason(name string, instance *podmanager.Instance, hashes pod.ConfigHashes, now pod.Timestamp) string {
+func (s *sidecars) startBlockReason(name string, instance *podmanager.Instance, hashes pod.ConfigHashes, now pod.Timestamp) pod.Cause {
 	latest, _ := s.histories[name].Latest()
 	containers := s.disruptiveContainers(latest, instance, hashes)
 	if len(containers) == 0 {
-		return ""
+		return pod.Cause{}
 	}
 	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.Pod).ObjectMeta, Spec: corev1.PodSpec{Containers: containers}}
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {

@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/backoff"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Intervals of the prepuller.
@@ -62,7 +63,7 @@ type prepullEntry struct {
 	due       time.Time
 	failures  int
 	state     string
-	failure   string
+	failure   error
 	cancel    context.CancelFunc // nil unless a pull is running
 }
 
@@ -179,13 +180,13 @@ func (p *prepuller) finish(ctx context.Context, r prepullResult) {
 	switch {
 	case err != nil:
 		e.failures++
-		e.state, e.failure, e.due = prepullFailed, err.Error(), now.Add(backoff.Delay(e.failures, prepullBackoffMin, prepullBackoffMax))
+		e.state, e.failure, e.due = prepullFailed, err, now.Add(backoff.Delay(e.failures, prepullBackoffMin, prepullBackoffMax))
 		p.OnFailed(e.image, err)
 	default:
 		if r.pulled {
 			p.OnPulled(e.image)
 		}
-		e.succeeded, e.failures, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
+		e.succeeded, e.failures, e.state, e.failure, e.due = true, 0, prepullPulled, nil, now.Add(prepullRecheck)
 	}
 	p.publish()
 }
@@ -193,7 +194,10 @@ func (p *prepuller) finish(ctx context.Context, r prepullResult) {
 func (p *prepuller) publish() {
 	states := make([]agentapi.PrepullState, 0, len(p.list))
 	for _, e := range p.list {
-		s := agentapi.PrepullState{Image: e.image, State: e.state, Message: e.failure}
+		s := agentapi.PrepullState{Image: e.image, State: e.state}
+		if e.failure != nil {
+			s.Message, s.Cause = e.failure.Error(), pod.CauseOf(e.failure)
+		}
 		if e.state == prepullFailed {
 			s.NextTry = e.due
 		}

@@ -107,7 +107,7 @@ func (m *Manager) States() map[string]pod.ImageState {
 	for _, s := range m.Prepulls() {
 		state := pod.ImageState{Present: s.State == prepullPulled}
 		if s.State == prepullFailed {
-			state.Failure = s.Message
+			state.Failure, state.Cause = s.Message, s.Cause
 		}
 		out[s.Image] = state
 	}

@@ -144,7 +144,10 @@ func TestPrepullerBackoff(t *testing.T) {
 		}
 		require.Equal(t, []string{"10s a true", "30s a true", "1m10s a true", "2m30s a true", "5m10s a true", "10m10s a true", "15m10s a true"}, tries)
 		state := p.States()[0]
-		require.Equal(t, agentapi.PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: startedAt.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
+		require.Equal(t, agentapi.PrepullState{
+			Image: "a", State: prepullFailed, Message: "no network", Cause: pod.Cause{Text: "no network"},
+			NextTry: startedAt.Add(-time.Second + 20*time.Minute + 10*time.Second),
+		}, state)
 		require.Equal(t, prepullPulled, p.States()[1].State)
 		r.do(func() { r.pullErrors["a"] = nil })
 		change("a", "b")

@@ -59,7 +59,7 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	for _, port := range ports {
 		if err := probePort(ctx, port); err != nil {
 			h.Release(p.UID)
-			return pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s for pod %s: %w", port, pod.KeyOf(p), err)
+			return pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s: %w", port, err)
 		}
 	}
 	return nil
@@ -76,8 +76,7 @@ func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (alreadyReserve
 		for _, theirs := range c.ports {
 			for _, ours := range ports {
 				if ours.Conflicts(theirs) {
-					return false, pod.Errorf(pod.ClassConflict, ReasonHostPort,
-						"cannot use host port %s for pod %s: pod %s holds it", ours, pod.KeyOf(p), c.key)
+					return false, pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s: pod %s holds it", ours, c.key)
 				}
 			}
 		}

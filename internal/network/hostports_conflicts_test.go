@@ -57,7 +57,7 @@ func TestHostPortConflictsBetweenPods(t *testing.T) {
 					require.NoError(t, err)
 					continue
 				}
-				require.ErrorContains(t, err, "for pod n/"+pair[1].Name+": pod n/"+pair[0].Name+" holds it")
+				require.ErrorContains(t, err, ": pod n/"+pair[0].Name+" holds it")
 				require.Equal(t, ReasonHostPort, pod.ReasonOf(err, ""))
 				h.Release(pair[0].UID)
 				_, err = h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
@@ -67,7 +67,7 @@ func TestHostPortConflictsBetweenPods(t *testing.T) {
 				h := NewHostPorts()
 				h.Adopt(one)
 				_, err := h.reserve(other, pod.HostPorts(&other.Spec))
-				require.ErrorContains(t, err, "cannot use host port "+tt.conflict+" for pod")
+				require.ErrorContains(t, err, "cannot use host port "+tt.conflict+": ")
 			}
 		})
 	}

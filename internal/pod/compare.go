@@ -48,6 +48,8 @@ type StatusOverlay struct {
 	Resized *corev1.Pod
 	// Conditions report updates and SidecarSets.
 	Conditions []corev1.PodCondition
+	// UpdateCause is the cause of ConditionUpdatePending.
+	UpdateCause Cause
 }
 
 // CompareBool orders false before true.

@@ -73,16 +73,3 @@ func ReasonOf(err error, fallback string) string {
 	}
 	return fallback
 }
-
-// Wait is a reason why a pod or container has not reached its desired state.
-type Wait struct {
-	Container string `json:"container,omitempty"` // empty for the pod as a whole
-	Reason    string `json:"reason"`              // the reason in the container status
-	Message   string `json:"message,omitempty"`
-	// Until is when the wait expires, or zero if unknown.
-	Until Timestamp `json:"until,omitzero"`
-}
-
-// ReasonUpdateBlocked is the waiting reason of a container whose in-place update is blocked by another container of the
-// pod.
-const ReasonUpdateBlocked = "SwapWaits"

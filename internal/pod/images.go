@@ -19,8 +19,9 @@ type PrePullOptions struct {
 // ImageState is the result of pre-pulling an image.
 type ImageState struct {
 	Present bool
-	// Failure is the pull error, if any.
+	// Failure is the pull error, if any, and Cause is its cause.
 	Failure string
+	Cause   Cause
 }
 
 // NeededImages returns the images that a pod needs to start, including image volumes.

@@ -243,6 +243,8 @@ type Failure struct {
 	Class   Class  `json:"class"`
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
+	// Cause is empty if an older version has stored the failure.
+	Cause Cause `json:"cause,omitzero"`
 	// Key identifies the operation, such as the pull of one image. A different key resets Count.
 	Key   string    `json:"key,omitempty"`
 	Count int       `json:"count"`

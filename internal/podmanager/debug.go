@@ -57,7 +57,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 		return errs.ToAggregate()
 	}
 	if why := m.Node.SecurityChecker.ForbidsChange(instance.resize.desired, next, m.Node.policyFor(instance.Pod)); why != nil {
-		return fmt.Errorf("%s; choose another --profile", strings.TrimPrefix(why.Message, "cannot start pod "+pod.KeyOf(next).String()+": "))
+		return fmt.Errorf("%s; choose another --profile", why.Message)
 	}
 	return nil
 }

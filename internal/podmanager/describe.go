@@ -23,6 +23,7 @@ func (i *Instance) statusUpdate() StatusUpdate {
 		overlay.Conditions = append([]corev1.PodCondition{upgradableCondition(i.Sidecars)}, outdatedConditions(i.Sidecars)...)
 	}
 	if why := i.update.blockedBy; why != nil {
+		overlay.UpdateCause = why.Cause
 		overlay.Conditions = append(overlay.Conditions, corev1.PodCondition{
 			Type: pod.ConditionUpdatePending, Status: corev1.ConditionTrue, Reason: why.Reason, Message: why.Message,
 			LastTransitionTime: i.update.since,

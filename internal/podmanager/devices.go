@@ -50,7 +50,7 @@ func (n *Node) checkPlugins(p *corev1.Pod) *rejection {
 		needsPlugin := known || !pod.FromCluster(p)
 		if needsPlugin && !device.Ready {
 			return newRejection(pod.ReasonNoDevicePlugin,
-				fmt.Sprintf("cannot start Pod %s: waiting for the device plug-in of %s to register", pod.KeyOf(p), name))
+				fmt.Sprintf("waiting for the device plug-in of %s to register", name))
 		}
 	}
 	return nil

@@ -75,13 +75,18 @@ func (n *Node) setImages(states map[string]pod.ImageState) {
 // rejection is the reason why a pod cannot start now.
 type rejection struct {
 	pod.Wait
-	cause       string // deduplicates events
+	eventKey    string // deduplicates events
 	mayFitLater bool   // the pod may fit after others terminate
 }
 
 // newRejection returns a rejection that does not depend on other pods.
 func newRejection(reason, message string) *rejection {
-	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, cause: message}
+	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, eventKey: message}
+}
+
+func (r *rejection) withCause(cause pod.Cause) *rejection {
+	r.Cause = cause
+	return r
 }
 
 // check returns the pod with its PriorityClass and RuntimeClass applied, and a rejection if it cannot start alongside the admitted pods.
@@ -100,17 +105,17 @@ func (n *Node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod)
 	}
 	if name, known := n.runtimeClass(p); !known {
 		return p, newRejection(reasonNoRuntimeClass, fmt.Sprintf(
-			"cannot start Pod %s: spec.runtimeClassName %q is unknown; add it to runtimeClasses in the configuration", pod.KeyOf(p), name))
+			"spec.runtimeClassName %q is unknown; add it to runtimeClasses in the configuration", name))
 	}
 	if noClass != nil {
-		return p, newRejection(noClass.Reason, noClass.Message)
+		return p, newRejection(noClass.Reason, noClass.Message).withCause(pod.Cause{Awaited: noClass.Awaited})
 	}
 	defaulted := apis.Default(p) // a limit without a request is also the request
 	if why := n.checkPlugins(defaulted); why != nil {
 		return p, why
 	}
 	if r := admission.Admit(n.forAdmission(p), admittedPods, defaulted); r != nil {
-		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, mayFitLater: r.MayFitLater}
+		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, eventKey: r.Reason, mayFitLater: r.MayFitLater}
 	}
 	return p, nil
 }
@@ -118,8 +123,7 @@ func (n *Node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod)
 // checkClusterPod applies the rules that concern only cluster pods.
 func (n *Node) checkClusterPod(p *corev1.Pod, admittedPods []admission.AdmittedPod) *rejection {
 	if p.Spec.RestartPolicy == corev1.RestartPolicyNever && p.Status.Phase == corev1.PodRunning {
-		return newRejection(reasonAlreadyStarted, fmt.Sprintf(
-			"cannot start Pod %s: another agent already started it, and spec.restartPolicy is Never", pod.KeyOf(p)))
+		return newRejection(reasonAlreadyStarted, "another agent already started the pod, and spec.restartPolicy is Never")
 	}
 	if errs := apis.Unsupported(p); len(errs) > 0 { // other sources reject such pods themselves
 		reason := reasonUnsupported

@@ -51,18 +51,19 @@ type pathFacts struct {
 	questions []pod.RequiredPath
 }
 
-// check returns the first error, and otherwise a message if some path has no recent answer.
-func (f *pathFacts) check(paths []pod.RequiredPath, now pod.Timestamp) (waiting string, err error) {
+// check returns the first error, and otherwise why to wait if some path has no recent answer.
+func (f *pathFacts) check(paths []pod.RequiredPath, now pod.Timestamp) (waiting pod.Cause, err error) {
 	for _, path := range paths {
 		answer, known := f.answers[path]
 		if !known || answer.at.Add(pathAnswerAge).Reached(now) {
-			waiting = fmt.Sprintf("host path %s has not answered; check its disk or file server (volume %q)", path.Path, path.Volume)
+			waiting.Awaited = pod.Awaited{Kind: pod.AwaitedHostPath, Name: path.Path}
+			waiting.Text = fmt.Sprintf("%s has not answered; check its disk or file server (volume %q)", waiting.Awaited, path.Volume)
 			if !slices.Contains(f.questions, path) {
 				f.questions = append(f.questions, path)
 			}
 		}
 		if answer.err != nil {
-			return "", answer.err
+			return pod.Cause{}, answer.err
 		}
 	}
 	return waiting, nil

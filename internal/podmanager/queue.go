@@ -128,7 +128,7 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 		// A reservation would also block critical pods, which start despite the pressure.
 		q.prioritizeReplacement(c.key)
 	}
-	out := q.keepPending(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
+	out := q.keepPending(in.Pod, corev1.EventTypeWarning, why.Wait, why.eventKey)
 	if why.mayFitLater {
 		out = append(out, q.preempt(admittedPods, in.Pod)...)
 	}
@@ -198,13 +198,13 @@ func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.P
 // So does a pod whose device plug-in is restarting.
 func (q *queue) rejectOrKeepPending(e *Entry, p *corev1.Pod, why *rejection, admittedPods []admission.AdmittedPod) (out []Effect) {
 	if why.Reason == reasonUnsupported || why.Reason == pod.ReasonNoDevicePlugin {
-		return q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.cause)
+		return q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.eventKey)
 	}
 	if why.mayFitLater {
 		out = q.preempt(admittedPods, p)
 		remaining := slices.DeleteFunc(slices.Clone(admittedPods), func(other admission.AdmittedPod) bool { return other.Terminating })
 		if admission.Admit(q.node.forAdmission(p), remaining, p) == nil {
-			return append(out, q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
+			return append(out, q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.eventKey)...)
 		}
 	}
 	q.remove(e.Key)

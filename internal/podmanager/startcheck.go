@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,15 +20,15 @@ func (n *Node) checkGrowth(current, next *corev1.Pod, admittedPods []admission.A
 	if result.Reason == "" {
 		return nil
 	}
-	return &rejection{Wait: pod.Wait{Reason: "Resize" + result.Reason, Message: result.Message}, cause: result.Reason}
+	return &rejection{Wait: pod.Wait{Reason: "Resize" + result.Reason, Message: result.Message}, eventKey: result.Reason}
 }
 
 // IsPulling reports whether the pull of one of the images is in progress.
 func (n *Node) IsPulling(images []string) bool { return n.checkImages(images).pullingImage != "" }
 
-// CannotStartSidecars returns why the containers of next cannot replace the sidecars of a pod, or "". poll means that no event
-// may tell when that ends.
-func (n *Node) CannotStartSidecars(next *corev1.Pod, now pod.Timestamp) (why string, poll bool) {
+// CannotStartSidecars returns why the containers of next cannot replace the sidecars of a pod, or the zero value. poll means that
+// no event may tell when that ends.
+func (n *Node) CannotStartSidecars(next *corev1.Pod, now pod.Timestamp) (why pod.Cause, poll bool) {
 	var images []string
 	for container := range pod.Containers(&next.Spec) {
 		images = append(images, container.Image)
@@ -38,15 +39,15 @@ func (n *Node) CannotStartSidecars(next *corev1.Pod, now pod.Timestamp) (why str
 
 // missingDependencies is what new containers lack in order to start.
 type missingDependencies struct {
-	objectErr error  // a ConfigMap, Secret, claim or host path is missing
-	pathWait  string // a host path has not answered
+	objectErr error     // a ConfigMap, Secret, claim or host path is missing
+	pathWait  pod.Cause // a host path has not answered
 	missingImages
 }
 
 // missingImages names the first image whose pull has failed, and the first whose pull is in progress.
 type missingImages struct {
-	failedImage, pullFailure string
-	pullingImage             string
+	failedImage, pullingImage string
+	failedPull                pod.ImageState
 }
 
 // checkDependencies checks the objects that next references, and the given images.
@@ -68,7 +69,8 @@ func (n *Node) checkImages(images []string) (missing missingImages) {
 		failed := state.Failure != ""
 		if failed && missing.failedImage == "" {
 			missing.failedImage = image
-			missing.pullFailure = state.Failure
+			missing.failedPull = state
+			missing.failedPull.Cause.Awaited = pod.Awaited{Kind: pod.AwaitedImage, Name: image}
 		}
 		pulling := !state.Present && !failed
 		if pulling && missing.pullingImage == "" {
@@ -83,28 +85,30 @@ func (n *Node) checkImages(images []string) (missing missingImages) {
 func (m missingDependencies) podRejection() *rejection {
 	switch {
 	case m.objectErr != nil:
-		return newRejection(pod.ReasonOf(m.objectErr, "CreateContainerConfigError"), m.objectErr.Error())
+		return newRejection(pod.ReasonOf(m.objectErr, "CreateContainerConfigError"), m.objectErr.Error()).withCause(pod.CauseOf(m.objectErr))
 	case m.failedImage != "":
-		return newRejection("ErrImagePull", m.pullFailure)
+		return newRejection("ErrImagePull", m.failedPull.Failure).withCause(m.failedPull.Cause)
 	case m.pullingImage != "":
-		return newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", m.pullingImage))
-	case m.pathWait != "":
-		return newRejection(reasonPathPending, m.pathWait)
+		return newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", m.pullingImage)).
+			withCause(pod.Cause{Awaited: pod.Awaited{Kind: pod.AwaitedImage, Name: m.pullingImage}})
+	case m.pathWait.Text != "":
+		return newRejection(reasonPathPending, m.pathWait.Text).withCause(m.pathWait)
 	}
 	return nil
 }
 
-// sidecarBlockReason returns why the sidecars in next cannot replace those of a pod, or "". A SidecarSet pulls its images
-// regardless of objects, so a failed pull comes first. A pull in progress does not block one pod: the whole rollout waits
-// for it.
-func (m missingDependencies) sidecarBlockReason(next *corev1.Pod) string {
+// sidecarBlockReason returns why the sidecars in next cannot replace the sidecars of a pod, or the zero value. A SidecarSet pulls its
+// images regardless of objects, so a failed pull comes first. A pull in progress does not block one pod: the whole rollout waits for it.
+func (m missingDependencies) sidecarBlockReason(next *corev1.Pod) pod.Cause {
 	for container := range pod.Containers(&next.Spec) {
 		if m.failedImage != "" && container.Image == m.failedImage {
-			return container.Name + ": ErrImagePull: " + m.pullFailure
+			cause := m.failedPull.Cause
+			cause.Text = container.Name + ": ErrImagePull: " + cmp.Or(cause.Text, m.failedPull.Failure)
+			return cause
 		}
 	}
 	if m.objectErr != nil {
-		return m.objectErr.Error()
+		return pod.CauseOf(m.objectErr)
 	}
 	return m.pathWait
 }

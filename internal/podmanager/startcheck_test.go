@@ -34,7 +34,7 @@ func TestMissingDependenciesHoldBackPodsAndSidecars(t *testing.T) {
 				podReason = why.Reason
 			}
 			require.Equal(t, tt.podReason, podReason)
-			require.Equal(t, tt.sidecar, missing.sidecarBlockReason(next))
+			require.Equal(t, tt.sidecar, missing.sidecarBlockReason(next).String())
 		})
 	}
 }

@@ -121,9 +121,9 @@ func (m *Manager) postpone(instance *Instance, why *rejection) {
 	})
 	m.Emit(instance.statusUpdate())
 	transient := why.Reason == reasonPulling || why.Reason == reasonUnobserved || why.Reason == reasonPathPending
-	reported := before != nil && before.cause == why.cause
+	reported := before != nil && before.eventKey == why.eventKey
 	if !transient && !reported {
-		m.Emit(PodEvent(instance.Pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
+		m.Emit(PodEvent(instance.Pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Why()))
 	}
 }
 

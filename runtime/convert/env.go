@@ -103,7 +103,7 @@ func envFrom(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
 	data, _, found := values.DataOf(values.ForContainer(in.Pod, in.Container.Name, in.Objects), kind, pod.RefKey(in.Pod, name))
 	if !found && !values.MayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {
-		return nil, in.missing(field, "refers to %s %s/%s, which does not exist; the container starts once it does", kind, in.Pod.Namespace, name)
+		return nil, in.missing(field, pod.Awaited{Kind: kind, Name: in.Pod.Namespace + "/" + name})
 	}
 	return data, nil
 }
@@ -168,8 +168,7 @@ func (in ContainerInput) key(field, kind, name, key string, optional *bool) (val
 	if value, ok := values.RemovedKey(values.ForContainer(in.Pod, in.Container.Name, in.Objects), kind, pod.RefKey(in.Pod, name), key); ok {
 		return string(value), true, nil
 	}
-	return "", false, in.missing(field, "refers to key %s of %s %s/%s, which does not exist; the container starts once it does",
-		key, kind, in.Pod.Namespace, name)
+	return "", false, in.missing(field, pod.Awaited{Kind: kind, Name: in.Pod.Namespace + "/" + name, Key: key})
 }
 
 // FieldValue resolves a downward API fieldRef. It takes the current sandbox's IPs, because the pod's status may be

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -42,7 +43,7 @@ func NeedsFeatureCheck(p *corev1.Pod) bool {
 // creating the sandbox ensures that no pod runs with less isolation than it specifies.
 func CheckFeatures(p *corev1.Pod, a Abilities) error {
 	reject := func(reason, field, detail string) error {
-		return pod.Errorf(pod.ClassInvalid, reason, "cannot run pod %s: %s %s", pod.KeyOf(p), field, detail)
+		return pod.OperationError(pod.ClassInvalid, reason, "run pod "+pod.KeyOf(p).String(), fmt.Errorf("%s %s", field, detail))
 	}
 	if UserNamespace(p) && !a.UserNamespaces {
 		return reject(ReasonUserNamespaces, "spec.hostUsers is false,",

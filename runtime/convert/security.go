@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -105,11 +106,20 @@ func maskedPaths() []string {
 }
 
 func (in ContainerInput) invalid(field, format string, args ...any) error {
-	args = append([]any{in.Container.Name, pod.KeyOf(in.Pod), containerFieldPath(&in.Pod.Spec, in.Container.Name), field}, args...)
-	return pod.Errorf(pod.ClassInvalid, ReasonContainerConfig, "cannot configure container %s of pod %s: %s.%s "+format, args...)
+	problem := fmt.Errorf(format, args...)
+	return in.fieldError(pod.ClassInvalid, field, problem, pod.Cause{Text: field + " " + problem.Error()})
 }
 
-// missing is like invalid, for an error that creating the missing object resolves.
-func (in ContainerInput) missing(field, format string, args ...any) error {
-	return pod.Errorf(pod.ClassMissing, ReasonContainerConfig, "%w", in.invalid(field, format, args...))
+// missing is like invalid, for an error that creating the missing object or key resolves.
+func (in ContainerInput) missing(field string, awaited pod.Awaited) error {
+	const absent = "does not exist; the container starts once it does"
+	return in.fieldError(pod.ClassMissing, field, fmt.Errorf("refers to %s, which %s", awaited, absent), pod.Cause{
+		Text: awaited.String() + " " + absent, Subject: containerFieldPath(&in.Pod.Spec, in.Container.Name) + "." + field, Awaited: awaited,
+	})
+}
+
+func (in ContainerInput) fieldError(class pod.Class, field string, problem error, cause pod.Cause) error {
+	err := fmt.Errorf("cannot configure container %s of pod %s: %s.%s %w",
+		in.Container.Name, pod.KeyOf(in.Pod), containerFieldPath(&in.Pod.Spec, in.Container.Name), field, problem)
+	return &pod.Error{Class: class, Reason: ReasonContainerConfig, Err: pod.WithCause(err, cause)}
 }

@@ -151,7 +151,7 @@ func TestRealPodErrors(t *testing.T) {
 			n.apply("port", strings.Replace(sleepPod(false, "port"), "command:", fmt.Sprintf("ports: [{containerPort: 80, hostPort: %d}], command:", port), 1))
 			comm, err := os.ReadFile("/proc/self/comm")
 			require.NoError(t, err)
-			want := fmt.Sprintf("cannot use host port %d/TCP for pod default/port: a host process listens on it: %s (pid %d)", port, strings.TrimSpace(string(comm)), os.Getpid())
+			want := fmt.Sprintf("cannot use host port %d/TCP: a host process listens on it: %s (pid %d)", port, strings.TrimSpace(string(comm)), os.Getpid())
 			n.await("port", "names the process", func(p *corev1.Pod) bool { return p.Status.Reason == "HostPortConflict" && p.Status.Message == want })
 			n.eventually("an event reports the conflict", func() bool { return strings.Contains(n.events(), want) })
 			n.remove("port")

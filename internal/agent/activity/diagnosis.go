@@ -21,8 +21,8 @@ type containerFailures struct {
 	// probes has the last run of each kind, unless that passed.
 	probes map[pod.ProbeKind]probeRun
 	hook   string
-	// stoppedFor is [status.Diagnosis.StoppedFor].
-	stoppedFor string
+	// lastStop has the fields StoppedFor and StoppedBy.
+	lastStop status.Diagnosis
 }
 
 type probeRun struct {
@@ -50,38 +50,44 @@ func (t *Tracker) RecordProbe(uid types.UID, container string, kind pod.ProbeKin
 	})
 }
 
-// RecordProbeEvent adds the output to a failed run. The message has the kubelet's form, "KIND probe OUTCOME: OUTPUT".
-func (t *Tracker) RecordProbeEvent(uid types.UID, e probes.Event) {
-	head, output, _ := strings.Cut(e.Message, ": ")
-	t.updateFailures(uid, e.Container, func(f *containerFailures) {
-		for kind, run := range f.probes {
-			if strings.HasPrefix(head, kind.String()) {
-				f.probes[kind] = probeRun{run.couldRun, summarize(cmp.Or(strings.TrimSpace(output), "no output"))}
-			}
+// RecordProbeEvent adds the output to a failed run. What a program has written is kept as it is.
+func (t *Tracker) RecordProbeEvent(p *corev1.Pod, e probes.Event) {
+	output := cmp.Or(strings.TrimSpace(e.Output), "no output")
+	if spec, _ := pod.Find(&p.Spec, e.Container); e.Err != nil {
+		output = pod.CauseOf(e.Err).String()
+	} else if spec != nil && reportsNetworkErrors(pod.ProbeOf(spec, e.Kind)) {
+		output = pod.ShortenRuntimeMessage(output)
+	}
+	t.updateFailures(p.UID, e.Container, func(f *containerFailures) {
+		if run, hasFailed := f.probes[e.Kind]; hasFailed {
+			f.probes[e.Kind] = probeRun{run.couldRun, truncate(output)}
 		}
 	})
 }
 
-// RecordHookFailure records the message of the event for a failed postStart hook.
-func (t *Tracker) RecordHookFailure(uid types.UID, container, message string) {
-	t.updateFailures(uid, container, func(f *containerFailures) { f.hook = summarize(message) })
+// reportsNetworkErrors reports whether the output of a probe comes from Go's network library, and not from the probed program.
+func reportsNetworkErrors(p *corev1.Probe) bool {
+	return p != nil && (p.HTTPGet != nil || p.TCPSocket != nil)
 }
 
-func summarize(output string) string {
-	return fmt.Sprintf("%.*s", maxFailureRunes, status.Cause(output))
+// RecordHookFailure records the message of the event for a failed postStart hook.
+func (t *Tracker) RecordHookFailure(uid types.UID, container, message string) {
+	t.updateFailures(uid, container, func(f *containerFailures) { f.hook = truncate(message) })
 }
+
+func truncate(output string) string { return fmt.Sprintf("%.*s", maxFailureRunes, output) }
 
 // recordStop keeps the failure for which an instance was stopped, and forgets the others.
 func (t *Tracker) recordStop(p *corev1.Pod, container string, exit *pod.Exit) {
 	t.updateFailures(p.UID, container, func(f *containerFailures) {
-		stoppedFor := f.hook
+		stop := status.Diagnosis{StoppedFor: f.hook}
 		for _, kind := range []pod.ProbeKind{pod.Startup, pod.Liveness} {
 			if run := f.probes[kind]; run.couldRun && run.output != "" {
-				stoppedFor = strings.ToLower(kind.String()) + " probe failed: " + run.output
+				stop.StoppedBy, stop.StoppedFor = kind, strings.ToLower(kind.String())+" probe failed: "+run.output
 			}
 		}
 		if *f = (containerFailures{probes: map[pod.ProbeKind]probeRun{}}); exit.Unhealthy {
-			f.stoppedFor = stoppedFor
+			f.lastStop = stop
 		}
 	})
 }
@@ -93,7 +99,7 @@ func (t *Tracker) Diagnose(uid types.UID, container string) (out status.Diagnosi
 		if f == nil {
 			return
 		}
-		out.StoppedFor = f.stoppedFor
+		out = f.lastStop
 		for _, kind := range []pod.ProbeKind{pod.Readiness, pod.Liveness, pod.Startup} {
 			switch run := f.probes[kind]; {
 			case run.output == "":

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -29,20 +30,19 @@ const (
 
 // DiagnosedPods is Pods for clients that may also read logs.
 func (v *View) DiagnosedPods(ctx context.Context) *corev1.PodList {
-	return v.withDiagnoses(ctx, v.Pods(ctx))
+	v.WaitForSync(ctx)
+	return v.podsWithLogs(ctx, v.Snapshot())
 }
 
-// withDiagnoses adds what [status.RowOf] needs to name causes. It omits the logs if they do not answer.
-func (v *View) withDiagnoses(ctx context.Context, list *corev1.PodList) *corev1.PodList {
+// podsWithLogs is diagnosedPods with the facts that need a file or the runtime. It omits the logs if they do not answer.
+func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	deadline := time.Now().Add(logWait)
 	runtimeProblem := sync.OnceValue(func() string { return v.runtimeProblem(ctx) })
-	for i := range list.Items {
+	list := v.PodList(s)
+	for i, report := range s.Pods.All() {
 		p := &list.Items[i]
-		diagnoses := v.diagnosesOf(p, func(path string) string { return v.lastLine(path, deadline) })
-		if name := v.Volumes.FullMemoryVolume(p); name != "" {
-			diagnoses[""] = status.Diagnosis{FullVolume: name}
-		}
-		status.SetDiagnoses(p, diagnoses)
+		lastLine := func(path string) string { return v.lastLine(path, deadline) }
+		v.addDiagnoses(p, report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}, lastLine)
 		if !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) && p.Status.Message == "" {
 			p.Status.Message = runtimeProblem()
 		}
@@ -50,23 +50,29 @@ func (v *View) withDiagnoses(ctx context.Context, list *corev1.PodList) *corev1.
 	return list
 }
 
-// diagnosesOf returns the diagnoses of a pod's containers. lastLine reads a log.
-func (v *View) diagnosesOf(p *corev1.Pod, lastLine func(path string) string) map[string]status.Diagnosis {
-	diagnoses := map[string]status.Diagnosis{}
-	report, found := v.Cache.Get(p.UID)
-	if !found {
-		return diagnoses
+// diagnosedPods returns the pods with what [status.FaultsOf] needs beyond their status. It reads only memory.
+func (v *View) diagnosedPods(s *Snapshot) []corev1.Pod {
+	pods := v.PodList(s).Items
+	for i, report := range s.Pods.All() {
+		v.addDiagnoses(&pods[i], report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(report.Pod.UID)}, func(string) string { return "" })
 	}
+	return pods
+}
+
+// addDiagnoses adds the diagnoses of its containers to a pod, and ofPod for the pod as a whole. lastLine reads a log.
+func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod status.Diagnosis, lastLine func(path string) string) {
+	waits := status.WaitsBehind(&p.Status, report.Waits)
+	ofPod.Wait = waits[""]
+	diagnoses := map[string]status.Diagnosis{"": ofPod}
 	for _, s := range pod.Statuses(p) {
-		diagnosis, logPath := v.diagnose(&report, s.Name)
-		if logPath != "" {
+		diagnosis, logPath := v.diagnose(report, s.Name)
+		if diagnosis.Wait = waits[s.Name]; logPath != "" {
 			diagnosis.LastLine = lastLine(logPath)
 		}
-		if diagnosis != (status.Diagnosis{}) {
-			diagnoses[s.Name] = diagnosis
-		}
+		diagnoses[s.Name] = diagnosis
 	}
-	return diagnoses
+	maps.DeleteFunc(diagnoses, func(_ string, d status.Diagnosis) bool { return d == status.Diagnosis{} })
+	status.SetDiagnoses(p, diagnoses)
 }
 
 // runtimeProblem returns a message if the runtime refuses calls, which is then why no pod gets any further. Calls that hang are

@@ -5,13 +5,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // ContinueProblems takes the problems that the previous agent has confirmed.
@@ -33,7 +31,7 @@ func (v *View) SetNetworkFaults(faults problems.Network) { v.networkFaults.Store
 // servingState returns the part of the state that describes releases, and that decides whether applications serve.
 func (v *View) servingState(s *Snapshot, pods []corev1.Pod) *problems.State {
 	return &problems.State{
-		Status: s.Status, Now: v.Now().Wall, Pods: pods, ReleaseAt: v.releases.numberAt,
+		Status: s.Status, Now: v.Now().Wall, Pods: pods,
 		Services: v.LocalServices, ClosedServices: *v.closedServices.Load(), Network: *v.networkFaults.Load(),
 	}
 }
@@ -41,7 +39,7 @@ func (v *View) servingState(s *Snapshot, pods []corev1.Pod) *problems.State {
 // Problems returns the things that need a person. It calls neither the runtime nor the sync loop.
 func (v *View) Problems() []agentapi.Problem {
 	snapshot := v.Snapshot()
-	s := v.servingState(snapshot, v.PodList(snapshot).Items)
+	s := v.servingState(snapshot, v.diagnosedPods(snapshot))
 	s.MemoryKills, s.Outdated = map[types.UID]map[string][]time.Duration{}, map[types.UID][]string{}
 	s.Downloading, s.RefusedPulls, s.FollowedTags = len(v.Images.Progress()) > 0, v.Images.Refusals(), v.FollowedTags()
 	s.Pressures, s.LowDisks = v.pressureStates(), v.LowDisks()
@@ -52,11 +50,6 @@ func (v *View) Problems() []agentapi.Problem {
 	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})
-	}
-	for i := range s.Pods {
-		if p := &s.Pods[i]; !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) {
-			status.SetDiagnoses(p, v.diagnosesOf(p, func(string) string { return "" }))
-		}
 	}
 	for _, r := range snapshot.Pods.Started {
 		if names := v.outdatedContainers(r); len(names) > 0 {

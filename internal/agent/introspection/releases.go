@@ -3,8 +3,6 @@ package introspection
 import (
 	"maps"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -12,23 +10,13 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// releaseIndex has the releases of each application, so that a message can name its release and what that release has changed.
-type releaseIndex struct {
-	byOrigin atomic.Pointer[map[string][]apps.Release] // oldest first
-}
-
 // SetReleases publishes the releases of an origin. Only the sync loop calls it.
 func (v *View) SetReleases(origin string, releases []apps.Release) {
-	all := maps.Clone(*v.releases.byOrigin.Load())
+	all := maps.Clone(*v.releases.Load())
 	if all[origin] = slices.Clone(releases); releases == nil {
 		delete(all, origin)
 	}
-	v.releases.byOrigin.Store(&all)
-}
-
-// numberAt is [problems.State.ReleaseAt].
-func (r *releaseIndex) numberAt(origin string, at time.Time) int {
-	return problems.LatestRelease((*r.byOrigin.Load())[origin], at).Number
+	v.releases.Store(&all)
 }
 
 // FailedReleases returns the result of [problems.DescribeFailedReleases]. It does not list the pods unless some rollout has failed.

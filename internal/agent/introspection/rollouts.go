@@ -28,7 +28,7 @@ import (
 // RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
 func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
 	failures := v.FailedReleases(snapshot)
-	pods := v.withDiagnoses(ctx, v.PodList(snapshot)).Items
+	pods := v.podsWithLogs(ctx, snapshot).Items
 	isServing := problems.Serving(v.servingState(snapshot, pods))
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
@@ -150,41 +150,38 @@ func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) agentapi.Rol
 	if newest == nil {
 		return agentapi.RolloutPod{}
 	}
-	row := status.RowOf(newest)
-	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
-		row.Status = "NotReady"
-	}
-	container := failingContainer(newest)
-	return agentapi.RolloutPod{
-		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why, State: agentapi.StateOf(newest),
-		Container: container, LastExit: lastExit(newest, container),
-	}
+	return describePod(newest)
 }
 
-// lastExit returns RolloutPod.LastExit. The message of CrashLoopBackOff does not include it.
-func lastExit(p *corev1.Pod, container string) string {
-	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
-		exit := cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated)
-		if s.Name == container && s.State.Running == nil && exit != nil && (exit.ExitCode != 0 || s.State.Waiting != nil) {
-			return strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, status.Cause(exit.Message)))
-		}
+func describePod(p *corev1.Pod) agentapi.RolloutPod {
+	row, faults := status.RowOf(p), status.FaultsOf(p)
+	out := agentapi.RolloutPod{
+		Namespace: p.Namespace, Name: p.Name, Status: row.Status, Why: row.Why, Expiry: row.Expiry, State: stateOf(p, faults),
+		ImageNotFound: slices.ContainsFunc(faults, func(f status.Fault) bool { return f.Wait.Cause.ImageNotFound }),
+	}
+	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
+		out.Status = "NotReady"
+	}
+	// A container that waits for an image or a volume is not named, because its log is from the previous version.
+	failing, found := faults.First(status.Exited, status.Initializing, status.Unready)
+	switch out.Container = failing.Container; {
+	case failing.Kind == status.Exited:
+		exit := failing.Exit
+		out.LastExit = strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, failing.ExitMessage()))
+	case !found && p.Spec.RestartPolicy != corev1.RestartPolicyAlways && len(p.Spec.Containers) > 0:
+		out.Container = p.Spec.Containers[0].Name // a Job that takes too long
+	}
+	return out
+}
+
+func stateOf(p *corev1.Pod, faults status.Faults) agentapi.PodState {
+	switch {
+	case faults.Has(status.CannotStart):
+		return agentapi.PodCannotStart
+	case slices.ContainsFunc(faults, func(f status.Fault) bool { return f.Wait.Reason == "ContainerCreating" }):
+		return agentapi.PodCreating
+	case faults.Has(status.Unready) && !faults.Has(status.Exited, status.Waiting) && p.Status.Phase == corev1.PodRunning:
+		return agentapi.PodUnready
 	}
 	return ""
-}
-
-// failingContainer prefers a crashed container to an unready one. It ignores containers that wait for an image or a
-// volume, whose log is that of the previous version.
-func failingContainer(p *corev1.Pod) (name string) {
-	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
-		switch state := s.State; {
-		case state.Terminated != nil && state.Terminated.ExitCode != 0, state.Waiting != nil && state.Waiting.Reason == "CrashLoopBackOff":
-			return s.Name
-		case state.Running != nil && !s.Ready:
-			name = cmp.Or(name, s.Name)
-		}
-	}
-	if name == "" && p.Spec.RestartPolicy != corev1.RestartPolicyAlways && len(p.Spec.Containers) > 0 {
-		return p.Spec.Containers[0].Name // a Job that takes too long
-	}
-	return name
 }

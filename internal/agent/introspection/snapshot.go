@@ -25,7 +25,7 @@ func (v *View) Snapshot() *Snapshot {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	s := &Snapshot{Status: v.published, Pods: v.Cache.List(), Outdated: outdated}
-	s.BarePods, s.Releases = maps.Clone(s.BarePods), *v.releases.byOrigin.Load()
+	s.BarePods, s.Releases = maps.Clone(s.BarePods), *v.releases.Load()
 	return s
 }
 

@@ -68,7 +68,7 @@ type View struct {
 	lowDisks  atomic.Pointer[[]eviction.LowDisk]
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 
-	releases       releaseIndex
+	releases       atomic.Pointer[map[string][]apps.Release]
 	removedOrigins atomic.Pointer[[]string]
 	closedServices atomic.Pointer[[]problems.ClosedService]
 	networkFaults  atomic.Pointer[problems.Network]
@@ -93,7 +93,7 @@ type ReloadResult struct {
 // NewView returns a View.
 func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o, tracker: problems.NewTracker(nil, time.Time{})}
-	v.releases.byOrigin.Store(&map[string][]apps.Release{})
+	v.releases.Store(&map[string][]apps.Release{})
 	v.SetRemovedOrigins(nil)
 	v.SetClosedServices(nil)
 	v.SetNetworkFaults(problems.Network{})

@@ -53,9 +53,6 @@ type State struct {
 	controller.Status
 	Now  time.Time
 	Pods []corev1.Pod
-	// ReleaseAt returns the number of the release that was the latest release of an origin at the given time, or 0 if that is not
-	// known.
-	ReleaseAt func(origin string, at time.Time) int
 	// MemoryKills says how long ago each container was killed for lack of memory, by pod UID and container name. The oldest kill
 	// comes first.
 	MemoryKills map[types.UID]map[string][]time.Duration

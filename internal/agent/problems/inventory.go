@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // inventory is a State whose pods are grouped by workload.
@@ -54,7 +55,7 @@ func (in *inventory) releaseOf(w *workload.Progress) int {
 	if since.IsZero() {
 		return 0
 	}
-	return in.ReleaseAt(pod.Origin(w.Object), since.Wall)
+	return in.releaseAt(pod.Origin(w.Object), since.Wall).Number
 }
 
 // isIdle reports whether the user does not expect a workload to run or to roll out: the workload is stopped, paused, suspended or
@@ -93,12 +94,9 @@ func isInitializing(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodPending && slices.ContainsFunc(p.Status.InitContainerStatuses, isRunning)
 }
 
-// hasSetback reports whether a pod was rejected, or a container waits for a reason that a healthy start does not have.
+// hasSetback reports whether a pod was rejected, or has a fault that a healthy start does not have.
 func hasSetback(p *corev1.Pod) bool {
-	isHeld := func(c corev1.ContainerStatus) bool {
-		return c.State.Waiting != nil && c.State.Waiting.Reason != "ContainerCreating" && c.State.Waiting.Reason != "PodInitializing"
-	}
-	return p.Status.Reason != "" || slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), isHeld)
+	return p.Status.Reason != "" || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
 }
 
 // sentence joins the clauses that are not empty.

@@ -41,7 +41,7 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 		f.add(0, failed)
 	case stuck != nil:
 		row := status.RowOf(stuck)
-		failed.Cause = "its pod cannot start, and waits for " + awaited(row.Status, row.Why)
+		failed.Cause = "its pod cannot start, and waits for " + describeWait(row.Status, status.FaultsOf(stuck).Awaited())
 		failed.Remedy, failed.Detail = "see nodelet status "+s.name, row.Why
 		*f = append(*f, Finding{Problem: failed, Grace: stuckJobGrace, IsOrdinary: !hasSetback(stuck)})
 	}

@@ -84,19 +84,6 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 	require.Contains(t, failed.description(), `command "hunter2": not found`)
 }
 
-func TestAwaitedQuotesOnlyNames(t *testing.T) {
-	for message, want := range map[string]string{
-		`hunter2: denied (image "r.test/shop:1")`:                                        "image r.test/shop:1",
-		"key pass.word of Secret shop/db does not exist; the container starts (env[0])":  "key pass.word of Secret shop/db",
-		"env[0] refers to ConfigMap shop/web, which does not exist":                      "ConfigMap shop/web",
-		`PersistentVolumeClaim shop/data not found; the pod starts (volume "data")`:      "PersistentVolumeClaim shop/data",
-		`cannot set up volume "a": host path /srv/a must be a directory, but is hunter2`: "host path /srv/a",
-		"hunter2": "something that its pods need",
-	} {
-		require.Equal(t, want, awaited("", message))
-	}
-}
-
 func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
 	s := State{Drained: isDrained}
 	s.Initialized = true

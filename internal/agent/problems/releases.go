@@ -152,7 +152,7 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	if out.next = "the pod's workload runs without the set"; progress.History != nil {
 		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
 	}
-	out.number = in.ReleaseAt(pod.Origin(set.Set), since)
+	out.number = in.releaseAt(pod.Origin(set.Set), since).Number
 	out.addSecrets(in.changedObjects(set.Set, since), progress.Pod.Namespace, injection.AsPodSpec(set.Set))
 	return out
 }
@@ -198,9 +198,9 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	return out
 }
 
-// LatestRelease returns the release that was the latest at the given time. It is zero if the list no longer has that release.
-func LatestRelease(releases []apps.Release, at time.Time) apps.Release {
-	for _, release := range slices.Backward(releases) {
+// releaseAt returns the release of an origin that was the latest at the given time. It is zero if the history no longer has it.
+func (in *inventory) releaseAt(origin string, at time.Time) apps.Release {
+	for _, release := range slices.Backward(in.Releases[origin]) {
 		if !release.Time.After(at) {
 			return release
 		}
@@ -211,9 +211,9 @@ func LatestRelease(releases []apps.Release, at time.Time) apps.Release {
 // changedObjects names the objects that have changed between the release of an object's manifest and the beginning of the object's
 // rollout. It includes the other manifests, because Secrets often have their own file.
 func (in *inventory) changedObjects(o objects.Object, began time.Time) (names []string) {
-	own := LatestRelease(in.Releases[pod.Origin(o)], began)
-	for _, releases := range in.Releases {
-		if latest := LatestRelease(releases, began); own.Number > 0 && !latest.Time.Before(own.Time) {
+	own := in.releaseAt(pod.Origin(o), began)
+	for origin := range in.Releases {
+		if latest := in.releaseAt(origin, began); own.Number > 0 && !latest.Time.Before(own.Time) {
 			names = append(names, latest.Changed...)
 		}
 	}

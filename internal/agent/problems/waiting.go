@@ -1,9 +1,7 @@
 package problems
 
 import (
-	"regexp"
-	"slices"
-	"strings"
+	"cmp"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,26 +9,16 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/controller/workload"
-	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// missingName matches the name of the image or the object in nodelet's messages about a pod that cannot start. Only this name may
-// be sent in a notification, because the rest of such a message may quote the answer of a registry.
-var missingName = regexp.MustCompile(`image "[^"\s]+"|PriorityClass "[^"\s]+"|host path /[^\s:,]*|` +
-	`(?:key [\w.-]+ of )?(?:ConfigMap|Secret|PersistentVolumeClaim) [\w.-]+/[\w.-]*\w`)
-
-// awaited names what a pod waits for, given the reason and the message of its status.
-func awaited(reason, message string) string {
-	what := strings.ReplaceAll(missingName.FindString(message), `"`, "")
-	switch {
-	case what != "":
-		what = printable.Image(what)
-	case strings.HasPrefix(reason, "OutOf"):
+// describeWait names what a pod waits for. The reason of the wait may be empty.
+func describeWait(reason string, awaited pod.Awaited) string {
+	what := cmp.Or(awaited.String(), "something that its pods need")
+	if admission.IsOutOfResource(reason) {
 		what = "room on the node"
-	default:
-		what = "something that its pods need"
 	}
 	if reason == "" {
 		return what
@@ -52,7 +40,8 @@ func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
 		if stuck := s.stuckPod(s.podsOf[hook.Key]); stuck != nil && hook.Key.Kind == "Job" && apis.IsHook(hook.Object.GetAnnotations()) {
 			s.isStarting = !hasSetback(stuck)
 			row := status.RowOf(stuck)
-			f.addWaiting(s, waitingGrace, "the Helm hook "+hook.Key.String()+", which waits for "+awaited(row.Status, row.Why), row.Why)
+			what := describeWait(row.Status, status.FaultsOf(stuck).Awaited())
+			f.addWaiting(s, waitingGrace, "the Helm hook "+hook.Key.String()+", which waits for "+what, row.Why)
 			return
 		}
 	}
@@ -67,16 +56,16 @@ func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 		return
 	}
 	for _, p := range s.pods {
-		row := status.RowOf(p)
-		cannotStart := agentapi.StateOf(p) == agentapi.PodCannotStart || p.Status.Phase == corev1.PodPending && p.Status.Reason != ""
-		i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == pod.ConditionUpdatePending })
+		row, faults := status.RowOf(p), status.FaultsOf(p)
+		cannotStart := faults.Has(status.CannotStart) || p.Status.Phase == corev1.PodPending && p.Status.Reason != ""
+		update, isPostponed := faults.First(status.UpdatePending)
 		// Every update is postponed briefly, while its images are checked.
-		s.isStarting = i >= 0 && s.Now.Sub(p.Status.Conditions[i].LastTransitionTime.Time) < confirmDelay
+		s.isStarting = isPostponed && s.Now.Sub(update.Since) < confirmDelay
 		switch {
-		case i >= 0:
-			f.addWaiting(s, waitingGrace, awaited(p.Status.Conditions[i].Reason, p.Status.Conditions[i].Message), row.Why)
+		case isPostponed:
+			f.addWaiting(s, waitingGrace, describeWait(update.Wait.Reason, update.Wait.Cause.Awaited), row.Why)
 		case isUpdating && cannotStart:
-			f.addWaiting(s, waitingGrace, awaited(row.Status, row.Why), row.Why)
+			f.addWaiting(s, waitingGrace, describeWait(row.Status, faults.Awaited()), row.Why)
 		}
 	}
 }

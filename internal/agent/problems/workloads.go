@@ -62,7 +62,7 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	if !isDeclared || progress.Stopped {
 		return
 	}
-	s := subject{inventory: in, name: objects.RefOf(p).String(), pods: []*corev1.Pod{p}, release: in.ReleaseAt(progress.Origin, in.Now)}
+	s := subject{inventory: in, name: objects.RefOf(p).String(), pods: []*corev1.Pod{p}, release: in.releaseAt(progress.Origin, in.Now).Number}
 	s.readiness = in.readinessOf(s.pods, 1)
 	if s.ready == 0 && p.Status.Phase != corev1.PodSucceeded && !progress.Outdated {
 		s.isStarting = p.Status.Phase == corev1.PodPending
@@ -91,7 +91,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	case st.Reason == apps.ReasonWaitingForHook:
 		f.addWaitForHook(s, w)
 	case history.Failure != nil: // the pods run the good revision, because the desired revision cannot start yet
-		f.addWaiting(s, waitingGrace, awaited("", history.Failure.Cause), st.Message)
+		f.addWaiting(s, waitingGrace, describeWait("", history.Failure.Awaited), st.Message)
 	}
 	f.addPodFaults(s)
 	if apps.RunsToCompletion(w.Key.Kind) {
@@ -124,7 +124,11 @@ func (f *findings) addSidecarSet(in *inventory, set controller.SidecarSetView) {
 		f.addFailedRelease(failed)
 	} else if waits && blocked >= 0 && !in.Downloading {
 		s := subject{inventory: in, name: objects.RefOf(set.Set).String()}
-		f.addWaiting(s, waitingGrace, awaited("", set.Pods[blocked].Error), progress.Message)
+		awaited := set.Pods[blocked].Awaited
+		if i := slices.IndexFunc(in.Pods, func(p corev1.Pod) bool { return pod.KeyOf(&p) == set.Pods[blocked].Key }); i >= 0 {
+			awaited = cmp.Or(awaited, status.FaultsOf(&in.Pods[i]).Awaited())
+		}
+		f.addWaiting(s, waitingGrace, describeWait("", awaited), progress.Message)
 	}
 }
 
@@ -145,30 +149,9 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	isOrdinary := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback)
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), whyUnready(p, row)),
+		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), status.FaultsOf(p).Summary(p)),
 		Remedy: remedy, Detail: row.Why,
 	}})
-}
-
-// whyUnready names the failing probe, what a pod waits for, or the last exit code. It quotes nothing of the pod's message.
-func whyUnready(p *corev1.Pod, row status.Row) string {
-	if probe := status.FailingProbe(p); probe != "" {
-		return probe
-	}
-	// A pod that has run before stays in the phase Running while its volumes or its sandbox keep it from starting again.
-	isBlocked := row.Status == volumes.ReasonFailedMount || row.Status == "CreatePodSandboxError"
-	if (isBlocked || p.Status.Phase == corev1.PodPending) && missingName.MatchString(row.Why) {
-		return "it waits for " + awaited("", row.Why)
-	}
-	if isBlocked {
-		return "" // the last exit is not the cause
-	}
-	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		if last := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); last != nil && !c.Ready && c.State.Running == nil {
-			return fmt.Sprintf("container %s last exited with code %d (%s)", c.Name, last.ExitCode, last.Reason)
-		}
-	}
-	return ""
 }
 
 // startupBudget returns the longest time that a startup probe allows for its container to start, among the containers of a pod

@@ -2,6 +2,7 @@ package workerdeps
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,8 +22,12 @@ func NewProber(
 	return probes.New(ctx, probes.Options{
 		Execer: client, UserAgent: probes.DefaultUserAgent + " nodelet/" + version,
 		Event: func(p *corev1.Pod, e probes.Event) {
-			log.Pod(p, e.Container, corev1.EventTypeWarning, e.Reason, e.Message)
-			tracker.RecordProbeEvent(p.UID, e)
+			summary := ""
+			if e.Err != nil {
+				summary = fmt.Sprintf("%s probe cannot run: %s", e.Kind, pod.CauseOf(e.Err))
+			}
+			log.PodWithSummary(p, e.Container, corev1.EventTypeWarning, e.Reason, e.Message, summary)
+			tracker.RecordProbeEvent(p, e)
 		},
 		Observe: func(p *corev1.Pod, container string, kind pod.ProbeKind, result probes.Result, took time.Duration) {
 			if result == probes.Warning {

@@ -1,6 +1,7 @@
 package workerdeps
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -57,9 +58,9 @@ func releasesDevices(r podworkers.Report) bool {
 
 // Event records an event of a pod.
 func (s Sink) Event(p *corev1.Pod, e plan.Event) {
-	s.Events.Pod(p, e.Container, e.Type, e.Reason, e.Message)
+	s.Events.PodWithSummary(p, e.Container, e.Type, e.Reason, e.Message, e.Summary)
 	if e.Reason == plan.ReasonPostStartFailed {
-		s.Activity.RecordHookFailure(p.UID, e.Container, e.Message)
+		s.Activity.RecordHookFailure(p.UID, e.Container, cmp.Or(e.Summary, e.Message))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // ServiceList is the state of the node's Services.
@@ -127,6 +128,8 @@ type RolloutPod struct {
 	// Status and Why are the STATUS and WHY columns of `nodelet status`.
 	Status string `json:"status"`
 	Why    string `json:"why,omitempty"`
+	// Expiry is the end of the back-off that Why is about.
+	Expiry pod.Expiry `json:"expiry,omitzero"`
 	// State is for decisions, because the text of Status can change.
 	State PodState `json:"state,omitempty"`
 	// Container names a container that has crashed or is not ready.

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Status is the node-level part of the status command's output.
@@ -146,6 +147,8 @@ type PrepullState struct {
 	// Message is the last error; NextTry is the time of the retry.
 	Message string    `json:"message,omitempty"`
 	NextTry time.Time `json:"nextTry,omitzero"`
+	// Cause is the cause of that error.
+	Cause pod.Cause `json:"-"`
 }
 
 // RestartAccepted is the response to a restart request.

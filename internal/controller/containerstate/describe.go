@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
-	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // Report is a worker's latest report, with the version of the pod that the worker has been given.
@@ -53,7 +52,9 @@ func (r *Report) Describe(name string) revision.Container {
 		out.CreateError = record.Failure.Message
 	}
 	out.Pulling = !out.Started && (r.waitsFor(name, "ContainerCreating", "") || plan.IsPullFailureOf(record.Failure, spec.Image))
-	out.Blocked = r.blocked(spec)
+	if f := r.blocked(spec); f != nil {
+		out.Blocked, out.Awaited = cmp.Or(f.Cause.String(), f.Message), f.Cause.Awaited
+	}
 	if r.NotListening || !podutil.IsPodReadyConditionTrue(*r.Status) {
 		out.Next = r.NextInputs(spec)
 		out.StartingSibling = r.startingSibling(name)
@@ -220,7 +221,7 @@ func describeCrash(exit *pod.Exit) revision.Crash {
 	case exit.Unhealthy:
 		reason = "stopped after a failed probe or postStart hook"
 	case exit.Reason == pod.ReasonStartError:
-		quote = status.Cause(exit.Message)
+		quote = pod.ShortenRuntimeMessage(exit.Message)
 	}
 	forced := exit.Unhealthy || exit.Reason == pod.ReasonOOMKilled
 	return revision.Crash{
@@ -237,19 +238,19 @@ func cannotBeCreated(f *pod.Failure) bool {
 	return f.Class == pod.ClassInvalid || f.Class == pod.ClassUnknown && !strings.Contains(f.Message, "no space left on device")
 }
 
-// blocked returns what a container that is not running waits for: its sandbox, a volume, its image or an object.
-func (r *Report) blocked(spec *corev1.Container) string {
+// blocked returns the failure that keeps a container from running, if it concerns the sandbox, a volume, the image or an object.
+func (r *Report) blocked(spec *corev1.Container) *pod.Failure {
 	f := r.Record.Container(spec.Name).Failure
 	if f == nil || f.Class != pod.ClassMissing && !plan.IsPullFailureOf(f, spec.Image) {
 		f = cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
 	}
 	if latest, exists := r.Observed.Latest(spec.Name); exists && latest.Live() || f == nil {
-		return ""
+		return nil
 	}
 	if runtimeDown := f.Class == pod.ClassUnavailable && f.Reason != "RegistryUnavailable"; runtimeDown || f.Class == pod.ClassNetwork {
-		return "" // this affects every revision alike
+		return nil // this affects every revision alike
 	}
-	return f.Message
+	return f
 }
 
 // writesDurableVolume reports whether a container can write to a volume that outlasts its pod.

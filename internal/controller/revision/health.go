@@ -143,6 +143,9 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 	if why := p.blockedBy(); why != "" && !p.Surge {
 		failure := NewFailure(p.name(), Container{}, "cannot start").ending(": "+why, "")
 		failure.Waiting = true
+		for _, c := range p.allContainers() {
+			failure.Awaited = cmp.Or(failure.Awaited, c.Awaited)
+		}
 		return blocked, failure
 	}
 	switch {

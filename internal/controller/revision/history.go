@@ -147,6 +147,8 @@ type Failure struct {
 	// Waiting means that the release has not failed, but is postponed: a pod was down while it waited for something, such as an
 	// image.
 	Waiting bool `json:"waiting,omitempty"`
+	// Awaited is the image or the object that a Waiting revision lacks, if any.
+	Awaited pod.Awaited `json:"awaited,omitzero"`
 	// ImageID is the ID of the failed container's image, if it is known.
 	ImageID string `json:"imageID,omitempty"`
 	// Set names the SidecarSet of the failed container, if the release has added that set. The pod can drop that set even if the

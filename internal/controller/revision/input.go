@@ -140,6 +140,8 @@ type Container struct {
 	CreateError string
 	// Blocked is why the container cannot start although its revision is not at fault, such as a failed pull or a missing ConfigMap.
 	Blocked string
+	// Awaited is the image or the object that Blocked is about, if any.
+	Awaited pod.Awaited
 	// TagLost means that the container is blocked because its tag no longer yields an image. That begins a trial, as a tag that has
 	// moved to another build does, so that the pod can go back to the image of the good revision.
 	TagLost bool

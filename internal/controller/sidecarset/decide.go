@@ -194,7 +194,7 @@ func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
 		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: p.key(), State: StateNotInjected})
 		return RolloutPod{}, false
 	}
-	status := PodUpdateStatus{Key: p.key(), State: StateOld, To: d.latest.Name, Error: p.BlockReason}
+	status := PodUpdateStatus{Key: p.key(), State: StateOld, To: d.latest.Name, Error: p.BlockReason, Awaited: p.Awaited}
 	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
 		status.State = StateNotUpgradable
 		status.Error = strings.Join(fields, ", ")

@@ -34,6 +34,8 @@ type PodState struct {
 	ConfigHashes pod.ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
+	// Awaited is the image or the object that BlockReason is about, if any.
+	Awaited pod.Awaited
 	// Required means that the pod must keep the set although the set no longer selects the pod.
 	Required bool
 	// Excluded is set if the pod must run without the set even if the set selects the pod.
@@ -122,4 +124,6 @@ type PodUpdateStatus struct {
 	Slots map[string]string `json:"slots,omitempty"`
 	Since time.Time         `json:"since,omitzero"`
 	Error string            `json:"error,omitempty"`
+	// Awaited is [PodState.Awaited].
+	Awaited pod.Awaited `json:"-"`
 }

@@ -15,7 +15,9 @@ import (
 
 // podStatus returns a pod's entry in the set's status. inj is the pod's injection state after its step in this decision.
 func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
-	status := PodUpdateStatus{Key: p.key(), To: inj.Revision.Name, Since: inj.AssignedAt.Wall, Error: p.BlockReason, Slots: describeSlots(inj)}
+	status := PodUpdateStatus{
+		Key: p.key(), To: inj.Revision.Name, Since: inj.AssignedAt.Wall, Error: p.BlockReason, Awaited: p.Awaited, Slots: describeSlots(inj),
+	}
 	if inj.LastReadyRevision.Name != status.To {
 		status.From = inj.LastReadyRevision.Name
 	}

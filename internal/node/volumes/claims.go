@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -32,7 +33,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	firstSetUp := !exists(marker)
 	volume, problem := cp.resolveClaim(p, name, firstSetUp)
 	if problem != "" {
-		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+		return source{}, claimError(p, v, name, problem)
 	}
 	if _, err := volume.GroupID(); err != nil && firstSetUp {
 		return source{}, setUpError(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
@@ -158,6 +159,12 @@ func (cp claimPlugin) resolveClaimWith(
 	return volume, "PersistentVolumeClaim " + key.String() + " not found; the pod starts once it exists"
 }
 
+// claimError returns the error for a problem that resolveClaim has found.
+func claimError(p *corev1.Pod, v *corev1.Volume, claim, problem string) error {
+	awaited := pod.Awaited{Kind: "PersistentVolumeClaim", Name: p.Namespace + "/" + claim}
+	return missingError(v.Name, pod.WithCause(errors.New(problem), pod.Cause{Awaited: awaited}))
+}
+
 // checkVolume checks the path of a PersistentVolume as the kubelet does.
 func checkVolume(name string, v claims.Volume) error {
 	if v.Type != claims.TypeLocal && v.Type != claims.TypeUnknown {
@@ -165,7 +172,8 @@ func checkVolume(name string, v claims.Volume) error {
 	}
 	info, err := os.Stat(v.Path)
 	if err != nil {
-		return setUpError(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err))
+		return awaitingPath(v.Path,
+			setUpError(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err)))
 	}
 	if v.Type == claims.TypeLocal && info.Mode().Type() == fs.ModeDevice {
 		return setUpError(name, "path %q of its local PersistentVolume is a block device, which nodelet does not format or mount; "+

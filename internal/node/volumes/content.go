@@ -27,7 +27,7 @@ func (c contentPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	case keptOld:
 		return nil // Refresh reports the error
 	case pod.ClassOf(err) == pod.ClassMissing:
-		return fmt.Errorf("%w; the pod starts once it exists", err)
+		return pod.WithAdvice(err, "the pod starts once it exists")
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func (h *host) csiClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume, cl
 
 func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (source, error) {
 	if h.csi == nil || !pod.FromCluster(r.Pod) {
-		return source{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: only pods of a cluster can use CSI", v.Name)
+		return source{}, volumeError(pod.ClassInvalid, v.Name, errors.New("only pods of a cluster can use CSI"))
 	}
 	published, err := h.csi.Publish(ctx, r)
 	if err != nil {

@@ -32,7 +32,7 @@ func (hp hostPathPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volu
 		return source{path: path}, nil
 	}
 	if err := checkHostPath(v.Name, v.HostPath); err != nil {
-		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "%w", err) // so no revision is blamed
+		return source{}, &pod.Error{Class: pod.ClassMissing, Reason: ReasonFailedMount, Err: err} // so no revision is blamed
 	}
 	// The container sees an empty directory, as with the kubelet. A directory in /dev would keep the device from ever appearing.
 	if isAbsentDevice(path) {
@@ -71,14 +71,14 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 		case corev1.HostPathFileOrCreate:
 			return createFile(volume, h.Path)
 		default:
-			return setUpError(volume, "host path %s must be %s, but does not exist", h.Path, describeHostPathType(*h.Type))
+			return awaitingPath(h.Path, setUpError(volume, "host path %s must be %s, but does not exist", h.Path, describeHostPathType(*h.Type)))
 		}
 	}
 	if err != nil {
-		return setUpError(volume, "cannot stat host path %s: %w", h.Path, err)
+		return awaitingPath(h.Path, setUpError(volume, "cannot stat host path %s: %w", h.Path, err))
 	}
 	if want, got := describeHostPathType(*h.Type), describeFileType(info.Mode()); want != got {
-		return setUpError(volume, "host path %s must be %s, but is %s", h.Path, want, got)
+		return awaitingPath(h.Path, setUpError(volume, "host path %s must be %s, but is %s", h.Path, want, got))
 	}
 	return nil
 }

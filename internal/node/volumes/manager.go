@@ -125,7 +125,17 @@ func checkUID(uid types.UID) error {
 
 // setUpError wraps an error about one volume.
 func setUpError(volume, format string, args ...any) error {
-	return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot set up volume %q: %w", volume, fmt.Errorf(format, args...))
+	return volumeError(pod.ClassUnknown, volume, fmt.Errorf(format, args...))
+}
+
+func volumeError(class pod.Class, volume string, err error) error {
+	subject := fmt.Sprintf("volume %q", volume)
+	return pod.OperationError(class, ReasonFailedMount, "set up "+subject, pod.WithCause(err, pod.Cause{Subject: subject}))
+}
+
+// awaitingPath marks an error as the lack of a host path.
+func awaitingPath(path string, err error) error {
+	return pod.WithCause(err, pod.Cause{Awaited: pod.Awaited{Kind: pod.AwaitedHostPath, Name: path}})
 }
 
 // findVolume returns the volume of a pod that has the given name.
@@ -162,7 +172,7 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 	slices.SortStableFunc(errs, func(a, b error) int {
 		return cmp.Compare(errorRank(a), errorRank(b))
 	})
-	return errors.Join(errs...)
+	return pod.JoinErrors(errs)
 }
 
 // errorRank sorts errors about missing objects first.

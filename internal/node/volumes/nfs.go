@@ -58,7 +58,7 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 		return target, nil
 	}
 	if errors.Is(ctx.Err(), context.Canceled) { // the pod was deleted, which is no failure to report
-		return "", pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot set up volume %q: %w", volume, ctx.Err())
+		return "", volumeError(pod.ClassCancelled, volume, ctx.Err())
 	}
 	if err == nil {
 		err = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")

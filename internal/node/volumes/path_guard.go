@@ -57,7 +57,7 @@ func (m *Manager) guard(p *corev1.Pod, v *corev1.Volume, path string) error {
 
 // missingError is for a volume that waits for something outside the pod. The class of the error keeps a revision from being blamed.
 func missingError(volume string, err error) error {
-	return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %w", volume, err)
+	return volumeError(pod.ClassMissing, volume, err)
 }
 
 // RecordPaths records the disks of pods that an earlier agent has started, because that agent's version may have kept no records.

@@ -72,7 +72,7 @@ func (r pathRecords) check(path string) error {
 	if cause == "" || hasFiles(path) {
 		return nil
 	}
-	return fmt.Errorf("host path %s %s; to start empty instead, run rm %s", path, cause, printable.ShellWord(r.file(path)))
+	return awaitingPath(path, fmt.Errorf("host path %s %s; to start empty instead, run rm %s", path, cause, printable.ShellWord(r.file(path))))
 }
 
 // update records what a path depends on now. If the path has left a disk, update returns that disk's mount point. It writes only

@@ -135,7 +135,13 @@ type payloadBuilder struct {
 }
 
 func (b *payloadBuilder) fail(class pod.Class, format string, args ...any) error {
-	return pod.Errorf(class, ReasonFailedMount, "cannot set up volume %q: %w", b.volume, fmt.Errorf(format, args...))
+	return volumeError(class, b.volume, fmt.Errorf(format, args...))
+}
+
+// notFound reports a missing object, or its missing key if key is set.
+func (b *payloadBuilder) notFound(kind, name, key string) error {
+	awaited := pod.Awaited{Kind: kind, Name: b.pod.Namespace + "/" + name, Key: key}
+	return pod.WithCause(b.fail(pod.ClassMissing, "%s not found", awaited), pod.Cause{Awaited: awaited})
 }
 
 // put adds a file, replacing any at the same path.
@@ -187,7 +193,7 @@ func (b *payloadBuilder) missing(kind, name string, optional *bool) error {
 	if optional != nil && *optional {
 		return nil
 	}
-	return b.fail(pod.ClassMissing, "%s %s/%s not found", kind, b.pod.Namespace, name)
+	return b.notFound(kind, name, "")
 }
 
 // keys adds the listed items of an object, or all its keys.
@@ -208,7 +214,7 @@ func (b *payloadBuilder) keys(kind, name string, data map[string][]byte, items [
 		case ok:
 			b.put(item.Path, value, item.Mode, item.User)
 		case required:
-			return b.fail(pod.ClassMissing, "key %s of %s %s/%s not found", item.Key, kind, b.pod.Namespace, name)
+			return b.notFound(kind, name, item.Key)
 		}
 	}
 	return nil

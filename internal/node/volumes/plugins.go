@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"context"
+	"errors"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -54,5 +55,5 @@ func (m *Manager) pluginFor(v *corev1.Volume) (plugin, error) {
 			return t.plugin, nil
 		}
 	}
-	return nil, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: its kind is not supported", v.Name)
+	return nil, volumeError(pod.ClassInvalid, v.Name, errors.New("its kind is not supported"))
 }

@@ -55,7 +55,7 @@ func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (claims.Volume, e
 	claim, known := m.Claims.lookUp(key.NamespacedName)
 	volume, problem := (claimPlugin{m.host}).resolveClaimWith(func(types.NamespacedName) bool { return true }, p, name, true)
 	if problem != "" {
-		return volume, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+		return volume, claimError(p, v, name, problem)
 	}
 	if volume.Path == "" && !key.Cluster {
 		if volume.Path = claim.Path; !known { // it never gets new storage
@@ -90,7 +90,7 @@ var errNoAnswer = errors.New("has not answered; check its disk or file server")
 func (js *backgroundJobs) awaitAnswer(path string) error {
 	call, _ := js.calls.Start("answer "+path, func() error { touch(path); return nil })
 	if _, ok := call.Wait(context.Background(), call.Started.Add(answerTimeout)); !ok {
-		return fmt.Errorf("host path %s %w", path, errNoAnswer)
+		return awaitingPath(path, fmt.Errorf("host path %s %w", path, errNoAnswer))
 	}
 	return nil
 }

@@ -64,6 +64,8 @@ func Requests(p *corev1.Pod) corev1.ResourceList {
 type Rejection struct {
 	Reason  string
 	Message string
+	// Awaited is the missing PriorityClass, if that is the reason.
+	Awaited pod.Awaited
 	// MayFitLater means that the pod may fit after other pods have terminated.
 	MayFitLater bool
 }
@@ -102,14 +104,14 @@ func checkAffinity(node Node, p *corev1.Pod) *Rejection {
 			reason = ReasonOS
 		}
 	}
-	message := fmt.Sprintf("cannot start Pod %s: ", pod.KeyOf(p))
+	var message string
 	switch {
 	case err != nil:
-		message += "spec.affinity.nodeAffinity is invalid: " + err.Error()
+		message = "spec.affinity.nodeAffinity is invalid: " + err.Error()
 	case len(missing) > 0:
-		message += fmt.Sprintf("spec.nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
+		message = fmt.Sprintf("spec.nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
 	default:
-		message += fmt.Sprintf("spec.affinity.nodeAffinity does not match the labels of node %s", node.Name)
+		message = fmt.Sprintf("spec.affinity.nodeAffinity does not match the labels of node %s", node.Name)
 	}
 	if err == nil && labelsConfigurable {
 		message += "; add labels with nodeLabels in the configuration"
@@ -125,7 +127,6 @@ func isBuiltinLabel(label string) bool {
 // checkResources compares the pod's requests with the free resources. The reason names the first insufficient resource
 // in alphabetical order, and the message all of them.
 func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
-	key := pod.KeyOf(p)
 	requests := Requests(p)
 	insufficient := shortfall(node, admitted, requests)
 	if len(insufficient) == 0 {
@@ -134,8 +135,7 @@ func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection
 	if _, full := insufficient[corev1.ResourcePods]; full {
 		return &Rejection{
 			Reason: ReasonOutOfPods, MayFitLater: true,
-			Message: fmt.Sprintf("cannot start Pod %s: the node has reached maxPods (%d); it starts when another pod terminates",
-				key, node.MaxPods),
+			Message: fmt.Sprintf("the node has reached maxPods (%d); it starts when another pod terminates", node.MaxPods),
 		}
 	}
 	mayFitLater := true
@@ -155,7 +155,7 @@ func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection
 	}
 	rejection := &Rejection{
 		Reason: outOfPrefix + string(names[0]), MayFitLater: mayFitLater,
-		Message: fmt.Sprintf("cannot start Pod %s: %s", key, strings.Join(parts, "; ")),
+		Message: strings.Join(parts, "; "),
 	}
 	if mayFitLater && !pod.FromCluster(p) { // a rejected cluster pod fails, and its controller replaces it
 		rejection.Message += "; it starts when enough resources are free"

@@ -75,15 +75,15 @@ func TestAdmit(t *testing.T) {
 	}{
 		{"no requests", admittedPods(halfNodePod, halfNodePod), newPod("p", nil), "", "", false},
 		{"exact fit", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "2", "memory", "4Gi", "ephemeral-storage", "10Gi")), "", "", false},
-		{"insufficient CPU with an existing pod", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "2001m")), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true},
+		{"insufficient CPU with an existing pod", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "2001m")), "OutOfcpu", "cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true},
 		{
 			"two insufficient resources", admittedPods(halfNodePod), newPod("p", resourceList("memory", "5Gi", "cpu", "3")), "OutOfcpu",
-			"cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4.0 GiB of 8.0 GiB; it starts when enough resources are free", true,
+			"cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4.0 GiB of 8.0 GiB; it starts when enough resources are free", true,
 		},
-		{"more than allocatable", nil, newPod("p", resourceList("memory", "9Gi")), "OutOfmemory", "cannot start Pod n/p: memory: requested 9Gi, the node has 8.0 GiB for pods", false},
-		{"insufficient ephemeral storage", nil, newPod("p", resourceList("ephemeral-storage", "11Gi")), "OutOfephemeral-storage", "cannot start Pod n/p: ephemeral-storage: requested 11Gi, the node has 10.0 GiB for pods", false},
-		{"a node without huge pages", nil, newPod("p", resourceList("hugepages-2Mi", "4Mi")), "OutOfhugepages-2Mi", "cannot start Pod n/p: hugepages-2Mi: requested 4Mi, the node has 0 B for pods", false},
-		{"exceeds maxPods", admittedPods(halfNodePod, newPod("b", nil), newPod("c", nil)), newPod("p", nil), "OutOfpods", "cannot start Pod n/p: the node has reached maxPods (3); it starts when another pod terminates", true},
+		{"more than allocatable", nil, newPod("p", resourceList("memory", "9Gi")), "OutOfmemory", "memory: requested 9Gi, the node has 8.0 GiB for pods", false},
+		{"insufficient ephemeral storage", nil, newPod("p", resourceList("ephemeral-storage", "11Gi")), "OutOfephemeral-storage", "ephemeral-storage: requested 11Gi, the node has 10.0 GiB for pods", false},
+		{"a node without huge pages", nil, newPod("p", resourceList("hugepages-2Mi", "4Mi")), "OutOfhugepages-2Mi", "hugepages-2Mi: requested 4Mi, the node has 0 B for pods", false},
+		{"exceeds maxPods", admittedPods(halfNodePod, newPod("b", nil), newPod("c", nil)), newPod("p", nil), "OutOfpods", "the node has reached maxPods (3); it starts when another pod terminates", true},
 		{"a resource that it does not request is overcommitted", admittedPods(newPod("a", resourceList("memory", "20Gi"))), newPod("p", resourceList("cpu", "1")), "", "", false},
 		{
 			"init containers count when they run", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "1"), func(p *corev1.Pod) {
@@ -91,26 +91,26 @@ func TestAdmit(t *testing.T) {
 					{Name: "s", RestartPolicy: &always, Resources: corev1.ResourceRequirements{Requests: resourceList("cpu", "500m")}},
 					{Name: "i", Resources: corev1.ResourceRequirements{Requests: resourceList("cpu", "1600m")}},
 				}
-			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2100m, other pods hold 2 of 4; it starts when enough resources are free", true,
+			}), "OutOfcpu", "cpu: requested 2100m, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{
 			"RuntimeClass overhead", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "2"), func(p *corev1.Pod) { p.Spec.Overhead = resourceList("cpu", "1m") }), "OutOfcpu",
-			"cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true,
+			"cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{
 			"pod-level requests override container requests", admittedPods(halfNodePod), newPod("p", resourceList("cpu", "1"), func(p *corev1.Pod) {
 				p.Spec.Resources = &corev1.ResourceRequirements{Requests: resourceList("cpu", "3")}
-			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; it starts when enough resources are free", true,
+			}), "OutOfcpu", "cpu: requested 3, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{"a label that the node has", nil, newPod("p", nil, withNodeSelector(map[string]string{"disk": "ssd"})), "", "", false},
 		{
 			"missing labels are reported before resources", nil, newPod("p", resourceList("cpu", "9"), withNodeSelector(map[string]string{"disk": "hdd", "gpu": "yes", "cores": "4"})), "NodeAffinity",
-			"cannot start Pod n/p: spec.nodeSelector requires disk=hdd, gpu=yes, which node edge does not have; add labels with nodeLabels in the configuration", false,
+			"spec.nodeSelector requires disk=hdd, gpu=yes, which node edge does not have; add labels with nodeLabels in the configuration", false,
 		},
 		{"a matching affinity", nil, newPod("p", nil, withAffinity(corev1.NodeSelectorRequirement{Key: "cores", Operator: corev1.NodeSelectorOpGt, Values: []string{"3"}})), "", "", false},
 		{
 			"a mismatched affinity", nil, newPod("p", nil, withAffinity(corev1.NodeSelectorRequirement{Key: "disk", Operator: corev1.NodeSelectorOpNotIn, Values: []string{"ssd"}})), "NodeAffinity",
-			"cannot start Pod n/p: spec.affinity.nodeAffinity does not match the labels of node edge; add labels with nodeLabels in the configuration", false,
+			"spec.affinity.nodeAffinity does not match the labels of node edge; add labels with nodeLabels in the configuration", false,
 		},
 	}
 	for _, tt := range tests {

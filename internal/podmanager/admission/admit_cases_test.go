@@ -72,7 +72,7 @@ func TestAdmitAffinityCases(t *testing.T) {
 				require.Nil(t, r)
 				return
 			}
-			require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.message}, r)
+			require.Equal(t, &Rejection{Reason: tt.reason, Message: tt.message}, r)
 		})
 	}
 }

@@ -56,7 +56,7 @@ func CheckTaints(object *corev1.Node, p *corev1.Pod) *Rejection {
 	}
 	return &Rejection{
 		Reason:  ReasonTaint,
-		Message: fmt.Sprintf("cannot start Pod %s: spec.tolerations does not tolerate the node's taint %s", pod.KeyOf(p), taint.ToString()),
+		Message: fmt.Sprintf("spec.tolerations does not tolerate the node's taint %s", taint.ToString()),
 	}
 }
 
@@ -65,7 +65,7 @@ func CheckHostPorts(admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	for _, port := range scheduledPorts(p) {
 		for _, other := range admitted {
 			if !other.Terminating && slices.ContainsFunc(other.Ports, port.Conflicts) {
-				message := fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), other.Key, port)
+				message := fmt.Sprintf("pod %s holds host port %s", other.Key, port)
 				return &Rejection{Reason: ReasonPorts, Message: message}
 			}
 		}

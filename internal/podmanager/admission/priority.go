@@ -26,8 +26,8 @@ func ResolvePriority(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*cor
 	class := findClass(name, classes)
 	switch {
 	case name != "" && class == nil:
-		return p, &Rejection{Reason: ReasonNoClass, Message: fmt.Sprintf(
-			"cannot start Pod %s: spec.priorityClassName: PriorityClass %q not found; the pod starts when it is created", pod.KeyOf(p), name)}
+		return p, &Rejection{Reason: ReasonNoClass, Awaited: pod.Awaited{Kind: "PriorityClass", Name: name}, Message: fmt.Sprintf(
+			"spec.priorityClassName: PriorityClass %q not found; the pod starts when it is created", name)}
 	case name != "":
 		if rejection := checkMismatch(p, class); rejection != nil {
 			return p, rejection
@@ -64,8 +64,7 @@ func findClass(name string, classes []*schedulingv1.PriorityClass) *schedulingv1
 func checkMismatch(p *corev1.Pod, class *schedulingv1.PriorityClass) *Rejection {
 	reject := func(field string, podValue, classValue any) *Rejection {
 		return &Rejection{Reason: ReasonPriorityMismatch, Message: fmt.Sprintf(
-			"cannot start Pod %s: %s is %v, but PriorityClass %q has %v; remove the field from the pod",
-			pod.KeyOf(p), field, podValue, class.Name, classValue)}
+			"%s is %v, but PriorityClass %q has %v; remove the field from the pod", field, podValue, class.Name, classValue)}
 	}
 	if priority := p.Spec.Priority; priority != nil && *priority != class.Value {
 		return reject("spec.priority", *priority, class.Value)

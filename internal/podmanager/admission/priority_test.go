@@ -60,7 +60,11 @@ func TestResolvePriority(t *testing.T) {
 			got, r := ResolvePriority(p, tt.classes)
 			require.Equal(t, before, p, "the input must not be modified")
 			if tt.reason != "" {
-				require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.message}, r)
+				want := &Rejection{Reason: tt.reason, Message: tt.message}
+				if tt.reason == ReasonNoClass {
+					want.Awaited = pod.Awaited{Kind: "PriorityClass", Name: p.Spec.PriorityClassName}
+				}
+				require.Equal(t, want, r)
 				require.Same(t, p, got)
 				return
 			}

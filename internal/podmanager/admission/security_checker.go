@@ -44,14 +44,14 @@ func NewSecurityChecker() (*SecurityChecker, error) {
 // Forbids returns why the policy rejects a pod, or nil.
 func (c *SecurityChecker) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
 	if violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel); len(violations) > 0 {
-		return reject(p, reasonSysctl, strings.Join(violations, "; "))
+		return reject(reasonSysctl, strings.Join(violations, "; "))
 	}
 	if detail := c.violationDetail(p, latestVersionOf(rules.Enforce)); detail != "" {
-		return reject(p, reasonPodSecurity,
+		return reject(reasonPodSecurity,
 			fmt.Sprintf("it violates the Pod Security Standard %s, which the node's podSecurity.enforce requires: %s", rules.Enforce, detail))
 	}
 	if violation := c.NamespaceViolation(p, rules.NamespaceLabels); violation != "" {
-		return reject(p, reasonPodSecurity, "it "+violation)
+		return reject(reasonPodSecurity, "it "+violation)
 	}
 	return nil
 }
@@ -96,9 +96,7 @@ func (c *SecurityChecker) Warns(p *corev1.Pod, rules Policy) string {
 	return ""
 }
 
-func reject(p *corev1.Pod, reason, why string) *pod.Wait {
-	return &pod.Wait{Reason: reason, Message: fmt.Sprintf("cannot start pod %s: %s", pod.KeyOf(p), why)}
-}
+func reject(reason, why string) *pod.Wait { return &pod.Wait{Reason: reason, Message: why} }
 
 // violationDetail returns the Pod Security library's description of how a pod violates a level, or "".
 func (c *SecurityChecker) violationDetail(p *corev1.Pod, level api.LevelVersion) string {

@@ -73,11 +73,11 @@ func TestSysctls(t *testing.T) {
 			}
 			require.NotNil(t, why)
 			require.Equal(t, "SysctlForbidden", why.Reason)
-			require.Equal(t, "cannot start pod shop/p: spec.securityContext.sysctls[0]: "+tc.want, why.Message)
+			require.Equal(t, "spec.securityContext.sysctls[0]: "+tc.want, why.Message)
 		})
 	}
 	both := guard.Forbids(sysctlPod(nil, "net.core.a", "net.ipv4.tcp_syncookies", "vm.b"), Policy{Kernel: "6.1"})
-	require.Equal(t, "cannot start pod shop/p: spec.securityContext.sysctls[0]: net.core.a "+unsafe+"; spec.securityContext.sysctls[2]: vm.b "+notNamespaced, both.Message)
+	require.Equal(t, "spec.securityContext.sysctls[0]: net.core.a "+unsafe+"; spec.securityContext.sysctls[2]: vm.b "+notNamespaced, both.Message)
 }
 
 // The library implements the Pod Security levels, so this test covers only their use and the messages.
@@ -101,7 +101,7 @@ func TestPodSecurityLevels(t *testing.T) {
 		}
 	}
 	require.Equal(t, "PodSecurity", guard.Forbids(hostNetworkPod, Policy{Enforce: "baseline"}).Reason)
-	require.Equal(t, "cannot start pod shop/p: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)",
+	require.Equal(t, "it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)",
 		guard.Forbids(hostNetworkPod, Policy{Enforce: "baseline"}).Message)
 	require.Equal(t, "The pod would violate the Pod Security Standard baseline: host namespaces (hostNetwork=true)", guard.Warns(hostNetworkPod, Policy{Warn: "baseline"}))
 }

@@ -40,7 +40,10 @@ func (ps Pods) All() []*podsync.Report {
 	return out
 }
 
-// PodList returns the pods as API objects. fallback provides the status of recovered pods that await their first
+// UpdateCause returns why the update of a pod is pending, or the zero value.
+func (ps Pods) UpdateCause(uid types.UID) pod.Cause { return ps.descriptions[uid].UpdateCause }
+
+// PodList returns the pods as API objects, in the order of All. fallback provides the status of recovered pods that await their first
 // inspection.
 func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
 	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}

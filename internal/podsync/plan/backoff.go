@@ -104,11 +104,13 @@ func (b *builder) reportPullBackoff(c *corev1.Container, cr pod.ContainerRecord)
 	switch f.Reason {
 	case "ErrImagePull", "RegistryUnavailable", "SignatureValidationFailed":
 	default:
-		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)
+		b.setFailedUntil(f.Until, c.Name, &f)
 		return
 	}
 	backoff := fmt.Sprintf("Back-off pulling image %q", c.Image)
-	b.setWaitingUntil(f.Until, c.Name, "ImagePullBackOff", fmt.Sprintf("%s: %s: %s", backoff, f.Reason, f.Message))
+	b.setFailedUntil(f.Until, c.Name, &pod.Failure{
+		Reason: "ImagePullBackOff", Message: fmt.Sprintf("%s: %s: %s", backoff, f.Reason, f.Message), Cause: f.Cause,
+	})
 	if eventRecorded := f.Announced == f.Count; eventRecorded {
 		return
 	}

@@ -38,6 +38,15 @@ func (b *builder) setWaitingUntil(at pod.Timestamp, container, reason, message s
 	b.plan.Why = append(b.plan.Why, pod.Wait{Container: container, Reason: reason, Message: message, Until: at})
 }
 
+// setFailed reports the failure that a container or the pod waits for.
+func (b *builder) setFailed(container string, f *pod.Failure) {
+	b.setFailedUntil(pod.Timestamp{}, container, f)
+}
+
+func (b *builder) setFailedUntil(at pod.Timestamp, container string, f *pod.Failure) {
+	b.plan.Why = append(b.plan.Why, pod.Wait{Container: container, Reason: f.Reason, Message: f.Message, Cause: f.Cause, Until: at})
+}
+
 func (b *builder) recordEvent(container, eventType, reason, message string) {
 	b.plan.Events = append(b.plan.Events, Event{Container: container, Type: eventType, Reason: reason, Message: message})
 }

@@ -182,7 +182,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	if b.inBackoff(f) {
-		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)
+		b.setFailedUntil(f.Until, c.Name, f)
 		return
 	}
 	if b.postStartBlocker != "" {
@@ -234,7 +234,7 @@ func (b *builder) createWhenReady(c *corev1.Container) {
 func (b *builder) createContainer(c *corev1.Container, message string) {
 	cr := b.rec.Container(c.Name)
 	if f := cr.Failure; !IsPullFailure(f) && b.inBackoff(f) { // a pull failure here belongs to another image
-		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)
+		b.setFailedUntil(f.Until, c.Name, f)
 		return
 	}
 	b.setWaiting(c.Name, "ContainerCreating", message)

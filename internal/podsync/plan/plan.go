@@ -173,6 +173,8 @@ type Event struct {
 	Type      string // corev1.EventTypeNormal or corev1.EventTypeWarning
 	Reason    string
 	Message   string
+	// Summary is a shorter form of Message that begins with the cause. Only the event of a failed action has it.
+	Summary string
 }
 
 // Plan is the result of [Compute], like the kubelet's podActions.

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -167,6 +168,7 @@ func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestam
 		return cr
 	}
 	cr.Failure = nextFailure(cr.Failure, r, "ErrImagePull", key, now)
+	cr.Failure.Cause.Awaited = cmp.Or(cr.Failure.Cause.Awaited, pod.Awaited{Kind: pod.AwaitedImage, Name: r.Action.Image})
 	cr.Failure.Until = now.Add(backoff.Delay(cr.Failure.Count, limits.PullInitial, limits.PullMax))
 	return cr
 }
@@ -208,7 +210,7 @@ func nextFailure(old *pod.Failure, r Result, reason, key string, now pod.Timesta
 		f.Count++
 	}
 	f.Reason = pod.ReasonOf(r.Err, reason)
-	f.Message = r.Err.Error()
+	f.Message, f.Cause = r.Err.Error(), pod.CauseOf(r.Err)
 	maxDelay := retryMax
 	if f.Class == pod.ClassConflict {
 		maxDelay = conflictRetryMax

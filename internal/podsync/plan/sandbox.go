@@ -66,7 +66,7 @@ func (b *builder) stopSandboxes() bool {
 		f := b.rec.Sandbox.StopFailure
 		switch {
 		case b.inBackoff(f):
-			b.setWaiting("", f.Reason, f.Message)
+			b.setFailed("", f)
 		case f != nil && f.Class == pod.ClassDeadline && f.Count >= stopsBeforeKill && f.Key != shimKey:
 			b.addAction(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime failed to stop the sandbox, killing its shim"})
 		default:
@@ -157,14 +157,14 @@ func (b *builder) createSandbox() {
 // reportSandboxFailure sets the pod's waiting reason. Missing devices are also the reason of the containers that wait
 // for the sandbox, because kubectl shows a container's state in place of the pod's reason.
 func (b *builder) reportSandboxFailure(f *pod.Failure) {
-	b.setWaiting("", f.Reason, f.Message)
+	b.setFailed("", f)
 	if !pod.IsDeviceReason(f.Reason) {
 		return
 	}
 	for _, c := range slices.Concat(b.Pod.Spec.InitContainers, b.Pod.Spec.Containers) {
 		cr := b.rec.Container(c.Name)
 		if cr.Exit == nil || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindNormal && b.shouldStart(&c, cr) {
-			b.setWaiting(c.Name, f.Reason, f.Message)
+			b.setFailed(c.Name, f)
 		}
 	}
 }

@@ -19,11 +19,16 @@ func (w *fixture) status() string {
 	w.rec.Status = &st
 	p := w.pod.DeepCopy()
 	p.Status = st
+	diagnoses := map[string]status.Diagnosis{}
+	for name, wait := range status.WaitsBehind(&st, w.lastPlan.Why) {
+		diagnoses[name] = status.Diagnosis{Wait: wait}
+	}
+	status.SetDiagnoses(p, diagnoses)
 	row := status.RowOf(p)
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d/%d %s restarts=%d", row.Ready, row.Total, row.Status, row.Restarts)
 	if row.Why != "" {
-		fmt.Fprintf(&b, " (%s)", row.Why)
+		fmt.Fprintf(&b, " (%s)", row.Why+row.Expiry.Countdown(w.now.Wall))
 	}
 	fmt.Fprintf(&b, "\n%s", st.Phase)
 	for _, part := range []string{st.Reason, st.PodIP} {

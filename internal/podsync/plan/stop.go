@@ -62,7 +62,7 @@ func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Tim
 func (b *builder) stopContainer(c pod.Container, grace time.Duration, message string) {
 	cr := b.rec.Container(c.Name)
 	if b.inBackoff(cr.StopFailure) {
-		b.setWaiting(c.Name, cr.StopFailure.Reason, cr.StopFailure.Message)
+		b.setFailed(c.Name, cr.StopFailure)
 		return
 	}
 	pending, grace, message := b.runPreStop(c, grace, message)

@@ -108,7 +108,7 @@ func (b *builder) removeCreated() bool {
 
 func (b *builder) removeContainer(c pod.Container, message string) {
 	if f := b.rec.Container(c.Name).StopFailure; b.inBackoff(f) {
-		b.setWaiting(c.Name, f.Reason, f.Message)
+		b.setFailed(c.Name, f)
 		return
 	}
 	b.addAction(Action{Op: OpRemoveContainer, Container: c.Name, ID: c.ID, Message: message})
@@ -150,7 +150,7 @@ func (b *builder) syncTerminated() {
 	if !b.rec.TornDown {
 		finished = false
 		if f := b.rec.VolumesFailure; f != nil && f.Key == tearDownKey && b.inBackoff(f) {
-			b.setWaiting("", f.Reason, f.Message)
+			b.setFailed("", f)
 		} else {
 			b.addAction(Action{Op: OpTearDownVolumes})
 		}
@@ -170,7 +170,7 @@ func (b *builder) removeAll() {
 	}
 	for _, s := range b.Observed.Sandboxes {
 		if f := b.rec.Sandbox.StopFailure; b.inBackoff(f) {
-			b.setWaiting("", f.Reason, f.Message)
+			b.setFailed("", f)
 			continue
 		}
 		b.addAction(Action{Op: OpRemoveSandbox, ID: s.ID})

@@ -15,7 +15,7 @@ func (b *builder) setUpVolumes() bool {
 		return b.refreshVolumes()
 	}
 	if f := b.rec.VolumesFailure; b.inBackoff(f) {
-		b.setWaiting("", f.Reason, f.Message)
+		b.setFailed("", f)
 		return false
 	}
 	b.rec.VolumesReady, b.rec.VolumesOf = false, names

@@ -100,7 +100,7 @@ func (g *generator) setNotRunningState(s *corev1.ContainerStatus, c *corev1.Cont
 		return
 	}
 	if w, ok := g.waits[c.Name]; ok && g.Record.Phase == pod.PhaseSyncing {
-		s.State.Waiting = &corev1.ContainerStateWaiting{Reason: w.Reason, Message: w.Message}
+		s.State.Waiting = &w
 		s.LastTerminationState.Terminated = g.terminatedState(exit)
 		return
 	}
@@ -128,7 +128,7 @@ func (g *generator) setRuntimeFields(s *corev1.ContainerStatus, inst pod.Contain
 func (g *generator) waitingState(c *corev1.Container, kind pod.Kind) *corev1.ContainerStateWaiting {
 	w, waits := g.waits[c.Name]
 	if waits && w.Reason != reasonCreating {
-		return &corev1.ContainerStateWaiting{Reason: w.Reason, Message: w.Message}
+		return &w
 	}
 	if g.Record.RestartAll != nil {
 		return &corev1.ContainerStateWaiting{Reason: "RestartingAllContainers"}

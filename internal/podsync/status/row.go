@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -16,47 +17,36 @@ type Row struct {
 	Total    int
 	Status   string
 	Restarts int32
-	Why      string // why the pod is not in its desired state or has lately restarted, cause first, or ""
+	Why      string     // why the pod is not in its desired state or has lately restarted, cause first, or ""
+	Expiry   pod.Expiry // the end of the back-off or the grace period that Why is about
 }
 
 // RowOf summarizes a pod with its status.
 func RowOf(p *corev1.Pod) Row {
-	r := Row{Status: string(p.Status.Phase), Total: len(p.Spec.Containers)}
-	if p.Status.Reason != "" {
-		r.Status = p.Status.Reason
-	}
-	r.Why = Cause(p.Status.Message)
-	initializing := r.addInitContainers(p)
-	for i := len(p.Status.ContainerStatuses) - 1; i >= 0; i-- { // in reverse, so that the first container wins
-		s := &p.Status.ContainerStatuses[i]
+	r := Row{Status: statusColumn(p), Total: len(p.Spec.Containers)}
+	for i, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
 		r.Restarts += s.RestartCount
-		if s.Ready {
+		isSidecar := pod.KindOf(&p.Spec, s.Name) == pod.KindSidecar
+		if isSidecar {
+			r.Total++
+		}
+		if s.Ready && (isSidecar || i < len(p.Status.ContainerStatuses)) {
 			r.Ready++
 		}
-		if !initializing && !ignoreState(p, s) {
-			r.setContainerState(p, s)
+	}
+	faults := FaultsOf(p)
+	if i := slices.IndexFunc(faults, func(f Fault) bool { return f.Describe(p) != "" }); i >= 0 {
+		f := faults[i]
+		r.Why, r.Expiry = f.Describe(p), f.Wait.Expiry()
+		if restart, found := faults.First(Restarted); found && (f.Kind == Unready || f.Kind == GateClosed) {
+			r.Why = joinMessages(r.Why, restart.Describe(p))
 		}
 	}
-	r.Why = cmp.Or(r.Why, updatePending(p))
-	if r.Why == "" && p.DeletionTimestamp == nil && !Terminal(p.Status.Phase) {
-		r.Why = cmp.Or(probeErrorMessage(p), joinMessages(unreadyMessage(p), restartMessage(p)))
+	if name := diagnosesOf(p)[""].FullVolume; name != "" {
+		r.Why = joinMessages(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
 	}
-	if p.Status.Phase == corev1.PodSucceeded && p.Status.Reason == "" {
-		r.Status, r.Why = "Completed", cmp.Or(p.Status.Message, updatePending(p))
-	}
-	if p.DeletionTimestamp != nil && !Terminal(p.Status.Phase) {
-		r.Status = "Terminating"
-	}
-	r.Why = joinMessages(fullVolumeMessage(p), r.Why)
 	r.Why = printable.Line(r.Why) // containers write their own termination messages
 	return r
-}
-
-func fullVolumeMessage(p *corev1.Pod) string {
-	if name := diagnosisOf(p, "").FullVolume; name != "" {
-		return fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name)
-	}
-	return ""
 }
 
 func joinMessages(first, second string) string {
@@ -66,54 +56,38 @@ func joinMessages(first, second string) string {
 	return first + "; " + second
 }
 
-// updatePending returns the message of a pending update, or "".
-func updatePending(p *corev1.Pod) string {
-	for _, c := range p.Status.Conditions {
-		if c.Type == pod.ConditionUpdatePending && c.Status == corev1.ConditionTrue {
-			return "update pending: " + Cause(c.Message)
+// statusColumn returns the STATUS that kubectl shows.
+func statusColumn(p *corev1.Pod) string {
+	switch i := pendingInit(p); {
+	case p.DeletionTimestamp != nil && !Terminal(p.Status.Phase):
+		return "Terminating"
+	case p.Status.Phase == corev1.PodSucceeded:
+		return cmp.Or(p.Status.Reason, "Completed")
+	case i >= 0:
+		reason := stateReason(p.Status.InitContainerStatuses[i].State)
+		if reason == "" || reason == "PodInitializing" || reason == reasonCreating {
+			reason = fmt.Sprintf("%d/%d", i, len(p.Spec.InitContainers))
+		}
+		return "Init:" + reason
+	}
+	for _, s := range p.Status.ContainerStatuses {
+		if reason := stateReason(s.State); reason != "" && !ignoreState(p, &s) {
+			return reason
 		}
 	}
-	return ""
+	return cmp.Or(p.Status.Reason, string(p.Status.Phase))
 }
 
-// addInitContainers adds the init containers to the row, and reports whether the pod is waiting for one.
-func (r *Row) addInitContainers(p *corev1.Pod) bool {
-	waiting := false
-	for i := range p.Status.InitContainerStatuses {
-		s := &p.Status.InitContainerStatuses[i]
-		r.Restarts += s.RestartCount
+// pendingInit returns the index of the init container that the pod waits for, or -1.
+func pendingInit(p *corev1.Pod) int {
+	return slices.IndexFunc(p.Status.InitContainerStatuses, func(s corev1.ContainerStatus) bool {
 		spec, kind := pod.Find(&p.Spec, s.Name)
-		if kind == pod.KindSidecar {
-			r.Total++
-			if s.Ready {
-				r.Ready++
-			}
-		}
-		if waiting || spec == nil || ignoreState(p, s) {
-			continue
-		}
-		if initDone(s, kind) {
-			if kind == pod.KindSidecar && s.State.Waiting != nil { // a failure of the other containers takes precedence
-				r.Why = cmp.Or(r.Why, waitingMessage(p, s))
-			}
-			continue
-		}
-		waiting = true
-		r.Status = fmt.Sprintf("Init:%d/%d", i, len(p.Spec.InitContainers))
-		switch {
-		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing" && s.State.Waiting.Reason != "ContainerCreating":
-			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, waitingMessage(p, s)
-		case s.State.Terminated != nil:
-			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), ExitMessage(p, s.Name, s.State.Terminated)
-		case s.State.Running != nil && kind == pod.KindInit:
-			r.Why = cmp.Or(r.Why, runningInitMessage(p, s.Name))
-		}
-	}
-	return waiting
+		return spec != nil && !ignoreState(p, &s) && !initDone(&s, kind)
+	})
 }
 
-// ignoreState reports whether a container's state is left out of the row: a pod-level reason takes precedence, the pod
-// terminated before the container ran, or it is a sidecar of a finished job and its exit code is ignored.
+// ignoreState reports whether a container's state says nothing about its pod: a pod-level reason takes precedence, the pod
+// has succeeded or has terminated before the container ran, or the container is a job's sidecar whose exit code is ignored.
 func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 	blocked := p.Status.Phase == corev1.PodPending || p.Status.Phase == corev1.PodUnknown
 	if blocked && p.Status.Reason != "" && s.State.Running == nil {
@@ -125,7 +99,7 @@ func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return hasFailure && s.State.Terminated != nil
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
-	ignored := pod.JobSidecars(&p.Spec)[s.Name] && pod.IgnoresExitCode(spec)
+	ignored := p.Status.Phase == corev1.PodSucceeded || pod.JobSidecars(&p.Spec)[s.Name] && pod.IgnoresExitCode(spec)
 	return ignored || p.Status.Reason != "" || s.State.Terminated == nil
 }
 
@@ -136,21 +110,13 @@ func initDone(s *corev1.ContainerStatus, kind pod.Kind) bool {
 	return s.State.Terminated != nil && s.State.Terminated.ExitCode == 0
 }
 
-// setContainerState shows a waiting or failed container as the status of the pod.
-func (r *Row) setContainerState(p *corev1.Pod, s *corev1.ContainerStatus) {
+// stateReason returns the reason of a container that waits or has failed, or "".
+func stateReason(s corev1.ContainerState) string {
 	switch {
-	case s.State.Waiting != nil && s.State.Waiting.Reason != "":
-		r.Status = s.State.Waiting.Reason
-		r.Why = cmp.Or(waitingMessage(p, s), r.Why)
-	case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-		r.Status = terminationReason(s.State.Terminated)
-		r.Why = ExitMessage(p, s.Name, s.State.Terminated)
+	case s.Waiting != nil:
+		return s.Waiting.Reason
+	case s.Terminated != nil && s.Terminated.ExitCode != 0:
+		return cmp.Or(s.Terminated.Reason, fmt.Sprintf("ExitCode:%d", s.Terminated.ExitCode))
 	}
-}
-
-func terminationReason(t *corev1.ContainerStateTerminated) string {
-	if t.Reason != "" {
-		return t.Reason
-	}
-	return fmt.Sprintf("ExitCode:%d", t.ExitCode)
+	return ""
 }

@@ -43,7 +43,7 @@ func TestRow(t *testing.T) {
 			status.Row{Ready: 2, Total: 2, Status: "Running", Restarts: 3},
 		},
 		"an exited sidecar does not show as initializing": {
-			"side:b1, main:r", corev1.PodRunning, nil, status.Row{Total: 2, Status: "Running"},
+			"side:b1, main:r", corev1.PodRunning, nil, status.Row{Total: 2, Status: "Running", Why: "side0 exited with code 1"},
 		},
 		"no statuses yet": {
 			"main:-", corev1.PodPending, nil, status.Row{Total: 1, Status: "Pending"},
@@ -59,7 +59,7 @@ func TestRow(t *testing.T) {
 		"in back-off": {
 			"main:b1", corev1.PodRunning,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "CrashLoopBackOff", "back-off 10s") },
-			status.Row{Total: 1, Status: "CrashLoopBackOff", Why: "back-off 10s"},
+			status.Row{Total: 1, Status: "CrashLoopBackOff", Why: "main0 exited with code 1"},
 		},
 		"the first container takes precedence": {
 			"main:w, main:w", corev1.PodPending,

@@ -27,11 +27,10 @@ type Input struct {
 
 // Compute returns the API status of a pod. It is deterministic.
 func Compute(in Input) corev1.PodStatus {
-	in.Waits = withRetryTimes(in.Waits)
-	g := generator{Input: in, waits: map[string]pod.Wait{}}
+	g := generator{Input: in, waits: map[string]corev1.ContainerStateWaiting{}}
 	for _, w := range in.Waits {
 		if _, found := g.waits[w.Container]; !found {
-			g.waits[w.Container] = w
+			g.waits[w.Container] = corev1.ContainerStateWaiting{Reason: w.Reason, Message: w.StatusMessage()}
 		}
 	}
 	g.sandbox, g.hasSandbox = in.Observed.Newest()
@@ -60,7 +59,7 @@ func Compute(in Input) corev1.PodStatus {
 // generator holds the state of one call of Compute.
 type generator struct {
 	Input
-	waits      map[string]pod.Wait
+	waits      map[string]corev1.ContainerStateWaiting
 	sandbox    pod.Sandbox // the newest sandbox
 	hasSandbox bool
 }
@@ -116,29 +115,31 @@ func (g *generator) phase(out corev1.PodStatus) (phase corev1.PodPhase, reason, 
 	}
 	switch w := g.waits[""]; w.Reason {
 	case "", "ContainerCreating", "PodInitializing", reasonResizeError:
-		message = g.blockedMessage(out)
+		message = cmp.Or(waitOfRunning(&out, g.Waits).StatusMessage(), g.pendingResizeMessage())
 	default:
 		reason, message = w.Reason, w.Message
 	}
 	return phase, reason, message
 }
 
-// blockedMessage explains why a running container is not in its desired state, for example because its new image cannot
-// be pulled. The running state of a container has no message field.
-func (g *generator) blockedMessage(out corev1.PodStatus) string {
-	for _, w := range g.Waits {
-		for _, list := range [][]corev1.ContainerStatus{out.InitContainerStatuses, out.ContainerStatuses} {
-			s := findStatus(list, w.Container)
-			switch {
-			case s == nil || s.State.Running == nil || w.Reason == "ContainerCreating":
-			case w.Reason == "PostStartHook":
-				return fmt.Sprintf("container %s has not started: %s", w.Container, w.Message)
-			default:
-				return fmt.Sprintf("container %s keeps running unchanged: %s: %s", w.Container, w.Reason, Cause(w.Message))
-			}
+// waitOfRunning explains why a running container is not in its desired state, for example because its new image cannot be pulled.
+// The result is a wait of the whole pod, because the running state of a container has no message field.
+func waitOfRunning(out *corev1.PodStatus, waits []pod.Wait) pod.Wait {
+	for _, w := range waits {
+		s := cmp.Or(findStatus(out.InitContainerStatuses, w.Container), findStatus(out.ContainerStatuses, w.Container))
+		if s == nil || s.State.Running == nil || w.Reason == reasonCreating {
+			continue
+		}
+		state := "keeps running unchanged: " + w.Reason
+		if w.Reason == "PostStartHook" {
+			state = "has not started"
+		}
+		return pod.Wait{
+			Message: fmt.Sprintf("container %s %s: %s", w.Container, state, w.Why()), Until: w.Until,
+			Cause: pod.Cause{Awaited: w.Cause.Awaited, ImageNotFound: w.Cause.ImageNotFound},
 		}
 	}
-	return g.pendingResizeMessage()
+	return pod.Wait{}
 }
 
 // Terminal reports whether a phase is final.

@@ -100,7 +100,19 @@ func (l *Log) Node(eventType, reason, message string) {
 
 // Pod records an event of a pod or, unless its name is empty, of one of its containers.
 func (l *Log) Pod(p *corev1.Pod, container, eventType, reason, message string) {
-	l.Add(PodReference(p, ContainerFieldPath(&p.Spec, container)), eventType, reason, message)
+	l.PodWithSummary(p, container, eventType, reason, message, "")
+}
+
+// SummaryAnnotation has a shorter form of an event's message that begins with the cause. The message has the kubelet's wording.
+const SummaryAnnotation = "nodelet.dev/summary"
+
+// PodWithSummary is Pod with a [SummaryAnnotation], unless summary is empty.
+func (l *Log) PodWithSummary(p *corev1.Pod, container, eventType, reason, message, summary string) {
+	var annotations map[string]string
+	if summary != "" {
+		annotations = map[string]string{SummaryAnnotation: summary}
+	}
+	l.AddAnnotated(PodReference(p, ContainerFieldPath(&p.Spec, container)), annotations, eventType, reason, message)
 }
 
 func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *corev1.Event {

@@ -22,7 +22,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network/reach"
-	podstatus "nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 const (
@@ -102,7 +102,7 @@ func (t *trial) start(ctx context.Context, handler string, network runtimeapi.Na
 // runtimeError is a message of the runtime. Advice depends on that text, and Error rewords it for people.
 type runtimeError string
 
-func (e runtimeError) Error() string { return printable.Line(podstatus.Cause(string(e))) }
+func (e runtimeError) Error() string { return printable.Line(pod.ShortenRuntimeMessage(string(e))) }
 
 // uninterruptible returns the context of a step that would leave something behind if it were canceled.
 func uninterruptible(ctx context.Context) (context.Context, context.CancelFunc) {

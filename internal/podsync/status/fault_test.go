@@ -19,7 +19,7 @@ func TestRowNamesWhatBlocksReadiness(t *testing.T) {
 	s := &p.Status.ContainerStatuses[0]
 	s.State.Waiting = &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: "back-off 10s; restarts at T"}
 	s.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{Reason: "Completed"}
-	require.Equal(t, "c exited with code 0; restarts at T", RowOf(p).Why)
+	require.Equal(t, "c exited with code 0", RowOf(p).Why)
 	s.State = corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
 	require.Equal(t, "startup probe has not passed yet (gRPC port 90)", RowOf(p).Why)
 	s.Started = new(true)

@@ -2,7 +2,6 @@ package status_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -25,12 +24,8 @@ func TestWaitingMessageHasRetryTime(t *testing.T) {
 		in.Now = at(61)
 		require.Equal(t, st.ContainerStatuses, status.Compute(in).ContainerStatuses)
 		in.Pod.Status = st
-		require.Equal(t, c.shown, status.WithCountdown(status.RowOf(in.Pod).Why, clock(75)))
-	}
-	for message, want := range map[string]string{
-		"why": "why", "": "", "x; restarts at": "x; restarts at", "x; restarts at some time": "x; restarts at some time",
-		"x; restarts at 2032-02-03T10:00:00Z; y": "x; restarts in 0s; y",
-	} {
-		require.Equal(t, want, status.WithCountdown(message, clock(0).Add(time.Minute)))
+		status.SetDiagnoses(in.Pod, map[string]status.Diagnosis{"web": {Wait: status.WaitsBehind(&st, in.Waits)["web"]}})
+		row := status.RowOf(in.Pod)
+		require.Equal(t, c.shown, row.Why+row.Expiry.Countdown(clock(75)))
 	}
 }
