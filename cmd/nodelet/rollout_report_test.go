@@ -21,10 +21,10 @@ func TestWaitPrintsEachLastingCauseOnce(t *testing.T) {
 
 	r = &watchedRollout{statusSince: start}
 	r.state.Pod = agentapi.RolloutPod{
-		Namespace: "default", Name: "web-0", State: agentapi.PodCannotStart, Status: "ImagePullBackOff", Why: "not found; next try at 1",
+		Namespace: "default", Name: "web-0", State: agentapi.PodCannotStart, Status: "ImagePullBackOff", Why: "not found",
 	}
 	require.Equal(t, "pod/web-0: ImagePullBackOff: not found\n", r.newCause(start))
-	r.state.Pod.Why = "not found; next try at 2"
+	r.state.Pod.Expiry.At = start.Add(time.Minute)
 	require.Empty(t, r.newCause(start.Add(time.Hour)))
 }
 

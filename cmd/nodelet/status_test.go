@@ -82,6 +82,8 @@ func statusPods(now time.Time) []corev1.Pod {
 			Reason: "CrashLoopBackOff", Message: "back-off 2m40s restarting failed container=main pod=crash_shop(u); restarts at 2026-04-01T12:00:25Z",
 		}}, LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}},
 	}})
+	backoff := pod.Wait{Reason: "CrashLoopBackOff", Until: pod.Timestamp{Wall: now.Add(25 * time.Second)}}
+	status.SetDiagnoses(&crash, map[string]status.Diagnosis{"main": {Wait: backoff}})
 	job := newPod("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}}},
 	}})

@@ -25,7 +25,7 @@ func (s *Server) ExecSync(ctx context.Context, r *runtimeapi.ExecSyncRequest) (*
 	state := c.state
 	s.mu.Unlock()
 	if p == nil {
-		return nil, status.Errorf(codes.Unknown, "cannot exec in container %q: it is in state %s", r.GetContainerId(), state)
+		return nil, status.Errorf(codes.Unknown, "failed to exec in container %q: it is in state %s", r.GetContainerId(), state)
 	}
 	if r.GetTimeout() > 0 {
 		var cancel context.CancelFunc
@@ -38,10 +38,10 @@ func (s *Server) ExecSync(ctx context.Context, r *runtimeapi.ExecSyncRequest) (*
 		}
 	}
 	if len(r.GetCmd()) == 0 {
-		return nil, status.Errorf(codes.Unknown, "cannot exec in container %q: %v", r.GetContainerId(), errNoCommand)
+		return nil, status.Errorf(codes.Unknown, "failed to exec in container %q: %v", r.GetContainerId(), errNoCommand)
 	}
 	if err := checkExecutable(r.GetCmd()); err != nil {
-		return nil, status.Errorf(codes.Unknown, "cannot exec in container %q: %v", r.GetContainerId(), err)
+		return nil, status.Errorf(codes.Unknown, "failed to exec in container %q: %v", r.GetContainerId(), err)
 	}
 	return execResponse(ctx, runExec(ctx, p, r.GetCmd()))
 }

@@ -36,3 +36,18 @@ func TestRevisionFailureIsPublished(t *testing.T) {
 	require.Equal(t, []agentapi.Rollout{{Kind: kruise.Kind, Phase: apps.RolloutFailed, Reason: apps.ReasonRolledBack, Failure: failure}}, failedSidecarSets(s, nil))
 	require.Equal(t, []metrics.Revision{{Kind: "Deployment", Failed: true}, {Kind: kruise.Kind}, {Kind: kruise.Kind, Failed: true}}, revisionsOf(s))
 }
+
+func TestPodState(t *testing.T) {
+	for reason, want := range map[string]agentapi.PodState{
+		"ImagePullBackOff": agentapi.PodCannotStart, "CreateContainerConfigError": agentapi.PodCannotStart,
+		"ContainerCreating": agentapi.PodCreating, "CrashLoopBackOff": "", "": agentapi.PodUnready,
+	} {
+		statuses := []corev1.ContainerStatus{{Name: "c", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}
+		if reason != "" {
+			statuses = append(statuses, corev1.ContainerStatus{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}})
+		}
+		p := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: statuses}}
+		p.Spec.Containers = []corev1.Container{{Name: "c"}}
+		require.Equal(t, want, describePod(p).State, reason)
+	}
+}
