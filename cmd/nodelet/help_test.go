@@ -142,7 +142,7 @@ func statusWords(t *testing.T) (words []string) {
 	t.Helper()
 	for pattern, files := range map[string][]string{
 		`(?:setWaiting(?:Until)?|nextFailure)\([^"\n]*(?:"", )?"([A-Z]\w+)"`: {"internal/podsync/plan/*.go"},
-		`pod\.Wait\{\s*Reason: +"(\w+)",`:                                    {"internal/podmanager/*.go"},
+		`pod\.(?:Wait|Failure)\{\s*Reason: +"(\w+)",`:                        {"internal/podmanager/*.go", "internal/podsync/plan/*.go"},
 		`\b(?:Reason|State)\w+ += "([A-Z]\w+)"`: {
 			"runtime/errors.go", "runtime/convert/features.go", "runtime/convert/node.go", "internal/apis/apps/status.go",
 			"internal/apis/agentapi/status.go", "internal/podmanager/suspensions.go", "internal/podmanager/admission/*.go",

@@ -118,7 +118,9 @@ func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
 	if timeout > 0 {
 		limit = "for up to " + duration.HumanDuration(timeout)
 	}
-	if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
+	if deadline := time.Duration(r.state.DeadlineSeconds) * time.Second; deadline > 0 {
+		limit += ", or until the progress deadline of " + duration.HumanDuration(deadline)
+	} else if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
 		limit += ", or until the progress deadline (10m by default)"
 	}
 	return fmt.Sprintf("%s: the registry does not have the image.%s\nA build may still be pushing it, so this command waits %s.\n"+
@@ -138,6 +140,9 @@ func (d diagnostics) String() string {
 // failure explains why the rollout has not succeeded.
 func (r *watchedRollout) failure(outcome string) error {
 	text := describeOutcome(r.state, outcome)
+	if r.state.Pod.ImageNotFound && r.state.Serving {
+		text += "; the application is serving"
+	}
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
 	} else if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {

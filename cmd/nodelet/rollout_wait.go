@@ -29,6 +29,7 @@ type rolloutWaiter struct {
 	timeout        time.Duration
 	agentResponded bool
 	synced         bool   // the agent has read the manifests since the wait began
+	failureMessage string // of the last rollout that has failed
 	pendingReason  string // why the last poll had no result
 }
 
@@ -143,6 +144,10 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	r.observe(ctx, w.client, state)
 	switch {
 	case state.Phase == apps.RolloutFailed:
+		if state.Message != "" && state.Message == w.failureMessage { // as for a hook and the workloads that wait for it
+			r.state.Message = "see above"
+		}
+		w.failureMessage = state.Message
 		return r.failure("failed")
 	case w.appliedDir != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)

@@ -20,6 +20,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis"
@@ -20,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -78,6 +81,9 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 	}
 	if r.Phase == apps.RolloutComplete {
 		return r
+	}
+	if d, isDeployment := w.Object.(*appsv1.Deployment); isDeployment {
+		r.DeadlineSeconds = ptr.Deref(d.Spec.ProgressDeadlineSeconds, 0)
 	}
 	addInputs(&r, s.Reason == apps.ReasonUpdating || s.Stabilizing, w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	r.Pod = blockingPod(pods, hasKey(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
@@ -161,6 +167,10 @@ func describePod(p *corev1.Pod) agentapi.RolloutPod {
 	}
 	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
 		out.Status = "NotReady"
+	}
+	if update, isPending := faults.First(status.UpdatePending); isPending { // any other fault is a fault of the previous version
+		out.Why, out.Expiry = printable.Line(update.Describe(p)), pod.Expiry{}
+		return out
 	}
 	// A container that waits for an image or a volume is not named, because its log is from the previous version.
 	failing, found := faults.First(status.Exited, status.Initializing, status.Unready)

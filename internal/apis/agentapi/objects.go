@@ -112,6 +112,8 @@ type Rollout struct {
 	Unproven bool `json:"unproven,omitempty"`
 	// Serving means that the application serves although the rollout is not complete. It does not say which version serves.
 	Serving bool `json:"serving,omitempty"`
+	// DeadlineSeconds is the progress deadline of a Deployment whose rollout is not complete.
+	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
 }
 
 // RolloutInput names a ConfigMap or a Secret.

@@ -23,7 +23,7 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 	}
 	advice := "a rollback does not restore it; if a chart generated it, see nodelet help helm"
 	if a.Undo {
-		advice = restoredAdvice + "; running containers keep their variables until nodelet restart"
+		advice = restoredAdvice + "; running containers keep their variables until nodelet restart or restart-on-change restarts them"
 	}
 	in := a.inputs[0] // an application is one input
 	for _, ref := range filter(in.refs, func(r Ref) bool { return r.Kind == apis.KindSecret && in.isReconciled(r) }) {
