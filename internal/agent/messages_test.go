@@ -226,12 +226,11 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		require.Equal(r, []string{"edge: shop/deployment/web is down\n- shop/deployment/web: " + description +
 			". Next: correct the release; nodelet status shop/deployment/web shows the log."}, chat.take("chat"))
 
-		const withChanges = description + "; changed: image app:migrates (was app:1)"
-		require.Equal(r, withChanges, r.a.Status(r.Context()).Workloads[0].Status.Message)
-		require.Equal(r, withChanges, r.rollout("web").Message)
+		require.Equal(r, description, r.a.Status(r.Context()).Workloads[0].Status.Message)
+		require.Equal(r, description, r.rollout("web").Message)
 		histories, err := r.a.Releases(r.Context())
 		require.NoError(r, err)
-		want := apps.Outcome{Result: apps.RolloutFailed, Object: apps.KeyOf(r.web), Cause: "shop/deployment/web: " + withChanges}
+		want := apps.Outcome{Result: apps.RolloutFailed, Object: apps.KeyOf(r.web), Cause: "shop/deployment/web: " + description}
 		require.Equal(r, want, histories.Items[0].Releases[1].Outcome)
 
 		r.advance(30 * time.Minute)

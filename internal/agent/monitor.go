@@ -53,6 +53,9 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 		return notify.Receiver{URL: settings.NotificationURL, Header: settings.NotificationURLHeader}
 	})
 	notifications.Problems = func() []problems.Notice { // if this problem arrived, it would be over
+		if len(view.Notices()) > 0 {
+			view.Problems() // a delayed message must not describe the last period
+		}
 		isOwnFailure := func(n problems.Notice) bool { return n.Confirmed.Kind == agentapi.ProblemNotificationsFailing }
 		return slices.DeleteFunc(view.Notices(), isOwnFailure)
 	}

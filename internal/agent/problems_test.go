@@ -172,7 +172,7 @@ func TestFailedJobsAreProblems(t *testing.T) {
 		require.Equal(c, []string{"", "ReleaseFailed shop/job/migrate"}, c.announcements(30*time.Minute))
 		require.Equal(c, "the previous version is serving (1 of 1 pods are ready); release 3 has failed: "+
 			"the Helm hook shop/job/migrate (image task:1) has ended with BackoffLimitExceeded; "+
-			"the change is not applied until you correct the release, or retry with `nodelet restart shop/job/migrate`",
+			"the change is not applied",
 			c.cause(agentapi.ProblemReleaseFailed))
 		require.Equal(c, c.cause(agentapi.ProblemReleaseFailed), c.rollout("web").Message)
 	})

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
 		"Secret and image":       {"/file/web", "bad-hunter2", "app:2", "", "Secret env, image app:2"},
 		"image":                  {"/file/web", "a", "app:bad", "", "image app:bad"},
 		"variable":               {"/file/web", "a", "app:1", "bad-hunter2", "the spec of container main"},
+		"image and variable":     {"/file/web", "a", "app:2", "bad-hunter2", "image app:2, the spec of container main"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
@@ -47,9 +49,27 @@ func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
 				for _, text := range []string{r.cause(agentapi.ProblemReleaseFailed), r.rollout("web").Message} {
 					require.Contains(r, text, "release 2 ("+tt.want+") has failed: container main")
 					require.NotContains(r, text, "hunter2")
+					require.Equal(r, tt.secret != "a", strings.Contains(text, "no rollback restores a Secret"))
 					require.NotContains(r, text, apps.UnknownChange)
 				}
 			})
+		})
+	}
+}
+
+func TestFailedReleaseNamesItsProbe(t *testing.T) {
+	probe := execProbe("sh", "-c", "echo hunter2; false")
+	probe.PeriodSeconds = 5
+	for want, edit := range map[string]func(c *corev1.Container){
+		"deadline of 1m0s (readiness probe: exec)": func(c *corev1.Container) { c.ReadinessProbe = probe },
+		"(stopped after a failed startup probe)":   func(c *corev1.Container) { c.StartupProbe = probe },
+	} {
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			r.web.Spec.ProgressDeadlineSeconds = new(int32(60))
+			r.applyFor(time.Minute)
+			edit(r.mainContainer())
+			r.applyFor(90 * time.Second)
+			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
 		})
 	}
 }

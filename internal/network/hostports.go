@@ -59,7 +59,7 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	for _, port := range ports {
 		if err := probePort(ctx, port); err != nil {
 			h.Release(p.UID)
-			return pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s: %w", port, err)
+			return portError(port, err)
 		}
 	}
 	return nil
@@ -76,7 +76,7 @@ func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (alreadyReserve
 		for _, theirs := range c.ports {
 			for _, ours := range ports {
 				if ours.Conflicts(theirs) {
-					return false, pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s: pod %s holds it", ours, c.key)
+					return false, portError(ours, fmt.Errorf("pod %s holds it", c.key))
 				}
 			}
 		}
@@ -145,4 +145,9 @@ func socketInode(p pod.HostPort) string {
 		}
 	}
 	return ""
+}
+
+func portError(port pod.HostPort, err error) error {
+	awaited := pod.Awaited{Kind: pod.AwaitedHostPort, Name: port.String()}
+	return pod.WithCause(pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use %s: %w", awaited, err), pod.Cause{Awaited: awaited})
 }

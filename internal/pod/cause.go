@@ -30,7 +30,7 @@ func (c Cause) String() string {
 
 // Awaited is what a pod needs in order to start. It has only names from the manifests, so notifications may send it.
 type Awaited struct {
-	// Kind is AwaitedImage, AwaitedHostPath or the kind of an object.
+	// Kind is the kind of an object, or one of the constants below.
 	Kind string `json:"kind"`
 	// Name includes the namespace of an object. Key is set if only that key of a ConfigMap or Secret is missing.
 	Name string `json:"name"`
@@ -41,6 +41,7 @@ type Awaited struct {
 const (
 	AwaitedImage    = "image"
 	AwaitedHostPath = "host path"
+	AwaitedHostPort = "host port"
 )
 
 // String returns a phrase such as "key password of Secret shop/db", or "" for the zero value.

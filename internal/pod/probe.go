@@ -1,6 +1,8 @@
 package pod
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -96,4 +98,18 @@ func (t *ProbeTarget) Probe() *corev1.Probe { return ProbeOf(t.Container, t.Kind
 // Results wraps a result of the target's probe for delivery to the pod worker.
 func (t *ProbeTarget) Results(result ProbeResult) ProbeResults {
 	return ProbeResults{ContainerID: t.ContainerID, Round: t.Round}.With(t.Kind, result)
+}
+
+// DescribeProbe returns a phrase such as "TCP port 80". It omits commands and queries, which may be long or secret.
+func DescribeProbe(p *corev1.Probe) string {
+	switch {
+	case p.HTTPGet != nil:
+		path, _, _ := strings.Cut(p.HTTPGet.Path, "?")
+		return fmt.Sprintf("GET %s on port %s", path, p.HTTPGet.Port.String())
+	case p.TCPSocket != nil:
+		return fmt.Sprintf("TCP port %s", p.TCPSocket.Port.String())
+	case p.GRPC != nil:
+		return fmt.Sprintf("gRPC port %d", p.GRPC.Port)
+	}
+	return "exec"
 }

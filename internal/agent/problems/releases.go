@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -37,8 +36,8 @@ type failedRelease struct {
 	changes []apps.Change
 	// cause says why the release has failed, and may quote the runtime. brief says the same without quoted text, for notifications.
 	cause, brief string
-	// next says what happens next.
-	next, remedy string
+	// next says what happens next. retryAdvice stands in for the remedy in the status, which has no such field.
+	next, remedy, retryAdvice string
 }
 
 // changesMax is how many changes a notification names.
@@ -88,35 +87,35 @@ func DescribeFailedReleases(s *State) Failures {
 
 // description returns the full text, including the runtime's message. This text is never sent in a notification.
 func (r *failedRelease) description() string {
-	if len(r.changes) <= changesMax && !slices.ContainsFunc(r.changes, func(c apps.Change) bool { return c.Note != "" }) {
-		return r.describeWith(r.cause)
-	}
-	var all []string
-	for _, c := range r.changes {
-		all = append(all, c.String())
-	}
-	return r.describeWith(r.cause) + "; changed: " + strings.Join(all, ", ")
+	return sentence(r.describeWith(r.cause, len(r.changes)), r.retryAdvice)
 }
 
-func (r *failedRelease) describeWith(cause string) string {
+func (r *failedRelease) describeWith(cause string, changesLimit int) string {
 	release := "its release"
 	if r.number > 0 {
 		release = fmt.Sprintf("release %d", r.number)
 	}
 	var names []string
 	for _, c := range r.changes {
-		names = append(names, apps.Change{What: c.What, Name: printable.Image(c.Name)}.String())
+		if c.Name = printable.Image(c.Name); c.What == "image" {
+			c.Note = "" // the history of releases has the previous image
+		}
+		names = append(names, c.String())
 	}
 	if len(names) > 0 {
-		release += " (" + printable.List(slices.Compact(names), ", ", changesMax) + ")"
+		release += " (" + printable.List(slices.Compact(names), ", ", changesLimit) + ")"
 	}
 	return sentence(r.effect, release+" has failed: "+cause, r.next)
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
+	detail := ""
+	if r.cause != r.brief {
+		detail = r.cause
+	}
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(r.brief), Remedy: r.remedy,
-		Down: r.isDown, Release: r.number,
+		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(r.brief, changesMax), Remedy: r.remedy,
+		Down: r.isDown, Release: r.number, Detail: detail,
 	}})
 }
 
@@ -127,11 +126,11 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	case failure != nil:
 		history := &w.State.Rollout.History
 		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
-		out.addSecrets(in.changedObjects(w.Object, history.Since.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
+		out.addInputs(in.changedObjects(w.Object, history.Since.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	case w.IsFailedHook():
 		out = in.newFailedHook(w)
-		out.addSecrets(in.changedObjects(w.Object, w.State.Runs[w.Key.Name].Started.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
+		out.addInputs(in.changedObjects(w.Object, w.State.Runs[w.Key.Name].Started.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	default:
 		return nil
 	}
@@ -153,7 +152,7 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
 	}
 	out.number = in.releaseAt(pod.Origin(set.Set), since).Number
-	out.addSecrets(in.changedObjects(set.Set, since), progress.Pod.Namespace, injection.AsPodSpec(set.Set))
+	out.addInputs(in.changedObjects(set.Set, since), progress.Pod.Namespace, injection.AsPodSpec(set.Set))
 	return out
 }
 
@@ -185,12 +184,13 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	retry := "nodelet restart " + name
 	out := &failedRelease{
 		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back",
-		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
+		retryAdvice: "correct the release, or retry with `" + retry + "`",
+		remedy:      jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
 	serving := applicationIsServing
 	for _, w := range in.applicationOf(hook) {
 		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
-			serving, out.next = previousIsServing, "the change is not applied until you correct the release, or retry with `"+retry+"`"
+			serving, out.next = previousIsServing, "the change is not applied"
 		}
 	}
 	measured := in.readinessOfHook(hook)
@@ -220,16 +220,22 @@ func (in *inventory) changedObjects(o objects.Object, began time.Time) (names []
 	return names
 }
 
-// addSecrets adds the changed Secrets that a spec reads, which revisions do not record. They come first, as no rollback restores them.
-func (r *failedRelease) addSecrets(changed []string, namespace string, spec *corev1.PodSpec) {
-	var secrets []apps.Change
+// addInputs adds the changed objects that a spec reads and that no revision records: the Secrets, and for a hook also the ConfigMaps.
+// They come first, as no rollback restores them.
+func (r *failedRelease) addInputs(changed []string, namespace string, spec *corev1.PodSpec) {
+	var inputs []apps.Change
+	isHook := r.object.Kind == "Job"
 	for _, ref := range objects.ReferencesOf(&corev1.Pod{Spec: *spec}) {
-		if ref.Namespace = namespace; ref.Kind == objects.Secret && slices.Contains(changed, ref.String()) {
-			secrets = append(secrets, apps.Change{What: ref.Kind, Name: ref.Name})
+		if ref.Namespace = namespace; (isHook || ref.Kind == objects.Secret) && slices.Contains(changed, ref.String()) {
+			inputs = append(inputs, apps.Change{What: ref.Kind, Name: ref.Name})
 		}
 	}
-	if len(secrets) > 0 {
-		slices.SortFunc(secrets, func(a, b apps.Change) int { return cmp.Compare(a.Name, b.Name) })
-		r.changes = slices.DeleteFunc(append(secrets, r.changes...), func(c apps.Change) bool { return c.What == apps.UnknownChange })
+	if len(inputs) == 0 {
+		return
+	}
+	slices.SortFunc(inputs, func(a, b apps.Change) int { return cmp.Compare(a.String(), b.String()) })
+	r.changes = slices.DeleteFunc(append(inputs, r.changes...), func(c apps.Change) bool { return c.What == apps.UnknownChange })
+	if !isHook {
+		r.next = sentence("no rollback restores a Secret", r.next)
 	}
 }

@@ -63,7 +63,7 @@ func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 		s.isStarting = isPostponed && s.Now.Sub(update.Since) < confirmDelay
 		switch {
 		case isPostponed:
-			f.addWaiting(s, waitingGrace, describeWait(update.Wait.Reason, update.Wait.Cause.Awaited), row.Why)
+			f.addWaiting(s, waitingGrace, describeWait(update.Wait.Reason, update.Wait.Cause.Awaited), update.Describe(p))
 		case isUpdating && cannotStart:
 			f.addWaiting(s, waitingGrace, describeWait(row.Status, faults.Awaited()), row.Why)
 		}

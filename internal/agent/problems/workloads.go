@@ -141,7 +141,10 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if s.ready > 0 && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
-	row := status.RowOf(p)
+	row, faults := status.RowOf(p), status.FaultsOf(p)
+	if exited, found := faults.First(status.Exited); found && exited.Exit.Reason == "Error" && exited.ExitMessage()+exited.StoppedFor == "" {
+		row.Why = "" // it would only repeat the exit code
+	}
 	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name
 	if row.Status == volumes.ReasonFailedMount {
 		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
@@ -149,7 +152,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	isOrdinary := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback)
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), status.FaultsOf(p).Summary(p)),
+		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p)),
 		Remedy: remedy, Detail: row.Why,
 	}})
 }

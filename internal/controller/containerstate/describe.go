@@ -38,7 +38,7 @@ func (r *Report) Describe(name string) revision.Container {
 	if spec == nil {
 		return out
 	}
-	out.Image = spec.Image
+	out.Spec, out.Image = spec, spec.Image
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
 	out.HasData = writesDurableVolume(&r.Pod.Spec, spec)
@@ -127,7 +127,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}
 		if r.isCrash(exit, spec) {
-			out.Crashes = append(out.Crashes, describeCrash(exit))
+			out.Crashes = append(out.Crashes, describeCrash(exit, spec))
 		}
 	}
 }
@@ -215,11 +215,11 @@ func (r *Report) inLiveSandbox(id string) bool {
 	return sandbox.Ready && sandbox.ID == id
 }
 
-func describeCrash(exit *pod.Exit) revision.Crash {
+func describeCrash(exit *pod.Exit, spec *corev1.Container) revision.Crash {
 	reason, quote := cmp.Or(exit.Reason, "Error"), ""
 	switch {
 	case exit.Unhealthy:
-		reason = "stopped after a failed probe or postStart hook"
+		reason = "stopped after a failed " + healthChecksOf(spec)
 	case exit.Reason == pod.ReasonStartError:
 		quote = pod.ShortenRuntimeMessage(exit.Message)
 	}
@@ -228,6 +228,21 @@ func describeCrash(exit *pod.Exit) revision.Crash {
 		ContainerID: exit.ContainerID, Attempt: exit.Attempt, At: exit.At, Clean: exit.ExitCode == 0 && !forced,
 		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), Quote: quote,
 	}
+}
+
+// healthChecksOf names the checks whose failure stops a container. An exit does not record which of them has failed.
+func healthChecksOf(spec *corev1.Container) string {
+	var checks []string
+	if spec.StartupProbe != nil {
+		checks = append(checks, "startup probe")
+	}
+	if spec.LivenessProbe != nil {
+		checks = append(checks, "liveness probe")
+	}
+	if spec.Lifecycle != nil && spec.Lifecycle.PostStart != nil {
+		checks = append(checks, "postStart hook")
+	}
+	return cmp.Or(strings.Join(checks, " or "), "probe or postStart hook")
 }
 
 func cannotBeCreated(f *pod.Failure) bool {

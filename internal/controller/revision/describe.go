@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,7 +35,8 @@ func (j *judge) recordChanges(failure *Failure) {
 				out = append(out, apps.Change{What: "the tag of image", Name: c.Image})
 			case c.ImageDiffers(before.Inputs):
 				out = append(out, apps.Change{What: "the build of image", Name: c.Image})
-			case p.Template != good.Template && c.SpecHash != before.SpecHash && c.Name == c.NameInPod:
+			}
+			if p.Template != good.Template && c.Name == c.NameInPod && c.hashWithImage(before.Image) != before.SpecHash {
 				out = append(out, apps.Change{What: "the spec of container", Name: c.Name})
 			}
 			tried := c.Inputs
@@ -54,6 +56,26 @@ func (j *judge) recordChanges(failure *Failure) {
 	for _, change := range failure.Changed {
 		failure.Changes = append(failure.Changes, change.String())
 	}
+}
+
+// hashWithImage returns the SpecHash that a container would have with another image.
+func (c Container) hashWithImage(image string) string {
+	if c.Spec == nil {
+		return c.SpecHash
+	}
+	spec := *c.Spec
+	spec.Image = cmp.Or(image, spec.Image)
+	return pod.WholeContainerHash(&spec)
+}
+
+// describeProbes returns a suffix that names the probes which an unready container has to pass, or "".
+func (c Container) describeProbes() (text string) {
+	for _, kind := range []pod.ProbeKind{pod.Startup, pod.Readiness} {
+		if c.Spec != nil && !c.Ready && pod.ProbeOf(c.Spec, kind) != nil {
+			text += fmt.Sprintf(" (%s probe: %s)", strings.ToLower(kind.String()), pod.DescribeProbe(pod.ProbeOf(c.Spec, kind)))
+		}
+	}
+	return text
 }
 
 // ImageChange describes a change of an image's name.

@@ -199,7 +199,7 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	case j.retriesAfterDeadline():
 		cause = fmt.Sprintf("did not become ready within the progress deadline, nor in a retry of %s", deadline)
 	}
-	failure := NewFailure(p.name(), unready, cause)
+	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
 	return failure
 }

@@ -3,6 +3,7 @@ package revision
 import (
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -140,6 +141,8 @@ type Container struct {
 	CreateError string
 	// Blocked is why the container cannot start although its revision is not at fault, such as a failed pull or a missing ConfigMap.
 	Blocked string
+	// Spec only serves to describe a failure, and may be nil.
+	Spec *corev1.Container
 	// Awaited is the image or the object that Blocked is about, if any.
 	Awaited pod.Awaited
 	// TagLost means that the container is blocked because its tag no longer yields an image. That begins a trial, as a tag that has

@@ -48,6 +48,8 @@ func (f *Fault) summary(p *corev1.Pod) string {
 		return f.describeProbe(p, f.StoppedBy, "has failed")
 	case f.Kind == Unready:
 		return f.describePendingProbe(p)
+	case f.Kind == Exited && f.StoppedFor != "":
+		return "container " + f.Container + " was stopped after a failed postStart hook or probe"
 	case f.Kind == Exited:
 		return fmt.Sprintf("container %s last exited with code %d (%s)", f.Container, f.Exit.ExitCode, f.Exit.Reason)
 	case f.Kind == Initializing:
@@ -124,19 +126,5 @@ func (f *Fault) describeProbe(p *corev1.Pod, kind pod.ProbeKind, state string) s
 	if spec == nil || pod.ProbeOf(spec, kind) == nil {
 		return ""
 	}
-	return f.withContainer(p, strings.ToLower(kind.String())+" probe "+state+probeSummary(pod.ProbeOf(spec, kind)))
-}
-
-// probeSummary omits commands and queries, which may be long or secret.
-func probeSummary(p *corev1.Probe) string {
-	switch {
-	case p.HTTPGet != nil:
-		path, _, _ := strings.Cut(p.HTTPGet.Path, "?")
-		return fmt.Sprintf(" (GET %s on port %s)", path, p.HTTPGet.Port.String())
-	case p.TCPSocket != nil:
-		return fmt.Sprintf(" (TCP port %s)", p.TCPSocket.Port.String())
-	case p.GRPC != nil:
-		return fmt.Sprintf(" (gRPC port %d)", p.GRPC.Port)
-	}
-	return " (exec)"
+	return f.withContainer(p, fmt.Sprintf("%s probe %s (%s)", strings.ToLower(kind.String()), state, pod.DescribeProbe(pod.ProbeOf(spec, kind))))
 }
