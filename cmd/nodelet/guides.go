@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"embed"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,13 +9,11 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
+	"nodelet.dev/nodelet/docs"
 )
 
 // guideWidth is the width at which guides wrap.
 const guideWidth = helpWidth
-
-//go:embed help/*.md
-var guideFiles embed.FS
 
 // guideGroup lists the topics of one task, in reading order.
 type guideGroup struct {
@@ -67,9 +64,11 @@ func guideAliases() (all []manual.Guide) {
 
 // findGuide returns the guide that covers a topic.
 func findGuide(topic string) (manual.Guide, bool) {
-	text, err := guideFiles.ReadFile("help/" + cmp.Or(mergedTopics()[topic], topic) + ".md")
+	name := cmp.Or(mergedTopics()[topic], topic)
+	isGuide := slices.ContainsFunc(guideGroups(), func(g guideGroup) bool { return slices.Contains(g.topics, name) })
+	text, err := docs.Pages.ReadFile(name + ".md")
 	title, body, _ := strings.Cut(string(text), "\n")
-	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, err == nil
+	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, isGuide && err == nil
 }
 
 func guideList() string {

@@ -116,12 +116,13 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 	}
 	for _, g := range guides() {
 		require.Regexp(t, `\nGuides.*:(\n  .*)*\n    `+g.Topic+` +`+regexp.QuoteMeta(g.Title), out.String())
-		require.Contains(t, readme(t), "(cmd/nodelet/help/"+g.Topic+".md)")
-		require.Contains(t, string(readMarkdown(t, "../../docs/README.md")), "/"+g.Topic+".md): "+g.Title+"\n")
+		require.Contains(t, readme(t), "(docs/"+g.Topic+".md)")
+		require.Contains(t, string(readMarkdown(t, "../../docs/README.md")), "("+g.Topic+".md): "+g.Title+"\n")
 	}
-	files, err := guideFiles.ReadDir("help")
+	files, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
-	require.Len(t, guides(), len(files), "add the guide to guideGroups")
+	others := []string{"README.md", "commands.md", "settings.md"}
+	require.Len(t, guides(), len(files)-len(others), "add the guide to guideGroups")
 }
 
 func TestReleasedTopicsKeepWorking(t *testing.T) {

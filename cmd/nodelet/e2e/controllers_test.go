@@ -54,7 +54,7 @@ func TestInteropTraefikChart(t *testing.T) {
 		require.NoError(t, err)
 		routes, err := os.ReadFile("testdata/traefik-routes.yaml")
 		require.NoError(t, err)
-		ingress := fencedBlocks(editedFile(t, "../help/ingress.md", "shop.example.com", "ingress.test"), "yaml")[0]
+		ingress := fencedBlocks(editedFile(t, "../../../docs/ingress.md", "shop.example.com", "ingress.test"), "yaml")[0]
 		routes = append([]byte(ingress+"---\n"), routes...)
 		encode := base64.StdEncoding.EncodeToString
 		routes = fmt.Appendf(routes, "data: {tls.crt: %s, tls.key: %s}\n", encode(certificate), encode(key))

@@ -42,7 +42,7 @@ type gitSteps struct {
 // readGitSteps returns the steps for a repository and a manifest directory.
 func readGitSteps(t *testing.T, repository, manifests string) gitSteps {
 	t.Helper()
-	page := editedFile(t, "../help/delivery.md", "sudo ", "", "/etc/nodelet/manifests", manifests, "https://git.example.com/site.git", repository)
+	page := editedFile(t, "../../../docs/delivery.md", "sudo ", "", "/etc/nodelet/manifests", manifests, "https://git.example.com/site.git", repository)
 	scripts := fencedBlocks(page, "sh")
 	require.Len(t, scripts, 2)
 	return gitSteps{rename: scripts[0], clone: scripts[1], cronLine: fencedBlocks(page, "text")[0]}

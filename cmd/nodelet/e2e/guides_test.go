@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,7 +101,7 @@ func TestRealOwnApplication(t *testing.T) {
 	if !inPrivateNetns(t) {
 		return
 	}
-	n, page := readerNode(t), editedFile(t, "../help/application.md")
+	n, page := readerNode(t), editedFile(t, "../../../docs/application.md")
 	requireManifestsShown(t, page, filepath.Join(n.examples, "application"))
 	start, rest, _ := strings.Cut(page, "\n## Update it\n")
 	n.followAll(start)
@@ -159,17 +160,17 @@ func TestRealRecipes(t *testing.T) {
 		return
 	}
 	n := readerNode(t)
-	page := editedFile(t, "../help/recipes.md", "/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
+	page := editedFile(t, "../../../docs/recipes.md", "/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
 		"$ kubectl", "$ "+filepath.Join(tools, "kubectl"),
 		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n")
-	backup := editedFile(t, "../help/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
+	backup := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
 	page += guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
 	require.NoError(t, err)
 	for name, text := range map[string]string{
 		"tls.crt": string(certificate), "tls.key": string(key),
 		"secrets.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: token}}",
-		"nodelet-pull": fencedBlocks(editedFile(t, "../help/delivery.md"), "text")[0],
+		"nodelet-pull": fencedBlocks(editedFile(t, "../../../docs/delivery.md"), "text")[0],
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
@@ -194,12 +195,12 @@ func TestRealGuideExamples(t *testing.T) {
 	if !inPrivateNetns(t) {
 		return
 	}
-	files, err := filepath.Glob("../help/*.md")
+	files, err := filepath.Glob("../../../docs/*.md")
 	require.NoError(t, err)
 	n := readerNode(t)
 	for _, file := range files {
 		topic := strings.TrimSuffix(filepath.Base(file), ".md")
-		isReference := topic == "glossary" || topic == "rollback-rules" // these pages have no commands
+		isReference := slices.Contains([]string{"README", "commands", "settings", "glossary", "rollback-rules"}, topic) // these have no steps
 		if guidesTestedElsewhere[topic] != "" || isReference {
 			continue
 		}

@@ -127,7 +127,7 @@ func TestInteropHTTPSGuide(t *testing.T) {
 		image, err := testenv.OfficialCaddy(t.Context(), caddy, endpoint)
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"docker.io/library/caddy:2.11": image}))
-		n, page := startReader(t, machine), editedFile(t, "../help/https.md")
+		n, page := startReader(t, machine), editedFile(t, "../../../docs/https.md")
 		requireManifestsShown(t, page, filepath.Join(n.examples, "https"))
 		n.useIssuer("https://"+pebbleIP+":14000/dir", root)
 		const shop, blog = "Welcome to the shop", "Welcome to the blog"

@@ -151,7 +151,7 @@ func TestRealKubectl(t *testing.T) {
 func kubectlFollowsGuide(v kubeShell) {
 	v.t.Helper()
 	command := fmt.Sprintf("%q kubeconfig --run-dir %q", v.node.bin, filepath.Join(v.node.dir, "run"))
-	guide := editedFile(v.t, "../help/kubectl.md", "sudo nodelet kubeconfig", command)
+	guide := editedFile(v.t, "../../../docs/kubectl.md", "sudo nodelet kubeconfig", command)
 	v.requireOutput("unset KUBECONFIG\n"+fencedBlocks(guide, "sh")[0], `^deployment.apps/site `)
 }
 

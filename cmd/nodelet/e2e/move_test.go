@@ -79,7 +79,7 @@ func TestInteropMoveToNewMachine(t *testing.T) {
 		` + git.clone + `nodelet rollout status deployment/web statefulset/db job/migrate deployment/gallery job/once
 		nodelet exec db-0 -- psql -U postgres shop -c "insert into stock values (42)"`)
 
-	section := guideSection(t, editedFile(t, "../help/backup.md", "/etc/nodelet", n.dir+"/conf", "/var/lib/nodelet", n.dir+"/root",
+	section := guideSection(t, editedFile(t, "../../../docs/backup.md", "/etc/nodelet", n.dir+"/conf", "/var/lib/nodelet", n.dir+"/root",
 		"/etc/", n.dir+"/etc/", "/srv/", n.dir+"/srv/", "/root/", n.dir+"/home/", "/var/backups", t.TempDir()), "Move to a new machine")
 	paths := fencedBlocks(section, "text")[0]
 	for path := range strings.Lines(paths) {

@@ -24,7 +24,7 @@ import (
 // guideSettings returns one of the configurations of the monitoring guide, with a local server in place of the example's.
 func guideSettings(t *testing.T, host, server string) string {
 	t.Helper()
-	for _, block := range fencedBlocks(editedFile(t, "../help/monitoring.md"), "yaml") {
+	for _, block := range fencedBlocks(editedFile(t, "../../../docs/monitoring.md"), "yaml") {
 		if strings.Contains(block, host) {
 			_, settings, _ := strings.Cut(block, "kind: NodeletConfiguration\n")
 			return strings.ReplaceAll(settings, host, server)

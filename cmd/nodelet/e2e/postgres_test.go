@@ -108,7 +108,7 @@ func (d *database) awaitReleased() {
 // guideSnippet returns the first code block of one language in a section of the storage or backup guide, with the paths of this node.
 func (d *database) guideSnippet(section, language string) string {
 	d.t.Helper()
-	pages := editedFile(d.t, "../help/storage.md") + editedFile(d.t, "../help/backup.md")
+	pages := editedFile(d.t, "../../../docs/storage.md") + editedFile(d.t, "../../../docs/backup.md")
 	blocks := fencedBlocks(guideSection(d.t, pages, section), language)
 	require.NotEmpty(d.t, blocks, section)
 	return strings.NewReplacer(

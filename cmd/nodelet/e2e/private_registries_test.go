@@ -20,7 +20,7 @@ import (
 // guideExamples returns the code blocks of one language in the guide on images.
 func guideExamples(t *testing.T, language string) []string {
 	t.Helper()
-	return fencedBlocks(editedFile(t, "../help/container-images.md"), language)
+	return fencedBlocks(editedFile(t, "../../../docs/container-images.md"), language)
 }
 
 // tunnelTo is an HTTP proxy that connects every tunnel to one address.

@@ -26,7 +26,7 @@ func TestRealTutorial(t *testing.T) {
 	if !inPrivateNetns(t) {
 		return
 	}
-	page, err := os.ReadFile(filepath.Join(repoRoot, "cmd", "nodelet", "help", "tutorial.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "tutorial.md"))
 	require.NoError(t, err)
 	examples, err := filepath.Abs(filepath.Join(repoRoot, "testdata", "examples"))
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestRealTutorial(t *testing.T) {
 func TestReadmeQuotesTutorial(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(repoRoot, "README.md"))
 	require.NoError(t, err)
-	page, err := os.ReadFile(filepath.Join(repoRoot, "cmd", "nodelet", "help", "tutorial.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "tutorial.md"))
 	require.NoError(t, err)
 	quoted := fencedBlocks(string(readme), "console")
 	require.NotEmpty(t, quoted)

@@ -1,6 +1,6 @@
 package revision
 
-// State says how far the release of the desired revision has come. cmd/nodelet/help/rollbacks.md explains the states to users, and
+// State says how far the release of the desired revision has come. docs/rollbacks.md explains the states to users, and
 // a test compares its table with [transitions].
 type State string
 

@@ -207,7 +207,7 @@ func (s *csiFixture) deleteWhileDown() {
 }
 
 func (s *csiFixture) guideExample() {
-	guide, err := os.ReadFile("../../../cmd/nodelet/help/csi.md")
+	guide, err := os.ReadFile("../../../docs/csi.md")
 	require.NoError(s, err)
 	_, rest, _ := strings.Cut(string(guide), "```yaml\n")
 	manifest, _, _ := strings.Cut(rest, "```")

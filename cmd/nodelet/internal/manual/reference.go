@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// GuideDir is the path from docs/ to the guides.
-const GuideDir = "../cmd/nodelet/help/"
-
 // Reference builds a page in GitHub's Markdown.
 type Reference struct{ strings.Builder }
 
@@ -78,5 +75,5 @@ func ToMarkdown(text string) string {
 		}
 	}
 	mention := regexp.MustCompile(`:? nodelet help ([a-z-]+)`)
-	return mention.ReplaceAllString(strings.Join(words, " "), " the [$1 guide]("+GuideDir+"$1.md)")
+	return mention.ReplaceAllString(strings.Join(words, " "), " the [$1 guide]($1.md)")
 }

@@ -10,7 +10,7 @@ func TestToMarkdown(t *testing.T) {
 	for given, want := range map[string]string{
 		"<none> and\n[a] *.yaml":       `\<none\> and \[a\] \*.yaml`,
 		"(--wait), /etc/a_b. maxPods:": "(`--wait`), `/etc/a_b`. `maxPods`:",
-		"See: nodelet help pods.":      "See the [pods guide](../cmd/nodelet/help/pods.md).",
+		"See: nodelet help pods.":      "See the [pods guide](pods.md).",
 	} {
 		require.Equal(t, want, ToMarkdown(given))
 	}

@@ -31,7 +31,7 @@ func (m Medium) link(label []Span, target string) []Span {
 // reference tells where to find a link's target on an installed system. It is empty for a link within the page.
 func (m Medium) reference(target string) Span {
 	file, anchor, _ := strings.Cut(target, "#")
-	source := path.Join("cmd/nodelet/help", file)
+	source := path.Join("docs", file)
 	page := func(command, manPage string) Span {
 		if m == Man {
 			return Span{Text: manPage, Code: true}

@@ -55,12 +55,12 @@ func TestPlain(t *testing.T) {
 		{`\*\*a\*\* \n`, `**a** \n`, `**a** \n`},
 		{"[a] [`b[0]`](#c)", "[a] `b[0]`", "[a] b[0]"},
 		{"[a](pods.md#b)", "a (`nodelet help pods`)", "a (nodelet-pods(7))"},
-		{"[a](../../../docs/settings.md#b)", "a (`man nodelet.yaml`)", "a (nodelet.yaml(5))"},
-		{"[a](../../../docs/commands.md)", "a (`man nodelet`)", "a (nodelet(8))"},
-		{"[a](../../../docs/commands.md#nodelet-run)", "a (`man nodelet-run`)", "a (nodelet-run(8))"},
-		{"[a.yaml](../../../testdata/examples/a.yaml)", example, example},
-		{"[a](../../../testdata/examples/a.yaml)", "a (" + example + ")", "a (" + example + ")"},
-		{"[a](../../../README.md)", "a (README.md in the source tree)", "a (README.md in the source tree)"},
+		{"[a](settings.md#b)", "a (`man nodelet.yaml`)", "a (nodelet.yaml(5))"},
+		{"[a](commands.md)", "a (`man nodelet`)", "a (nodelet(8))"},
+		{"[a](commands.md#nodelet-run)", "a (`man nodelet-run`)", "a (nodelet-run(8))"},
+		{"[a.yaml](../testdata/examples/a.yaml)", example, example},
+		{"[a](../testdata/examples/a.yaml)", "a (" + example + ")", "a (" + example + ")"},
+		{"[a](../README.md)", "a (README.md in the source tree)", "a (README.md in the source tree)"},
 		{"[a](https://b.test/c.md#d)", "a (https://b.test/c.md#d)", "a (https://b.test/c.md#d)"},
 	} {
 		require.Equal(t, c.terminal, Terminal.Plain(Terminal.Blocks(c.given)[0].Spans))

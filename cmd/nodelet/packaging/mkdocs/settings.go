@@ -37,7 +37,7 @@ func sectionStarts() map[string]string {
 // settingsReference returns docs/settings.md.
 func settingsReference(fields []field) string {
 	r := manual.NewReference("Settings", "the field comments in `internal/apis/config`")
-	r.Block("The [configuration guide](" + manual.GuideDir + "configuration.md) explains where settings are read from. A file begins with:")
+	r.Block("The [configuration guide](configuration.md) explains where settings are read from. A file begins with:")
 	r.Fence("yaml", "apiVersion: "+config.APIVersion+"\nkind: "+config.Kind)
 	r.Block("In a name, a dot separates nested keys, and `[]` stands for each entry of a list. A duration is written like `1m30s`.\n" +
 		"Settings marked **Reloadable** take effect without a restart of the agent.\n")
