@@ -317,7 +317,7 @@ test-interop: $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik $(TOOLS)
 test-interop: $(CADDY_BINARY) $(PEBBLE_DIR)/usr/bin/pebble
 test-interop: deps containerd controlplane ## test with Prometheus, ntfy, k9s, Caddy, Helm charts, firewalls, OpenKruise and CoreDNS, as root
 	@grep -rqE '^func TestInterop($(RUN))' cmd internal || { echo "no test matches RUN=$(RUN)"; exit 1; }
-	testdata/conformance/build.sh $(TOOLS)/dns coredns
+	internal/test/conformance/build.sh $(TOOLS)/dns coredns
 	@go list -deps ./cmd/nodelet > /dev/null
 	E2E_CLIENTS=$(TOOLS)/clients/bin E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
 		E2E_CADDY=$(CADDY_BINARY) E2E_PEBBLE=$(PEBBLE_DIR)/usr/bin \
@@ -334,23 +334,23 @@ test-packages: deps packages ## check the packages' contents, that their build i
 
 suite: PACKAGES += mmdebstrap bzip2
 suite: deps containerd ## build Kubernetes' test suite and its images, as root
-	testdata/conformance/build.sh $(SUITE_DIR)
-	unshare --mount testdata/conformance/layers.sh $(SUITE_DIR)
+	internal/test/conformance/build.sh $(SUITE_DIR)
+	unshare --mount internal/test/conformance/layers.sh $(SUITE_DIR)
 
 SPECS ?= conformance
 SPECS_conformance = ^TestConformance$$
 SPECS_storage     = ^Test(Plugins|StorageSpecs)$$
 test-conformance: suite build ## run the Conformance specs on two nodes, or with SPECS=storage those of CSI and plug-ins, as root
 ifeq ($(SPECS),storage)
-	testdata/conformance/sidecars.sh $(SUITE_DIR)
+	internal/test/conformance/sidecars.sh $(SUITE_DIR)
 	go build -o $(SUITE_DIR)/ ./internal/test/csidriver $(DEVICE_PLUGIN)
 endif
 	go test -count=1 -v -timeout 4h ./internal/test/kubeadm -run '$(or $(SPECS_$(SPECS)),$(error SPECS must be conformance or storage))' \
 		-focus '$(RUN)' -logs $(LOGS)-$(SPECS) -kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) \
 		-control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
 
-test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=disk, nfs, kubeadm or tune selects another script of testdata/vm
-	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
+test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=disk, nfs, kubeadm or tune selects another script of internal/test/vm
+	internal/test/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
 	sim-seeds sim-faults test-conformance 'test-conformance SPECS=storage' test-vm
@@ -358,7 +358,7 @@ test-release: ## run every test that has not yet passed on this code, as root; t
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
 record-kubelet: deps containerd controlplane ## record the kubelet's results for TestRealKubeletTable, as root
-	testdata/conformance/build.sh $(SUITE_DIR) kubelet
+	internal/test/conformance/build.sh $(SUITE_DIR) kubelet
 	$(GO_TEST) $(ISOLATED) -run '^TestRealKubeletTable$$' ./cmd/nodelet/e2e -record-kubelet $(SUITE_DIR)/kubelet
 
 record-releases: deps containerd controlplane ## record Kubernetes' results for TestRealReleaseTable, as root
@@ -380,7 +380,7 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 # The benchmark has no network, so the simulator's modules are downloaded first.
 bench: PACKAGES += $(PODMAN_PACKAGES)
 bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/podman ## compare nodelet with the kubelet and podman in the stages that match RUN, as root
-	testdata/conformance/build.sh $(SUITE_DIR) kubelet
+	internal/test/conformance/build.sh $(SUITE_DIR) kubelet
 	go list -deps -test ./internal/test/sim > /dev/null
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)' \
 		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)' -chart $(BIN)/bench.svg

@@ -26,7 +26,7 @@ const (
 	suitePrefix   = "e2e-test-images/"
 )
 
-// suiteImages stand in for the images that the specs name. testdata/conformance/layers.sh makes the layers.
+// suiteImages stand in for the images that the specs name. internal/test/conformance/layers.sh makes the layers.
 var suiteImages = []struct {
 	name, layers    string
 	entrypoint, cmd []string

@@ -16,7 +16,7 @@ const (
 	storageSpecs = `External Storage|CSI Mock (fsgroup|workload info|volume (attach|expansion|fsgroup|limit|node stage|service account))`
 	// storageLabels leaves out what needs SSH, snapshots, SELinux, Windows, alpha features or the whole cluster.
 	storageLabels = "!Disruptive && !Serial && Feature: isEmpty"
-	// racingSpec must replace a CSIDriver object before the node begins to mount; see testdata/conformance/README.md.
+	// racingSpec must replace a CSIDriver object before the node begins to mount; see internal/test/conformance/README.md.
 	racingSpec = "[sig-storage] CSI Mock volume attach When CSIDriver AttachRequired changes from true to false " +
 		"should cleanup VolumeAttachment properly [Slow]"
 )

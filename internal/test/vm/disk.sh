@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests that an application waits for a disk that is mounted late, on a Debian machine that is reserved for this test.
 #
-#   VM='ssh root@192.0.2.7' VM_CUT=COMMAND testdata/vm/disk.sh bin/package
+#   VM='ssh root@192.0.2.7' VM_CUT=COMMAND internal/test/vm/disk.sh bin/package
 #
 # $VM, $VM_BOOT and $VM_CUT are as in run.sh. The machine also needs e2fsprogs. If $FROM is the package of an earlier version, that
-# version starts the application, and is upgraded. The result is written to testdata/vm/disk-result.txt.
+# version starts the application, and is upgraded. The result is written to internal/test/vm/disk-result.txt.
 set -euo pipefail
 packages=${1:?usage: disk.sh DIR, where the packages are}
 : "${VM_CUT:?set it to a command that cuts the power}"

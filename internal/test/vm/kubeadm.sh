@@ -2,7 +2,7 @@
 # Tests the package nodelet-kubelet on a dedicated Debian machine with systemd and cgroup v2: installation over the
 # package kubelet, kubeadm init, metrics, the Secret cache, an upgrade, a reboot, kubeadm reset and removal.
 #
-#   VM='ssh root@192.0.2.7' testdata/vm/kubeadm.sh bin/package bin/tools/kubernetes-1.34.3/bin
+#   VM='ssh root@192.0.2.7' internal/test/vm/kubeadm.sh bin/package bin/tools/kubernetes-1.34.3/bin
 #
 # $VM and $VM_BOOT are as in run.sh. The machine needs containerd, containernetworking-plugins, iptables and curl, but no
 # network: the images are built here, from the programs in the second directory, busybox-static and nft.
@@ -10,7 +10,7 @@
 # Under emulation the API server exceeds its fixed timeouts, such as those of its TLS handshakes. Slow the guest's clock
 # with the kernel arguments "tsc=reliable tsc_early_khz=N", where N is four times the host's frequency in kHz.
 #
-# The result is written to testdata/vm/kubeadm-result.txt.
+# The result is written to internal/test/vm/kubeadm-result.txt.
 set -euo pipefail
 packages=${1:?usage: kubeadm.sh PACKAGES PROGRAMS}
 programs=$(realpath "${2:?usage: kubeadm.sh PACKAGES PROGRAMS}")
@@ -20,7 +20,7 @@ result=$here/kubeadm-result.txt
 
 version=$("$programs/kubeadm" version -o short)
 etcd=$("$programs/etcd" --version | sed -n 's/^etcd Version: //p')
-fixtures=$here/../../internal/test/kubeadm/etc
+fixtures=$here/../kubeadm/etc
 apt='DEBIAN_FRONTEND=noninteractive apt-get -y'
 script() { on 'bash --norc -eux -o pipefail -c "$(cat)"'; }
 
@@ -28,7 +28,7 @@ step "prepare the machine for kubeadm $version"
 tar -cf - -C "$(realpath "$here")" kubeadm -C "$(realpath "$fixtures")" kubeadm/patches containerd/cni.template | on 'tar -C /etc --no-same-owner -xf -'
 tar -C "$programs" -chf - kubeadm kubectl | on 'tar -C /usr/bin --no-same-owner -xf -'
 (cd "$packages" && tar -cf - nodelet_*_"$(on dpkg --print-architecture)".deb nodelet-kubelet_*.deb) | on 'tar -C /var/tmp -xf -'
-"$here/../../cmd/nodelet/packaging/testdata/kubelet-standin.sh" | on 'cat >/var/tmp/kubelet.deb'
+"$here/../../../cmd/nodelet/packaging/testdata/kubelet-standin.sh" | on 'cat >/var/tmp/kubelet.deb'
 on "sed -i 's/KUBERNETES_VERSION/$version/; s/ETCD_VERSION/$etcd/' /etc/kubeadm/kubeadm.yaml && /etc/kubeadm/prepare.sh"
 for name in $(on 'kubeadm config images list --config /etc/kubeadm/kubeadm.yaml') nodelet.local/busybox:1; do
 	program=${name##*/} program=${program%:*}

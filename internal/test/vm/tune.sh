@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests nodelet setup --tune on an untuned Debian 12 machine that is reserved for this test, and measures what it saves.
 #
-#   VM='ssh root@192.0.2.7' testdata/vm/tune.sh bin/package
+#   VM='ssh root@192.0.2.7' internal/test/vm/tune.sh bin/package
 #
 # $VM and $VM_BOOT are as in run.sh. If $VM_RUNTIME is a directory with containerd 2.3 or newer and its shim, the period of
-# its samples is tested too. The result is written to testdata/vm/tune-result.txt.
+# its samples is tested too. The result is written to internal/test/vm/tune-result.txt.
 set -euo pipefail
 packages=${1:?usage: tune.sh DIR, where the packages are}
 result=$(dirname "$0")/tune-result.txt

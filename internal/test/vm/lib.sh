@@ -46,7 +46,7 @@ END
 # example GUIDE LANGUAGE prints the first code block of a guide in that language, for root.
 example() {
 	awk -v fence='```'"$2" 'inside && $0 == "```" { exit } inside; $0 == fence { inside = 1 }' \
-		"$(dirname "$0")/../../docs/$1.md" | sed 's/^sudo //'
+		"$(dirname "$0")/../../../docs/$1.md" | sed 's/^sudo //'
 }
 # image NAME [PROGRAM...] prints the archive of an image with busybox, the programs and their libraries.
 # Its default command sleeps, so it can also be a sandbox image.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # sidecars.sh DIR builds the CSI sidecars from Go modules into DIR. It skips the programs that exist.
 set -euo pipefail
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "$0")/../../.." && pwd)
 mkdir -p "$1/sidecars"
 cd "$1/sidecars"
 export GOWORK=off CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -mod=mod"

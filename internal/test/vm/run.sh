@@ -3,14 +3,14 @@
 # a reboot, a late network and a wrong clock (see edge.sh for their prerequisites), power failures, memory
 # pressure and removal.
 #
-#   VM='ssh root@192.0.2.7' testdata/vm/run.sh bin/package
+#   VM='ssh root@192.0.2.7' internal/test/vm/run.sh bin/package
 #
 # $VM runs a command as root there. The machine needs containerd, containernetworking-plugins, nftables
 # and busybox-static, or a network to install them. If it stays off after a reboot, $VM_BOOT starts it.
 # If set, $VM_CUT is a command that cuts the power; it runs $CUTS times, at random moments. User namespaces
 # are tested if $VM_RUNTIME is a directory with a newer containerd, its shim and runc.
 #
-# The result is written to testdata/vm/result.txt.
+# The result is written to internal/test/vm/result.txt.
 set -euo pipefail
 packages=${1:?usage: run.sh DIR, where the packages are}
 result=$(dirname "$0")/result.txt

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests NFS volumes against the Linux NFS server, on a Debian machine that is reserved for this test.
 #
-#   VM='ssh root@192.0.2.7' testdata/vm/nfs.sh bin/package
+#   VM='ssh root@192.0.2.7' internal/test/vm/nfs.sh bin/package
 #
 # $VM and $VM_BOOT are as in run.sh. The machine also needs nfs-kernel-server and nfs-common. It mounts its own
-# export over loopback. The result is written to testdata/vm/nfs-result.txt.
+# export over loopback. The result is written to internal/test/vm/nfs-result.txt.
 set -euo pipefail
 packages=${1:?usage: nfs.sh DIR, where the packages are}
 result=$(dirname "$0")/nfs-result.txt
