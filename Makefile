@@ -25,59 +25,7 @@ DEMO_DIR   ?= /var/tmp/nodelet-demo
 VERSION    ?= $(shell cmd/nodelet/packaging/version.sh)
 GO_LDFLAGS := -s -w
 
-# Pinned tools. They are built from their own modules, or installed from conda-forge.
-GOLANGCI_VERSION   := v2.15.0
-APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
-DEADCODE_VERSION   := v0.52.0
-GOTESTSUM_VERSION  := v1.13.0
-VULNCHECK_VERSION  := v1.10.0
-NFPM_VERSION       := v2.47.0
-# The release of CRI's validation suite that belongs to the CRI API in go.mod.
-CRITEST_VERSION    := v1.37.0
-CONTAINERD_VERSION := v2.4.2
-CONTAINERD_TAGS    := no_btrfs,no_zfs,no_devmapper,no_aufs
-CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
-# The tags of the shim in containerd's own release. Without no_grpc, every pod's shim would need more memory.
-SHIM_TAGS          := urfave_cli_no_docs,no_grpc
-SHIM_STAMP         := $(CONTAINERD_DIR)/.shim-$(SHIM_TAGS)
-# A control plane that is some versions older than the API that nodelet knows, as many are.
-KUBERNETES_VERSION := 1.34.3
-ETCD_VERSION       := 3.4.16
-OPENKRUISE_VERSION := v1.8.0
-# Debian 12's crun is too old for containerd 2.
-CRUN_VERSION       := 1.27
-CRUN_BINARY        := $(TOOLS)/crun-$(CRUN_VERSION)/bin/crun
-HELM_VERSION       := 4.2.0
-CLIENTS            := ntfy=2.21.0 k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
-# Debian builds Prometheus without Kubernetes discovery.
-APPLICATIONS       := traefik=3.7.1 prometheus=2.34.0
-CADDY_VERSION      := 2.11.2
-CADDY_BINARY       := $(TOOLS)/caddy-$(CADDY_VERSION)/bin/caddy
-KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
-KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
-SUITE_DIR          := $(TOOLS)/conformance
-DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
-
-# Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
-# The race detector needs gcc and libc6-dev.
-DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
-                 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev
-# Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
-SERVERS        := nginx haproxy docker-registry
-PROMETHEUS_DIR := $(BIN)/prometheus
-# Pebble is the ACME server that issues the certificates of the HTTPS guide.
-PEBBLE_DIR     := $(BIN)/pebble
-# Installing podman would enable services and add a CNI network, so only its dependencies are installed.
-PODMAN_DIR      := $(BIN)/podman
-PODMAN_PACKAGES := conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4
-# Installing firewalld or ufw could filter this machine's traffic, so they are only unpacked too.
-FIREWALLS_DIR   := $(BIN)/firewalls
-FIREWALLS       := python3-attr python3-pyrsistent python3-jsonschema python3-nftables python3-firewall firewalld ufw
-unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q; apt-get download -q $(1); }; \
-	dpkg-deb -x $(1)_*.deb .; rm $(1)_*.deb
-# While this file exists, installing PostgreSQL creates no database, and so starts none.
-NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
+include tools.mk
 
 # Where `make install` puts things, below DESTDIR.
 DESTDIR ?=
@@ -191,7 +139,7 @@ packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into
 
 ## Checks
 
-check: lint arch compat deadcode lean ## check format, lint, architecture, compatibility, dead code and binary size
+check: lint shellcheck arch compat deadcode lean ## check format, lint, scripts, architecture, compatibility, dead code and binary size
 
 fmt: $(TOOLS)/golangci-lint ## format the code
 	$(TOOLS)/golangci-lint fmt ./...
@@ -201,6 +149,9 @@ vet: ## run go vet
 
 lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 	$(TOOLS)/golangci-lint run ./...
+
+shellcheck: $(SHELLCHECK_BINARY) ## check the shell scripts
+	$< --external-sources --source-path=SCRIPTDIR .ci/run .ci/release $$(find cmd/nodelet/packaging internal/test -name '*.sh' -o -path '*/deb/p*')
 
 ARCH = ./internal/test/arch
 arch: ## check the import rule and the size limits
@@ -398,107 +349,10 @@ golden: ## rewrite the transcripts
 record-apiserver: controlplane ## record the real API server's verdicts, with which the tests compare nodelet apply, as root
 	$(GO_TEST) $(ISOLATED) -run '^TestRealAPIServerVerdicts$$' ./cmd/nodelet -rewrite
 
-## Tools
-
-deps: ## install the Debian packages that are missing
-	@missing=""; for p in $(PACKAGES); do dpkg-query -W -f='$${Status}' $$p 2>/dev/null | grep -q 'ok installed' || missing="$$missing $$p"; done; \
-	if [ -n "$$missing" ]; then echo "==> installing$$missing"; \
-		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
-			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
-		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
-	@for p in $(SERVERS); do if ! compgen -G "$(BIN)/$$p/usr/*bin/$$p" > /dev/null; then echo "==> unpacking $$p"; \
-		$(call unpack,$${p},$(BIN)/$$p); fi; done
-
-$(PROMETHEUS_DIR)/usr/bin/prometheus:
-	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
-
-$(PEBBLE_DIR)/usr/bin/pebble:
-	@echo "==> unpacking Pebble"; $(call unpack,pebble,$(PEBBLE_DIR))
-
-$(FIREWALLS_DIR)/usr/sbin/ufw:
-	@for p in $(FIREWALLS); do echo "==> unpacking $$p"; $(call unpack,$${p},$(FIREWALLS_DIR)); done
-
-$(PODMAN_DIR)/usr/bin/podman:
-	@echo "==> unpacking podman"; $(call unpack,podman,$(PODMAN_DIR))
-
-$(CRUN_BINARY):
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put crun into $(@D)"; exit 1; }
-	micromamba create -q -y -p $(TOOLS)/crun-$(CRUN_VERSION) -c conda-forge crun=$(CRUN_VERSION)
-
-tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
-
-containerd: $(CONTAINERD_DIR)/ctr $(SHIM_STAMP) ## build the newer of the two containerd versions that the tests use
-
-install-containerd = GOBIN=$(CONTAINERD_DIR) go install -tags $(2) github.com/containerd/containerd/v2/cmd/$(1)@$(CONTAINERD_VERSION)
-
-$(CONTAINERD_DIR)/ctr:
-	$(call install-containerd,containerd,$(CONTAINERD_TAGS))
-	$(call install-containerd,ctr,$(CONTAINERD_TAGS))
-
-# The name of the stamp has the tags, so that a shim that was built with other tags is replaced.
-$(SHIM_STAMP):
-	$(call install-containerd,containerd-shim-runc-v2,$(SHIM_TAGS))
-	@touch $@
-
-controlplane: $(KUBERNETES_DIR)/bin/etcd ## install the control plane that the tests use
-
-$(KUBERNETES_DIR)/bin/etcd:
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D):" \
-		"etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubectl"; exit 1; }
-	micromamba create -q -y -p $(KUBERNETES_DIR) -c conda-forge \
-		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=$(ETCD_VERSION)
-
-$(KUBEADM_DIR)/bin/helm:
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): kubeadm, kubelet, helm"; exit 1; }
-	micromamba create -q -y -p $(KUBEADM_DIR) -c conda-forge kubernetes-node=$(KUBERNETES_VERSION) kubernetes-helm=$(HELM_VERSION)
-
-$(TOOLS)/clients/bin/ntfy:
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): k9s, stern, prometheus, ntfy"; exit 1; }
-	micromamba create -q -y -p $(TOOLS)/clients -c conda-forge $(CLIENTS)
-
-$(TOOLS)/applications/bin/traefik:
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): traefik, prometheus"; exit 1; }
-	micromamba create -q -y -p $(TOOLS)/applications -c conda-forge $(APPLICATIONS)
-
-$(CADDY_BINARY):
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put caddy into $(@D)"; exit 1; }
-	micromamba create -q -y -p $(TOOLS)/caddy-$(CADDY_VERSION) -c conda-forge caddy=$(CADDY_VERSION)
-
-# $(call download,MODULE@VERSION) is the module's directory.
-download = "$$(go -C / mod download -json $(1) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"
-
-# The suite is a test binary, which `go install` cannot build.
-$(TOOLS)/critest:
-	GOWORK=off go -C $(call download,sigs.k8s.io/cri-tools@$(CRITEST_VERSION)) test -c -vet=off -o $@ ./cmd/critest
-
-# `go install` builds no module that has replace lines, so it is built in a copy.
-$(TOOLS)/openkruise/manager:
-	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D); mkdir -p $(TOOLS)
-	cp -r --no-preserve=mode $(call download,github.com/openkruise/kruise@$(OPENKRUISE_VERSION)) $(@D)
-	cd $(@D) && GOWORK=off go build -mod=mod -o manager .
-
-$(TOOLS)/golangci-lint:
-	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
-
-$(TOOLS)/apidiff:
-	GOBIN=$(TOOLS) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
-
-$(TOOLS)/deadcode:
-	GOBIN=$(TOOLS) go install golang.org/x/tools/cmd/deadcode@$(DEADCODE_VERSION)
-
-$(TOOLS)/govulncheck:
-	GOBIN=$(TOOLS) go install golang.org/x/vuln/cmd/govulncheck@$(VULNCHECK_VERSION)
-
-$(TOOLS)/gotestsum:
-	GOBIN=$(TOOLS) go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
-
-$(TOOLS)/nfpm:
-	GOBIN=$(TOOLS) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
-
-help: ## list the targets
+help:
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
-.PHONY: check fmt vet lint arch compat surface api-baseline deadcode vulncheck lean
+.PHONY: check fmt vet lint shellcheck arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
-.PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden deps tools containerd controlplane help
+.PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden help

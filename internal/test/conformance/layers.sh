@@ -4,7 +4,7 @@
 set -euo pipefail
 dir=$(cd "$1" && pwd)
 images=$dir/source/test/images
-mirror=$(apt-get indextargets --format '$(REPO_URI)' | sed -n 's|/debian/$|/debian|p' | sort -u | sed -n 1p)
+mirror=$(apt-get indextargets --format "\$(REPO_URI)" | sed -n 's|/debian/$|/debian|p' | sort -u | sed -n 1p)
 mkdir -p "$dir/layers"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -20,7 +20,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward # as after nodelet setup; otherwise it dep
 mkdir -p /var/lib/cni # every containerd writes there
 for dir in /run /var/lib/{cni,containerd,kubelet,nodelet} /var/log/{containers,pods} /etc/{cni,containerd,kubernetes,nodelet}; do
 	if [[ $(pwd -P) = $dir/* ]]; then echo "the tests hide $dir: move the checkout out of it" >&2 && exit 1; fi
-	if [ -d $dir ]; then mount -n -t tmpfs -o mode=755 tmpfs $dir; fi
+	if [ -d "$dir" ]; then mount -n -t tmpfs -o mode=755 tmpfs "$dir"; fi
 done
 
 # sysfs lists the interfaces of the namespace that mounted it.

@@ -34,6 +34,7 @@ END
 }
 # check_network PREFIX checks that the running pods use the network of `connect PREFIX`.
 check_network() {
+	# shellcheck disable=SC2034 # until_shows reads wait_seconds
 	local wait_seconds=60 name # shorter than the periodic sync
 	until_shows "hostIP: $1.7$" 'nodelet status hub -o yaml | grep hostIP:'
 	until_shows " $1.7:8123" 'nodelet services hub'

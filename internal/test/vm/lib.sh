@@ -1,6 +1,7 @@
 # Helpers of the scripts in this directory. Set $packages and $result first: the steps are recorded in $result on exit.
 # shellcheck shell=bash
 : "${VM:?set it to a command prefix that runs commands on the machine, such as ssh root@HOST}"
+: "${packages:?}" "${result:?}"
 wait_seconds=${PATIENCE:-300} # an emulated machine is slow
 began=$SECONDS title=
 
@@ -58,7 +59,7 @@ image() (
 	ln -s ../../bin "$dir/root/usr/local/bin" # kubeadm starts kube-proxy by this path
 	cp "$(command -v busybox)" "$@" "$dir/root/bin/"
 	printf 'tcp 6\nudp 17\n' >"$dir/root/etc/protocols" # without it, a restarted kube-proxy deletes its own nftables elements
-	cd "$dir"
+	cd "$dir" || exit
 	for applet in $(busybox --list); do [ -e "root/bin/$applet" ] || ln -s busybox "root/bin/$applet"; done
 	# A position-independent program needs the loader even if it has no libraries.
 	if (($#)); then { ldd /bin/sh "$@" 2>&1 || true; } | grep -o '/[^ ]*\.so[^ ]*' | sort -u | xargs cp -L --parents -t root; fi

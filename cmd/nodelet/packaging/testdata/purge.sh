@@ -1,4 +1,5 @@
 # purge.sh SCENARIO DIR is the body of TestRealPurgeKeepsClaims. It replaces /etc, /run and /var.
+# shellcheck shell=bash
 set -euxo pipefail
 [ "$(readlink /proc/self/ns/mnt)" != "$(readlink /proc/$PPID/ns/mnt)" ]
 scenario=$1 root=/var/lib/nodelet scripts=$PWD/deb

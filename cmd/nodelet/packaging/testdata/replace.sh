@@ -1,4 +1,5 @@
 # replace.sh DIR is the body of TestRealKubeletPackageTakesOverTheUnit. It replaces /etc, /run, /var and the units.
+# shellcheck shell=bash
 set -euxo pipefail
 [ "$(readlink /proc/self/ns/mnt)" != "$(readlink /proc/$PPID/ns/mnt)" ]
 source=$PWD

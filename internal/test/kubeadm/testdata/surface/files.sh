@@ -1,4 +1,5 @@
 # Prints the files and mounts of the pods whose UIDs are the arguments, as lines of a key, a tab and a value.
+# shellcheck shell=bash
 shopt -s nullglob
 roots=(/var/lib/kubelet/plugins/kubernetes.io /mnt/surface)
 for uid; do roots+=(/var/lib/kubelet/pods/"$uid"); done

@@ -1,4 +1,5 @@
 # Installs the node's side of the add-ons in addons_test.go.
+# shellcheck shell=bash
 mkdir -p /var/lib/kubelet/plugins_registry /opt/driver /etc/cdi
 
 # An export is the local directory of the same path.
