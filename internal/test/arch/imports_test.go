@@ -32,7 +32,7 @@ var layers = map[string]int{
 	"source": 3, "injection": 3, "node": 3, "images": 3, "network": 3,
 	"podsync": 2, "apis": 2, "store": 2, "runtime": 2, "pleg": 2, "probes": 2,
 	"pod": 1, "telemetry": 1,
-	"host": 0,
+	"host": 0, "docs": 0,
 }
 
 func folderOf(pkg string) string {
