@@ -47,15 +47,13 @@ func TestRealTutorial(t *testing.T) {
 	})
 }
 
-// The README quotes the tutorial, so its output is tested too.
-func TestReadmeQuotesTutorial(t *testing.T) {
-	readme, err := os.ReadFile(filepath.Join(repoRoot, "README.md"))
-	require.NoError(t, err)
-	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "tutorial.md"))
-	require.NoError(t, err)
-	quoted := fencedBlocks(string(readme), "console")
+// The README quotes the tutorial and the opening of a guide. Other tests run those steps, so its output is tested too.
+func TestReadmeQuotesTestedSteps(t *testing.T) {
+	read := func(path string) string { return editedFile(t, filepath.Join(repoRoot, path)) }
+	rollback, _, _ := strings.Cut(read("docs/rollbacks.md"), "\n## ")
+	quoted := fencedBlocks(read("README.md"), "console")
 	require.NotEmpty(t, quoted)
-	require.Subset(t, fencedBlocks(string(page), "console"), quoted)
+	require.Subset(t, fencedBlocks(read("docs/tutorial.md")+rollback, "console"), quoted)
 }
 
 func fencedBlocks(page, language string) []string {
