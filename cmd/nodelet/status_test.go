@@ -118,7 +118,7 @@ func workloadPods(now time.Time) []corev1.Pod {
 	pods := statusPods(now)[:3]
 	for i, owner := range []string{"Deployment/front", "Deployment/front", "Job/fill"} {
 		pods[i].Name = []string{"front-0", "front-1", "fill-0"}[i]
-		pods[i].Annotations = map[string]string{apps.Annotation: owner}
+		metav1.SetMetaDataAnnotation(&pods[i].ObjectMeta, apps.Annotation, owner)
 		pods[i].Spec.Containers[0].Image = []string{"front:1", "front:2", "registry.example.com/team/fill:1.2.3"}[i]
 	}
 	return pods

@@ -125,7 +125,7 @@ func TestFixThatIsNeverReadyBringsNoGoodNews(t *testing.T) {
 		r.mainContainer().ReadinessProbe = readyAfter(9999)
 		r.applyFor(time.Hour)
 		texts := strings.Join(chat.take("chat"), "\n")
-		require.Contains(r, texts, "release 3 (image app:2) has failed")
+		require.Contains(r, texts, "release 3 (image app:2, the spec of container main) has failed")
 		require.NotRegexp(r, "no problems|recovered|ReleaseFailed (is|seems to be) over", texts)
 	})
 }

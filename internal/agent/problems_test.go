@@ -174,7 +174,8 @@ func TestFailedJobsAreProblems(t *testing.T) {
 			"the Helm hook shop/job/migrate (image task:1) has ended with BackoffLimitExceeded; "+
 			"the change is not applied",
 			c.cause(agentapi.ProblemReleaseFailed))
-		require.Equal(c, c.cause(agentapi.ProblemReleaseFailed), c.rollout("web").Message)
+		require.Equal(c, c.cause(agentapi.ProblemReleaseFailed)+"; correct the release, or retry with `nodelet restart shop/job/migrate`",
+			c.rollout("web").Message)
 	})
 }
 
