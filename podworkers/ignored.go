@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
@@ -135,7 +134,7 @@ func needsWrapper(p *corev1.Pod) (fields []string) {
 			fields = append(fields, fmt.Sprintf("spec.volumes[%d].image", i))
 		}
 	}
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
+	for c := range pod.AllContainers(&p.Spec) {
 		for _, name := range slices.Sorted(maps.Keys(c.Resources.Limits)) {
 			if pod.ExtendedResource(name) {
 				fields = append(fields, fmt.Sprintf("container %s: resources.limits[%s]", c.Name, name))

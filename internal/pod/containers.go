@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 )
 
 // Kind is the role of a container in the lifecycle of its pod.
@@ -155,8 +154,27 @@ func HasRunningContainer(p *corev1.Pod) bool {
 // Containers iterates over the init containers and then the normal containers of a pod.
 func Containers(spec *corev1.PodSpec) iter.Seq[*corev1.Container] {
 	return func(yield func(*corev1.Container) bool) {
-		for c := range podutil.ContainerIter(spec, podutil.InitContainers|podutil.Containers) {
+		for _, list := range [...][]corev1.Container{spec.InitContainers, spec.Containers} {
+			for i := range list {
+				if !yield(&list[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// AllContainers iterates over the init, normal and ephemeral containers of a pod, in that order. Kubernetes has the same
+// iterator, but importing its package would double the modules that package pleg needs.
+func AllContainers(spec *corev1.PodSpec) iter.Seq[*corev1.Container] {
+	return func(yield func(*corev1.Container) bool) {
+		for c := range Containers(spec) {
 			if !yield(c) {
+				return
+			}
+		}
+		for i := range spec.EphemeralContainers {
+			if !yield((*corev1.Container)(&spec.EphemeralContainers[i].EphemeralContainerCommon)) {
 				return
 			}
 		}

@@ -163,3 +163,20 @@ func TestHostPorts(t *testing.T) {
 	}, pod.HostPorts(spec))
 	require.Empty(t, pod.HostPorts(specWithAllKinds()))
 }
+
+func TestAllContainersYieldsTheSpecsContainersInOrder(t *testing.T) {
+	spec := &corev1.PodSpec{
+		InitContainers: make([]corev1.Container, 1), Containers: make([]corev1.Container, 1), EphemeralContainers: make([]corev1.EphemeralContainer, 2),
+	}
+	want := []*string{&spec.InitContainers[0].Name, &spec.Containers[0].Name, &spec.EphemeralContainers[0].Name, &spec.EphemeralContainers[1].Name}
+	for last := range want {
+		count := 0
+		for c := range pod.AllContainers(spec) {
+			require.Same(t, want[count], &c.Name)
+			if count++; count > last {
+				break
+			}
+		}
+		require.Equal(t, last+1, count)
+	}
+}

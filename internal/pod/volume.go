@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/storage/ephemeral"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 )
 
 // NeedsRefresh reports whether a pod has volumes that must be updated when the pod is adopted, or when it or a
@@ -21,7 +20,7 @@ func NeedsRefresh(p *corev1.Pod) bool {
 // UsesVolume reports whether any container, including an ephemeral container, mounts a volume or has it as a device. As with the
 // kubelet, a pod does not wait for a volume that it does not use. An emptyDir counts as used, because fileKeyRef needs no mount.
 func UsesVolume(spec *corev1.PodSpec, v *corev1.Volume) bool {
-	for c := range podutil.ContainerIter(spec, podutil.AllContainers) {
+	for c := range AllContainers(spec) {
 		if slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name }) ||
 			slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name }) {
 			return true

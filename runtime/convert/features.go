@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -97,7 +96,7 @@ func appArmorRequirements(p *corev1.Pod) []appArmorRequirement {
 	if sc := p.Spec.SecurityContext; sc != nil {
 		add("spec.securityContext.appArmorProfile", sc.AppArmorProfile)
 	}
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
+	for c := range pod.AllContainers(&p.Spec) {
 		if privileged(c) {
 			continue
 		}

@@ -5,7 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // imageVolume returns the field path of a pod's first image volume, or "".
@@ -24,7 +25,7 @@ func imageSubPath(p *corev1.Pod) string {
 	for i := range p.Spec.Volumes {
 		images[p.Spec.Volumes[i].Name] = p.Spec.Volumes[i].Image != nil
 	}
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
+	for c := range pod.AllContainers(&p.Spec) {
 		for i, m := range c.VolumeMounts {
 			field := fmt.Sprintf("%s.volumeMounts[%d]", containerFieldPath(&p.Spec, c.Name), i)
 			switch {

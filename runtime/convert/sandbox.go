@@ -6,7 +6,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/node/util/sysctl"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -73,7 +72,7 @@ func seLinuxWarnings(p *corev1.Pod, node Node) []Warning {
 		return nil
 	}
 	labelled := p.Spec.SecurityContext != nil && p.Spec.SecurityContext.SELinuxOptions != nil
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
+	for c := range pod.AllContainers(&p.Spec) {
 		labelled = labelled || c.SecurityContext != nil && c.SecurityContext.SELinuxOptions != nil
 	}
 	if !labelled {
@@ -149,7 +148,7 @@ func sandboxSecurity(p *corev1.Pod, idRange IDRange) *runtimeapi.LinuxSandboxSec
 		Seccomp: &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
 	}
 	out.NamespaceOptions.UsernsOptions = userNamespace(idRange)
-	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
+	for c := range pod.AllContainers(&p.Spec) {
 		out.Privileged = out.Privileged || privileged(c)
 	}
 	sc := p.Spec.SecurityContext

@@ -1,0 +1,30 @@
+package arch
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A program that imports pleg compiles all of these modules. One helper from k8s.io/kubernetes can double their number.
+func TestPLEGNeedsFewModules(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}", "./pleg")
+	cmd.Dir, cmd.Stderr = root, t.Output()
+	out, err := cmd.Output()
+	require.NoError(t, err)
+	modules := slices.Compact(slices.Sorted(strings.FieldsSeq(string(out))))
+	require.Contains(t, modules, "k8s.io/api")
+	require.NotContains(t, modules, "k8s.io/kubernetes")
+	require.LessOrEqual(t, len(modules), 20, "pleg needs %q", modules)
+}
+
+func TestEngineAvoidsKubernetesPodHelpers(t *testing.T) {
+	for pkg, list := range imports(t) {
+		if slices.Contains([]string{"pod", "runtime", "pleg", "probes"}, folderOf(pkg)) {
+			require.NotContains(t, list, "k8s.io/kubernetes/pkg/api/v1/pod", "%s must use the helpers of internal/pod, which need fewer modules", pkg)
+		}
+	}
+}
