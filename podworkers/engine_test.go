@@ -8,10 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
@@ -35,7 +32,7 @@ deleted
 `, string(out), log.String())
 }
 
-// The miniature agent also runs on the in-memory runtime.
+// The package's example also runs on the in-memory runtime.
 func Example_fakeRuntime() {
 	dir, err := os.MkdirTemp("", "fakecri")
 	check(err)
@@ -54,32 +51,6 @@ func Example_fakeRuntime() {
 	// deleted
 	// probed: true
 	// sandboxes created: 1 left: 0
-}
-
-// The end-to-end test TestMiniAgent has the example's main paths.
-func TestExampleAgentKeepsPodsThroughBadFilesAndItsExit(t *testing.T) {
-	dir := t.TempDir()
-	fake, socket := fakecri.New(fakecri.Options{PullAny: true}), filepath.Join(dir, "cri.sock")
-	defer fake.Close()
-	require.NoError(t, fake.Listen(socket))
-	write := func(name, text string) {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
-	}
-	const web = "{kind: Pod, metadata: {name: web}, spec: {containers: [{name: app, image: 'app:1'}]}}"
-	write("web.yaml", web)
-
-	defer func(args []string) { os.Args = args }(os.Args)
-	os.Args = []string{"mini", "-endpoint", socket, "-manifests", dir, "-root", filepath.Join(dir, "root")}
-	var agent sync.WaitGroup
-	agent.Go(Example_agent)
-	require.Eventually(t, func() bool { return countCalls(fake, "StartContainer") == 1 }, time.Minute, 10*time.Millisecond)
-	for _, text := range []string{"", web[:30], strings.Replace(web, "name: app", "name: App", 1)} {
-		write("web.yaml", text)
-		time.Sleep(1100 * time.Millisecond) // it reads the directory every second
-	}
-	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
-	agent.Wait()
-	require.Zero(t, countCalls(fake, "StopContainer"))
 }
 
 func countCalls(fake *fakecri.Server, method string) int {

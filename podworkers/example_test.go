@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// A miniature node agent. It starts a pod, restarts its crashed container, waits for the readiness probe, updates the
+// This sync loop starts a pod, restarts its crashed container, waits for the readiness probe, updates the
 // image in place and deletes the pod. Run it as root, with CONTAINER_RUNTIME_ENDPOINT set to containerd's socket.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)

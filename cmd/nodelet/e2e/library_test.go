@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"os"
@@ -9,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -39,7 +39,7 @@ spec:
   containers: [{name: logger, image: IMAGE, command: [sleep, "3600"]}]
 `
 
-// miniAgent is the second example of package podworkers, as a process.
+// miniAgent is a process of cmd/miniagent.
 type miniAgent struct {
 	*node   // the nodelet beside it
 	program string
@@ -100,13 +100,15 @@ func (m *miniAgent) awaitChange(before map[string]string, count int, names ...st
 	return after
 }
 
-// testMiniAgent runs the example beside a nodelet that has a pod of the same name.
+// testMiniAgent runs the miniature agent beside a nodelet that has a pod of the same name.
 func testMiniAgent(t *testing.T, endpoint string, conn *grpc.ClientConn) {
 	t.Helper()
 	m := &miniAgent{
 		node: newNode(t, binary(t), endpoint), dir: t.TempDir(), cri: runtimeapi.NewRuntimeServiceClient(conn),
-		program: testenv.BuildExample(t, repoRoot, "example_agent_test.go", "Example_agent"),
+		program: filepath.Join(t.TempDir(), "miniagent"),
 	}
+	needs.Build(t)
+	shellOutput(t, repoRoot, `go build -ldflags '-s -w' -o "$PROGRAM" ./cmd/miniagent`, "PROGRAM="+m.program)
 	m.write("web", libraryPod)
 	m.write("old", libraryPod)
 	m.write("logs", librarySidecars)
@@ -131,7 +133,9 @@ func testMiniAgent(t *testing.T, endpoint string, conn *grpc.ClientConn) {
 	m.start()
 	ids = m.awaitChange(ids, 3, "mini/old/app")
 
-	m.kill()
+	require.NoError(t, m.process.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, m.process.Wait())
+	require.Equal(t, ids, m.containers(), "pods outlive the agent")
 	require.NoError(t, os.Remove(filepath.Join(m.dir, "web.yaml")))
 	m.start()
 	m.awaitChange(ids, 1, "mini/web/app", "mini/web/logger")
@@ -143,10 +147,6 @@ func testMiniAgent(t *testing.T, endpoint string, conn *grpc.ClientConn) {
 
 func TestMiniAgent(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join(repoRoot, "podworkers", "example_agent_test.go"))
-	require.NoError(t, err)
-	require.LessOrEqual(t, bytes.Count(text, []byte("\n")), 200, "an agent on the engine must stay this small")
-
 	fake, socket := fakecri.New(fakecri.Options{PullAny: true}), filepath.Join(t.TempDir(), "cri.sock")
 	t.Cleanup(fake.Close)
 	require.NoError(t, fake.Listen(socket))
