@@ -35,6 +35,7 @@ var guidesTestedElsewhere = map[string]string{
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",
 	"csi":           "make test-conformance SPECS=storage",
+	"embedding":     "TestGoInstall",
 	"performance":   "make bench",
 }
 
