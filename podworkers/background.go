@@ -14,27 +14,27 @@ import (
 // be inspected.
 const preStopSlack = time.Second
 
-// backgroundState tracks pulls, hooks and graceful stops, which outlive the sync that started them.
+// backgroundState tracks image pulls, hooks and graceful stops. These tasks keep running after the sync that started them.
 type backgroundState struct {
-	desired    []*task // queued by the last sync and not completed since
+	desired    []*task // the tasks that the last sync queued and that have not completed
 	running    []*runningTask
 	started    map[string]bool // the IDs of the containers whose hook or stop has started
-	stopCounts map[string]int  // successful stops of containers that still run, by ID
+	stopCounts map[string]int  // by container ID, how often a stop succeeded but left the container running
 }
 
 type runningTask struct {
 	*task
 	cancel   context.CancelFunc
 	deadline Timestamp // the end of a stop's grace period
-	obsolete bool      // a later sync did not queue it
+	obsolete bool      // a later sync no longer queued this task
 }
 
-// sameTarget reports whether two tasks do the same to the same container. Such tasks never run concurrently.
+// sameTarget reports whether two tasks apply the same operation to the same container. Such tasks never run concurrently.
 func (t *task) sameTarget(other *task) bool {
 	return t.Op == other.Op && t.Container == other.Container && (t.Op == plan.OpPullImage || t.ID == other.ID)
 }
 
-// syncBackground cancels the tasks that are no longer desired and starts the missing ones.
+// syncBackground cancels the tasks that are no longer desired and starts the desired tasks that are not running.
 func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 	w.background.desired = desired
 	for _, t := range w.background.running {
@@ -43,7 +43,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 			t.obsolete = true
 			t.cancel()
 		case t.Op == plan.OpStopContainer && t.deadline.Until(w.now) > time.Duration(desired[i].GraceSeconds+1)*time.Second:
-			t.cancel() // the next sync repeats it with the shorter grace period
+			t.cancel() // the next sync repeats the stop with the shorter grace period
 		}
 	}
 	maps.DeleteFunc(w.background.stopCounts, func(id string, _ int) bool {
@@ -86,7 +86,7 @@ func (w *podWorker) startTask(ctx context.Context, queued *task) {
 	})
 }
 
-// applyTaskResult records the result of a task. Only a later sync can start it again.
+// applyTaskResult records the result of a task. Only a later sync can start the task again.
 func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err error) {
 	b := &w.background
 	b.running = slices.DeleteFunc(b.running, func(r *runningTask) bool { return r == t })
@@ -119,8 +119,8 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	}
 }
 
-// countStop fails the stop of a container that keeps running although the runtime reports success, so that the
-// planner escalates to a kill.
+// countStop counts a stop that the runtime reported as successful. If the same container needs more than maxRepeats stops,
+// countStop returns an error, so that the planner escalates to a kill.
 func (b *backgroundState) countStop(id string) error {
 	if b.stopCounts[id]++; b.stopCounts[id] <= maxRepeats {
 		return nil

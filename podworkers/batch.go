@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Back-off for failures of the runtime. The planner handles the failures of a pod.
+// These delays apply when the runtime misbehaves. The planner has a separate back-off for the failures of a pod.
 const (
 	inspectBackoff = 500 * time.Millisecond
 	repeatBackoff  = 100 * time.Millisecond
@@ -26,15 +26,15 @@ const (
 	inspectFailureThreshold = 3
 )
 
-// batchState tracks a worker's batches. At most one is in flight, and each that calls the runtime ends with an
-// inspection: a read of the pod's status from the runtime.
+// batchState tracks a worker's batches. A batch is the set of short actions that one sync starts, and at most one batch runs
+// at a time. A batch that calls the runtime ends with an inspection, which reads the pod's status from the runtime.
 type batchState struct {
 	cancel    context.CancelFunc // cancels the actions, but not the inspection; nil between batches
 	notBefore Timestamp          // the end of the back-off
 
 	last      []Action
-	repeats   int  // consecutive runs of last
-	backedOff bool // since the last run
+	repeats   int  // how often the actions in last have run in a row
+	backedOff bool // a back-off has begun since the actions last ran
 
 	inspectAfter    Timestamp // see Update.InspectAfter
 	inspectedAt     Timestamp // the start of the last batch whose inspection succeeded
@@ -45,8 +45,8 @@ func (b *batchState) inFlight() bool { return b.cancel != nil }
 
 func (b *batchState) resetBackoff() { b.inspectFailures, b.notBefore = 0, Timestamp{} }
 
-// backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect. It compares
-// the planned batch (Wave) with the previous one.
+// backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect. It compares the
+// planned batch (Wave) with the previous batch.
 func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 	switch b := &w.batch; {
 	case p.InspectFirst: // the status was stale, so nothing was planned
@@ -105,7 +105,7 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 		done(results)
 		w.updates.complete(func() {
 			w.batch.cancel = nil
-			if len(p.Wave) > 0 || p.InspectFirst { // a requested inspection that fails leaves the cache valid
+			if len(p.Wave) > 0 || p.InspectFirst { // if only Update.InspectAfter caused the batch, the cache stays valid
 				w.cache.invalidateBefore(actedAt)
 			}
 			w.applyBatchResults(results)
@@ -114,7 +114,7 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 	})
 }
 
-// onlyChangedVolumes reports whether a batch just set up or tore down volumes, which leaves the cached status valid.
+// onlyChangedVolumes reports whether a batch only set up or tore down volumes, which leaves the cached status valid.
 func onlyChangedVolumes(results []ActionResult) bool {
 	if len(results) != 1 || results[0].Err != nil {
 		return false
@@ -123,7 +123,7 @@ func onlyChangedVolumes(results []ActionResult) bool {
 	return op == plan.OpSetUpVolumes || op == plan.OpTearDownVolumes
 }
 
-// runBatch returns the results in the order of the planned actions.
+// runBatch runs the queued actions, and returns their results in the order of the planned actions.
 func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult {
 	parallel := make([]ActionResult, len(s.parallel))
 	group := sched.NewGroup(s.config.Scheduler)
@@ -160,7 +160,7 @@ func (w *podWorker) applyInspection(startedAt Timestamp, observed PodStatus, err
 	klog.V(2).InfoS("Cannot inspect a pod", "pod", klog.KObj(w.pod), "err", err)
 	b.notBefore = w.now.Add(backoff.Delay(b.inspectFailures+1, inspectBackoff, maxBackoff))
 	b.inspectFailures++
-	// The agent reports an outage of the runtime once, for the node.
+	// The nodelet agent reports a runtime outage once for the whole node, so its workers do not report the outage for each pod.
 	if b.inspectFailures == inspectFailureThreshold && (w.hasDefaults() || pod.ClassOf(err) != pod.ClassUnavailable) {
 		w.recordEvent(warningEvent("", "FailedSync", fmt.Sprintf("%v; the pod is not synced until a retry succeeds", err)))
 	}

@@ -16,16 +16,16 @@ import (
 // flushRetryPeriod is the delay after a failed flush.
 const flushRetryPeriod = 5 * time.Second
 
-// checkpointState tracks what is on disk. The pod's state is buffered in the store after every sync. To spare flash
-// storage, it is flushed only for probe results and for decisions that a restarted agent could not recover from the
-// runtime.
+// checkpointState tracks what is on disk. The pod's state is buffered in the store after every sync. To spare flash storage,
+// the state is flushed only for probe results and for decisions that a restarted agent could not recover from the runtime.
 type checkpointState struct {
 	podState Record
 	pod      *corev1.Pod // nil before the first flush
-	flushes  int         // in flight
-	err      error       // of the last flush
+	flushes  int         // the number of flushes in flight
+	err      error       // the error of the last flush
 	retryAt  Timestamp
-	// mayHaveStaleState means that the disk may still have the state of a deleted pod with this UID, whose sandbox appeared late.
+	// mayHaveStaleState is set if a new worker starts with an existing sandbox. That sandbox may have appeared after its pod
+	// was deleted, and the disk may still hold the deleted pod's state under the same UID.
 	mayHaveStaleState bool
 }
 
@@ -86,8 +86,8 @@ func proceedsWithoutDisk(rec Record) bool {
 	return rec.Phase != pod.PhaseSyncing || rec.Suspension != nil && rec.Suspension.Reason == pod.ReasonEvicted
 }
 
-// isIrreversible reports whether an action must wait for a flush. A new sandbox or an unstarted container need not,
-// because a restarted agent finds it by its attempt number.
+// isIrreversible reports whether an action must wait for a flush. Creating a sandbox or a container needs no flush, because
+// a restarted agent finds both by their attempt numbers.
 func isIrreversible(a Action) bool {
 	return a.Op != plan.OpSetUpVolumes && a.Op != plan.OpRefreshVolumes && a.Op != plan.OpCreateSandbox && a.Op != plan.OpCreateContainer
 }
@@ -106,8 +106,8 @@ func (w *podWorker) hasUnpersistedProbeResults() bool {
 	return false
 }
 
-// rollBackUnpersistedKillDecisions drops each decision to stop a container that is neither on disk nor acted on. The spec may have
-// changed while the disk was full, so the planner decides again.
+// rollBackUnpersistedKillDecisions drops a decision to stop a container if the decision is not on disk and the worker has
+// not acted on it. The spec may have changed while the disk was full, so the planner decides again.
 func (w *podWorker) rollBackUnpersistedKillDecisions() {
 	if w.checkpoint.flushes > 0 {
 		return // the flush would write the reverted state, and the decision would count as stored (invariant INV-42)
@@ -156,14 +156,14 @@ func containerDecisionsChanged(stored, c pod.ContainerRecord) bool {
 		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)
 }
 
-// resizeBegins reports whether r has a new resize target (Intent). It must be flushed, because containerd 1.6 does not report a
-// container's resources.
+// resizeBegins reports whether r has a new resize target (Intent). The target must be flushed, because containerd 1.6 does
+// not report a container's resources.
 func resizeBegins(stored, r *pod.AppliedResources) bool {
 	return r != nil && r.Intent != nil && !reflect.DeepEqual(stored, r)
 }
 
-// hookAdvanced reports whether a hook reached a stage that must be flushed. Completion need not be: a restarted agent
-// treats the hook as interrupted and does not repeat it.
+// hookAdvanced reports whether a hook reached a stage that must be flushed. Completion needs no flush, because a restarted
+// agent treats the hook as interrupted and does not repeat it.
 func hookAdvanced(stored, h pod.HookRun) bool {
 	changed := stored.ContainerID != h.ContainerID || stored.Stage != h.Stage
 	return changed && h.Stage != pod.HookDone && h.Stage != pod.HookNone

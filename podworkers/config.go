@@ -14,9 +14,9 @@ import (
 
 // Config holds the dependencies of the workers. Runtime and RootDir are enough; every other field has a default.
 //
-// With the defaults, a field of a pod works as it does in the nodelet agent, unless it is listed here. [Workers.UpdatePod]
-// rejects extended resources, image volumes and fileKeyRef, or only warns if Runtime wraps the client. The others are ignored:
-// the pod runs, and Sink gets a Warning event with the reason IgnoredField, which names the field.
+// With the defaults, a field of a pod works as it does in the nodelet agent, unless the field is listed here. [Workers.UpdatePod]
+// rejects extended resources, image volumes and fileKeyRef. If Runtime wraps the client, these three only cause a warning. The following
+// fields are ignored: the pod runs, and Sink gets a Warning event with the reason IgnoredField, which names the field.
 //
 //	no admission       nodeSelector, required nodeAffinity, priority, priorityClassName, preemptionPolicy
 //	no pod cgroup      spec.resources, which only limits each container by itself
@@ -25,20 +25,22 @@ import (
 //	no pull secrets    imagePullSecrets; see Credentials in [runtime.Options]
 //	annotations        nodelet.dev/stopped, pull-fallback and, without Settings.Uses, restart-on-change
 //
-// Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets that warning. A pod waits, and its
-// status says why, for runtimeClassName without RuntimeHandler, hostUsers without Users, and a missing seccomp profile
-// (Node.SeccompDir). Every sysctl and privilege is allowed.
+// Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets the IgnoredField warning.
+// runtimeClassName needs RuntimeHandler, hostUsers needs Users, and a local seccomp profile must exist (see
+// Node.SeccompDir). Otherwise the pod waits, and its status says why. Every sysctl and privilege is allowed.
 //
-// There is no garbage collection: dead containers and sandboxes stay until their pod is deleted, logs are not rotated, and images
-// are never removed. [runtime.Client.RemoveContainer] removes an older instance of a container in [Report].Observed.
+// There is no garbage collection: dead containers and sandboxes stay until their pod is deleted, logs are not rotated, and
+// images are never removed. To remove an older instance of a container, find its ID in [Report].Observed, and call
+// [runtime.Client.RemoveContainer].
 type Config struct {
 	Settings
-	// Runtime must be a [runtime.Client], or embed one, unless Now, Prober, Hooks, Volumes and Messages are all set.
-	// Another wrapper of a client should pass on SetDefaultOwner and Adopt. Without them, its client gets no default owner and
-	// adopts no pod from before it had one.
+	// Runtime must be or embed a [runtime.Client], unless Now, Prober, Hooks, Volumes and Messages are all set. A wrapper
+	// that does not embed its client should forward SetDefaultOwner and Adopt. Otherwise the client gets no default owner,
+	// and does not adopt the pods that the program created before it had an owner.
 	Runtime ContainerRuntime
-	// RootDir is the absolute path of the default state file and volumes. No other program may use it. It is also the default
-	// identity of the program: one with another RootDir, or the agent, can share the runtime and sees none of these pods.
+	// RootDir is the absolute path of the directory for the default state file and volumes. No other program may use this
+	// directory. The default owner of the pods is derived from the path, so the nodelet agent and programs with a different
+	// RootDir can share the runtime without seeing these pods.
 	RootDir string
 
 	// Prober defaults to a [probes.Manager] on Runtime.
@@ -48,16 +50,17 @@ type Config struct {
 	// Volumes defaults to emptyDir, hostPath, nfs, downwardAPI, configMap, secret and projected volumes. Their data comes from
 	// Objects in [runtime.Options], and [Workers.Resync] updates it. A pod that mounts a claim gets a warning, and waits.
 	Volumes Volumes
-	// ResetEmptyDir empties an unused emptyDir volume. It belongs to Volumes, and is optional.
+	// ResetEmptyDir empties an unused emptyDir volume. It is optional, and applies only if the caller also sets Volumes.
 	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
-	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their
-	// pod. A caller that replaces Volumes must also mount and read the termination message files.
+	// Messages defaults to reading termination messages from the files of the default volumes and from container logs. With
+	// this default, a pod's logs are removed with the pod. A caller that replaces Volumes must also mount and read the
+	// termination message files.
 	Messages Messages
-	// Ports defaults to an in-memory table, which does not know the host ports of other programs' pods. If two
-	// programs map one port, only one of their pods gets its traffic.
+	// Ports defaults to an in-memory table, which does not know the host ports of other programs' pods. If two programs map
+	// the same port, only one pod gets the traffic.
 	Ports HostPorts
-	// Store defaults to a state file, from which [Open] resumes the pods of the previous run. Another
-	// store works with [Workers.StartWorker], but not with [Workers.UpdatePod].
+	// Store defaults to a state file, from which [Open] resumes the pods of the previous run. A custom store works with
+	// [Workers.StartWorker], but not with [Workers.UpdatePod].
 	Store Store
 	// Sink defaults to logging events.
 	Sink Sink
@@ -69,7 +72,7 @@ type Config struct {
 	// InspectTimeout limits an inspection of a pod. The default is two minutes.
 	InspectTimeout time.Duration
 
-	// OnBatch, if set, is called before each batch, which then uses the returned context. It must not block.
+	// OnBatch, if set, is called before each batch, which then uses the returned context. OnBatch must not block.
 	OnBatch func(ctx context.Context, b Batch) (traced context.Context, done func([]ActionResult))
 	// OnAction, if set, is called before each action except pulls. It may block briefly.
 	OnAction func(p *corev1.Pod, a Action) (done func())

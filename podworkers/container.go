@@ -104,7 +104,8 @@ func (s *podSync) resetEmptyDirs(ctx context.Context, a Action) error {
 	return nil
 }
 
-// stopContainer stops a container gracefully. It sends a custom stop signal itself, because the runtime does not.
+// stopContainer stops a container gracefully. It sends Action.Signal itself, because that field holds a custom stop signal
+// that the runtime would not send.
 func (s *podSync) stopContainer(ctx context.Context, a Action) error {
 	grace := time.Duration(a.GraceSeconds) * time.Second
 	if a.Signal != "" {
@@ -112,7 +113,7 @@ func (s *podSync) stopContainer(ctx context.Context, a Action) error {
 			klog.V(1).InfoS("Cannot send a stop signal, the runtime sends its own", "pod", klog.KObj(s.pod), "container", a.Container,
 				"signal", a.Signal, "err", err)
 		} else {
-			grace = 0 // SignalContainer has waited
+			grace = 0 // SignalContainer has already waited for the grace period
 		}
 	}
 	ctx, cancel := s.config.Scheduler.WithTimeout(ctx, grace+stopTimeout)
@@ -121,7 +122,7 @@ func (s *podSync) stopContainer(ctx context.Context, a Action) error {
 }
 
 func (s *podSync) removeContainer(ctx context.Context, a Action) error {
-	if c, ok := s.status.ByID(a.ID); ok && c.Live() { // the runtime stops it first, which may hang
+	if c, ok := s.status.ByID(a.ID); ok && c.Live() { // the runtime stops the container first, which may hang
 		var cancel context.CancelFunc
 		ctx, cancel = s.config.Scheduler.WithTimeout(ctx, stopTimeout)
 		defer cancel()
@@ -141,13 +142,13 @@ func (s *podSync) runHook(ctx context.Context, a Action) error {
 		r.Handler = plan.PreStopOf(&s.pod.Spec, c)
 	}
 	switch {
-	case r.Handler == nil: // it was removed from the spec
+	case r.Handler == nil: // the hook was removed from the spec
 		return nil
 	case r.Handler.Exec == nil:
 		return s.config.Hooks.Run(ctx, r)
 	}
-	// An exec hook runs at most once, and its outcome is unknown if the runtime disconnects. The connection is checked
-	// first, so that ClassUnavailable, which is retried, means that the hook has not started.
+	// An exec hook runs at most once, and its outcome is unknown if the runtime disconnects. The planner retries after
+	// ClassUnavailable, so only this check of the connection, before the hook starts, may return that class.
 	if _, err := s.inspect(ctx); err != nil && ctx.Err() == nil {
 		return pod.Errorf(pod.ClassUnavailable, "", "cannot start the hook: %w", err)
 	}

@@ -32,7 +32,7 @@ type defaults struct {
 
 	volumes  bool // Config.Volumes is the default
 	nodeName string
-	// ignoredFields returns the warnings for a pod. It is nil if the caller provided all dependencies of the node.
+	// ignoredFields returns the warnings for a pod. It is nil if the caller provided Now, Prober, Hooks, Volumes and Messages.
 	ignoredFields func(p *corev1.Pod) []Event
 }
 
@@ -148,7 +148,7 @@ func objectsOf(client nodeRuntime) volumes.Objects {
 	return objects.NewCache()
 }
 
-// storedPods returns the pods of the default state file, if there is one.
+// storedPods returns the pods of the default state file, or nil if the caller provided the store.
 func (d *defaults) storedPods() []pod.Instance {
 	if d.store == nil {
 		return nil

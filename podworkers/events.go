@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// recordEvent ignores the zero event.
+// recordEvent sends an event to the sink, unless the event is zero.
 func (w *podWorker) recordEvent(e Event) {
 	if e != (Event{}) {
 		w.config.Sink.Event(w.pod, e)
@@ -71,7 +71,7 @@ func failureEvent(a Action, err error) Event {
 	case plan.OpCreateContainer, plan.OpStartContainer:
 		e.Message = "Error: " + err.Error()
 	case plan.OpPostStart, plan.OpPreStop:
-		if pod.ClassOf(err) == pod.ClassUnavailable { // the node reports an outage
+		if pod.ClassOf(err) == pod.ClassUnavailable { // a runtime outage is reported for the node
 			return Event{}
 		}
 		e, summary = hookWarning(a, "failed: "+err.Error()), hookWarning(a, "failed: "+summary).Message

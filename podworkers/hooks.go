@@ -39,7 +39,7 @@ type HookRunner struct {
 	Event func(p *corev1.Pod, e Event)
 }
 
-// Run runs a hook, without retries, until it finishes or ctx is done. Its output may be sensitive, so it is logged
+// Run runs a hook, without retries, until it finishes or ctx is done. The hook's output may be sensitive, so it is logged
 // and not returned.
 func (r *HookRunner) Run(ctx context.Context, q HookRequest) error {
 	h := q.Handler

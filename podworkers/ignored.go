@@ -16,7 +16,7 @@ import (
 // reasonIgnoredField is the reason of the warning about a field that only the agent implements.
 const reasonIgnoredField = "IgnoredField"
 
-// limitations describes what a program with default dependencies lacks. The doc of [Config] has the same list.
+// limitations describes what a program with default dependencies lacks. The documentation of [Config] has the same list.
 type limitations struct {
 	client         nodeRuntime
 	defaultVolumes bool
@@ -36,7 +36,7 @@ func (l limitations) warnings(p *corev1.Pod) (out []Event) {
 	for _, path := range needsWrapper(p) {
 		out = append(out, warningEvent("", reasonIgnoredField, path+" is ignored unless Config.Runtime implements it"))
 	}
-	// The agent reports the following too.
+	// The nodelet agent records the remaining events too.
 	spec := &corev1.Pod{Spec: p.Spec} // the caller may set the status, a deletion timestamp and the like
 	spec.Spec.NodeName = ""
 	for _, message := range apis.NoEffectMessages(spec) {
@@ -47,7 +47,7 @@ func (l limitations) warnings(p *corev1.Pod) (out []Event) {
 	}
 	if checker, ok := l.client.(sandboxChecker); ok {
 		for _, w := range checker.CheckSandbox(runtime.SandboxRequest{Pod: p}) {
-			if w.Reason != convert.ReasonMissingClusterDNS { // the default policy asks for it
+			if w.Reason != convert.ReasonMissingClusterDNS { // the default dnsPolicy would cause this warning for every pod
 				out = append(out, warningEvent("", w.Reason, w.Message))
 			}
 		}
@@ -156,10 +156,10 @@ type ignoredState struct {
 	recorded []Event
 }
 
-// hasDefaults reports whether the worker has the default dependencies rather than those of the agent.
+// hasDefaults reports whether the worker has the default dependencies rather than the nodelet agent's dependencies.
 func (w *podWorker) hasDefaults() bool { return w.ignored.find != nil }
 
-// warnOfIgnoredFields records the warnings that the pod has gained since the last call.
+// warnOfIgnoredFields records the warnings about the pod that are new since the last call.
 func (w *podWorker) warnOfIgnoredFields() {
 	s := &w.ignored
 	if s.find == nil || s.pod == w.pod || w.podState.Stop != nil {

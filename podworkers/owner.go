@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ownerKey holds the owner of the pods in the default state file.
+// ownerKey is the key under which the default state file stores the owner of its pods.
 const ownerKey = "owner"
 
 // ownedRuntime is the part of [runtime.Client] that separates the pods of different programs.
@@ -21,15 +21,16 @@ type ownedRuntime interface {
 	Adopt(p *corev1.Pod) (release func())
 }
 
-// ownership records when the client learned which pods are the program's. The PLEG may have run before that: a status
-// that it took earlier can show the agent's pods, and lack containers of the program's. The zero value trusts every status.
+// ownership records when the client got its owner. A status that the PLEG read before that time is unreliable: it can
+// include the nodelet agent's pods, and omit this program's containers. The zero value accepts every status.
 type ownership struct {
 	client ownedRuntime
 	since  time.Time
 }
 
-// claimOwner gives the client an owner, unless it has one: that of the stored pods, or else one derived from RootDir. The
-// derived name is not random, so that a program that has lost its state file still finds its pods.
+// claimOwner sets the client's owner, unless the client already has an owner. If the state file has pods, claimOwner uses
+// the owner that is stored with them. Otherwise it derives the owner from RootDir, so that a program that has lost its state
+// file gets the same owner again and still finds its pods.
 func (w *Workers) claimOwner(hasStoredPods bool) error {
 	c, file := w.config(), w.defaults.store
 	client, ok := c.Runtime.(ownedRuntime)
@@ -52,7 +53,7 @@ func (w *Workers) claimOwner(hasStoredPods bool) error {
 	switch {
 	case err != nil:
 		return err
-	case len(stored) > 0 && owner != name: // they would be invisible, and start a second time
+	case len(stored) > 0 && owner != name: // the client would not see the stored pods, and they would start a second time
 		return fmt.Errorf("the pods in %s have the owner %q, and the client has %q; set Options.Owner to the first until they are deleted",
 			c.RootDir, name, owner)
 	case owner == pod.AgentOwner:
@@ -68,7 +69,8 @@ func (w *Workers) claimOwner(hasStoredPods bool) error {
 	return nil
 }
 
-// adopt includes the sandboxes and containers that a pod got before its program had an owner.
+// adopt makes the client also report the pod's sandboxes and containers that were created before the program had an owner.
+// It returns the time from which the pod's statuses are complete.
 func (o ownership) adopt(p *corev1.Pod) (since time.Time, release func()) {
 	if o.client == nil {
 		return time.Time{}, func() {}

@@ -18,27 +18,27 @@ import (
 
 // Errors of [Workers.UpdatePod] and [Workers.ValidateUpdate], for use with [errors.Is].
 var (
-	// ErrNeedsNewPod means that a valid change cannot be applied in place. Delete the running pod, and submit the new one
-	// only after [Workers.TakeReports] lists the old one as finished. Otherwise both would use their host paths at once.
-	// After [Workers.Forget], the new pod may have the same UID.
+	// ErrNeedsNewPod means that a valid change cannot be applied in place. Delete the running pod, and submit the new pod
+	// only after [Workers.TakeReports] lists the old pod as finished. Otherwise both pods would use their host paths at
+	// once. After [Workers.Forget], the new pod may have the same UID.
 	ErrNeedsNewPod = errors.New("spec: the change cannot be applied in place; delete the pod and create one with a new UID")
 	// ErrPodDeleting means that the pod with this UID is being deleted. Its containers may still run. Submit the pod again
 	// after [Workers.Forget].
 	ErrPodDeleting = errors.New("it is being deleted")
 )
 
-// UpdatePod runs a pod, which must have a UID. It defaults and validates a copy, writes it to the default state file,
-// and starts or updates its worker. A deletion timestamp deletes the pod. Metadata, CPU, memory, ephemeral containers
-// and the images of normal and sidecar containers change in place.
+// UpdatePod runs a pod, which must have a UID. It defaults and validates a copy of the pod, writes the copy to the default
+// state file, and starts or updates the pod's worker. A deletion timestamp deletes the pod. Metadata, CPU, memory, ephemeral
+// containers and the images of normal and sidecar containers change in place.
 //
-// After an error of [Workers.ValidateUpdate], nothing has changed. Any other error comes from the state file, and the
-// call can be repeated. Fields that the defaults ignore are no error; see [Config].
+// If UpdatePod rejects the pod, as described at [Workers.ValidateUpdate], nothing has changed. Any other error comes from
+// the state file, and the call can be repeated. Fields that the defaults ignore cause no error; see [Config].
 //
 // A pod that already runs with this UID, as after the loss of the state file, is adopted. If its spec has changed meanwhile, it
 // starts again in a new sandbox.
 //
-// It performs no admission: the caller decides whether the pod fits the node and whether its name is free. The UID must be
-// unique on the machine, also among programs, because it names the pod's logs.
+// UpdatePod performs no admission: the caller decides whether the pod fits the node and whether its name is free. The UID
+// must be unique on the machine, also among programs, because it names the pod's logs.
 func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
 	in := w.newInstance(submitted)
 	err := w.validate(in)
@@ -48,8 +48,8 @@ func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
 	return updateError(in, err)
 }
 
-// ValidateUpdate returns the error with which [Workers.UpdatePod] would reject a pod, and changes nothing. For an invalid or
-// unsupported pod, its class is [runtime.ClassInvalid]. Otherwise it is nil, [ErrPodDeleting] or [ErrNeedsNewPod].
+// ValidateUpdate returns the error with which [Workers.UpdatePod] would reject a pod, and changes nothing. For an invalid or unsupported
+// pod, the error's class is [runtime.ClassInvalid]. Otherwise the result is nil, [ErrPodDeleting] or [ErrNeedsNewPod].
 func (w *Workers) ValidateUpdate(submitted *corev1.Pod) error {
 	in := w.newInstance(submitted)
 	return updateError(in, w.validate(in))
@@ -72,7 +72,7 @@ func (w *Workers) validate(in pod.Instance) error {
 	if w.defaults.store == nil {
 		return pod.Errorf(pod.ClassInvalid, "", "Config.Store is set and cannot load pods; use StartWorker and Dispatch")
 	}
-	if uid := string(in.UID()); uid == "" || len(validation.IsValidLabelValue(uid)) > 0 { // it names labels and directories
+	if uid := string(in.UID()); uid == "" || len(validation.IsValidLabelValue(uid)) > 0 { // the UID is used in labels and directories
 		return pod.Errorf(pod.ClassInvalid, "", "metadata.uid: %q must be a non-empty label value, such as a UUID", uid)
 	}
 	entry := w.pods[in.UID()]
@@ -105,7 +105,7 @@ func (w *Workers) apply(in pod.Instance) error {
 			return err
 		}
 		w.startInstance(in)
-	case deletion != nil: // it proceeds even if the disk is full
+	case deletion != nil: // the deletion proceeds even if the disk is full
 		w.Dispatch(in.UID(), Update{Stop: deletion})
 		return file.PutSpecs(pod.Instance{Submitted: in.Submitted, Pod: entry.pod})
 	case !entry.runs(in.Submitted): // a needless update would end the pod's back-off
@@ -140,7 +140,7 @@ func (w *Workers) validatePod(p *corev1.Pod) error {
 }
 
 func (w *Workers) resume(stored []pod.Instance) {
-	if ports, ok := w.config().Ports.(portAdopter); ok { // first, so that no waiting pod takes the port of a running one
+	if ports, ok := w.config().Ports.(portAdopter); ok { // reserve the ports of running pods before a waiting pod can take them
 		for _, in := range stored {
 			if in.Record.Sandbox.Attempts > 0 && in.Record.Phase < pod.PhaseTerminated {
 				ports.Adopt(in.Pod)
@@ -157,7 +157,7 @@ func (w *Workers) startInstance(in pod.Instance) {
 		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config().Now())
 	}
 	worker := newPodWorker(w.config(), w.reports, in.Pod, pod.SpecHash(in.Submitted), in.Record)
-	if in.Record.Sandbox.Attempts == 0 { // nothing is known about a sandbox that has its UID
+	if in.Record.Sandbox.Attempts == 0 { // an existing sandbox with this UID may have been created from another spec
 		worker.requiredSpec = worker.specHash
 	}
 	w.start(worker, PodStatus{})

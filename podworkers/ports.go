@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// ContainerRuntime is the part of [runtime.Client] that workers call; see there for the methods.
+// ContainerRuntime is the part of [runtime.Client] that workers call. The client documents the methods.
 type ContainerRuntime interface {
 	Inspect(ctx context.Context, uid types.UID) (PodStatus, error)
 	PullImage(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error)
@@ -68,13 +68,14 @@ type HookRequest struct {
 	Container   *corev1.Container
 	ContainerID string
 	Handler     *corev1.LifecycleHandler
-	// Address is the pod's IP, if it has one.
+	// Address is the pod's IP, or empty if the pod has no IP.
 	Address string
 }
 
 // HostPorts allocates the node's ports to pods.
 type HostPorts interface {
-	// Claim reserves all host ports of a pod, or none and returns an error that names the holder. It is idempotent.
+	// Claim reserves all host ports of a pod. If a port is taken, Claim reserves nothing, and returns an error that names
+	// the port's holder. It is idempotent.
 	Claim(ctx context.Context, p *corev1.Pod) error
 	Release(uid types.UID)
 }
@@ -84,7 +85,7 @@ type portAdopter interface {
 	Adopt(p *corev1.Pod)
 }
 
-// Store persists the records of pods. Its owner stores, loads and deletes the pods themselves.
+// Store persists the records of pods. The caller that provides a Store must also store, load and delete the pods' specs.
 type Store interface {
 	// PutRecord stages a record without waiting for the disk. A crash may lose it.
 	PutRecord(uid types.UID, rec Record) error
@@ -100,7 +101,7 @@ type Sink interface {
 	Finished(p *corev1.Pod)
 }
 
-// Batch describes actions that start together. One without actions only inspects the pod.
+// Batch describes actions that start together. A batch without actions only inspects the pod.
 type Batch struct {
 	Pod     *corev1.Pod
 	Phase   Phase

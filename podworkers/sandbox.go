@@ -8,7 +8,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// killSandboxes stops sandboxes, kills the shim of one that does not respond, and removes them.
+// killSandboxes advances each sandbox by one stage: stop, kill the shim if it does not respond, remove.
 func (s *podSync) killSandboxes(actions []Action) {
 	for _, a := range actions {
 		s.inParallel(a, func(ctx context.Context, a Action) error {
@@ -56,7 +56,7 @@ func (s *podSync) createSandbox(a *Action) {
 	})
 }
 
-// syncHostPorts releases the ports of a terminated pod, and reserves those of a sandbox that this agent did not create.
+// syncHostPorts releases the ports of a terminated pod, and reserves the ports of a sandbox that this agent did not create.
 func (w *podWorker) syncHostPorts() {
 	sandbox, _ := w.cache.status.Newest()
 	switch ports, canAdopt := w.config.Ports.(portAdopter); {

@@ -35,15 +35,15 @@ func (w *podWorker) generateAPIStatus() {
 	}
 }
 
-// hostIPsChanged reports whether the status of this worker's last sync has other addresses than the node.
+// hostIPsChanged reports whether the node's addresses differ from the host IPs in the pod's last status.
 func (w *podWorker) hostIPsChanged() bool {
 	same := func(reported corev1.HostIP, current string) bool { return reported.IP == current }
 	return !w.lastSync.status.TakenAt.IsZero() && w.podState.Status != nil &&
 		!slices.EqualFunc(w.podState.Status.HostIPs, w.config.CurrentHostIPs(), same)
 }
 
-// publishStatus defers a status until its probe results are on disk, so that readiness does not flip back after a
-// restart of the agent (invariant INV-10). A failing disk defers nothing.
+// publishStatus reports the pod's status. It defers the report until the probe results are on disk, so that readiness does
+// not flip back after a restart of the agent (invariant INV-10). If the last flush failed, the status is published at once.
 func (w *podWorker) publishStatus() {
 	w.probes.statusDeferred = w.checkpoint.err == nil && w.hasUnpersistedProbeResults()
 	if w.probes.statusDeferred {
@@ -64,7 +64,7 @@ func (w *podWorker) publishDeferredStatus() {
 	}
 }
 
-// withTerminationMessages adds the messages of the containers whose exit the next sync records.
+// withTerminationMessages adds the termination message of each container whose exit is not recorded yet.
 func (w *podWorker) withTerminationMessages(s PodStatus) PodStatus {
 	for i, c := range s.Containers {
 		if !w.isNewExit(s, c) {
@@ -77,7 +77,7 @@ func (w *podWorker) withTerminationMessages(s PodStatus) PodStatus {
 		if c.Message != "" {
 			message = c.Message + ": " + message
 		}
-		s.Containers = slices.Clone(s.Containers) // shared with the PLEG
+		s.Containers = slices.Clone(s.Containers) // the slice is shared with the PLEG
 		s.Containers[i].Message = message
 	}
 	return s

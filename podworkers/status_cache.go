@@ -12,7 +12,7 @@ import (
 type statusCache struct {
 	status      PodStatus
 	staleBefore time.Time
-	// needsInspection also rejects a status that was taken at exactly staleBefore.
+	// needsInspection forces an inspection, even if the status was taken at exactly staleBefore.
 	needsInspection bool
 }
 
@@ -39,7 +39,7 @@ func (c *statusCache) requireInspection(after time.Time) {
 
 func (c *statusCache) beginInspection() { c.needsInspection = false }
 
-// set stores a status that the worker fetched, unless the PLEG has delivered a newer one.
+// set stores a status that the worker fetched, unless the PLEG has delivered a newer status.
 func (c *statusCache) set(s PodStatus) {
 	c.checkOverlap(s)
 	if !s.TakenAt.Before(c.status.TakenAt) {
@@ -47,7 +47,7 @@ func (c *statusCache) set(s PodStatus) {
 	}
 }
 
-// setFromPLEG stores a status if it is newer, and reports whether it was.
+// setFromPLEG stores a status if it is newer than the cached status, and reports whether it stored the status.
 func (c *statusCache) setFromPLEG(s PodStatus) bool {
 	c.checkOverlap(s)
 	if !s.TakenAt.After(c.status.TakenAt) {
@@ -58,14 +58,15 @@ func (c *statusCache) setFromPLEG(s PodStatus) bool {
 	return true
 }
 
-// checkOverlap invalidates two concurrent status reads that disagree: the one that began later may have the older state.
+// checkOverlap invalidates the cache if s and the cached status were read concurrently and disagree. Neither can be trusted,
+// because the read that began later may have returned the older state.
 func (c *statusCache) checkOverlap(s PodStatus) {
 	if s.Overlaps(c.status) && !equalStatus(s, c.status) {
 		c.invalidateBefore(s.DoneAt, c.status.DoneAt)
 	}
 }
 
-// checkRelist invalidates the cache if a newer relist shows other states, which means that an event was missed.
+// checkRelist invalidates the cache if a newer relist shows different states, which means that an event was missed.
 func (c *statusCache) checkRelist(listed PodStatus) (invalidated bool) {
 	if !c.isOutdatedBy(listed) {
 		return false
@@ -80,7 +81,7 @@ func (c *statusCache) isOutdatedBy(listed PodStatus) bool {
 	return newer && !maps.Equal(listed.States(), c.status.States())
 }
 
-// equalStatus ignores termination messages, which only one of the two may have.
+// equalStatus compares two statuses. It ignores termination messages, which may have been added to only one status.
 func equalStatus(a, b PodStatus) bool {
 	return reflect.DeepEqual(a.Sandboxes, b.Sandboxes) && slices.EqualFunc(a.Containers, b.Containers, func(x, y ContainerStatus) bool {
 		x.Message, y.Message = "", ""

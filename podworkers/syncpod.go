@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// SyncPod moves the pod towards its desired state. Each step queues only the actions that can run now, and their
-// completion triggers the next sync. A new pod thus takes one sync for its sandbox, one to create its containers and
-// one to start them, and neither a retry nor a restart of the agent is a special case.
+// SyncPod moves the pod towards its desired state. Each step queues only the actions that can run now, and their completion
+// triggers the next sync. A new pod thus takes separate syncs to create its sandbox, to create its containers and to start
+// them. Neither a retry nor a restart of the agent is a special case.
 //
 // Unlike in the kubelet, the order of steps 2 to 8 enforces nothing: they only queue actions, which step 9 runs
 // together. The planner decides which steps are due, and starts a container only after its sandbox and volumes exist and
@@ -23,7 +23,7 @@ func (w *podWorker) SyncPod(ctx context.Context) {
 	w.updateStatus(actions.Plan)
 	s := w.newPodSync()
 
-	// Step 2: Kill the containers that must not keep running, and the sandbox if the pod terminates or needs a new one.
+	// Step 2: Kill the containers that must not keep running. Kill the sandbox too if the pod terminates or needs a new sandbox.
 	s.killContainers(actions.containersToKill)
 	s.killSandboxes(actions.sandboxesToKill)
 
@@ -100,7 +100,7 @@ func (w *podWorker) computePodActions() podActions {
 	return actions
 }
 
-// configHashes hashes the ConfigMap and Secret values of each container that restarts when they change. Config.Uses
+// configHashes hashes the ConfigMap and Secret values of each container that restarts when those values change. Config.Uses
 // computes that hash, and a container's Uses is the hash that it was created with.
 func (w *podWorker) configHashes() map[string]string {
 	names := pod.RestartsOnChange(w.pod)

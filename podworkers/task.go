@@ -20,7 +20,7 @@ type podSync struct {
 	status   PodStatus
 	podState Record
 
-	// The batch consists of parallel and sequential. A failure does not block the other actions.
+	// The parallel and sequential tasks together form the batch. A failed task does not block the other tasks.
 	parallel, sequential []*task
 	background           []*task
 }
@@ -43,12 +43,13 @@ func (s *podSync) inParallel(a Action, f actionFunc) {
 	s.parallel = append(s.parallel, s.newTask(a, f))
 }
 
-// inSequence adds an action to the batch that runs after the previous sequential actions.
+// inSequence adds an action to the batch. The action runs after the sequential actions that were added before it.
 func (s *podSync) inSequence(a Action, f actionFunc) {
 	s.sequential = append(s.sequential, s.newTask(a, f))
 }
 
-// inBackground queues a slow action. It keeps running while later syncs queue it too, and is cancelled otherwise.
+// inBackground queues a slow action. The action keeps running as long as every later sync queues it again. The first sync
+// that omits the action cancels it.
 func (s *podSync) inBackground(a Action, f actionFunc) {
 	s.background = append(s.background, s.newTask(a, f))
 }

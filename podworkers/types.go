@@ -17,7 +17,7 @@ type SandboxStatus = pod.Sandbox
 type ContainerStatus = pod.Container
 
 // Record is the state that a worker stores. It is opaque: a [Store] encodes it as JSON, and passes it back to
-// [Workers.StartWorker]. Its zero value is that of a new pod.
+// [Workers.StartWorker]. A new pod starts with the zero value.
 type Record = pod.Record
 
 // Report is the state that a worker publishes. It must not be modified.
@@ -25,7 +25,7 @@ type Record = pod.Record
 //	Pod         *corev1.Pod        the desired pod, with defaults
 //	Status      *corev1.PodStatus  its status, as the kubelet would report it
 //	Phase                          the worker's Phase, which is not Status.Phase
-//	Waits       []struct           why it is not running: Container (empty for the pod), Reason and Message, and Until, a Timestamp
+//	Waits       []struct           why the pod waits: Container (empty for the pod), Reason and Message, and Until, a Timestamp
 //	Deletion    *struct            nil unless it is being deleted: RequestedAt and Deadline, both Timestamps, and GraceSeconds
 //	Observed    PodStatus          the runtime's status, with container IDs and log paths
 //	InspectedAt Timestamp          when the inspection behind Status began, or zero
@@ -41,12 +41,12 @@ type Phase = pod.Phase
 //
 //	Wall   time.Time      the wall clock
 //	Boot   time.Duration  the time since the host booted
-//	BootID string         that boot
+//	BootID string         identifies that boot
 //
 // Its methods include IsZero, Add, Before, and Since and Until, which take the current Timestamp.
 type Timestamp = pod.Timestamp
 
-// StopRequest terminates a pod for good.
+// StopRequest terminates a pod permanently.
 //
 //	Delete          bool    also removes its sandbox, volumes and logs; TakeReports then lists it as finished
 //	GraceSeconds    *int64  overrides the pod's grace period
@@ -64,11 +64,11 @@ type SuspendRequest = pod.SuspendRequest
 
 // RestartRequest restarts containers in place, one after another.
 //
-//	Token      string    identifies the request; a repeated one has no effect
+//	Token      string    identifies the request; a repeated token has no effect
 //	Containers []string  in order; empty means all long-running containers
 type RestartRequest = pod.RestartRequest
 
-// PendingResize is why a resize has not been admitted. It becomes the pod's condition PodResizePending.
+// PendingResize explains why a resize has not been admitted. It becomes the pod's condition PodResizePending.
 //
 //	Reason     string     "Deferred" or "Infeasible"
 //	Message    string
@@ -81,7 +81,7 @@ type PendingResize = pod.PendingResize
 //	HostIPs        []string         the node's addresses, primary first; detected by default
 //	CurrentHostIPs func() []string  replaces HostIPs on a node whose addresses change
 //	RuntimeName    string           the scheme of container IDs in a status; "containerd" by default
-//	Limits         func() Limits    the back-off periods; the kubelet's by default
+//	Limits         func() Limits    the back-off periods; the same as in the kubelet by default
 //	Plan           func             replaces the planner; for nodelet's own tests
 //	Uses           func(p *corev1.Pod, container, runningHash string) string
 //
@@ -92,7 +92,7 @@ type Settings = podsync.Settings
 // Limits are the back-off periods, each a [time.Duration]. A delay doubles after each failure.
 //
 //	BackoffInitial, BackoffMax  the first and the longest delay of a restart
-//	BackoffReset                how long a container must run to begin with the first delay again
+//	BackoffReset                how long a container must run before the delay returns to BackoffInitial
 //	PullInitial, PullMax        the first and the longest delay after a failed pull
 type Limits = plan.Limits
 
@@ -108,7 +108,7 @@ type Limits = plan.Limits
 // The other fields are for the worker.
 type Action = plan.Action
 
-// ActionResult has an [Action] in the field of that name, and its outcome.
+// ActionResult is the outcome of an [Action], which is in the field Action.
 //
 //	Err   error   nil after a success; see [runtime.ClassOf]
 //	Image string  the resolved image of a pull

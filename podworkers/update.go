@@ -9,12 +9,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Update is a change for a pod's worker. Every update triggers a sync, even an empty one. Updates that the worker has
-// not processed yet are coalesced: unless noted, the latest value of each field wins.
+// Update is a change for a pod's worker. Every update triggers a sync, even if the update is empty. Updates that the worker
+// has not processed yet are coalesced: unless noted, the latest value of each field wins.
 type Update struct {
 	// Pod is the desired pod, with its allocated resources. The caller must not modify it afterwards.
 	Pod *corev1.Pod
-	// Resize makes PendingResize the state of the pod's resize. Nil means that all resources are allocated.
+	// If Resize is set, PendingResize replaces the state of the pod's resize. A nil PendingResize means that all requested
+	// resources are allocated.
 	Resize        bool
 	PendingResize *PendingResize
 	// Stop terminates the pod. The shortest grace period wins.
@@ -26,11 +27,11 @@ type Update struct {
 	Restart *RestartRequest
 	// Retry ends the back-off of failed actions, because a missing object or image may have arrived.
 	Retry bool
-	// AllowSandbox lets a restored pod create a sandbox, once no other pod of its name can be running.
+	// AllowSandbox lets a restored pod create a sandbox. Set it once no other pod with the same name can be running.
 	AllowSandbox bool
 	// InspectAfter requests a report that is based on an inspection at or after this time.
 	InspectAfter Timestamp
-	// Status is the result of an inspection by the PLEG. The one that began last wins.
+	// Status is the result of an inspection by the PLEG. The inspection that began last wins.
 	Status *PodStatus
 }
 
@@ -60,9 +61,10 @@ type pendingWork struct {
 	// completions apply the results of the worker's goroutines to its state.
 	completions    []func()
 	refreshVolumes bool
-	// needsSync is set by each of the above.
+	// needsSync is set whenever work is added to a field above.
 	needsSync bool
-	// relisted has only container states. Nearly all relists show nothing new, and then trigger no sync.
+	// relisted is the pod's part of the latest relist, which has only states. It triggers a sync only if the states differ
+	// from the cached status, which is rare.
 	relisted *PodStatus
 }
 
@@ -73,7 +75,7 @@ type updateQueue struct {
 
 	mu      sync.Mutex // guards the fields below
 	pending pendingWork
-	// parkedWorker is the worker while it has no goroutine. Its state can then be read under mu.
+	// parkedWorker is set while the worker has no goroutine. The worker's state can then be read under mu.
 	parkedWorker *podWorker
 }
 
@@ -124,7 +126,7 @@ func (q *updateQueue) modify(needsSync bool, change func(*pendingWork)) {
 	}
 }
 
-// park reports whether the worker's goroutine may return, which requires that no work is pending.
+// park marks the worker as having no goroutine, unless work is pending. It reports whether the goroutine may return.
 func (q *updateQueue) park(w *podWorker) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -12,14 +12,14 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// podWorker syncs one pod. Its fields belong to the goroutine of run, which never waits for the runtime or a flush.
-// An idle worker has no goroutine; its update queue starts one on demand.
+// podWorker syncs one pod. Its fields belong to the goroutine of run, which never waits for the runtime or a flush. An idle
+// worker has no goroutine; its update queue starts a goroutine on demand.
 type podWorker struct {
 	config   *Config
 	updates  *updateQueue
 	reports  *reportQueue
 	specHash string
-	// requiredSpec, if set, is the spec hash without which a sandbox is replaced.
+	// requiredSpec, if set, is the spec hash that an existing sandbox must have. A sandbox with another hash is replaced.
 	requiredSpec string
 
 	pod      *corev1.Pod
@@ -39,7 +39,7 @@ type podWorker struct {
 	probes     probeState
 	ignored    ignoredState
 
-	now          Timestamp // of the current iteration
+	now          Timestamp // the time of the loop's current iteration
 	resyncAt     time.Time // zero if only an update can trigger a sync
 	exiting      bool
 	portsAdopted bool
@@ -48,15 +48,15 @@ type podWorker struct {
 func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
 	return &podWorker{
 		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
-		podState:   plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
+		podState:   plan.RefreshVolumes(rec), // the volumes' sources may have changed while no agent ran
 		goroutines: sched.NewGroup(c.Scheduler),
 		background: backgroundState{started: map[string]bool{}, stopCounts: map[string]int{}},
 		checkpoint: checkpointState{podState: rec}, probes: newProbeState(rec),
 	}
 }
 
-// run is the pod worker loop. It returns when the worker is idle, and exits for good when the pod is deleted or
-// workerCtx is done. Actions use ctx.
+// run is the pod worker loop. It returns when the worker is idle, and exits permanently when the pod is deleted or workerCtx
+// is done. Actions use ctx.
 func (w *podWorker) run(workerCtx, ctx context.Context) {
 	for {
 		if w.updates.wakeup.Wait(workerCtx, w.untilResync()); workerCtx.Err() != nil {
@@ -88,7 +88,7 @@ func (w *podWorker) isIdle() bool {
 		len(w.probes.targets) == 0
 }
 
-// applyPendingWork reports whether the pod needs a sync.
+// applyPendingWork applies the queued updates and results, and reports whether the pod needs a sync.
 func (w *podWorker) applyPendingWork() bool {
 	work := w.updates.take()
 	w.now = w.config.Now()
@@ -101,7 +101,7 @@ func (w *podWorker) applyPendingWork() bool {
 		w.podState = plan.RefreshVolumes(w.podState)
 	}
 	w.applyProbeResults(work.probeResults)
-	// A slow action must not hide the readiness of another container, or leave its probes at a lost address.
+	// A slow action must not hide the readiness of another container, or keep probes pointed at an address that the node has lost.
 	if w.batch.inFlight() && (len(work.probeResults) > 0 || w.hostIPsChanged()) {
 		w.generateAPIStatus()
 		w.publishStatus()
@@ -137,7 +137,7 @@ func (w *podWorker) applyUpdate(u Update) {
 	}
 }
 
-// requestStop begins the pod's termination or shortens its grace period. Either cancels the batch in flight.
+// requestStop begins the pod's termination or shortens its grace period. In both cases, it cancels the batch in flight.
 func (w *podWorker) requestStop(req StopRequest) {
 	old := w.podState.Stop
 	w.podState = plan.RequestStop(w.podState, w.pod, req, w.now)
@@ -182,7 +182,8 @@ func (w *podWorker) untilResync() time.Duration {
 	return w.resyncAt.Sub(w.config.Scheduler.Now())
 }
 
-// exit waits for the work in flight and stores its results and the pending update for after the restart.
+// exit waits for the actions in flight. If the pod is finished, exit reports that. Otherwise it stores the actions' results
+// and the pending update, so that a restarted agent continues from them.
 func (w *podWorker) exit() {
 	w.exiting = true
 	w.setProbes(nil)

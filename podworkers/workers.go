@@ -35,13 +35,13 @@ type podEntry struct {
 	pod       *corev1.Pod // the latest desired pod
 	submitted *corev1.Pod // pod before defaulting, if it came from UpdatePod
 	deleted   bool
-	// adoptedAt is when the client began to report all of the pod; see ownership.
+	// adoptedAt is when the client began to report all of the pod's sandboxes and containers; see ownership.
 	adoptedAt time.Time
 	release   func()
 }
 
-// Open returns workers that run until [Workers.Stop] is called or ctx is done. It resumes the pods of the default
-// state file, and gives a [runtime.Client] an owner unless it has one. The PLEG must use the same client.
+// Open returns workers that run until [Workers.Stop] is called or ctx is done. It resumes the pods of the default state
+// file, and sets a default owner on a [runtime.Client] that has no owner. The PLEG must use the same client.
 func Open(ctx context.Context, c Config) (*Workers, error) {
 	c.setDefaults()
 	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
@@ -72,9 +72,9 @@ func newWorkers(ctx context.Context, config func() *Config) *Workers {
 	return w
 }
 
-// StartWorker starts the worker of a pod that the caller has defaulted, validated and stored; [Workers.UpdatePod] does
-// all four. specHash, which may be empty, labels the pod's sandboxes. A non-zero status saves the first inspection. It panics if the pod
-// has a worker.
+// StartWorker starts the worker of a pod that the caller has defaulted, validated and stored; [Workers.UpdatePod] includes
+// those steps. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it instead
+// of a first inspection. StartWorker panics if the pod already has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
 	w.start(newPodWorker(w.config(), w.reports, p, specHash, rec), observed)
 }
@@ -109,10 +109,12 @@ func (w *Workers) Dispatch(uid types.UID, u Update) bool {
 	return true
 }
 
-// HandlePLEG dispatches the PLEG's pending changes, and returns them. It also returns the orphans: the owner's pods
-// that the runtime has and that have no worker, as after the loss of the state file. Each relist, at least once a minute,
-// reports them again. [Workers.UpdatePod] adopts an orphan or, given its UID and a deletion timestamp, removes it.
-// An orphan may lack its sandbox, if that is older than the owner.
+// HandlePLEG dispatches the PLEG's pending changes, and returns them. It also returns the orphans. An orphan is a pod of
+// this owner that exists in the runtime but has no worker, as after the loss of the state file. Every relist reports the
+// orphans again, by default at least once a minute.
+//
+// To adopt an orphan, pass its pod to [Workers.UpdatePod]. To remove an orphan, pass a pod with its UID and a deletion
+// timestamp. An orphan's status lacks the sandbox if the sandbox was created before the program had an owner.
 func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change) {
 	changed = slices.DeleteFunc(changes.Take(), func(c pleg.Change) bool {
 		entry := w.pods[c.UID]
@@ -125,7 +127,8 @@ func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Cha
 	if relist == nil || relist.TakenAt.Before(w.ownership.since) {
 		return changed, nil
 	}
-	// A worker may have seen a container that came and went between two relists, so each one checks the relist itself.
+	// A worker may have seen a container that was created and removed between two relists, so every worker compares the
+	// relist with its cached status.
 	for _, uid := range w.UIDs() {
 		switch listed, exists := relist.Pods[uid]; {
 		case !exists:
@@ -161,8 +164,8 @@ func (w *Workers) ResyncActive() {
 // ReportsReady signals that [Workers.TakeReports] has new pod status updates.
 func (w *Workers) ReportsReady() <-chan struct{} { return w.reports.ready }
 
-// TakeReports returns the latest status of each pod that synced since the last call, and the deleted pods whose
-// workers have finished. The caller must [Workers.Forget] those.
+// TakeReports returns the latest status of each pod that synced since the last call, and the deleted pods whose workers have
+// finished. The caller must call [Workers.Forget] for each finished pod.
 func (w *Workers) TakeReports() (reports []Report, finished []types.UID) { return w.reports.take() }
 
 // Forget removes a finished worker, so that its UID can be used again.

@@ -60,7 +60,7 @@ func (in *input) addSet(declared *kruise.SidecarSet) error {
 	if in.declared[declared.Name] != nil {
 		return fmt.Errorf("a second SidecarSet is named %q", declared.Name)
 	}
-	declared.Namespace = "" // an API server drops it as well
+	declared.Namespace = "" // an API server drops the namespace as well
 	set, _ := apis.DefaultObject(declared).(*kruise.SidecarSet)
 	errs := apis.ValidateObject(set)
 	if len(errs) == 0 {

@@ -1,13 +1,13 @@
 // Package sidecars injects the containers of OpenKruise's SidecarSets into pods, with the code of the nodelet agent.
 //
-// Pass the result of [Inject] to UpdatePod of package podworkers, and do so again whenever the pod or a SidecarSet changes.
-// A changed sidecar image is then an ordinary in-place update: only that container restarts. CPU and memory change in place too.
-// Any other change needs a new pod, whatever the annotation nodelet.dev/update-scope says, and UpdatePod returns ErrNeedsNewPod.
-// That includes a new image for an init container that is no native sidecar, which the agent gives only to new pods.
+// Pass the result of [Inject] to UpdatePod of package podworkers, and do so again whenever the pod or a SidecarSet changes. A changed
+// sidecar image is then an ordinary in-place update: only that container restarts. CPU and memory change in place too. Any other change
+// needs a new pod, whatever the annotation nodelet.dev/update-scope says, and UpdatePod returns ErrNeedsNewPod. A new image for a
+// regular init container also needs a new pod; the nodelet agent gives such an image only to new pods.
 //
 // Rollouts and hot upgrades belong to the agent. Inject knows no other pod and no earlier revision, so nothing paces an
 // update, pauses it or rolls it back. A HotUpgrade sidecar gets its two containers, but a new image replaces the serving
-// one like any other.
+// container like an ordinary container.
 package sidecars
 
 import (
@@ -25,13 +25,12 @@ import (
 // Inject returns the effective pod: a copy of p with the sidecars that a new pod would get from the SidecarSets that select it.
 // p is the pod as its user wrote it, never an earlier result. Inject is pure: equal arguments give equal results.
 //
-// Each manifest holds YAML or JSON documents: SidecarSets of apps.kruise.io/v1alpha1 or v1beta1 and, if they are needed, the
-// Namespaces whose labels a namespaceSelector reads and OpenKruise's ConfigMap with the whitelist for patchPodMetadata. Any
-// other object is an error, and so is a SidecarSet that is invalid or conflicts with another, whether or not it selects p.
-// So is a manifest that is empty or has only comments; without any manifest, the result is a copy of p.
-// Every error has the class runtime.ClassInvalid.
+// Each manifest holds YAML or JSON documents: SidecarSets of apps.kruise.io/v1alpha1 or v1beta1. It may also hold the Namespaces whose
+// labels a namespaceSelector reads, and OpenKruise's ConfigMap with the whitelist for patchPodMetadata. Any other object is an error. A
+// SidecarSet that is invalid or conflicts with another SidecarSet is an error, even if it does not select p. A manifest that is empty or
+// has only comments is an error too. Without any manifest, the result is a copy of p. Every error has the class runtime.ClassInvalid.
 //
-// The warnings name the fields of the selecting SidecarSets that only the agent implements.
+// If a SidecarSet that selects p uses a field that only the nodelet agent implements, a warning names the field.
 func Inject(p *corev1.Pod, manifests ...[]byte) (effective *corev1.Pod, warnings []string, err error) {
 	if effective, warnings, err = inject(p.DeepCopy(), manifests); err != nil {
 		return nil, nil, pod.Errorf(pod.ClassInvalid, "", "cannot inject sidecars into pod %s: %w", p.Name, err)
@@ -73,8 +72,8 @@ func inject(p *corev1.Pod, manifests [][]byte) (*corev1.Pod, []string, error) {
 	return out, warningsFor(p, active, in), nil
 }
 
-// restorePullPolicies removes the defaulted imagePullPolicy of a set's containers. It depends on the tag, so a change from or to
-// :latest would otherwise change a second field, and need a new pod.
+// restorePullPolicies removes the defaulted imagePullPolicy of a set's containers. The default depends on the tag, so a
+// change from or to :latest would otherwise change a second field, and need a new pod.
 func restorePullPolicies(p *corev1.Pod, declared *kruise.SidecarSet) {
 	for _, sidecar := range kruise.ContainerPaths(declared) {
 		names := kruise.NamesInPod(sidecar)

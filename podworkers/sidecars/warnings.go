@@ -31,7 +31,7 @@ func warningsFor(p *corev1.Pod, active []*kruise.SidecarSet, in input) (out []st
 	return out
 }
 
-// ignoredFields describes the fields of a set, as it was written, that have no effect here.
+// ignoredFields returns a message for each field of a SidecarSet that has no effect without the agent. set must not be defaulted.
 func ignoredFields(set *kruise.SidecarSet) (out []string) {
 	const noRollouts = " is ignored: only the nodelet agent has rollouts"
 	if !reflect.DeepEqual(set.Spec.UpdateStrategy, kruise.UpdateStrategy{}) {
