@@ -20,7 +20,7 @@ type Change struct {
 // maxEvents limits Change.Events while the consumer takes nothing.
 const maxEvents = 1024
 
-// Changes is the set of changed pods. It keeps the latest status of each, so a slow consumer never blocks the PLEG.
+// Changes is the set of changed pods. It keeps the latest status of each pod, so a slow consumer never blocks the PLEG.
 type Changes struct {
 	wake chan struct{}
 
@@ -29,8 +29,8 @@ type Changes struct {
 	relistSnapshot *Listed
 }
 
-// Listed is the result of a relist. Each pod worker must compare it with its own status, because a worker can know of a
-// container that the PLEG missed, such as one created and removed between two inspections.
+// Listed is the result of a relist. Each pod worker must compare the result with the worker's cached status. A worker can
+// know of a container that the PLEG missed, such as a container that was created and removed between two inspections.
 type Listed struct {
 	// TakenAt is when the relist started.
 	TakenAt time.Time

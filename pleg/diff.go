@@ -12,7 +12,7 @@ import (
 // Listing holds the sandbox and container states of all pods. Other details may be missing.
 type Listing map[types.UID]PodStatus
 
-// podOf returns the pod that has a container or sandbox, or "". Few events lack a UID, so a search needs no index.
+// podOf returns the pod that has the container or sandbox with this ID, or "". Few events lack a UID, so a linear search is fast enough.
 func (l Listing) podOf(id string) types.UID {
 	for uid, status := range l {
 		_, found := status.ByID(id)

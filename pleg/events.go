@@ -38,8 +38,8 @@ func (k Kind) String() string {
 // Event is a state transition of a container or sandbox.
 type Event struct {
 	UID  types.UID
-	ID   string // of the container or sandbox
-	Name string // of the container; empty for a sandbox
+	ID   string // the ID of the container or sandbox
+	Name string // the name of the container; empty for a sandbox
 	Kind Kind
 }
 

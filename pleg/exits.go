@@ -14,15 +14,15 @@ const (
 	maxExitPollInterval = time.Second
 	// Within usualExitLag, polling adds at most a quarter to the lag. Afterwards the interval doubles.
 	usualExitLag = 200 * time.Millisecond
-	// After exitPollTimeout, the exit is left to the relist.
+	// After exitPollTimeout, polling stops, and a later relist finds the exit.
 	exitPollTimeout = time.Minute
 )
 
 // pendingExits holds the arrival time of each exit event that CRI has yet to confirm, by container or sandbox ID.
 type pendingExits map[string]time.Time
 
-// prune drops the exits that status confirms and those that timed out. If the inspection raced with an event, a missing
-// container confirms nothing, because it may have been created since.
+// prune drops the exits that status confirms and the exits that timed out. If the inspection raced with an event, a missing
+// container confirms nothing, because the container may have been created after the inspection began.
 func (e pendingExits) prune(status PodStatus, raced bool, now time.Time) {
 	states := status.States()
 	maps.DeleteFunc(e, func(id string, receivedAt time.Time) bool {

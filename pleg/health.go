@@ -14,8 +14,8 @@ import (
 
 // Health describes the state of the PLEG.
 type Health struct {
-	// Looped is the time of Run's last iteration, or zero before the first. It advances every few seconds, even while
-	// the runtime is unavailable.
+	// Looped is the time of Run's last iteration, or zero before the first iteration. It advances every few seconds, even
+	// while the runtime is unavailable.
 	Looped time.Time
 	// Relisted is when the last successful relist started, or zero.
 	Relisted time.Time
@@ -23,8 +23,8 @@ type Health struct {
 	Stream bool
 	// Err is the error of the last relist.
 	Err error
-	// Slow is the pod with the longest-running inspection, if any. SlowSince is when that started, counting earlier
-	// attempts that timed out.
+	// Slow is the pod with the longest-running inspection, if any. SlowSince is when that inspection started, counting
+	// earlier attempts that timed out.
 	Slow      types.UID
 	SlowSince time.Time
 }
@@ -42,7 +42,7 @@ func (h *health) recordHeartbeat(now time.Time) {
 	h.current.Looped = now
 }
 
-// recordRelist returns the interval since the start of the last successful relist.
+// recordRelist records the result of a relist, and returns the interval since the start of the last successful relist.
 func (h *health) recordRelist(startedAt time.Time, err error) (interval time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

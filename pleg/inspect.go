@@ -12,16 +12,16 @@ import (
 type inspection struct {
 	uid          types.UID
 	running      bool
-	index        int       // in PLEG.scheduled, unless it is running
-	due          time.Time // zero while the inspection runs and no other is requested
+	index        int       // the position in PLEG.scheduled, unless the inspection is running
+	due          time.Time // zero while the inspection runs and no further inspection is requested
 	relistStatus PodStatus // change that a relist found while the inspection ran
 	exits        pendingExits
 
-	requestedAt time.Time // of the latest request
+	requestedAt time.Time // the time of the latest request
 	attempted   bool
 }
 
-// scheduleInspection requests an inspection after a delay, unless one is due earlier.
+// scheduleInspection requests an inspection after a delay, unless an inspection of the pod is due earlier.
 func (p *PLEG) scheduleInspection(uid types.UID, delay time.Duration) *inspection {
 	in := p.inspections[uid]
 	if in == nil {
@@ -37,8 +37,8 @@ func (p *PLEG) scheduleInspection(uid types.UID, delay time.Duration) *inspectio
 	return in
 }
 
-// startInspections starts the due inspections, oldest first, up to the concurrency limit. It returns its next
-// deadline, if any.
+// startInspections starts the due inspections, oldest first, up to the concurrency limit. It returns when the next
+// inspection is due, or zero if no timer is needed.
 func (p *PLEG) startInspections(ctx context.Context, now time.Time) time.Time {
 	for len(p.scheduled) > 0 && p.inspecting < p.options.Inspections {
 		in := p.scheduled[0]
@@ -89,8 +89,8 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	p.setStatus(in.uid, status)
 }
 
-// handleFetchedStatus cancels a scheduled inspection that a pod worker's status makes redundant. Exits and containers that are
-// still starting need the PLEG's own, because their events precede the change in CRI.
+// handleFetchedStatus cancels a scheduled inspection that a pod worker's status makes redundant. The PLEG still inspects a
+// pod that has a pending exit or a starting container, because those events arrive before CRI shows the change.
 func (p *PLEG) handleFetchedStatus(uid types.UID, status PodStatus) {
 	in := p.inspections[uid]
 	if in == nil || in.attempted || len(in.exits) > 0 || !status.TakenAt.After(in.requestedAt) {

@@ -10,12 +10,12 @@ import (
 // Options configure a PLEG. A zero field takes its value from [Defaults].
 type Options struct {
 	RelistSlow  time.Duration // longest relist period while the event stream is connected
-	RelistFast  time.Duration // relist period while it is down, and delay before retrying a failed call
+	RelistFast  time.Duration // relist period while the stream is down, and delay before retrying a failed call
 	Timeout     time.Duration // timeout of one relist or inspection
 	Inspections int           // maximum number of concurrent inspections
 	Stale       time.Duration // age of the last successful relist at which Check fails
-	// Observe, if set, receives the duration of each relist and the interval since the start of the last successful
-	// one, which is zero for the first. It must not block.
+	// Observe, if set, receives the duration of each relist and the interval since the start of the last successful relist.
+	// The interval is zero until a relist has succeeded. Observe must not block.
 	Observe func(took, interval time.Duration)
 	// Scheduler replaces goroutines and the clock in simulations.
 	Scheduler Scheduler

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/sched"
 )
 
-// heartbeatPeriod bounds how long Run sleeps, so that a watchdog can distinguish an idle loop from a stuck one.
+// heartbeatPeriod bounds how long Run sleeps, so that a watchdog can distinguish an idle loop from a stuck loop.
 const heartbeatPeriod = 10 * time.Second
 
 // Runtime is the part of the container runtime that the PLEG uses. *runtime.Client implements it.
@@ -75,8 +75,8 @@ func (p *PLEG) Seed(pods Listing) {
 	}
 }
 
-// Inspected passes on the result of the consumer's own inspection. The PLEG may then skip the inspection for events that
-// echo the consumer's actions, and does not report those changes. It never blocks.
+// Inspected gives the PLEG a status that the consumer has read from the runtime. The PLEG may then skip the inspection for
+// events that the consumer's actions caused, and does not report those changes. Inspected never blocks.
 func (p *PLEG) Inspected(uid types.UID, status PodStatus) {
 	p.queue.addCompletion(func() { p.handleFetchedStatus(uid, status) })
 }

@@ -13,13 +13,13 @@ const minRelistInterval = 200 * time.Millisecond
 
 type relistState struct {
 	running   bool
-	due       time.Time // zero while a relist runs and no other is requested
+	due       time.Time // zero while a relist runs and no further relist is requested
 	period    time.Duration
 	startedAt time.Time // start of the latest relist
 	synced    bool      // a relist has succeeded
 }
 
-// scheduleRelist requests a relist after a delay, unless one is due earlier.
+// scheduleRelist requests a relist after a delay, unless a relist is due earlier.
 func (p *PLEG) scheduleRelist(delay time.Duration) {
 	due := p.clock.Now().Add(delay)
 	if limit := p.relist.startedAt.Add(minRelistInterval); p.relist.synced && due.Before(limit) {
@@ -28,7 +28,7 @@ func (p *PLEG) scheduleRelist(delay time.Duration) {
 	p.relist.due = earliest(p.relist.due, due)
 }
 
-// startRelist starts a relist if one is due. It returns its next deadline, if any.
+// startRelist starts a relist that is due. It returns when the next relist is due, or zero while a relist runs.
 func (p *PLEG) startRelist(ctx context.Context, now time.Time) time.Time {
 	if p.relist.running {
 		return time.Time{}
@@ -86,8 +86,8 @@ func (p *PLEG) nextRelistPeriod() time.Duration {
 	return min(2*p.relist.period, p.options.RelistSlow)
 }
 
-// inspectChangedPods schedules an inspection of each pod whose listed state is new. It first replaces the entries of
-// pods that have been inspected since the relist started.
+// inspectChangedPods schedules an inspection of each pod whose listed state is new. If a pod has been inspected since the
+// relist started, that newer status first replaces the pod's entry in pods.
 func (p *PLEG) inspectChangedPods(pods Listing, startedAt time.Time) {
 	for uid, status := range p.statuses {
 		if status.TakenAt.After(startedAt) {
@@ -100,14 +100,15 @@ func (p *PLEG) inspectChangedPods(pods Listing, startedAt time.Time) {
 			p.scheduleInspection(uid, 0)
 			continue
 		}
-		// Every relist repeats the change until the inspection succeeds, and must not shorten its retry delay.
+		// Every relist repeats the change until the inspection succeeds, so a relist must not shorten the inspection's retry delay.
 		if in.relistStatus = pods[uid]; in.relistStatus.TakenAt.IsZero() {
 			in.relistStatus.TakenAt = startedAt // the pod is gone
 		}
 	}
 }
 
-// matchExits assigns unmatched exits to their pods. A container that a later relist omits belongs to none.
+// matchExits assigns unmatched exits to their pods. An exit is dropped if a relist that started after the exit does not list
+// the container.
 func (p *PLEG) matchExits(pods Listing, startedAt time.Time) {
 	for id, receivedAt := range p.unmatchedExits {
 		uid := pods.podOf(id)

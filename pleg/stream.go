@@ -12,17 +12,18 @@ const (
 	streamRetryDelay = time.Second
 	// streamMinUptime is how long a stream must last to count as connected. Runtimes do not acknowledge a subscription.
 	streamMinUptime = 500 * time.Millisecond
-	// eventDelay coalesces events other than exits. They mostly echo the pod workers' own actions, so they can wait.
+	// eventDelay coalesces events other than exits. Those events can wait, because the pod workers cause most of them and
+	// already know the result.
 	eventDelay = time.Second
 )
 
 type streamState struct {
 	open      bool      // WatchEvents is in flight
-	connected bool      // it has been for streamMinUptime
+	connected bool      // the stream has been open for streamMinUptime
 	due       time.Time // when to open the stream or, once open, to consider it connected
 }
 
-// maintainStream keeps the event stream open. It returns its next deadline, if any.
+// maintainStream keeps the event stream open. It returns when it must be called again, or zero if the stream is connected.
 func (p *PLEG) maintainStream(ctx context.Context, now time.Time) time.Time {
 	switch {
 	case p.stream.connected || now.Before(p.stream.due):

@@ -13,7 +13,7 @@ type PodStatus = pod.Observation
 // See [nodelet.dev/nodelet/runtime.ContainerEvent].
 type ContainerEvent = pod.ContainerEvent
 
-// Scheduler runs goroutines and keeps time. Only a simulation needs its own.
+// Scheduler runs goroutines and keeps time. Only a simulation needs a custom Scheduler.
 //
 //	Now() time.Time  with a monotonic reading
 //	Go(f func())     runs f concurrently
