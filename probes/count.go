@@ -57,8 +57,8 @@ type Counter struct {
 	resultRun int32
 }
 
-// Count adds r to the counter. It returns the new counter and the probe's result, which stays at current until the
-// success or failure threshold is reached.
+// Count adds r to the counter. It returns the new counter and the probe's result, which equals current until the success or
+// failure threshold is reached.
 func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (Counter, pod.ProbeResult) {
 	if r == None {
 		return c, current

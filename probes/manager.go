@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Limits on concurrent probes across all pods. Further probes wait and do not fail. Exec probes have their own limit,
-// so that a hung runtime does not block network probes.
+// Limits on concurrent probes across all pods. Further probes wait and do not fail. Exec probes have a separate limit, so
+// that a hung runtime does not block network probes.
 const (
 	maxExecProbes    = 128
 	maxNetworkProbes = 512
@@ -21,9 +21,9 @@ const (
 
 // Execer runs commands in containers.
 type Execer interface {
-	// ExecSync runs a command until it exits, or kills it after timeout. The output combines stdout and stderr,
-	// truncated to limit bytes. Implementations other than runtime.Client report a timeout, which fails the probe, as
-	// context.DeadlineExceeded. Any other error leaves the result unknown.
+	// ExecSync runs a command until it exits, or kills it after timeout. The output combines stdout and stderr, truncated to
+	// limit bytes. Implementations other than runtime.Client must report a timeout as context.DeadlineExceeded, which fails
+	// the probe. Any other error leaves the result unknown.
 	ExecSync(
 		ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 	) (output string, exitCode int, err error)
@@ -39,7 +39,7 @@ type Event struct {
 	Container string
 	Reason    string
 	Message   string
-	// Kind, Output and Err are the facts from which Message was written. Err is set if the probe could not run.
+	// Kind, Output and Err hold the parts of Message as separate fields. Err is set if the probe could not run.
 	Kind   ProbeKind
 	Output string
 	Err    error
@@ -81,7 +81,7 @@ type probeKey struct {
 	round       int32 // distinguishes the repeated probes of a SidecarSet hot upgrade
 }
 
-// workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled it.
+// workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled the probe.
 type workerHandle struct {
 	cancel context.CancelFunc
 	done   chan struct{}           // closed when the goroutine exits
@@ -133,7 +133,7 @@ func (m *Manager) Len() int {
 	return n
 }
 
-// Set reconciles the probes of a pod with targets: it starts new ones, updates the IP of existing ones and cancels the
+// Set reconciles the probes of a pod with targets: it starts new probes, updates the IP of existing probes and cancels the
 // rest. It does not block. A probe that is cancelled and added again starts only after its previous run has returned.
 func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 	m.mu.Lock()
@@ -189,7 +189,7 @@ func (m *Manager) startLocked(p *corev1.Pod, t *ProbeTarget, inbox Inbox, previo
 	return h
 }
 
-// workerExited removes a cancelled worker. One with a final result is kept, so that Set does not start it again.
+// workerExited removes a cancelled worker. A worker with a final result is kept, so that Set does not start it again.
 func (m *Manager) workerExited(uid types.UID, k probeKey, h *workerHandle) {
 	close(h.done)
 	m.mu.Lock()

@@ -17,7 +17,7 @@ type ProbeTarget = pod.ProbeTarget
 // ProbeKind is the type of a probe: [Startup], [Liveness], [Readiness] or [Handover].
 type ProbeKind = pod.ProbeKind
 
-// The kinds of probes. Handover checks that the new container of a SidecarSet hot upgrade serves without the old one.
+// The kinds of probes. Handover checks that the new container of a SidecarSet hot upgrade serves without the old container.
 const (
 	Startup   ProbeKind = pod.Startup
 	Liveness  ProbeKind = pod.Liveness
@@ -25,8 +25,8 @@ const (
 	Handover  ProbeKind = pod.Handover
 )
 
-// ProbeResult is the result of a probe after its thresholds are applied: [NoResult], [Passed] or [Failed]. [Result] is that of
-// a single run.
+// ProbeResult is the result of a probe after its thresholds are applied: [NoResult], [Passed] or [Failed]. [Result] is the
+// outcome of a single run.
 type ProbeResult = pod.ProbeResult
 
 // The values of a ProbeResult. NoResult means that no threshold has been reached yet.
@@ -37,5 +37,5 @@ const (
 )
 
 // ProbeResults holds a ContainerID, the [ProbeResult] fields Startup, Liveness, Readiness and Handover, and the Round of the
-// last. In an update to an [Inbox], only the result that changed is set; the method Merge combines updates.
+// Handover result. In an update to an [Inbox], only the result that changed is set; the method Merge combines updates.
 type ProbeResults = pod.ProbeResults

@@ -45,7 +45,7 @@ type worker struct {
 	proberErr error // set if the probe is invalid
 	timeout   time.Duration
 
-	// ip is the latest address from Set. That of a host network pod changes with the node's.
+	// ip is the latest address from Set. The address of a host network pod changes with the node's address.
 	ip atomic.Pointer[string]
 
 	counter Counter
