@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Client is a client of one CRI runtime. Its methods work while Run runs, and are safe for concurrent use.
+// Client is a client of one CRI runtime. Its methods work only while [Client.Run] is running, and are safe for concurrent use.
 type Client struct {
 	options   Options
 	owner     *ownerFilter
@@ -58,7 +58,7 @@ func New(o Options) *Client {
 	return c
 }
 
-// Run connects to the runtime, retrying indefinitely, and runs image pulls until ctx is done. It returns once they have
+// Run connects to the runtime, retrying indefinitely, and runs image pulls until ctx is done. It returns once the pulls have
 // stopped. It can be called only once.
 func (c *Client) Run(ctx context.Context) error {
 	if c.options.RuntimeEndpoint == "" && c.options.Dialer == nil {

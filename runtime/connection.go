@@ -49,8 +49,8 @@ func (c *connection) invoke(ctx context.Context, method string, request, reply a
 	return c.runtime.Invoke(ctx, method, request, reply, options...)
 }
 
-// streamingMethod returns the streaming variant of a list call, or "". It has no size limit, and its messages are wire
-// compatible.
+// streamingMethod returns the streaming variant of a list call, or "". The streaming call has no limit on the size of the
+// list, and its messages are wire compatible with the unary call's messages.
 func streamingMethod(method string) string {
 	return map[string]string{
 		runtimeapi.RuntimeService_ListPodSandbox_FullMethodName:     runtimeapi.RuntimeService_StreamPodSandboxes_FullMethodName,
@@ -59,7 +59,7 @@ func streamingMethod(method string) string {
 	}[method]
 }
 
-// selectsOnePod reports whether a list request is for one pod. Its response is small, and a unary call is cheaper.
+// selectsOnePod reports whether a list request is for one pod. The response to such a request is small, and a unary call is cheaper.
 func selectsOnePod(request any) bool {
 	switch r := request.(type) {
 	case *runtimeapi.ListPodSandboxRequest:
@@ -154,7 +154,7 @@ func connectTo(
 	conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithContextDialer(dialer), grpc.WithAuthority("localhost"),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: delays, MinConnectTimeout: dialTimeout}),
-		// To size dynamic windows, gRPC follows nearly every response with a ping.
+		// The windows are static, because gRPC sizes dynamic windows by sending a ping after nearly every response.
 		grpc.WithStaticStreamWindowSize(windowBytes), grpc.WithStaticConnWindowSize(windowBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)))
 	if err != nil {

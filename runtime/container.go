@@ -29,7 +29,7 @@ type ContainerRequest struct {
 	Mounts   []Mount
 	// Devices are the container edits that device plug-ins request.
 	Devices DeviceEdits
-	// ServiceEnv holds the Service environment variables. The container's own take precedence.
+	// ServiceEnv holds the Service environment variables. The variables in the container's spec take precedence.
 	ServiceEnv []corev1.EnvVar
 	// SpecHash is the hash of the pod's spec as submitted.
 	SpecHash string
@@ -156,9 +156,9 @@ func (c *Client) StartContainer(ctx context.Context, id string) error {
 // StopContainer sends the stop signal, kills the container after the grace period, and waits until it has exited or ctx
 // is done. A missing container is not an error.
 //
-// containerd marks the signal as sent before sending it. If the agent dies in those milliseconds, no later call sends
-// it, and the container is killed after the grace period. Resending is unsafe: delivery of the first signal is unknown,
-// and many programs exit immediately on a second.
+// containerd marks the signal as sent before sending it. If the agent dies in those milliseconds, no later call sends the
+// signal, and the container is killed after the grace period. Resending is unsafe: delivery of the first signal is unknown,
+// and many programs exit immediately on a second signal.
 func (c *Client) StopContainer(ctx context.Context, id string, grace time.Duration) error {
 	grace = max(grace, minGracePeriod)
 	seconds := int64((grace + time.Second - 1) / time.Second)
@@ -175,8 +175,8 @@ func (c *Client) KillContainer(ctx context.Context, id string) error {
 	return c.processes.killContainer(ctx, id)
 }
 
-// SignalContainer sends a signal such as "SIGINT" or "SIGRTMIN+3" to a container's main process, and waits up to wait
-// for it to exit. It is for runtimes that ignore lifecycle.stopSignal. A container that is not running is not an error.
+// SignalContainer sends a signal such as "SIGINT" or "SIGRTMIN+3" to a container's main process, and returns when the process has exited
+// or wait has elapsed. It is for runtimes that ignore lifecycle.stopSignal. A container that is not running is not an error.
 func (c *Client) SignalContainer(ctx context.Context, id, name string, wait time.Duration) error {
 	return c.processes.signalContainer(ctx, id, name, wait)
 }
@@ -199,8 +199,8 @@ func (c *Client) ContainerPID(ctx context.Context, id string) (int, error) {
 	return pid, wrapError(err, "", "inspect container %s", id)
 }
 
-// ReopenContainerLog makes the runtime reopen a running container's log file, creating it if needed. It may have done
-// so even if it returns an error.
+// ReopenContainerLog makes the runtime reopen a running container's log file, creating it if needed. The runtime may have
+// reopened the file even if the call returns an error.
 func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {
 	_, err := c.cri.ReopenContainerLog(ctx, &runtimeapi.ReopenContainerLogRequest{ContainerId: id})
 	return wrapError(err, "", "reopen the log of container %s", id)

@@ -9,7 +9,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// ContainerMounts has the host paths that are mounted in a container, by their clean paths in the container.
+// ContainerMounts describes the mounts of a container. Each map leads from a cleaned path in the container to the host path.
 type ContainerMounts struct {
 	// Requested are the mounts that the container was created with.
 	Requested map[string]string
@@ -31,8 +31,8 @@ func (c *Client) ContainerMounts(ctx context.Context, id string) (ContainerMount
 	return out, nil
 }
 
-// anonymousVolumes reads the OCI spec in a verbose status. The image's configuration would not do, because containerd can be set
-// to ignore its volumes.
+// anonymousVolumes reads the OCI spec in a verbose status. The image's configuration is not a reliable source, because
+// containerd can be set to ignore an image's volumes.
 func anonymousVolumes(id, verboseStatus string) map[string]string {
 	var info struct {
 		RuntimeSpec struct {

@@ -101,7 +101,7 @@ const (
 	HintOverflow = "overflow"
 )
 
-// Hint is a container or sandbox event from [Client.Events]. What is its type.
+// Hint is a container or sandbox event from [Client.Events]. The field What is the event's type.
 //
 // Deprecated: Use [ContainerEvent].
 type Hint struct {
@@ -116,7 +116,7 @@ const (
 	maxEventDelay    = 2 * time.Second
 )
 
-// Events is WatchEvents for a channel. It buffers events, and delays those of containerd 1.6 until CRI shows them.
+// Events is WatchEvents for a channel. It buffers events, and delays the events of containerd 1.6 until CRI shows their effect.
 //
 // Deprecated: Use [Client.WatchEvents] with package pleg.
 func (c *Client) Events(ctx context.Context, out chan<- Hint) error {
@@ -171,7 +171,7 @@ type criState struct {
 	item    labelled
 }
 
-// reflects reports whether the view reflects the event.
+// reflects reports whether the CRI state already shows the effect of an event.
 func (s criState) reflects(what string) bool {
 	switch what {
 	case HintStarted:
@@ -231,7 +231,7 @@ func (q *eventQueue) push(h Hint) {
 	}
 }
 
-// take empties the queue. An overflow comes first.
+// take empties the queue. If hints were dropped, the result begins with HintOverflow.
 func (q *eventQueue) take() []Hint {
 	q.mu.Lock()
 	defer q.mu.Unlock()

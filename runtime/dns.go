@@ -37,7 +37,7 @@ func (c *Client) SandboxResolvConf(ctx context.Context, id string) (path string,
 	}
 	_ = json.Unmarshal([]byte(response.GetInfo()["info"]), &info) // an unknown format has no path
 	for _, m := range info.RuntimeSpec.Mounts {
-		// A file outside the sandbox's directory could be the host's own.
+		// A file outside the sandbox's directory could be the host's resolv.conf.
 		if m.Destination == "/etc/resolv.conf" && filepath.Base(filepath.Dir(m.Source)) == id {
 			path = m.Source
 		}
@@ -55,8 +55,8 @@ func (c *Client) sandboxNode(r SandboxRequest, podIPs []string) convert.Node {
 	return node
 }
 
-// inheritedResolvConf adapts the host's resolv.conf to a pod's network namespace, where loopback and link-local IPv6
-// addresses refer to something else.
+// inheritedResolvConf adapts the host's resolv.conf to a pod's network namespace, from which the host's loopback addresses
+// and link-local IPv6 addresses are unreachable.
 func inheritedResolvConf(conf hostnet.ResolvConf, r SandboxRequest, podIPs []string) string {
 	switch {
 	case conf.Path == "":

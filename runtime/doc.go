@@ -4,7 +4,7 @@
 // reconnects by itself. Every error has a class, which [ClassOf] returns, so callers never parse messages. A client
 // reports only the pods of its owner; see [Options].
 //
-// Client translates requests with package convert, and delegates the rest: transport owns the gRPC connections,
-// statusCache the statuses, imageManager pull policies and credentials, and pullScheduler the sharing and limiting of
-// pulls. processKiller and execSession kill the processes that the runtime fails to stop.
+// Client translates requests with package convert, and delegates the rest: transport owns the gRPC connections, statusCache
+// caches statuses, imageManager applies pull policies and credentials, and pullScheduler shares and limits pulls.
+// processKiller and execSession kill the processes that the runtime fails to stop.
 package runtime

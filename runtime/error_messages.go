@@ -48,13 +48,13 @@ func explainDialError(endpoint string, err error) error {
 	return trimRPCPrefix(err)
 }
 
-// nameReserved reports whether a sandbox or container with that name and attempt exists or is being created. containerd
-// 1.6 returns Unknown for this, and 2.4 FailedPrecondition.
+// nameReserved reports whether a sandbox or container with that name and attempt exists or is being created. containerd 1.6
+// returns Unknown for this, and 2.4 returns FailedPrecondition.
 func nameReserved(err error) bool {
 	return messageContains(err, "is reserved for")
 }
 
-// hasLeakedTask reports whether RemoveContainer failed because a container that CRI takes for stopped still has a task.
+// hasLeakedTask reports whether RemoveContainer failed because a container that CRI reports as stopped still has a task.
 func hasLeakedTask(err error) bool {
 	return messageContains(err, "cannot delete running task")
 }
@@ -64,7 +64,7 @@ func isOnlyInCRI(err error) bool {
 	return isNotFound(err) && messageContains(err, "get container info")
 }
 
-// classifyCreateError is the class of a failure to create a sandbox or container.
+// classifyCreateError returns the class of a failure to create a sandbox or container.
 func classifyCreateError(err error) pod.Class {
 	if nameReserved(err) {
 		return pod.ClassExists
@@ -73,7 +73,7 @@ func classifyCreateError(err error) pod.Class {
 }
 
 // classifyStartError classifies an error of StartContainer. A wrong state is a conflict rather than a container failure: an
-// earlier call is still starting it or was interrupted.
+// earlier call is still starting the container or was interrupted.
 func classifyStartError(err error) pod.Class {
 	if messageContains(err, "failed to set starting state for container") {
 		return pod.ClassConflict
@@ -81,8 +81,8 @@ func classifyStartError(err error) pod.Class {
 	return classOf(err)
 }
 
-// registryFailure returns class and reason of a failed pull. A registry refuses an image in two ways: it denies access, or it
-// does not have the image. Whatever is neither that nor a fault of the node is an outage.
+// registryFailure returns the class and reason of a failed pull. A registry refuses an image in two ways: it denies access,
+// or it does not have the image. Any other failure counts as an outage of the registry, unless the node is at fault.
 func registryFailure(err error) (pod.Class, string) {
 	switch class := classOf(err); {
 	case messageContains(err, crierrors.ErrSignatureValidationFailed.Error()):
@@ -91,18 +91,18 @@ func registryFailure(err error) (pod.Class, string) {
 		return pod.ClassUnavailable, ReasonRegistry
 	case class == pod.ClassCancelled, class == pod.ClassDeadline, class == pod.ClassUnavailable: // the runtime, not the registry
 		return class, ReasonPull
-	case class == pod.ClassUnauthorized, accessDenied.MatchString(messageOf(err)): // first, because it often also says "not found"
+	case class == pod.ClassUnauthorized, accessDenied.MatchString(messageOf(err)): // first, because a denial often says "not found"
 		return pod.ClassUnauthorized, ReasonPull
 	case isForOtherPlatform(err), messageContains(err, "no space left on device", "failed to extract layer"):
 		return pod.ClassUnknown, ReasonPull
-	case messageContains(err, "unexpected media type"): // a portal's page, for which containerd reports "not found"
+	case messageContains(err, "unexpected media type"): // a captive portal's page, for which containerd reports "not found"
 	case class == pod.ClassNotFound, noSuchImage.MatchString(messageOf(err)):
 		return pod.ClassNotFound, ReasonPull
 	}
 	return pod.ClassUnavailable, ReasonRegistry
 }
 
-// The refusals have spaces, so that no name, port or digest in a message can match.
+// These patterns match a registry's refusals. Each alternative contains a space, so it cannot match a name, port or digest.
 var (
 	accessDenied = regexp.MustCompile(
 		`(?i)401 unauthorized|403 forbidden|authorization failed|no basic auth credentials|: insufficient_scope|access denied|unauthorized: `)
@@ -127,7 +127,7 @@ func tlsAdvice(err error, registry string) string {
 	return ""
 }
 
-// imageError reports that an image cannot be pulled or used, as verb says.
+// imageError returns the error for an image that cannot be pulled or used. verb is "pull" or "use".
 func imageError(class pod.Class, reason, verb, image string, err error) error {
 	subject := fmt.Sprintf("image %q", image)
 	cause := pod.Cause{Subject: subject, Awaited: pod.Awaited{Kind: pod.AwaitedImage, Name: image}}

@@ -33,7 +33,7 @@ type ErrorClass = pod.Class
 // The classes of errors.
 const (
 	ClassNone         ErrorClass = pod.ClassNone         // no error
-	ClassUnknown      ErrorClass = pod.ClassUnknown      // none of the others
+	ClassUnknown      ErrorClass = pod.ClassUnknown      // no other class applies
 	ClassNotFound     ErrorClass = pod.ClassNotFound     // the sandbox, container or image does not exist
 	ClassExists       ErrorClass = pod.ClassExists       // the attempt number was used before
 	ClassUnavailable  ErrorClass = pod.ClassUnavailable  // the runtime or the registry cannot be reached

@@ -38,9 +38,8 @@ type streamEvent struct {
 // WatchEvents calls handle for each container and sandbox event until ctx is done or the stream breaks. It always
 // returns an error. handle must not block, because a slow subscriber stalls containerd's publishers.
 //
-// An event can arrive before Inspect shows its effect, and events can be lost, so the caller must poll and relist as
-// package pleg does. Events of other owners' pods are dropped if the runtime identifies the pod, and otherwise have no
-// UID.
+// An event can arrive before Inspect shows its effect, and events can be lost, so the caller must poll and relist as package pleg does.
+// An event about another owner's pod is dropped if the runtime identifies the pod. Otherwise the event is delivered without a UID.
 func (c *Client) WatchEvents(ctx context.Context, handle func(ContainerEvent)) error {
 	return c.watch(ctx, func(e streamEvent) { handle(ContainerEvent{UID: e.uid, ID: e.id, Exited: e.kind == eventStopped}) })
 }

@@ -13,8 +13,8 @@ import (
 // criNamespace is the containerd namespace of the CRI plugin.
 const criNamespace = "k8s.io"
 
-// watchContainerd subscribes to containerd's event service on the CRI socket, because version 1.6 lacks
-// GetContainerEvents. It omits creations: they arrive long before CRI shows the container, and a start follows anyway.
+// watchContainerd subscribes to containerd's event service on the CRI socket, because version 1.6 lacks GetContainerEvents.
+// It omits creation events, which arrive long before CRI shows the container, and a start follows anyway.
 func (c *Client) watchContainerd(ctx context.Context, handle func(streamEvent)) error {
 	stream, err := eventsapi.NewEventsClient(c.transport).Subscribe(
 		metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace),
@@ -38,7 +38,7 @@ func (c *Client) watchContainerd(ctx context.Context, handle func(streamEvent)) 
 	}
 }
 
-// decodeContainerdEvent ignores the exit of an exec process, whose ID differs from its container's.
+// decodeContainerdEvent converts an event. It ignores the exit of an exec process, whose ID differs from the container's ID.
 func decodeContainerdEvent(envelope *apitypes.Envelope) (streamEvent, bool) {
 	var decoded streamEvent
 	var err error

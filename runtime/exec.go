@@ -34,12 +34,12 @@ type execResult struct {
 // ExecSync runs a command in a container and waits for it to exit. The timeout is in whole seconds. The output is
 // stdout followed by stderr, truncated to limit bytes.
 //
-// The error's class is Deadline after a timeout, Cancelled if ctx is done, and Unavailable if the runtime does not
-// respond. A timeout or cancellation kills all of the command's processes, because runtimes kill only the main one and
-// then wait for the others to close its output.
+// The error's class is Deadline after a timeout, Cancelled if ctx is done, and Unavailable if the runtime does not respond.
+// A timeout or cancellation kills all of the command's processes, because runtimes kill only the main process and then wait
+// for the other processes to close the output.
 //
-// If the main process exits in time but its children keep the output open, they are killed after the timeout and its
-// exit code is returned.
+// If the main process exits in time but its children keep the output open, the children are killed after the timeout, and
+// the main process's exit code is returned.
 func (c *Client) ExecSync(
 	ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 ) (output string, exitCode int, err error) {
@@ -63,7 +63,7 @@ func (s *execSession) run(ctx, runCtx context.Context, timeout time.Duration, li
 		select {
 		case result := <-results:
 			if pod.ClassOf(result.err) == pod.ClassDeadline {
-				s.scan(ctx) // it may have started since the last scan
+				s.scan(ctx) // the command may have started since the last scan
 				s.killOrphans()
 			}
 			return result.output, result.code, result.err
@@ -75,7 +75,7 @@ func (s *execSession) run(ctx, runCtx context.Context, timeout time.Duration, li
 		if time.Since(s.startedAt) >= timeout+execSlack {
 			return s.killOverdue(ctx, results, cancel, timeout)
 		}
-		// The session can be identified only while its leader runs, so scan before the runtime kills it.
+		// The session can be identified only while its leader runs, so scan before the runtime kills the leader.
 		s.scan(ctx)
 		if time.Since(s.startedAt) >= timeout {
 			// The runtime withholds the exit code until all children have closed the output.
@@ -85,7 +85,7 @@ func (s *execSession) run(ctx, runCtx context.Context, timeout time.Duration, li
 	}
 }
 
-// abort kills a cancelled command. It waits for one that has yet to start, since the runtime may still start it.
+// abort kills a cancelled command. If the command has not started yet, abort keeps searching, because the runtime may still start it.
 func (s *execSession) abort(runCtx context.Context, results <-chan execResult) {
 	ctx, done := context.WithTimeout(runCtx, execAbortTimeout)
 	defer done()

@@ -32,11 +32,11 @@ type execSession struct {
 	initPID int // the container's main process, or zero before the first scan
 	// leaders holds the start time of each candidate for the command's main process, by PID.
 	leaders map[int]time.Duration
-	// orphans are the sessions without a leader whose output the runtime still reads. The command's own may be here
-	// without having been in leaders, because a shell's command line changes when it execs its last command.
+	// orphans are the sessions that have lost their leader, and whose output the runtime still reads. The command's session may be among
+	// them without ever having been in leaders, because a shell's command line changes when it execs its last command.
 	orphans map[int]time.Duration
-	// argsMatched is set if the leaders have the command's arguments. leaderKilled is set once one of them has been
-	// killed, after which new processes belong to other commands.
+	// argsMatched is set if the leaders have the command's arguments. leaderKilled is set once a leader has been killed,
+	// after which new processes belong to other commands.
 	argsMatched, leaderKilled bool
 	// abortedAt is the time since boot at which the command was cancelled, or zero.
 	abortedAt time.Duration
@@ -45,12 +45,12 @@ type execSession struct {
 // pidNotVisible marks a container whose processes the agent cannot see.
 const pidNotVisible = -1
 
-// maxKillRounds bounds the passes over a session. Each pass catches the processes forked during the previous one.
+// maxKillRounds bounds the passes over a session. Each pass catches the processes forked during the previous pass.
 const maxKillRounds = 5
 
-// scan searches for the command's main process, which CRI does not report. It is a child of the shim in the container's
-// cgroup that started after the call and has the command's arguments. Identical probes yield several candidates, of
-// which those that exit count. If the container's processes are not visible, cleanup is left to the runtime.
+// scan searches for the command's main process, which CRI does not report. That process is a child of the shim, runs in the container's
+// cgroup, started after the call, and has the command's arguments. Identical probes yield several candidates, so killOrphans kills only
+// the sessions of candidates that have exited. If the container's processes are not visible, cleanup is left to the runtime.
 func (s *execSession) scan(ctx context.Context) {
 	if s.leaderKilled {
 		return
@@ -111,8 +111,8 @@ func (s *execSession) findOrphans(all []process, shim int) map[int]time.Duration
 	return orphans
 }
 
-// candidates returns the start times of the possible main processes, split by whether their arguments match. A program
-// can rewrite its arguments, so the others count too, unless they started after the cancellation.
+// candidates returns the start times of the possible main processes, split by whether their arguments match. A program can
+// rewrite its arguments, so a process with different arguments is a candidate too, unless it started after the cancellation.
 func (s *execSession) candidates(all []process, shim int) (matching, other map[int]time.Duration) {
 	startedAt := sinceBoot() - time.Since(s.startedAt) - clockTick
 	matching, other = map[int]time.Duration{}, map[int]time.Duration{}
@@ -130,8 +130,8 @@ func (s *execSession) candidates(all []process, shim int) (matching, other map[i
 	return matching, other
 }
 
-// matches reports whether a NUL-terminated command line is the command's. A script's is prefixed with its interpreter
-// and directory. A very long one is compared by prefix.
+// matches reports whether a NUL-terminated command line belongs to the command. The command line of a script begins with its
+// interpreter and directory. A very long command line is compared by its prefix.
 func (s *execSession) matches(content string) bool {
 	args := strings.Join(s.command, "\x00") + "\x00"
 	args = args[:min(len(args), readlimit.CommandLineBytes)]
@@ -158,8 +158,8 @@ func (s *execSession) killOrphans() int {
 	return total
 }
 
-// kill kills a command that the runtime still waits for: its orphans if it has any, or else the oldest candidate, which
-// is the first to time out. It never kills a second candidate.
+// kill kills a command that the runtime still waits for. If the command has orphans, kill kills them. Otherwise it kills the
+// oldest candidate, which is the first to time out. It never kills a second candidate.
 func (s *execSession) kill() {
 	if s.killOrphans() > 0 || s.leaderKilled {
 		return

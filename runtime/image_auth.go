@@ -21,7 +21,7 @@ type Auth struct {
 	ServerAddress string
 	IdentityToken string
 	RegistryToken string
-	// Source describes their origin in messages. It is not sent to the runtime.
+	// Source describes the origin of the credentials in messages. It is not sent to the runtime.
 	Source string
 	// Secret identifies the image pull secret, for [ImageAccess]. It is empty for node credentials, and is not sent to
 	// the runtime.
@@ -56,9 +56,9 @@ func (a Auth) toCRI() *runtimeapi.AuthConfig {
 	}
 }
 
-// pullWithCredentials tries the pod's credentials and then the node's, or pulls anonymously if there are none. It moves
-// on after "unauthorized" and after "not found", since registries hide private images. Other errors do not depend on
-// the credentials.
+// pullWithCredentials tries the pod's credentials and then the node's credentials, or pulls anonymously if there are none.
+// It tries the next credentials after "unauthorized" and after "not found", since registries hide private images. Other
+// errors do not depend on the credentials.
 func (m *imageManager) pullWithCredentials(ctx context.Context, name string, auths []Auth, prePull bool) (Image, error) {
 	var lookupErr error
 	if m.credentials != nil {

@@ -101,7 +101,7 @@ func (m *imageManager) fallBackToLocal(
 	}
 	image, _, usable, err := m.localImage(ctx, name, r)
 	if err != nil || !usable {
-		return Image{}, failure // the root cause
+		return Image{}, failure // the pull error is the root cause
 	}
 	class, reason, cause := pod.ClassOf(failure), pod.ReasonOf(failure, ReasonPull), failure
 	if reason != ReasonRegistry && class != pod.ClassDeadline { // such as a full disk, or a tag that has moved to another architecture
@@ -122,7 +122,7 @@ func (m *imageManager) fallBackToLocal(
 	return image, nil
 }
 
-// isRefusal reports whether a pull has failed because the node must not have the image.
+// isRefusal reports whether a pull has failed because access was denied, the image does not exist, or its signature is invalid.
 func isRefusal(err error) bool {
 	class := pod.ClassOf(err)
 	return class == pod.ClassUnauthorized || class == pod.ClassNotFound || pod.ReasonOf(err, "") == ReasonSignature
@@ -138,7 +138,7 @@ func (m *imageManager) localImage(ctx context.Context, name string, r ImageReque
 	return image, true, m.access.MayUse(ctx, name, image.Ref, r.Auths), nil
 }
 
-// awaitImage returns an image's status. While it is missing, it checks again after each pending import.
+// awaitImage returns an image's status. While the image is missing, awaitImage checks again after each pending import.
 func (m *imageManager) awaitImage(ctx context.Context, name string) (Image, bool, error) {
 	image, found, err := m.imageStatus(ctx, name)
 	if err != nil || found || m.waitForImport == nil {
@@ -229,7 +229,7 @@ func (m *imageManager) imageStatus(ctx context.Context, name string) (Image, boo
 	return out, true, nil
 }
 
-// imageUser returns an image's user. It is cached, because references are immutable.
+// imageUser returns an image's user. The result is cached, because references are immutable.
 func (m *imageManager) imageUser(ctx context.Context, ref string) (convert.ImageUser, error) {
 	cached, _ := m.imageUsers.Get(ref)
 	if user, ok := cached.(convert.ImageUser); ok {

@@ -14,7 +14,7 @@ import (
 type ImageRequest struct {
 	Pod       *corev1.Pod
 	Container *corev1.Container
-	// Auths are the pod's credentials. They are tried in order, before the node's.
+	// Auths are the pod's credentials. They are tried in order, before the node's credentials.
 	Auths []Auth
 	// FallbackLocal allows the local image despite pull policy Always if the registry is unavailable.
 	FallbackLocal bool
@@ -27,25 +27,25 @@ type Image struct {
 	// Ref is the immutable reference that the runtime resolved the name to.
 	Ref       string
 	SizeBytes int64
-	// Took is the duration of the pull, and Waited its time in the queue.
+	// Took is the duration of the pull, and Waited is the time that the pull spent in the queue.
 	Took, Waited time.Duration
 	// Present reports that the image was already on the node.
 	Present bool
 	// Instead is the pull error that caused the fallback to the local image. See ImageRequest.FallbackLocal.
 	Instead error
-	// UserUID or else Username is the image's user. If neither is set, it runs as root.
+	// The image's user is UserUID if that is set, and otherwise Username. If neither is set, the image runs as root.
 	UserUID  *int64
 	Username string
 }
 
-// PullImage ensures that a container's image is on the node, according to its pull policy. Requests for the same image
-// and credentials share one pull, which is cancelled only when all of them are.
+// PullImage ensures that a container's image is on the node, according to its pull policy. Requests for the same image and
+// credentials share one pull, which is cancelled only when all of those requests are cancelled.
 func (c *Client) PullImage(ctx context.Context, r ImageRequest) (Image, error) {
 	return c.images.ensureImage(ctx, r)
 }
 
-// PrePullImage pulls an image before a pod needs it, with auths and then the node's credentials. It bypasses the
-// concurrency and rate limits, so callers should run one at a time. A pod that needs the image joins the pull.
+// PrePullImage pulls an image before a pod needs it, with auths and then the node's credentials. It bypasses the concurrency
+// and rate limits, so callers should run one pre-pull at a time. A pod that needs the image joins the pull.
 //
 // A local image is pulled again only if refresh is set and its tag is "latest".
 func (c *Client) PrePullImage(ctx context.Context, image string, auths []Auth, refresh bool) (Image, error) {

@@ -17,8 +17,8 @@ import (
 // maxStatusCalls limits the concurrent status calls of one inspection.
 const maxStatusCalls = 8
 
-// maxSequentialItems is the number of sandboxes and containers up to which a pod is inspected without goroutines, which
-// cost more than they save: most statuses are cached.
+// A pod with at most maxSequentialItems sandboxes and containers is inspected without goroutines. Most statuses are cached,
+// so goroutines would cost more than they save.
 const maxSequentialItems = 3
 
 // Inspect returns the full status of a pod.

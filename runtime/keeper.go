@@ -13,13 +13,12 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// A runtime cancels the calls of a client that disconnects. A container that was starting is then killed with a start
-// error that does not show whether it ran, so a job could run twice or never. A keeper process therefore holds the
-// connection for create and start calls open. If the agent is killed, the runtime completes them and the next agent
-// sees the results.
+// A runtime cancels the calls of a client that disconnects. A container that was starting is then killed with a start error that does
+// not show whether it ran, so a job could run twice or never. A keeper process therefore holds open the connection that carries create
+// and start calls. If the agent is killed, the runtime completes those calls and the next agent sees the results.
 
-// keeperScript waits for the agent to exit, then gives its calls a minute. The connection carries no events, so no data
-// accumulates.
+// keeperScript waits for the agent to exit, then holds the connection for another minute, so that the agent's calls can
+// finish. The connection carries no events, so no data accumulates.
 const keeperScript = "read -r _ <&3; exec sleep 60"
 
 // uninterruptibleConn is a connection that a keeper holds open too.
@@ -74,7 +73,7 @@ func startKeeper(conn net.Conn) (stopKeeper func(), err error) {
 		return nil, errors.Join(err, write.Close())
 	}
 	return sync.OnceFunc(func() {
-		// Errors mean that it has already exited. Wait reaps it.
+		// An error means that the keeper has already exited. Wait reaps the process.
 		_ = keeper.Process.Kill()
 		_ = keeper.Wait()
 		_ = write.Close()

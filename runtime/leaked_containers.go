@@ -29,15 +29,16 @@ import (
 )
 
 const (
-	// maxCRIListDelay is how long a container that a previous agent requested may exist in containerd before CRI lists it.
+	// maxCRIListDelay is how long a new container may exist in containerd before CRI lists it. The delay protects a
+	// container whose creation a previous agent requested.
 	maxCRIListDelay = 5 * time.Second
 	// shimTimeout limits each wait for a leaked container's shim.
 	shimTimeout = 5 * time.Second
 )
 
-// leakedContainers cleans up the owner's containers that exist in containerd but not in CRI. When containerd starts on
-// a full disk, its CRI plugin drops each container whose status file it cannot rewrite. The processes and the writable
-// layer remain, and no CRI call can remove them. A failed creation can leave a container too.
+// leakedContainers cleans up the owner's containers that exist in containerd but not in CRI. When containerd starts on a
+// full disk, its CRI plugin drops each container whose status file it cannot rewrite. The processes and the writable layer
+// remain, and no CRI call can remove them. A failed creation can leak a container too.
 type leakedContainers struct {
 	transport       *transport
 	owner           *ownerFilter
@@ -53,8 +54,8 @@ type leakedContainers struct {
 	creations []*creation
 }
 
-// creation is a CreateContainer call. It expires when containerd responds, or else well after the call's timeout, because
-// containerd may still complete a call that the client has abandoned.
+// creation tracks a CreateContainer call, and expires when containerd responds. Without a response, it expires well after
+// the call's timeout, because containerd may still complete a call that the client has abandoned.
 type creation struct {
 	uid     types.UID
 	expires time.Time
@@ -62,7 +63,8 @@ type creation struct {
 
 func (c *creation) expired() bool { return time.Now().After(c.expires) }
 
-// beginCreation protects the containers of a pod from removal. The caller passes the result of CreateContainer to end.
+// beginCreation protects the containers of a pod from removal during a CreateContainer call. The caller must call end with
+// that call's error.
 func (l *leakedContainers) beginCreation(uid types.UID) (end func(error)) {
 	call := &creation{uid: uid, expires: time.Now().Add(2 * l.transport.timeout)}
 	l.mu.Lock()
@@ -80,7 +82,7 @@ func (l *leakedContainers) beginCreation(uid types.UID) (end func(error)) {
 	}
 }
 
-// mayBeNew reports whether a container that CRI did not list may be in creation, or has been created since that listing.
+// mayBeNew reports whether a container that CRI did not list may have a creation in progress, or has been created since that listing.
 func (l *leakedContainers) mayBeNew(ctx context.Context, c *containersapi.Container) bool {
 	uid := types.UID(c.GetLabels()[convert.LabelPodUID])
 	l.mu.Lock()
@@ -93,7 +95,7 @@ func (l *leakedContainers) mayBeNew(ctx context.Context, c *containersapi.Contai
 	return !isNotFound(err)
 }
 
-// epoch changes whenever containers may have leaked.
+// epoch returns a counter that increases whenever containers may have leaked.
 func (l *leakedContainers) epoch() int64 { return l.transport.dials.Load() + l.failedCreations.Load() }
 
 // kill kills all leaked containers, so that none runs alongside its replacement or after its pod has stopped. It fails
@@ -110,9 +112,9 @@ func (l *leakedContainers) kill(ctx context.Context, uid types.UID) error {
 	return cmp.Or(err, cmp.Or(podErrs...))
 }
 
-// RemoveLeakedContainers kills and removes the owner's containers that exist in containerd but not in CRI, as after it
-// started on a full disk. It returns the IDs that it found, even with an error. After a success, it calls the runtime
-// again only if that has restarted or failed to create a container.
+// RemoveLeakedContainers kills and removes the owner's containers that exist in containerd but not in CRI, as after
+// containerd started on a full disk. It returns the IDs that it found, even with an error. After a success, it calls the
+// runtime again only if the runtime has restarted or failed to create a container.
 func (c *Client) RemoveLeakedContainers(ctx context.Context) (found []string, err error) {
 	var errs []error
 	err = c.leaked.each(ctx, &c.leaked.removedEpoch, func(ctx context.Context, conn *grpc.ClientConn, ctr *containersapi.Container) bool {
@@ -159,7 +161,7 @@ func (l *leakedContainers) each(
 	return err
 }
 
-// repairFunc makes containerd's own state of a container agree with CRI's.
+// repairFunc makes containerd's record of a container agree with the state that CRI reports.
 type repairFunc func(ctx context.Context, conn *grpc.ClientConn, id string) error
 
 // repairFor returns the repair that lets a failed RemoveContainer succeed, or nil.
@@ -190,7 +192,7 @@ func (l *leakedContainers) containerdContext(ctx context.Context) (context.Conte
 
 func (l *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*containersapi.Container, error) {
 	filter := fmt.Sprintf(`labels."io.cri-containerd.kind"==container,labels.%q`, convert.LabelOwned)
-	// A stream, because each container includes its OCI spec.
+	// The list is streamed, because each container includes its OCI spec.
 	stream, err := containersapi.NewContainersClient(conn).ListStream(ctx, &containersapi.ListContainersRequest{Filters: []string{filter}})
 	all := map[string]*containersapi.Container{}
 	for err == nil {
@@ -225,7 +227,7 @@ func createPlaceholder(ctx context.Context, conn *grpc.ClientConn, id string) er
 
 // deleteTask kills and deletes the task of a container. A missing task is not an error.
 func deleteTask(ctx context.Context, conn *grpc.ClientConn, id string) error {
-	_ = killTask(ctx, conn, id) // Delete fails if it still runs
+	_ = killTask(ctx, conn, id) // Delete fails if the task still runs
 	_, err := tasksapi.NewTasksClient(conn).Delete(ctx, &tasksapi.DeleteTaskRequest{ContainerID: id})
 	if isNotFound(err) {
 		return nil

@@ -14,13 +14,13 @@ import (
 type Listing struct {
 	// TakenAt is when the listing started.
 	TakenAt time.Time
-	// Pods holds the identities and states of the owner's pods. Exit codes, IPs and other details are set only if cached,
-	// so use Inspect for those.
+	// Pods holds the identities and states of the owner's pods. Exit codes, IPs and other details are set only if cached, so
+	// use Inspect to get the details.
 	Pods map[types.UID]PodStatus
 	// Foreign holds the IDs of all other sandboxes.
 	Foreign []string
 
-	// The list items by pod, for InspectListed.
+	// These maps hold the listed items by pod, for InspectListed.
 	sandboxes  map[types.UID][]*runtimeapi.PodSandbox
 	containers map[types.UID][]*runtimeapi.Container
 }

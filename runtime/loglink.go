@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// linkLog creates the symlink that log collectors follow. An existing one is from an earlier attempt.
+// linkLog creates the symlink that log collectors follow. An existing symlink is from an earlier attempt, and is not an error.
 func (c *Client) linkLog(status *runtimeapi.ContainerStatus) error {
 	dir := c.options.ContainerLogLinksDir
 	if dir == "" || status.GetLogPath() == "" {
@@ -36,7 +36,7 @@ func (c *Client) unlinkLog(id string) error {
 	if c.options.ContainerLogLinksDir == "" {
 		return nil
 	}
-	// The path NAMESPACE_NAME_UID/CONTAINER/N.log yields the link's name, which saves a search among those of all pods.
+	// The path NAMESPACE_NAME_UID/CONTAINER/N.log yields the link's name, which saves a search among the links of all pods.
 	dir := filepath.Dir(c.cache.logPath(id))
 	if parts := strings.SplitN(filepath.Base(filepath.Dir(dir)), "_", 3); len(parts) == 3 {
 		name := convert.LogLink(types.NamespacedName{Namespace: parts[0], Name: parts[1]}, filepath.Base(dir), id)

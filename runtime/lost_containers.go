@@ -22,8 +22,8 @@ func explainUnknownExitCodes(o *PodStatus) {
 	}
 }
 
-// shimExited reports whether a sandbox's shim has exited. It checks processes first, because the sandbox's state lags
-// behind its containers'. It falls back to that state if no shim is visible at all.
+// shimExited reports whether a sandbox's shim has exited. It checks processes first, because the sandbox's state lags behind
+// the state of its containers. It falls back to the sandbox's state if no shim is visible at all.
 func shimExited(sandboxID string, o *PodStatus) bool {
 	otherShimsVisible := false
 	for _, p := range processes() {

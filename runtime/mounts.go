@@ -24,8 +24,8 @@ func (c *Client) SubPaths(p *corev1.Pod, container string, podIPs []string) ([]s
 	})
 }
 
-// recursiveReadOnly reports whether the container requests recursive read-only mounts and the runtime supports them.
-// The result is not cached, because the runtime can be replaced by one that silently ignores the field.
+// recursiveReadOnly reports whether the container requests recursive read-only mounts and the runtime supports them. The
+// result is not cached, because the runtime can be replaced by a version that silently ignores the field.
 func (c *Client) recursiveReadOnly(ctx context.Context, p *corev1.Pod, container *corev1.Container) (bool, error) {
 	wants := func(m corev1.VolumeMount) bool {
 		return m.RecursiveReadOnly != nil && *m.RecursiveReadOnly != corev1.RecursiveReadOnlyDisabled

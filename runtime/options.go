@@ -21,12 +21,13 @@ type Options struct {
 	RuntimeEndpoint string
 	// ImageEndpoint is the socket of the image service. It defaults to RuntimeEndpoint.
 	ImageEndpoint string
-	// Owner names the program whose pods the client creates and reports, so that several programs can share a runtime
-	// with each other and with the nodelet agent. It becomes the label [convert.LabelOwned], so it must be a label value, such
-	// as "my-agent", and not the agent's "true". It must not change while pods exist. If it is empty, podworkers.Open derives
-	// one from its RootDir. A client without any owner uses the agent's value, and also reports the agent's pods.
+	// Owner names the program whose pods the client creates and reports, so that several programs can share a runtime with each other
+	// and with the nodelet agent. The name becomes the label [convert.LabelOwned], so it must be a label value, such as "my-agent", and
+	// must not be "true", which the agent uses. The name must not change while pods exist. If Owner is empty, podworkers.Open derives an
+	// owner from its RootDir. A client without any owner uses the agent's value, and also reports the agent's pods.
 	//
-	// A build with a release that lacks this field cannot see the pods of an owner: delete them before you go back to one.
+	// Older releases of this module, which lack this field, cannot see pods that have an owner. Delete those pods before you
+	// downgrade to such a release.
 	Owner string
 	// Node holds the node's settings. PodLogsDir defaults to /var/log/pods. The client sets ResolvConf, SELinux and
 	// MaskedPaths itself.
@@ -53,8 +54,8 @@ type Options struct {
 	Users Users
 	// MachineSecurity, if set, replaces the detection of AppArmor and SELinux.
 	MachineSecurity func() MachineSecurity
-	// Credentials, if set, returns the node's credentials for an image, in the order to try them. Partial results are
-	// used, and the lookup error is reported only if the registry denies the pull.
+	// Credentials, if set, returns the node's credentials for an image, in the order to try them. If it returns both
+	// credentials and an error, the credentials are used. The error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
 	// Objects, if set, provides the ConfigMaps and Secrets for variables and for the default volumes of package podworkers.
 	// It must be safe for concurrent use, and complete before podworkers.Open: an object that it lacks counts as deleted, and
@@ -67,7 +68,7 @@ type Options struct {
 	// Access, if set, restricts which pods may use a local image.
 	Access ImageAccess
 	// WaitForImport, if set, is called when an image is missing. It waits for the next pending image import and reports
-	// whether there was one.
+	// whether an import was pending.
 	WaitForImport func(ctx context.Context) bool
 	// Dialer, if set, replaces the Unix socket dialer. It receives the endpoints unchanged.
 	Dialer func(ctx context.Context, endpoint string) (net.Conn, error)
@@ -76,8 +77,8 @@ type Options struct {
 	Observe func(op string, took time.Duration, err error)
 	// Trace, if set, starts a span for each call. A shared pull belongs to its first caller's trace.
 	Trace func(ctx context.Context, op string) (traced context.Context, end func(error))
-	// PullStarted, if set, is called when a pull leaves the queue, and done when it finishes. Calling stalled frees the
-	// slot of a pull that makes no progress, so that it does not block pulls from other registries.
+	// PullStarted, if set, is called when a pull leaves the queue, and done is called when the pull finishes. Calling
+	// stalled frees the slot of a pull that makes no progress, so that the pull does not block pulls from other registries.
 	PullStarted func(image string, stalled func()) (done func())
 	// WrapPull, if set, runs each pull by calling pull once. It may add gRPC metadata to the context, and reject the result.
 	WrapPull func(ctx context.Context, image string, pull func(context.Context) error) error

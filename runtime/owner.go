@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// SetDefaultOwner supplies the owner, unless Options.Owner or an earlier call has. It returns the owner in effect, and an error
-// if that is invalid. podworkers.Open calls it.
+// SetDefaultOwner sets the client's owner, unless Options.Owner or an earlier call has already set an owner. It returns the
+// owner in effect, and an error if that owner is invalid. podworkers.Open calls this method.
 func (c *Client) SetDefaultOwner(name string) (string, error) {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
@@ -36,8 +36,8 @@ func validateOwner(name string) error {
 	return pod.Errorf(pod.ClassInvalid, "", "cannot use %q as Options.Owner: %s", name, problems[0])
 }
 
-// Adopt makes the client report a pod that its program created without an owner, until release is called. It never
-// takes a pod from another owner. Package podworkers calls it for each pod that has a worker, if its Runtime has this method.
+// Adopt makes the client report a pod that this program created before it had an owner, until release is called. It never takes a pod
+// from another owner. Package podworkers calls Adopt for each pod that has a worker, if Config.Runtime has this method.
 func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
@@ -50,7 +50,8 @@ func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 	}
 }
 
-// checkUIDIsFree keeps a program from starting a second copy of a pod that it cannot see. The agent's UIDs are never reused.
+// checkUIDIsFree keeps a program from starting a second copy of a pod that it cannot see. The nodelet agent skips the check,
+// because it never reuses a UID.
 func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
 	if c.owner.label() == pod.SharedOwnerLabel {
 		return nil
@@ -70,10 +71,10 @@ func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
 	return nil
 }
 
-// ownerFilter decides which sandboxes and containers are the client's.
+// ownerFilter decides which sandboxes and containers belong to the client.
 //
-// A label cannot be changed, so pods from before a program had an owner keep the shared one. The annotations tell them from the
-// agent's: each of those has an origin, which is the path or URL of its manifest.
+// A label cannot be changed, so the pods that a program created before it had an owner keep the same label as the nodelet agent's pods.
+// An annotation distinguishes them: every pod of the agent has an origin, which is the path or URL of its manifest.
 type ownerFilter struct {
 	mu      sync.RWMutex // guards the fields below
 	name    string
@@ -96,7 +97,7 @@ func (o *ownerFilter) label() string {
 	return o.name
 }
 
-// owns returns the pod of an item, and whether the item is the client's.
+// owns returns the pod UID of an item, and whether the item belongs to the client.
 func (o *ownerFilter) owns(item labelled) (types.UID, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -113,7 +114,8 @@ func (o *ownerFilter) owns(item labelled) (types.UID, bool) {
 	return uid, adopted && source == item.GetAnnotations()[convert.AnnotationSource]
 }
 
-// ownsLeaked is owns for containerd's own record of a container, which has no annotations.
+// ownsLeaked reports whether a leaked container belongs to the client. It uses only labels, because containerd's record of a
+// container has no annotations.
 func (o *ownerFilter) ownsLeaked(labels map[string]string) bool {
 	own := o.label()
 	o.mu.RLock()
@@ -123,8 +125,8 @@ func (o *ownerFilter) ownsLeaked(labels map[string]string) bool {
 	return labels[convert.LabelOwned] == own || shared && adopted
 }
 
-// selector narrows a CRI list call to one pod or, for an empty UID, to all. A selector has one value per label, so the
-// caller must filter the result with owns.
+// selector narrows a CRI list call to one pod or, for an empty UID, to all pods. A selector can match only one value per
+// label, so the caller must filter the result with owns.
 func (o *ownerFilter) selector(uid types.UID) map[string]string {
 	selector := map[string]string{}
 	if uid != "" {
@@ -136,7 +138,7 @@ func (o *ownerFilter) selector(uid types.UID) map[string]string {
 	return selector
 }
 
-// itemsOf returns those items of a pod that are the client's.
+// itemsOf returns the items that belong to both the pod and the client.
 func itemsOf[T labelled](o *ownerFilter, uid types.UID, items []T) []T {
 	return slices.DeleteFunc(items, func(item T) bool {
 		of, own := o.owns(item)

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// processKiller signals containers and shims directly, where the runtime fails to.
+// processKiller signals containers and shims directly, when the runtime cannot stop them.
 type processKiller struct {
 	cri     statusClient
 	removed removedSandboxes
@@ -86,7 +86,7 @@ func containerPID(ctx context.Context, cri statusClient, id string) int {
 	return pid
 }
 
-// visiblePID is containerPID for callers that need to know whether the runtime has answered.
+// visiblePID is like containerPID, but returns an error if the status call fails.
 func visiblePID(ctx context.Context, cri statusClient, id string) (int, error) {
 	response, err := cri.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
 	if err != nil {

@@ -25,7 +25,7 @@ type sharedPull struct {
 	waiters   int           // guarded by pullScheduler.mu
 	prePull   bool          // exempt from the limits; see Client.PrePullImage
 
-	callerCtx context.Context //nolint:containedctx // the first caller's, used only for its values
+	callerCtx context.Context //nolint:containedctx // the first caller's context, used only for its values
 
 	image Image
 	err   error
@@ -37,7 +37,7 @@ type pullFunc func(ctx, pullCtx context.Context, p *sharedPull) (Image, error)
 // pullScheduler deduplicates pulls and limits their concurrency and rate. Unlike singleflight, it runs a pull
 // independently of its first caller's context.
 type pullScheduler struct {
-	ready   func(context.Context) error // fails until the runtime is connected, when run starts
+	ready   func(context.Context) error // fails until the runtime is connected; run starts only then
 	sem     *semaphore.Weighted
 	limiter *rate.Limiter
 	waiting atomic.Int64  // pulls blocked in acquire
@@ -95,7 +95,7 @@ func (s *pullScheduler) join(ctx context.Context, key pullKey, prePull bool) *sh
 	return created
 }
 
-// leave removes a waiter. The last one cancels the pull, so the next caller starts a new one.
+// leave removes a waiter. When the last waiter leaves, the pull is cancelled, so the next caller starts a new pull.
 func (s *pullScheduler) leave(p *sharedPull) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +169,8 @@ func (s *pullScheduler) setRate(qps float64, burst int) {
 	s.limiter.SetBurst(burst)
 }
 
-// acquire waits for the concurrency limit and for the rate limiter. release is idempotent. The pull of an image that is
-// present mostly downloads nothing, and a restart may be waiting for it, so it does not queue behind downloads.
+// acquire waits for the concurrency limit and for the rate limiter. release is idempotent. If the image is already present,
+// the pull bypasses the concurrency limit: such a pull usually downloads nothing, and a restart may be waiting for it.
 func (s *pullScheduler) acquire(ctx context.Context, p *sharedPull, isPresent bool) (release func(), err error) {
 	if p.prePull {
 		return func() {}, nil

@@ -25,7 +25,7 @@ type ResizeRequest struct {
 	Shrinks bool
 }
 
-// ResizeContainer gives a running container the cgroup settings that a new one would get.
+// ResizeContainer gives a running container the cgroup settings that a new container would get.
 func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 	key := pod.KeyOf(r.Pod)
 	container, kind := pod.Find(&r.Pod.Spec, r.Name)
@@ -47,7 +47,8 @@ func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 	return wrapError(err, ReasonResize, "resize container %s of pod %s to %v", r.Name, key, pod.ResourcesOf(&container.Resources))
 }
 
-// filterResources clears the settings of the other resource. The runtime leaves zero fields unchanged.
+// filterResources clears the CPU settings for a memory resize, and the memory settings for a CPU resize. The runtime leaves
+// zero fields unchanged.
 func filterResources(r *runtimeapi.LinuxContainerResources, name corev1.ResourceName) *runtimeapi.LinuxContainerResources {
 	if name == corev1.ResourceMemory {
 		r.CpuShares, r.CpuQuota, r.CpuPeriod = 0, 0, 0
@@ -58,9 +59,9 @@ func filterResources(r *runtimeapi.LinuxContainerResources, name corev1.Resource
 	return r
 }
 
-// checkMemoryUsage rejects a limit below the container's working set, which on cgroup v2 would trigger an OOM kill. It
-// also fails if usage is unknown. Unlike the kubelet, it ignores reclaimable page cache, which would keep a container
-// that has read a few files from ever shrinking.
+// checkMemoryUsage rejects a limit below the container's working set, which on cgroup v2 would trigger an OOM kill. It also
+// fails if usage is unknown. Unlike the kubelet, it ignores reclaimable page cache, because counting the cache would keep a
+// container that has read a few files from ever shrinking.
 func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit int64) error {
 	response, err := c.cri.ContainerStats(ctx, &runtimeapi.ContainerStatsRequest{ContainerId: r.ID})
 	if err != nil {
@@ -79,9 +80,9 @@ func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit in
 	return nil
 }
 
-// ResizeSandbox reports a pod's new resources to the runtime. It does nothing if the runtime lacks the call, as
-// containerd before 2.2 does, or its record of the sandbox, as containerd 2 does for one that 1.6 created. The call
-// only informs the runtime's plug-ins: nodelet sets the pod's cgroup itself.
+// ResizeSandbox reports a pod's new resources to the runtime. It does nothing if the runtime lacks the call, as containerd
+// before 2.2 does. It also does nothing if the runtime has no record of the sandbox, as when containerd 2 runs a sandbox
+// that 1.6 created. The call only informs the runtime's plug-ins: nodelet sets the pod's cgroup itself.
 func (c *Client) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, desired pod.Resources) error {
 	resources, overhead := convert.PodResources(p, desired, c.options.Node.CPU)
 	_, err := c.cri.UpdatePodSandboxResources(ctx, &runtimeapi.UpdatePodSandboxResourcesRequest{

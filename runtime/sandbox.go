@@ -114,11 +114,11 @@ func (c *Client) RemoveSandbox(ctx context.Context, id string) error {
 	return nil
 }
 
-// KillShim kills a sandbox's containerd shim. A hung shim leaves dead containers reported as running, and once it
+// KillShim kills a sandbox's containerd shim. A hung shim leaves dead containers reported as running, and once the shim
 // exits, containerd cleans up the pod.
 //
-// containerID, if set, is the container that fails to stop. If it still has processes, the shim is not at fault:
-// KillShim kills them instead and returns an error.
+// containerID, if set, is the container that fails to stop. If that container still has processes, the shim is not at fault:
+// KillShim kills those processes instead and returns an error.
 func (c *Client) KillShim(_ context.Context, sandboxID, containerID string) error {
 	return killShim(sandboxID, containerID)
 }
@@ -140,8 +140,8 @@ func (c *Client) sandboxConfig(r SandboxRequest, idRange IDRange) (*runtimeapi.P
 	}
 	config.Labels[convert.LabelOwned] = c.owner.label()
 	if convert.FormatResolvConf(config.GetDnsConfig()) == "" {
-		// Given an empty configuration, containerd copies the host's file, and fails if that is missing.
-		config.DnsConfig = &runtimeapi.DNSConfig{Options: []string{"ndots:1"}} // the default
+		// Given an empty configuration, containerd copies the host's file, and fails if that file is missing.
+		config.DnsConfig = &runtimeapi.DNSConfig{Options: []string{"ndots:1"}} // the resolver's default
 	}
 	return config, nil
 }

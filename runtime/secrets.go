@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod/values"
 )
 
-// maskSecrets masks a container's Secret values in the outcome of a call, and returns its error. A runtime quotes the expanded
-// command and variables of a container that it cannot create or start, and repeats that in the container's status.
+// maskSecrets masks a container's Secret values in the outcome of a call, and returns the call's masked error. A runtime quotes the
+// expanded command and variables of a container that it cannot create or start, and repeats that text in the container's status.
 func (c *connection) maskSecrets(ctx context.Context, request, reply any, err error) error {
 	if r, is := reply.(*runtimeapi.ContainerStatusResponse); is && err == nil {
 		if s := r.GetStatus(); s.GetMessage() != "" && s.GetAnnotations()[values.SecretVariablesAnnotation] != "" {
@@ -22,7 +22,7 @@ func (c *connection) maskSecrets(ctx context.Context, request, reply any, err er
 	}
 	code := status.Code(err)
 	if slices.Contains([]codes.Code{codes.OK, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.NotFound}, code) {
-		return err // it is not about the container's configuration
+		return err // the error is not about the container's configuration
 	}
 	switch r := request.(type) {
 	case *runtimeapi.CreateContainerRequest:
@@ -39,7 +39,8 @@ func (c *connection) maskSecrets(ctx context.Context, request, reply any, err er
 	return err
 }
 
-// maskSecretsOf gets the values from the runtime, which has them also after a rotation or a restart of the agent.
+// maskSecretsOf masks a container's Secret values in message. It reads the values from the runtime, which still has them
+// after the Secret has changed or the agent has restarted.
 func (c *connection) maskSecretsOf(ctx context.Context, id, message string) (masked string, exists bool) {
 	request := &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true}
 	response, err := runtimeapi.NewRuntimeServiceClient(c.runtime).ContainerStatus(ctx, request)

@@ -21,7 +21,7 @@ type Status struct {
 	NetworkMessage string // why the network is not ready, with the CNI directory if known
 	// Networks are the names of the CNI networks, if the runtime reports them.
 	Networks []string
-	// AddressDirs are the directories in which host-local reserves the addresses of networks with a dataDir.
+	// AddressDirs are the directories in which the host-local plug-in reserves addresses, for the networks that set a dataDir.
 	AddressDirs []string
 	// PodsBypassHost reports that the node is not the gateway of its pods, as with macvlan.
 	PodsBypassHost bool
@@ -37,7 +37,7 @@ type Status struct {
 
 // Handler is a runtime handler, as named by a RuntimeClass, with its features.
 type Handler struct {
-	Name                    string // empty for the default one
+	Name                    string // empty for the default handler
 	RecursiveReadOnlyMounts bool
 	UserNamespaces          bool
 }

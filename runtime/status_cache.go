@@ -117,7 +117,7 @@ func (c *statusCache) owner(id string) types.UID {
 	return c.owners[id].uid
 }
 
-// retain evicts the entries that a full list omits, except those first seen after the list started.
+// retain evicts the entries that a full list omits, except entries that were first seen after the list started.
 func (c *statusCache) retain(listed map[string]bool, start time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

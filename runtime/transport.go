@@ -78,8 +78,8 @@ func (t *transport) connect(ctx context.Context) error {
 	})
 }
 
-// connection returns the connection or the last dial error. It waits for the first attempt, because that is quick and a
-// failed caller backs off for much longer.
+// connection returns the connection or the last dial error. It waits for the first attempt, because the attempt is quick,
+// while a caller that got an error would back off for much longer.
 func (t *transport) connection(ctx context.Context) (*connection, error) {
 	select {
 	case <-t.attempted:

@@ -19,15 +19,15 @@ import (
 type ContainerUsage struct {
 	ID, Name string
 	Attempt  uint32
-	// CPUNanoseconds is the cumulative CPU time at MeasuredAt, which is zero unless the container is running.
+	// CPUNanoseconds is the cumulative CPU time at MeasuredAt. MeasuredAt is zero unless the container is running.
 	CPUNanoseconds uint64
 	MeasuredAt     time.Time
 	// MemoryBytes is the working set. UsedMemoryBytes adds inactive file pages, and RSSBytes is anonymous memory.
 	MemoryBytes                 int64
 	UsedMemoryBytes, RSSBytes   uint64
 	PageFaults, MajorPageFaults uint64
-	// WrittenBytes and WrittenInodes are the disk usage of the writable layer, not I/O counters. containerd samples it
-	// every ten seconds.
+	// WrittenBytes and WrittenInodes are the disk usage of the writable layer, not I/O counters. containerd samples the
+	// usage every ten seconds.
 	WrittenBytes, WrittenInodes int64
 }
 
@@ -57,7 +57,7 @@ func (c *Client) Usage(ctx context.Context, uids []types.UID) (map[types.UID][]C
 			return nil
 		})
 	}
-	_ = group.Wait() // none of them returns an error
+	_ = group.Wait() // no goroutine returns an error
 	return out, errors.Join(failures...)
 }
 

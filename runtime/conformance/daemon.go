@@ -87,7 +87,7 @@ func drainEvents(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResp
 	return events
 }
 
-// collectEvents waits for count events of one pod and discards those of other pods.
+// collectEvents waits for count events of one pod and discards the events of other pods.
 func (s *suite) collectEvents(
 	events <-chan *runtimeapi.ContainerEventResponse, uid string, count int,
 ) []*runtimeapi.ContainerEventResponse {

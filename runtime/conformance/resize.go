@@ -59,7 +59,7 @@ func resizeRunning(s *suite) {
 	require.Equal(s, "900", s.readFile(id, "/proc/1/oom_score_adj"), "a resize does not change oom_score_adj")
 }
 
-// resizeNotRunning checks that created and exited containers can be resized. A created one starts with the new limits.
+// resizeNotRunning checks that created and exited containers can be resized. A created container starts with the new limits.
 func resizeNotRunning(s *suite) {
 	p := s.runPod("resizeidle")
 	config := s.containerConfig("main", "sleep", "1000")
@@ -73,7 +73,7 @@ func resizeNotRunning(s *suite) {
 	require.Equal(s, exited, s.status(id).GetState())
 }
 
-// resizeLimits checks that a resize can add a limit but not remove one.
+// resizeLimits checks that a resize can add a limit but cannot remove a limit.
 func resizeLimits(s *suite) {
 	p := s.runPod("resizelimits")
 	id := s.run(p, "main", "sleep", "1000")

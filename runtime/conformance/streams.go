@@ -18,7 +18,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// executors returns one executor per streaming protocol. Each gets its own URL, because URLs are single-use.
+// executors returns one executor per streaming protocol. Each executor gets a new URL, because URLs are single-use.
 func (s *suite) executors(newURL func() string) map[string]remotecommand.Executor {
 	s.Helper()
 	cfg := &rest.Config{Host: "http://127.0.0.1"}
@@ -57,7 +57,7 @@ type session struct {
 	done           chan error
 }
 
-// stream runs a session to completion. It opens all three streams, because the runtime waits for each requested one.
+// stream runs a session to completion. It opens all three streams, because the runtime waits for each requested stream.
 func (s *suite) stream(e remotecommand.Executor, in string) (stdout, stderr string, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 	defer cancel()
@@ -310,7 +310,7 @@ func attachStreams(s *suite) {
 	s.requireExit(<-sessions[1].done, 0)
 }
 
-// attachOnce checks that with StdinOnce, a container's stdin closes when the client closes its own.
+// attachOnce checks that with StdinOnce, a container's stdin closes when the client closes the stdin stream.
 func attachOnce(s *suite) {
 	p := s.runPod("attach-once")
 	for name, tty := range map[string]bool{"plain": false, "tty": true} {

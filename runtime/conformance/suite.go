@@ -23,7 +23,7 @@ const (
 	noSuchID = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 )
 
-// suite is the fixture of one test case, which has its own pods.
+// suite is the fixture of one test case. Cases share no pods.
 type suite struct {
 	*testing.T
 	Target

@@ -22,7 +22,7 @@ type Target struct {
 	Flavor Flavor
 	// Image is already pulled, and has a shell and busybox-like tools.
 	Image string
-	// PullImage and SecretImage can be pulled, the latter with User and Password. MissingImage does not exist in its
+	// PullImage and SecretImage can be pulled; SecretImage needs User and Password. MissingImage does not exist in its
 	// registry, and the registry of UnreachableImage refuses connections.
 	PullImage, SecretImage, MissingImage, UnreachableImage string
 	User, Password                                         string

@@ -14,9 +14,9 @@ import (
 // allCapabilities is the wildcard for add and drop.
 const allCapabilities = "ALL"
 
-// capabilities returns the changes to the runtime's default set. It rejects unknown names, because runtimes ignore them
-// and a misspelt drop would keep the capability. Like the kubelet, it sets no ambient capabilities, so a non-root
-// process gains an added one only through file capabilities.
+// capabilities returns the changes to the runtime's default set. It rejects unknown names, because runtimes ignore them and
+// a misspelt drop would keep the capability. Like the kubelet, it sets no ambient capabilities, so a non-root process gains
+// an added capability only through file capabilities.
 func capabilities(in ContainerInput, c *corev1.Capabilities) (*runtimeapi.Capability, error) {
 	if c == nil {
 		return nil, nil //nolint:nilnil // nil keeps the defaults

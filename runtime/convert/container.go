@@ -20,15 +20,14 @@ type ContainerInput struct {
 	Sandbox SandboxStatus
 	// TargetID is the container whose PID namespace an ephemeral container joins.
 	TargetID string
-	// ImageRef is what the runtime resolved the image to.
+	// ImageRef is the reference that the runtime resolved the image to.
 	ImageRef  string
 	ImageUser ImageUser
 	Mounts    []Mount
 	SpecHash  string
-	// Devices are the container edits that device plug-ins request. The container's own variables and mounts take
-	// precedence.
+	// Devices are the container edits that device plug-ins request. The variables and mounts in the container's spec take precedence.
 	Devices DeviceEdits
-	// ServiceEnv holds the Service environment variables. The container's own take precedence.
+	// ServiceEnv holds the Service environment variables. The variables in the container's spec take precedence.
 	ServiceEnv []corev1.EnvVar
 	Node       Node
 	// Objects resolves references to ConfigMaps and Secrets.

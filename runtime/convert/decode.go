@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Owned returns the pod UID in labels, and whether they have the agent's value of [LabelOwned] and a UID.
+// Owned returns the pod UID in labels. It also reports whether the UID is set and [LabelOwned] has the nodelet agent's value.
 func Owned(labels map[string]string) (types.UID, bool) {
 	uid := labels[LabelPodUID]
 	return types.UID(uid), labels[LabelOwned] == pod.SharedOwnerLabel && uid != ""
@@ -39,7 +39,7 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 	}
 }
 
-// Sandbox decodes a listed sandbox. The optional argument is the node's boot ID, without which EarlierBoot is false.
+// Sandbox decodes a listed sandbox. The optional argument is the node's boot ID. Without the boot ID, EarlierBoot is false.
 // [SandboxDetails] adds the IPs and the network mode.
 func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 	bootID := cmp.Or(boot...)
@@ -117,7 +117,7 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 	}
 }
 
-// ContainerDetails adds the fields of a container's status, whose state is newer than the listed one.
+// ContainerDetails adds the fields of a container's status. The state in the status is newer, so it replaces the listed state.
 func ContainerDetails(out ContainerStatus, status *runtimeapi.ContainerStatus) ContainerStatus {
 	out.State = containerState(status.GetState())
 	out.ImageID = status.GetImageRef()

@@ -57,8 +57,8 @@ const (
 	compressedPrefix          = "gzip:" // followed by base64
 )
 
-// formatDevices returns the value of AnnotationDevices. It is empty for IDs beyond the limits, which only the state
-// file records.
+// formatDevices returns the value of AnnotationDevices. The value is empty if the IDs exceed the size limits; only the state
+// file records them then.
 func formatDevices(ids pod.DeviceIDs) string {
 	text, err := json.Marshal(ids)
 	if err != nil || len(ids) == 0 || len(text) > maxDecodedDevicesBytes {

@@ -117,7 +117,7 @@ func enforceDNSLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, boo
 			omitted = append(omitted, s)
 		default:
 			searches = append(searches, s)
-			length += len(s) + 1 // and the space before the next one
+			length += len(s) + 1 // includes the space before the next domain
 		}
 	}
 	config.Searches = searches

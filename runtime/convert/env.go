@@ -98,8 +98,7 @@ func envFrom(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 	return out, nil
 }
 
-// object returns the data of an object of the pod's namespace. An optional one that is
-// missing is empty.
+// object returns the data of a ConfigMap or Secret in the pod's namespace. A missing optional object has no data.
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
 	data, _, found := values.DataOf(values.ForContainer(in.Pod, in.Container.Name, in.Objects), kind, pod.RefKey(in.Pod, name))
 	if !found && !values.MayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {

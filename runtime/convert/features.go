@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons for rejecting a pod that needs an unsupported feature. They match the kubelet's where it has one.
+// Reasons for rejecting a pod that needs an unsupported feature. Where the kubelet has a reason for the same case, the names match.
 const (
 	ReasonUserNamespaces = "UserNamespacesNotSupported"
 	ReasonStrictGroups   = "SupplementalGroupsPolicyNotSupported"
@@ -28,7 +28,7 @@ type Abilities struct {
 	StrictGroups   bool
 	// ImageVolumes and ImageSubPaths are inferred from the runtime's version.
 	ImageVolumes, ImageSubPaths bool
-	// AppArmor reports whether it is enabled. Profiles lists the loaded profiles, and is nil if they are unreadable.
+	// AppArmor reports whether AppArmor is enabled. Profiles lists the loaded profiles, and is nil if they are unreadable.
 	AppArmor bool
 	Profiles []string
 }
@@ -80,7 +80,7 @@ type appArmorRequirement struct {
 	field, profile string
 }
 
-// appArmorRequirements returns the profiles that a pod requires. Unconfined and privileged containers require none.
+// appArmorRequirements returns the profiles that a pod requires. Unconfined and privileged containers require no profile.
 func appArmorRequirements(p *corev1.Pod) []appArmorRequirement {
 	var needs []appArmorRequirement
 	add := func(field string, profile *corev1.AppArmorProfile) {

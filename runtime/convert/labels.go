@@ -14,14 +14,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod/values"
 )
 
-// Labels that sandboxes and containers carry. Tools such as crictl and
-// log collectors read the io.kubernetes ones.
+// Labels that sandboxes and containers carry. Tools such as crictl and log collectors read the io.kubernetes labels.
 const (
 	LabelPodName       = "io.kubernetes.pod.name"
 	LabelPodNamespace  = "io.kubernetes.pod.namespace"
 	LabelPodUID        = "io.kubernetes.pod.uid"
 	LabelContainerName = "io.kubernetes.container.name"
-	// LabelOwned names the program that owns an object; see Owner in runtime.Options. This package gives it the
+	// LabelOwned names the program that owns an object; see Owner in runtime.Options. This package sets the label to the
 	// agent's value, "true".
 	LabelOwned = "nodelet.dev/owned"
 )
@@ -38,8 +37,8 @@ const (
 	AnnotationPodGracePeriod      = "io.kubernetes.pod.terminationGracePeriod"
 	AnnotationContainerKind       = "nodelet.dev/container-kind"
 	AnnotationContainerImage      = "nodelet.dev/image"
-	annotationContainerSpecHash   = "nodelet.dev/definition-hash" // nodelet's container spec hash, if AnnotationHash holds the kubelet's
-	annotationManifestName        = "nodelet.dev/manifest-name"   // the pod's name, if LabelPodName holds the mirror pod's
+	annotationContainerSpecHash   = "nodelet.dev/definition-hash" // nodelet's hash, if AnnotationHash holds the kubelet's hash
+	annotationManifestName        = "nodelet.dev/manifest-name"   // the pod's name, if LabelPodName names the mirror pod
 	annotationConfigHash          = "kubernetes.io/config.hash"   // the UID of a static pod
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
@@ -88,8 +87,8 @@ func sandboxLabels(p *corev1.Pod) map[string]string {
 	return labels
 }
 
-// sandboxAnnotations returns the pod's annotations plus nodelet's. A pod cannot set a reserved annotation, even one
-// that nodelet leaves empty.
+// sandboxAnnotations returns the pod's annotations plus nodelet's annotations. A pod cannot set a reserved annotation, even
+// if nodelet leaves that annotation empty.
 func sandboxAnnotations(in SandboxInput) map[string]string {
 	p := in.Pod
 	annotations := maps.Clone(p.Annotations)

@@ -20,7 +20,7 @@ type MemoryPolicy struct {
 	SwapBytes   int64
 	// ThrottlingFactor places memory.high between the request and the limit. Zero disables throttling.
 	ThrottlingFactor float64
-	// Reserves is set if the node supports memory.min and memory.low. They are zero unless TieredReservation is set.
+	// Reserves is set if the node supports memory.min and memory.low. Both values are zero unless TieredReservation is set.
 	Reserves          bool
 	TieredReservation bool
 }
@@ -98,8 +98,8 @@ func (m MemoryPolicy) High(request, limit int64) int64 {
 	return high
 }
 
-// Reserved returns memory.min and memory.low. The request goes to the former in a Guaranteed pod, and otherwise to the
-// latter.
+// Reserved returns memory.min and memory.low. With TieredReservation, the request becomes memory.min in a Guaranteed pod,
+// and memory.low in any other pod.
 func (m MemoryPolicy) Reserved(p *corev1.Pod, request int64) (minimum, low int64) {
 	switch {
 	case !m.TieredReservation || request <= 0:

@@ -29,8 +29,7 @@ type Node struct {
 	ClusterDomain string
 	// Allocatable provides the defaults for unset container limits.
 	Allocatable corev1.ResourceList
-	// MemoryCapacityBytes is what oom_score_adj is relative to; zero
-	// means the allocatable memory.
+	// MemoryCapacityBytes is the memory against which requests are weighed for oom_score_adj; zero means the allocatable memory.
 	MemoryCapacityBytes int64
 	// MinOOMScoreAdj is the lowest oom_score_adj that the runtime is permitted to set.
 	MinOOMScoreAdj int64
@@ -44,7 +43,7 @@ type Node struct {
 	SeccompDir string
 	// SeccompDefault applies RuntimeDefault to containers without a profile.
 	SeccompDefault bool
-	// SELinux is set if it is enabled on the node.
+	// SELinux is set if SELinux is enabled on the node.
 	SELinux bool
 	// MaskedPaths are masked in addition to the defaults.
 	MaskedPaths []string

@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// seccomp returns a container's profile. It is Unconfined unless the container, the pod or the node sets one.
+// seccomp returns a container's profile. It is Unconfined unless the container, the pod or the node sets a profile.
 func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.SecurityProfile, error) {
 	unconfined := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_Unconfined}
 	runtimeDefault := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault}
@@ -38,8 +38,8 @@ func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.Sec
 	return nil, in.invalid("securityContext.seccompProfile.type", "has the unknown value %q", profile.Type)
 }
 
-// appArmor returns a container's profile. It is nil, which leaves the choice to the runtime, if none is specified or
-// the container is privileged.
+// appArmor returns a container's profile. If no profile is specified or the container is privileged, it returns nil, which
+// leaves the choice to the runtime.
 func appArmor(in ContainerInput) *runtimeapi.SecurityProfile {
 	profile := appArmorOf(in.Pod, in.Container)
 	if profile == nil || privileged(in.Container) {
@@ -95,8 +95,8 @@ func seLinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 	return &runtimeapi.SELinuxOption{User: o.User, Role: o.Role, Type: o.Type, Level: o.Level}
 }
 
-// needsRelabel reports whether a mount gets the container's SELinux label. Files that the pod shares with
-// the host or other nodes do not, because their other users would lose access.
+// needsRelabel reports whether a mount gets the container's SELinux label. Files that the pod shares with the host or other
+// nodes are not relabelled, because their other users would lose access.
 func needsRelabel(in ContainerInput, mount Mount) bool {
 	if !in.Node.SELinux || mount.SkipSELinuxRelabel {
 		return false

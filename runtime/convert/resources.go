@@ -56,8 +56,7 @@ type CPUPolicy struct {
 // Period returns the CFS period in microseconds.
 func (c CPUPolicy) Period() int64 { return cmp.Or(c.PeriodMicros, periodMicros) }
 
-// Quota returns the CPU quota in microseconds for each period for a limit of
-// milliCPU, zero for none.
+// Quota converts a limit of milliCPU to microseconds of CPU time per period. Zero means no quota.
 func (c CPUPolicy) Quota(milliCPU int64) int64 {
 	if milliCPU <= 0 || c.Unlimited {
 		return 0
@@ -65,8 +64,8 @@ func (c CPUPolicy) Quota(milliCPU int64) int64 {
 	return max(min(milliCPU, maxQuota/c.Period())*c.Period()/1000, minQuota)
 }
 
-// Reversible reports whether a limit can be recovered from its quota. It cannot if quotas are disabled, or if a custom
-// period changes which limits round up to the minimum quota.
+// Reversible reports whether a limit can be recovered from its quota. That is impossible if quotas are disabled, or if a
+// custom period changes which limits round up to the minimum quota.
 func (c CPUPolicy) Reversible() bool { return !c.Unlimited && c.Period() == periodMicros }
 
 // ContainerResources returns the cgroup settings for creating or resizing a container.
@@ -78,8 +77,8 @@ func ContainerResources(p *corev1.Pod, c *corev1.Container, kind ContainerKind, 
 	return r
 }
 
-// hugepageLimits returns a limit for each page size: the container's, the pod-level one, or zero. Without the zero, it
-// could use the other containers' share of the pod's cgroup.
+// hugepageLimits returns a limit for each page size: the container's limit, or else the pod-level limit, or else zero.
+// Without a limit of zero, the container could use the other containers' share of the pod's cgroup.
 func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runtimeapi.HugepageLimit {
 	limits := map[string]uint64{}
 	for _, size := range sizes {
@@ -155,7 +154,7 @@ func qosOOMScore(p *corev1.Pod, c *corev1.Container, node Node) int64 {
 	return min(max(score, oomBurstableMin), oomBurstableMax)
 }
 
-// shareOfPod returns each container's equal share of the pod-level memory request that no container claims.
+// shareOfPod takes the part of the pod-level memory request that no container requests, and returns an equal share per container.
 func shareOfPod(p *corev1.Pod) float64 {
 	if p.Spec.Resources == nil {
 		return 0
@@ -174,8 +173,8 @@ func shareOfPod(p *corev1.Pod) float64 {
 	return 0
 }
 
-// PodResources returns a sandbox's resources and its RuntimeClass overhead, which is nil if it has none. Unlike the
-// pod's cgroup, the sandbox gets the sum of the limits even if a container has none: runtimes size a VM from it.
+// PodResources returns a sandbox's resources and its RuntimeClass overhead, which is nil if the pod has no overhead. Unlike the pod's
+// cgroup, the sandbox gets the sum of the limits even if a container has no limit, because runtimes size a VM from that sum.
 func PodResources(p *corev1.Pod, desired pod.Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
 	if len(p.Spec.Overhead) > 0 {
 		overhead = linuxResources(pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead, Limits: p.Spec.Overhead}), cpu)

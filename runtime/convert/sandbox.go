@@ -19,7 +19,7 @@ type SandboxInput struct {
 	Node     Node
 	// CgroupParent is the pod's cgroup. If empty, the runtime chooses.
 	CgroupParent string
-	// Users is the host ID range of the pod's user namespace, if it has one.
+	// Users is the host ID range of the pod's user namespace, if the pod has a user namespace.
 	Users IDRange
 	// MirrorName, if set, replaces the pod's name in the metadata, labels, hostname and log directory.
 	MirrorName string
@@ -81,8 +81,8 @@ func seLinuxWarnings(p *corev1.Pod, node Node) []Warning {
 	return []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this node"}}
 }
 
-// portMappings maps the host ports of all containers; the kubelet leaves out
-// sidecars and init containers. The host network needs none.
+// portMappings maps the host ports of all containers; the kubelet leaves out sidecars and init containers. A pod on the host
+// network needs no mappings.
 func portMappings(p *corev1.Pod) []*runtimeapi.PortMapping {
 	if p.Spec.HostNetwork {
 		return nil
@@ -157,7 +157,7 @@ func sandboxSecurity(p *corev1.Pod, idRange IDRange) *runtimeapi.LinuxSandboxSec
 	}
 	if sc.RunAsUser != nil {
 		out.RunAsUser = &runtimeapi.Int64Value{Value: *sc.RunAsUser}
-		// Runtimes reject a group without a user, and the pause process does not need one.
+		// Runtimes reject a group without a user, and the pause process does not need a group.
 		if sc.RunAsGroup != nil {
 			out.RunAsGroup = &runtimeapi.Int64Value{Value: *sc.RunAsGroup}
 		}

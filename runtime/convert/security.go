@@ -19,8 +19,7 @@ type ImageUser struct {
 	Name string
 }
 
-// containerSecurity returns the security context of a container: its own
-// fields win over the pod's.
+// containerSecurity returns the security context of a container. The container's fields override the pod's fields.
 func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityContext, error) {
 	sc := in.Container.SecurityContext
 	if sc == nil {
@@ -110,7 +109,7 @@ func (in ContainerInput) invalid(field, format string, args ...any) error {
 	return in.fieldError(pod.ClassInvalid, field, problem, pod.Cause{Text: field + " " + problem.Error()})
 }
 
-// missing is like invalid, for an error that creating the missing object or key resolves.
+// missing returns the error for a reference to a missing object or key. Creating the object or key resolves the error.
 func (in ContainerInput) missing(field string, awaited pod.Awaited) error {
 	const absent = "does not exist; the container starts once it does"
 	return in.fieldError(pod.ClassMissing, field, fmt.Errorf("refers to %s, which %s", awaited, absent), pod.Cause{

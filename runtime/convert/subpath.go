@@ -40,7 +40,7 @@ func SubPaths(in ContainerInput) ([]string, error) {
 			return nil, in.invalid(field, "refers to the undefined variable %s", missing)
 		}
 		if path == "" || !filepath.IsLocal(path) {
-			// The values may come from a Secret.
+			// The error names the variables and omits their values, which may come from a Secret.
 			return nil, in.invalid(field, "is not a path inside the volume with the value of %s", strings.Join(names, ", "))
 		}
 		out = append(out, path)

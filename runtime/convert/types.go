@@ -18,7 +18,7 @@ type SandboxStatus = pod.Sandbox
 //	Reason, Message                  string     of the exit, such as "OOMKilled"
 //	LogPath                          string
 //	Resources                        *corev1.ResourceRequirements  nil if the runtime reports none
-//	User                             *corev1.ContainerUser         likewise
+//	User                             *corev1.ContainerUser         nil if the runtime reports none
 //
 // The other fields are for the worker.
 type ContainerStatus = pod.Container

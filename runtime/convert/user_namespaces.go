@@ -14,7 +14,7 @@ import (
 // UserNamespace reports whether a pod sets hostUsers to false.
 func UserNamespace(p *corev1.Pod) bool { return p.Spec.HostUsers != nil && !*p.Spec.HostUsers }
 
-// userNamespace returns the ID mappings of a user namespace, or nil for the host's.
+// userNamespace returns the ID mappings of a user namespace, or nil for the host's user namespace.
 func userNamespace(ids IDRange) *runtimeapi.UserNamespace {
 	if ids.IsZero() {
 		return nil

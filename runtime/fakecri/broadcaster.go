@@ -32,7 +32,7 @@ func (b *broadcaster) drop(client *attachedClient) {
 	b.list = slices.DeleteFunc(slices.Clone(b.list), func(other *attachedClient) bool { return other == client })
 }
 
-// write sends text to all clients. A slow client blocks the program, like a pipe, and a failed one is detached.
+// write sends text to all clients. A slow client blocks the program, like a pipe, and a client whose write fails is detached.
 func (b *broadcaster) write(text string) {
 	b.mu.Lock()
 	list := b.list

@@ -1,10 +1,9 @@
 // Package fakecri is an in-memory CRI v1 server, for tests and for cmd/fakecri.
 //
-// It emulates containerd's name reservation, states, attempts, exit codes and reasons, pod IPs, graceful stops, events
-// and images. Unless [Options.Programs] overrides it, a container's command runs in a small interpreter. That supports
-// sleep, true, false, echo, cat, ls, touch, rm, test, date, env, hostname, top, hold (simulates memory usage), oom, and
-// `sh -c` with sequences, && and ||, exit, trap, wait, background sleep and loops. An unknown command fails to start,
-// with exit code 128 and the reason StartError.
+// It emulates containerd's name reservation, states, attempts, exit codes and reasons, pod IPs, graceful stops, events and images.
+// Unless [Options.Programs] overrides it, a container's command runs in a small interpreter. The interpreter supports sleep, true,
+// false, echo, cat, ls, touch, rm, test, date, env, hostname, top, hold (simulates memory usage), oom, and `sh -c` with sequences, &&
+// and ||, exit, trap, wait, background sleep and loops. An unknown command fails to start, with exit code 128 and the reason StartError.
 //
 // Signals behave as for a real PID 1: a program without a trap ignores SIGTERM, unless the pod shares its PID
 // namespace. A trap is deferred during a foreground sleep, and interrupts `wait`.

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// backlogAge is how long containerd 2 buffers events without a subscriber. They are replayed to the next one.
+	// backlogAge is how long containerd 2 buffers events without a subscriber. They are replayed to the next subscriber.
 	backlogAge  = 5 * time.Minute
 	backlogSize = 1000
 )

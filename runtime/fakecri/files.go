@@ -48,7 +48,7 @@ func (f *fileSystem) isImage(path string) bool {
 	})
 }
 
-// hostPath resolves a container path to a host path. Image volumes have none.
+// hostPath resolves a container path to a host path. Image volumes have no host path.
 func (f *fileSystem) hostPath(path string) (host string, readonly, found bool) {
 	path = filepath.Clean(path)
 	for _, m := range f.mounts {

@@ -21,7 +21,7 @@ func (x podIndex[T]) remove(labels map[string]string, id string) {
 	}
 }
 
-// candidates narrows all to one pod if the selector has a pod UID.
+// candidates returns the items of one pod if the selector has a pod UID, and otherwise all items.
 func (x podIndex[T]) candidates(all map[string]*T, selector map[string]string) map[string]*T {
 	if uid, found := selector[podUIDLabel]; found {
 		return x[uid]

@@ -27,7 +27,7 @@ type Options struct {
 	// UserNamespaces makes Containerd24 report user namespace support, as with a recent runc. RunPodSandbox accepts a
 	// user namespace either way.
 	UserNamespaces bool
-	// Images that are present or can be pulled. Others are not found, unless PullAny is set.
+	// Images lists the images that are present or can be pulled. Other images are not found, unless PullAny is set.
 	Images []Image
 	// PullAny lets every well-formed image name be pulled.
 	PullAny bool

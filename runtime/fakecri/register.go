@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Register adds both CRI services to a gRPC server. Crash does not close the connections of a caller's server.
+// Register adds both CRI services to a gRPC server. Crash does not close the connections of that gRPC server.
 func (s *Server) Register(server grpc.ServiceRegistrar) {
 	server.RegisterService(s.instrument(runtimeapi.RuntimeService_ServiceDesc), s)
 	server.RegisterService(s.instrument(runtimeapi.ImageService_ServiceDesc), s)

@@ -29,7 +29,7 @@ func (s *Server) SetReady(runtime, network bool, message string) {
 	s.ready = readiness{runtime: runtime, network: network, message: message}
 }
 
-// Version implements CRI. The name is containerd's, since agents choose features by it.
+// Version implements CRI. It reports the name containerd, because agents select features by the runtime's name.
 func (s *Server) Version(context.Context, *runtimeapi.VersionRequest) (*runtimeapi.VersionResponse, error) {
 	version := "2.4.2+fakecri"
 	if s.options.Flavor == Containerd16 {

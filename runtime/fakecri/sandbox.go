@@ -165,7 +165,7 @@ func (s *Server) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxR
 	return resp, nil
 }
 
-// UpdatePodSandboxResources implements CRI: it only checks that the sandbox exists, as containerd 2.4 without plug-ins.
+// UpdatePodSandboxResources implements CRI: it only checks that the sandbox exists, as containerd 2.4 does without plug-ins.
 func (s *Server) UpdatePodSandboxResources(
 	_ context.Context, r *runtimeapi.UpdatePodSandboxResourcesRequest,
 ) (*runtimeapi.UpdatePodSandboxResourcesResponse, error) {

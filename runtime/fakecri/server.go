@@ -106,7 +106,7 @@ func (s *Server) Listen(path string) error {
 	}})
 }
 
-// Bufconn returns a dialer for grpc.WithContextDialer that connects in memory. While the server is crashed it fails.
+// Bufconn returns a dialer for grpc.WithContextDialer that connects in memory. The dialer fails while the server is crashed.
 func (s *Server) Bufconn() func(context.Context, string) (net.Conn, error) {
 	s.mu.Lock()
 	e := s.bufconnEndpoint
@@ -118,7 +118,7 @@ func (s *Server) Bufconn() func(context.Context, string) (net.Conn, error) {
 	fresh := !slices.Contains(s.endpoints, e)
 	s.mu.Unlock()
 	if fresh {
-		// It cannot fail: no socket is involved, and a closed server refuses to connect below.
+		// Without a socket, add fails only if the server is closed. The dialer below then refuses to connect.
 		_ = s.add(e)
 	}
 	return func(ctx context.Context, _ string) (net.Conn, error) {
@@ -158,8 +158,8 @@ func (s *Server) open(e *endpoint) error {
 	if err != nil {
 		return err
 	}
-	// Stop waits for pending handshakes. If a client is killed while connecting, another process may hold its
-	// connection open.
+	// Handshakes need a timeout, because Stop waits for them. If a client is killed while connecting, another process may
+	// hold its connection open.
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(messageSize), grpc.MaxSendMsgSize(messageSize),
 		grpc.ConnectionTimeout(handshakeTimeout))
 	s.Register(server)
@@ -219,8 +219,8 @@ func (s *Server) Resume() error {
 	return nil
 }
 
-// Reboot simulates a node crash: connections drop and all processes die, without events. Running containers become
-// exited (code 255, reason Unknown) and sandboxes not ready. Call [Server.Resume] next.
+// Reboot simulates a node crash: connections drop and all processes die, without events. Running containers become exited
+// (code 255, reason Unknown) and sandboxes become not ready. Call [Server.Resume] next.
 func (s *Server) Reboot() {
 	s.Crash()
 	s.mu.Lock()

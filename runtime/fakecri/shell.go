@@ -124,7 +124,7 @@ func (sh *shell) runTool(name string, args []string) int {
 		sh.stdout(sh.pty.rowsAndColumns())
 		return 0
 	case "pgrep":
-		return 1 // an exec sees no processes but its own
+		return 1 // an exec command sees no other processes
 	case "date":
 		sh.stdout(time.Now().UTC().Format(time.RFC3339) + "\n")
 		return 0

@@ -163,7 +163,7 @@ func exitError(code int) error {
 	return exec.CodeExitError{Err: fmt.Errorf("command terminated with exit code %d", code), Code: code}
 }
 
-// Attach connects a client to a container's main process until that exits.
+// Attach connects a client to a container's main process until the process exits.
 func (r streamRuntime) Attach(
 	_ context.Context, id string, in io.Reader, out, errs io.WriteCloser, _ bool, sizes <-chan remotecommand.TerminalSize,
 ) error {

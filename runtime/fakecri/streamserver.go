@@ -73,7 +73,7 @@ func (s *streamServer) serve(w http.ResponseWriter, r *http.Request) {
 	s.ServeHTTP(w, r)
 }
 
-// close drops all connections, including hijacked ones. Exec processes keep running.
+// close drops all connections, including hijacked connections. Exec processes keep running.
 func (s *streamServer) close() {
 	s.mu.Lock()
 	s.closed = true
