@@ -140,15 +140,23 @@ func TestInteropHTTPSGuide(t *testing.T) {
 		require.Equal(t, shop+"\n", n.mustRun("curl -L --proto-redir =https http://shop.example.com"), "HTTP is redirected")
 		require.NotContains(t, n.mustRun("ss -Hltn"), ":2019", "the admin endpoint")
 
+		// The pause is longer than Caddy's dial timeout of 3 seconds.
+		n.mustRun("nodelet stop pod/blog")
+		answer := n.mustRun("curl https://blog.example.com & sleep 5; nodelet start pod/blog > /dev/null; wait $!")
+		require.Equal(t, blog+"\n", answer, "a request waits for its application")
+
 		n.followAll(guideSection(t, page, "Add a host name"))
 		require.Equal(t, issued, servedCertificates(t, root, texts), "after a restart")
 		texts["www.example.com"] = shop
 		issued = servedCertificates(t, root, texts)
 
-		breakage, correction, _ := strings.Cut(guideSection(t, page, "A broken Caddyfile"), "The sites are down")
-		n.followAll(breakage)
-		require.Equal(t, issued, servedCertificates(t, root, texts), "after the rollback")
+		breakage, correction, _ := strings.Cut(guideSection(t, page, "A broken Caddyfile"), "\nCorrect the line")
 		old := n.awaitReady("caddy-0")
+		n.followAll(breakage)
+		current := n.awaitReady("caddy-0")
+		require.Equal(t, containerID(&old, "caddy"), containerID(&current, "caddy"), "the broken file has not stopped Caddy")
+		require.Regexp(t, `Caddyfile:\d+.*reverse_porxy`, n.mustRun("nodelet logs job/caddy-validate"))
+		require.Equal(t, issued, servedCertificates(t, root, texts), "after the failed hook")
 		n.mustRun("nodelet delete pod/caddy-0")
 		n.await("caddy-0", "replaced", func(p *corev1.Pod) bool { return isReady(p) && containerID(p, "caddy") != containerID(&old, "caddy") })
 		require.Equal(t, issued, servedCertificates(t, root, texts), "in a new pod, while the manifest is broken")

@@ -8,16 +8,38 @@ data:
       admin off # otherwise every user of the machine could reconfigure Caddy
     }
     shop.example.com {
-      reverse_proxy web:8080
+      reverse_proxy web:8080 {
+        lb_try_duration 30s # a request waits while the application restarts
+      }
     }
     blog.example.com {
-      reverse_proxy blog:80
+      reverse_proxy blog:80 {
+        lb_try_duration 30s
+      }
     }
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim # the certificates and their keys
 metadata: {name: caddy}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 100Mi}}}
+---
+apiVersion: batch/v1
+kind: Job # checks an edit before the running Caddy stops
+metadata:
+  name: caddy-validate
+  annotations: {helm.sh/hook: "pre-install,pre-upgrade"}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      enableServiceLinks: false
+      restartPolicy: Never
+      containers:
+      - name: validate
+        image: caddy:2.11 # the same as in the Deployment
+        command: [caddy, validate, --config, /etc/caddy/Caddyfile]
+        volumeMounts: [{name: config, mountPath: /etc/caddy}]
+      volumes: [{name: config, configMap: {name: caddy}}]
 ---
 apiVersion: apps/v1
 kind: Deployment
