@@ -48,9 +48,9 @@ func guides() (all []manual.Guide) {
 	return all
 }
 
-// mergedTopics maps each released topic that has no guide of its own to the guide that covers it.
+// mergedTopics maps each topic that has no guide of its own to the guide that covers it.
 func mergedTopics() map[string]string {
-	return map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks"}
+	return map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks", "secrets": "recipes"}
 }
 
 // guideAliases returns a guide under the name of each merged topic.

@@ -128,6 +128,7 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 func TestReleasedTopicsKeepWorking(t *testing.T) {
 	for topic, want := range map[string]string{
 		"annotations": "nodelet.dev/swap-order", "network": "NodeAddressChanged", "rollouts": "nodelet.dev/on-failure",
+		"secrets": "secretKeyRef",
 	} {
 		top := root()
 		var out bytes.Buffer

@@ -28,6 +28,7 @@ var guidesTestedElsewhere = map[string]string{
 	"configuration": "make test-vm",
 	"recipes":       "TestRealRecipes",
 	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow and TestInteropMoveToNewMachine",
+	"sidecars":      "TestRealCanaryGuide",
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
 	"ingress":       "TestInteropTraefikChart",
@@ -38,9 +39,6 @@ var guidesTestedElsewhere = map[string]string{
 	"embedding":     "TestGoInstall",
 	"performance":   "make bench",
 }
-
-// continuedExamples names the sections that continue the opening example of a guide.
-var continuedExamples = map[string][]string{"sidecars": {"Canary rollouts"}}
 
 // guideSection returns the text below a heading of a page, up to the next heading of that level.
 func guideSection(t *testing.T, page, heading string) string {
@@ -165,7 +163,7 @@ func TestRealRecipes(t *testing.T) {
 		"$ kubectl", "$ "+filepath.Join(tools, "kubectl"),
 		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n")
 	backup := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
-	page += guideSection(t, backup, "Back up a database every night")
+	backup = guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
 	require.NoError(t, err)
 	for name, text := range map[string]string{
@@ -175,8 +173,17 @@ func TestRealRecipes(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
-	n.writeManifests(page)
+	n.writeManifests(page + backup)
 	n.followAll(page)
+	require.Equal(t, "new-secret\n", n.mustRun(`nodelet exec db-0 -- sh -c 'echo $POSTGRES_PASSWORD'`), "the database has restarted too")
+
+	const insert = `nodelet exec db-0 -- psql -U postgres shop -c "insert into stock values (42)"`
+	require.Contains(t, editedFile(t, "../../../docs/application.md"), insert, "the reader has this row")
+	n.mustRun(insert)
+	n.followAll(backup)
+	tables := n.mustRun(`nodelet exec db-0 -- psql -U postgres shop -Atc "select relname from pg_stat_user_tables"`)
+	require.Equal(t, "stock\n", tables, "the migration's table is gone")
+	n.follow(tutorialStep{"curl http://192.0.2.7:8080", "Welcome to the shop\n"})
 }
 
 // writeManifests writes the manifests of a page to the working directory. The first line of each names its file.
@@ -189,7 +196,7 @@ func (n *tutorialNode) writeManifests(page string) {
 	}
 }
 
-// TestRealGuideExamples runs what each guide shows before its first heading, and its continuedExamples.
+// TestRealGuideExamples runs what each guide shows before its first heading.
 func TestRealGuideExamples(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
@@ -206,15 +213,34 @@ func TestRealGuideExamples(t *testing.T) {
 			continue
 		}
 		t.Log(file)
-		page := editedFile(t, file)
-		opening, _, _ := strings.Cut(page, "\n## ")
+		opening, _, _ := strings.Cut(editedFile(t, file), "\n## ")
 		n.workDir = t.TempDir()
 		n.writeManifests(opening)
 		n.followAll(opening)
-		for _, heading := range continuedExamples[topic] {
-			n.followAll(guideSection(t, page, heading))
-		}
 		n.reset()
+	}
+}
+
+// TestRealCanaryGuide runs the opening of the sidecar guide, and takes its canary rollout to both endings.
+func TestRealCanaryGuide(t *testing.T) {
+	needs.Isolation(t)
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	n, page := readerNode(t), editedFile(t, "../../../docs/sidecars.md")
+	opening, _, _ := strings.Cut(page, "\n## ")
+	n.writeManifests(opening)
+	n.followAll(opening)
+
+	canary, endings, _ := strings.Cut(guideSection(t, page, "Canary rollouts"), "\nIf that pod works")
+	finish, cancel, _ := strings.Cut(endings, "\nTo cancel")
+	for _, ending := range []struct{ text, image string }{{cancel, "busybox:1.37"}, {finish, "busybox:1.37-musl"}} {
+		n.followAll(canary)
+		n.followAll(ending.text)
+		for _, pod := range []string{"web-0", "web-1", "web-2"} {
+			require.Regexp(t, `(?m)^monitor +Running .*`+regexp.QuoteMeta(ending.image)+`\s`, n.mustRun("nodelet status "+pod))
+		}
 	}
 }
 

@@ -10,7 +10,9 @@ metadata: {name: db}
 spec:
   selector: {matchLabels: {app: db}}
   template:
-    metadata: {labels: {app: db}}
+    metadata:
+      labels: {app: db}
+      annotations: {nodelet.dev/restart-on-change: "true"}
     spec:
       enableServiceLinks: false
       containers:
@@ -62,7 +64,9 @@ metadata: {name: web}
 spec:
   selector: {matchLabels: {app: web}}
   template:
-    metadata: {labels: {app: web}}
+    metadata:
+      labels: {app: web}
+      annotations: {nodelet.dev/restart-on-change: "true"} # an edit of the page or the password is a rollout
     spec:
       enableServiceLinks: false
       containers:
