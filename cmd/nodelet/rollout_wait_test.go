@@ -126,9 +126,9 @@ func TestWaitExplainsMissingImageAndContinues(t *testing.T) {
 		return out.String()
 	}
 	got := output(apps.ReasonUpdating, true, true)
-	require.Regexp(t, `does not have the image. The previous version is serving.\n.*for up to \d+[ms], or until the progress deadline`, got)
+	require.Regexp(t, `at the last attempt. The previous version is serving.\n.*for up to \d+[ms], or until the progress deadline`, got)
 	require.Equal(t, 1, strings.Count(got, "Ctrl-C"))
-	require.Contains(t, output(apps.ReasonUpdating, false, true), "does not have the image.\n")
-	require.Contains(t, output(apps.ReasonStarting, true, true), "image. The application is serving.\n")
+	require.Contains(t, output(apps.ReasonUpdating, false, true), "at the last attempt.\n")
+	require.Contains(t, output(apps.ReasonStarting, true, true), "attempt. The application is serving.\n")
 	require.NotContains(t, output(apps.ReasonUpdating, true, false), "registry")
 }
