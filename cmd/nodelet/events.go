@@ -46,6 +46,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")
 	f.out = addOutput(cmd)
 	f.SidecarSets, f.Applications = true, true
+	f.namesDeletedPods = true
 	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !slices.Contains([]string{"", corev1.EventTypeNormal, corev1.EventTypeWarning}, f.types) {

@@ -36,8 +36,7 @@ func logsCommand() *cobra.Command {
 		Use:   "logs TARGET [CONTAINER]",
 		Short: "Show the logs of a pod, or of all pods of a workload",
 		Long: `Show container logs, including rotated files. --follow continues across rotations and restarts.
-For a workload, a Service or a selector, it also follows pods that start later. The kind of a
-workload can be left out if nothing else has its name.
+For a workload, a Service or a selector, it also follows pods that start later.
 --history also shows the kept logs of earlier containers and pods, even after they were deleted.`,
 		Example: `  nodelet logs web --previous
   nodelet logs shop/web -c app -f --tail 20
@@ -59,7 +58,7 @@ workload can be left out if nothing else has its name.
 	flags.BoolVar(&f.printer.Prefix, "prefix", false, "prefix lines with pod and container (default: for several pods)")
 	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "maximum bytes per log; 0 means no limit")
 	flags.IntVar(&f.printer.MaxRequests, "max-log-requests", 100, "maximum number of logs to follow at once")
-	f.SidecarSets, f.Applications, f.Workloads = true, true, true
+	f.SidecarSets, f.Applications = true, true
 	f.add(cmd)
 	cmd.ValidArgsFunction = f.completeWithContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -106,8 +106,8 @@ type snapshot struct {
 
 func takeSnapshot(ctx context.Context, c *client.Client, q target.Query) (s snapshot, err error) {
 	if q.Kind != "" {
-		if s.Target, err = c.Resolve(ctx, q); err == nil && (q.IsWorkload() || q.IsSidecarSet()) {
-			s.agent.FollowedTags, err = followedTags(ctx, c, q)
+		if s.Target, err = c.Resolve(ctx, q); err == nil && (s.IsWorkload() || s.IsSidecarSet()) {
+			s.agent.FollowedTags, err = followedTags(ctx, c, s.Query)
 		}
 		return s, err
 	}

@@ -26,7 +26,8 @@ TARGET is [NAMESPACE/]POD, [NAMESPACE/]KIND/NAME or KIND NAME, such as deploy/we
 type targetFlags struct {
 	target.Options
 
-	listsByDefault bool // the argument is optional, and the command covers all namespaces without one
+	listsByDefault   bool // the argument is optional, and the command covers all namespaces without one
+	namesDeletedPods bool // a name that no pod has still means a pod, and never a workload
 }
 
 // add adds the flags of a command that needs pods to act on.
@@ -44,6 +45,9 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 	}
 	if f.Applications {
 		cmd.Long += "\nA name that no pod has may be that of an application: its file, without the extension."
+	}
+	if f.Workloads = !f.namesDeletedPods; f.Workloads {
+		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name."
 	}
 	cmd.ValidArgsFunction = f.complete
 	completeFlags(cmd)

@@ -21,7 +21,7 @@ func (c *Client) Resolve(ctx context.Context, q target.Query) (target.Target, er
 	if err != nil {
 		return target.Target{}, err
 	}
-	if _, noPod := target.FindPod(in.Pods, q.Key()); noPod != nil && q.IsPod() && q.MayBeApplication() {
+	if _, noPod := target.FindPod(in.Pods, q.Key()); noPod != nil && q.IsPod() && q.HasOtherMeanings() {
 		st, _ := c.Status(ctx) // without it, the name is not found
 		in.Workloads = st.Workloads
 		in.SidecarSets, _ = c.SidecarSets(ctx)

@@ -175,8 +175,8 @@ func (q Query) IsPod() bool { return q.Kind == apis.KindPod }
 // IsApplication reports whether the query has been resolved to an application.
 func (q Query) IsApplication() bool { return q.Kind == kindApplication }
 
-// MayBeApplication reports whether the query is a name that can be resolved to an application.
-func (q Query) MayBeApplication() bool { return q.applications }
+// HasOtherMeanings reports whether the query is a name that can be resolved to an application or a workload.
+func (q Query) HasOtherMeanings() bool { return q.applications || q.workloads }
 
 // IsWorkload reports whether the query names a workload.
 func (q Query) IsWorkload() bool { return apis.WorkloadKind(q.Kind) != "" }

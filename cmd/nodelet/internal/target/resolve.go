@@ -59,8 +59,14 @@ func (q Query) Resolve(in Objects) (Target, error) {
 		return Query{Kind: apis.KindPod, Namespace: q.ambiguousPodKey.Namespace, Name: q.ambiguousPodKey.Name}.Resolve(in)
 	}
 	if err != nil && q.IsPod() {
-		if other, found := q.resolveOtherMeaning(in); found {
-			return other, nil
+		if application, found := q.resolveApplication(in); found {
+			return application, nil
+		}
+		switch named := q.namedWorkloads(in); {
+		case len(named) == 1:
+			return Query{Kind: named[0].Kind, Namespace: named[0].Namespace, Name: q.Name}.Resolve(in)
+		case len(named) > 1:
+			return t, ambiguousName(named)
 		}
 	}
 	if err == nil {
@@ -69,28 +75,38 @@ func (q Query) Resolve(in Objects) (Target, error) {
 	return t, err
 }
 
-// resolveOtherMeaning resolves a name that no pod has to an application or else to a workload, if the command accepts that.
-func (q Query) resolveOtherMeaning(in Objects) (_ Target, found bool) {
-	if app := q; q.applications {
-		app.Kind = kindApplication
-		if t, err := app.Resolve(in); err == nil {
-			return t, true
-		}
-		// An application without pods of its own stands for its SidecarSet.
-		sets := filter(in.SidecarSets, func(s *agentapi.SidecarSetState) bool { return q.IsInApplication(s.Origin, "") })
-		if len(sets) == 1 && q.sidecarSets {
-			t, err := Query{Kind: apis.KindSidecarSet, Namespace: q.Namespace, Name: sets[0].Name, sidecarSets: true}.Resolve(in)
-			return t, err == nil
-		}
-	}
-	named := filter(in.Workloads, func(w *agentapi.WorkloadState) bool {
-		return w.Name == q.Name && (q.Namespace == "" || w.Namespace == q.Namespace)
-	})
-	if len(named) != 1 || !q.workloads {
+// resolveApplication resolves a name that no pod has to an application, if the command accepts that.
+func (q Query) resolveApplication(in Objects) (_ Target, found bool) {
+	if !q.applications {
 		return Target{}, false
 	}
-	t, err := Query{Kind: named[0].Kind, Namespace: named[0].Namespace, Name: q.Name}.Resolve(in)
+	q.Kind = kindApplication
+	if t, err := q.Resolve(in); err == nil {
+		return t, true
+	}
+	// An application without pods of its own stands for its SidecarSet.
+	sets := filter(in.SidecarSets, func(s *agentapi.SidecarSetState) bool { return q.IsInApplication(s.Origin, "") })
+	if len(sets) != 1 || !q.sidecarSets {
+		return Target{}, false
+	}
+	t, err := Query{Kind: apis.KindSidecarSet, Namespace: q.Namespace, Name: sets[0].Name, sidecarSets: true}.Resolve(in)
 	return t, err == nil
+}
+
+// namedWorkloads returns the workloads that a name without a kind may mean, in all namespaces unless one was given.
+func (q Query) namedWorkloads(in Objects) []agentapi.WorkloadState {
+	return filter(in.Workloads, func(w *agentapi.WorkloadState) bool {
+		return q.workloads && w.Name == q.Name && (q.Namespace == "" || w.Namespace == q.Namespace)
+	})
+}
+
+func ambiguousName(workloads []agentapi.WorkloadState) error {
+	names := make([]string, len(workloads))
+	for i := range workloads {
+		names[i] = KeyOf(&workloads[i]).String()
+	}
+	slices.Sort(names)
+	return notFound("several workloads are named %q: specify %s", workloads[0].Name, strings.Join(names, " or "))
 }
 
 func (t *Target) selectFrom(in Objects) error {
