@@ -2,18 +2,22 @@ package main
 
 import (
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
-	"nodelet.dev/nodelet/internal/source/manifests"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "create",
-		Short:   "Run a CronJob now",
-		Long:    "Create a Job from a CronJob. For all other objects, write a manifest and use nodelet apply.",
+		Short:   "Run a one-off command or a CronJob now",
+		Long:    "Create a Job from a workload. For all other objects, write a manifest and use nodelet apply.",
 		Example: "  nodelet create job --from cronjob/backup",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    runGroup,
@@ -22,41 +26,97 @@ func createCommand() *cobra.Command {
 	return cmd
 }
 
+// jobFlags are the flags of create job.
+type jobFlags struct {
+	from, namespace, container string
+	wait                       bool
+	runningTimeout             time.Duration
+}
+
 func createJobCommand() *cobra.Command {
-	var from, namespace string
+	var f jobFlags
 	cmd := &cobra.Command{
-		Use:   "job [NAME] --from cronjob/NAME",
-		Short: "Start a Job of a CronJob now",
-		Long: `Start a Job of a CronJob now, even if the CronJob is suspended. The schedule does not change.
+		Use:   "job [NAME] --from KIND/NAME [-- COMMAND [ARG...]]",
+		Short: "Run a command in a copy of a workload, or a CronJob now",
+		Long: `Run a command once with the image, variables and volumes of a Deployment, StatefulSet or DaemonSet,
+even if the workload is stopped. The pod has one container, no probes and no ports, and no Service
+selects it. Ctrl-C ends only the wait; nodelet delete job/NAME cancels the command.
+See nodelet help maintenance.
+
+With --from cronjob/NAME, start its Job now, even if it is suspended. The schedule does not change.
 The concurrencyPolicy and history limits apply as to a scheduled Job. See nodelet help workloads.`,
-		Example: `  nodelet create job --from cronjob/backup
+		Example: `  nodelet create job --from deployment/web --wait -- ./manage.py migrate
+  nodelet create job --from cronjob/backup
   nodelet create job before-upgrade --from cronjob/backup -n shop`,
-		Args:   maxArgs(1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if names, _ := splitAtDash(cmd, args); len(names) > 1 {
+				return usageError(cmd, "unexpected argument %q: put the command last, after --", names[1])
+			}
+			return nil
+		},
 		PreRun: warnIfDiskFull,
+		RunE:   f.run,
 	}
 	addRunDir(cmd)
-	cmd.Flags().StringVar(&from, "from", "", "the CronJob, as `cronjob/NAME`")
-	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the CronJob (default: default)")
+	flags := cmd.Flags()
+	flags.StringVar(&f.from, "from", "", "the workload, as `KIND/NAME`")
+	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the workload (default: default)")
+	flags.StringVarP(&f.container, "container", "c", "", "container to copy, if the workload has several")
+	flags.BoolVar(&f.wait, "wait", false, "print the command's log, and exit with its exit code")
+	flags.DurationVar(&f.runningTimeout, "pod-running-timeout", time.Minute, "how long --wait lets the pod take to start")
 	completeFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		q, err := target.Parse([]string{from}, target.Options{Namespace: namespace})
-		switch {
-		case from != "" && err != nil:
-			return usageError(cmd, "--from: %v", err)
-		case q.Kind != "CronJob":
-			return usageError(cmd, "--from cronjob/NAME is required; for any other Job, write a manifest and use %s", adviceApply)
-		}
-		var name string
-		if len(args) > 0 {
-			name = args[0]
-		}
-		if name, err = clientFor(cmd).RunCronJob(cmd.Context(), q.Key(), name); err != nil {
-			return err
-		}
-		job := manifests.NewRef("Job", q.Namespace, name)
-		fmt.Fprintln(cmd.OutOrStdout(), job, "created")
-		printNotes(cmd, fmt.Sprintf("to follow it, run nodelet logs -f %s", job))
-		return nil
-	}
 	return cmd
+}
+
+// workload returns the workload that --from names, and checks that the command and the other flags suit its kind.
+func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, error) {
+	q, err := target.Parse([]string{f.from}, target.Options{Namespace: f.namespace})
+	isForCommand := len(command) > 0 || f.wait || f.container != ""
+	switch {
+	case f.from != "" && err != nil:
+		err = usageError(cmd, "--from: %v", err)
+	case !q.IsWorkload() || q.Kind == "Job":
+		err = usageError(cmd, "--from must be like deployment/NAME or cronjob/NAME; for any other Job, write a manifest and use %s", adviceApply)
+	case q.Kind == "CronJob" && isForCommand:
+		err = usageError(cmd, "a CronJob runs as declared, without a command, --container or --wait; nodelet logs -f job/NAME follows its Job")
+	case q.Kind != "CronJob" && len(command) == 0:
+		err = usageError(cmd, "no command specified: put it after --, as in nodelet create job --from %s --wait -- ls", f.from)
+	case cmd.Flags().Changed("pod-running-timeout") && !f.wait:
+		err = usageError(cmd, "--pod-running-timeout needs --wait")
+	case f.runningTimeout <= 0:
+		err = usageError(cmd, "--pod-running-timeout %s is not positive", f.runningTimeout)
+	}
+	return apps.Key{Kind: q.Kind, NamespacedName: q.Key()}, err
+}
+
+func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
+	names, command := splitAtDash(cmd, args)
+	from, err := f.workload(cmd, command)
+	if err != nil {
+		return err
+	}
+	request := agentapi.CommandRequest{Container: f.container, Command: command}
+	if len(names) > 0 {
+		request.Job = names[0]
+	}
+	var created agentapi.CreatedJob
+	if from.Kind == "CronJob" {
+		created.Name, err = clientFor(cmd).RunCronJob(cmd.Context(), from.NamespacedName, request.Job)
+	} else {
+		created, err = clientFor(cmd).RunCommand(cmd.Context(), from, request)
+	}
+	if err != nil {
+		return err
+	}
+	job := apps.Key{Kind: "Job", NamespacedName: types.NamespacedName{Namespace: from.Namespace, Name: created.Name}}
+	if len(created.Omitted) > 0 {
+		printNotes(cmd, "the Job omits the other containers: "+strings.Join(created.Omitted, ", "))
+	}
+	if f.wait {
+		fmt.Fprintln(cmd.ErrOrStderr(), job, "created") // standard output has only the log
+		return commandWaiter{cmd: cmd, client: clientFor(cmd), job: job}.wait(f.runningTimeout)
+	}
+	fmt.Fprintln(cmd.OutOrStdout(), job, "created")
+	printNotes(cmd, fmt.Sprintf("to follow it, run nodelet logs -f %s", job))
+	return nil
 }

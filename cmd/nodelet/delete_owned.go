@@ -12,7 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// isOwned reports whether a pod belongs to a workload, or a Job to a CronJob. It returns an error if the object cannot be deleted.
+// isOwned reports whether a pod belongs to a workload, or a Job to a CronJob or a command. It returns an error if the object cannot
+// be deleted.
 func isOwned(cmd *cobra.Command, key apps.Key) (bool, error) {
 	err := clientFor(cmd).DeleteOwned(cmd.Context(), key, true)
 	if client.IsNotFound(err) || client.IsUnavailable(err) || errors.Is(err, fs.ErrPermission) { // manifests need no agent

@@ -47,7 +47,8 @@ func (f *sessionFlags) add(cmd *cobra.Command, containerUsage string) {
 // checkMissingDash detects an exec or debug line that lacks "--", and shows the corrected line. It runs before flag
 // parsing, which would misread the flags of the container's command.
 func checkMissingDash(cmd *cobra.Command, args []string) error {
-	if !strings.Contains(cmd.Use, "-- COMMAND") || slices.Contains(args, "--") {
+	commandFollowsTarget := strings.Contains(cmd.Use, "TARGET") && strings.Contains(cmd.Use, "-- COMMAND")
+	if !commandFollowsTarget || slices.Contains(args, "--") {
 		return nil
 	}
 	words, seen := make([]string, len(args)), map[string]bool{}

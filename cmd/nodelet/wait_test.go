@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func TestAwaitRequestDistinguishesTimeoutFromInterrupt(t *testing.T) {
@@ -31,6 +32,8 @@ func TestNewRoutesNameAnOlderAgent(t *testing.T) {
 	serveFakeAgent(t, dir, http.NotFound)
 	c, key := client.New(dir), types.NamespacedName{Namespace: "default", Name: "web"}
 	_, err := c.RunCronJob(t.Context(), key, "")
+	require.ErrorIs(t, err, client.ErrOlderAgent)
+	_, err = c.RunCommand(t.Context(), apps.Key{Kind: "Deployment", NamespacedName: key}, agentapi.CommandRequest{})
 	require.ErrorIs(t, err, client.ErrOlderAgent)
 	_, err = c.ShortenGrace(t.Context(), agentapi.ShortenGraceRequest{})
 	require.ErrorIs(t, err, client.ErrOlderAgent)

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -91,16 +92,39 @@ func (a api) RunCronJob(ctx context.Context, cronJob types.NamespacedName, job s
 	return agentapi.CreatedJob{Name: e.Job}, nil
 }
 
+// RunCommand implements server.Workloads.
+func (a api) RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRequest) (agentapi.CreatedJob, error) {
+	if !a.syncSources(ctx) { // the workload may have just been applied
+		return agentapi.CreatedJob{}, notSyncedError()
+	}
+	e := controller.RunCommand{From: from, Job: r.Job, Container: r.Container, Command: r.Command}
+	var omitted []string
+	err := a.loop.Do(ctx, func(*podmanager.Manager) (_ podmanager.Event, err error) {
+		if e.Job == "" {
+			e.Job = a.loop.controllers.NewJobName(from.NamespacedName, time.Now())
+		}
+		if omitted, err = e.Check(a.loop.controllers); err != nil {
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%v", err)
+		}
+		return e, nil
+	})
+	if err != nil {
+		return agentapi.CreatedJob{}, err
+	}
+	return agentapi.CreatedJob{Name: e.Job, Omitted: omitted}, nil
+}
+
 // DeleteJob implements server.Workloads.
 func (a api) DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error {
 	return a.loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
-		switch _, found := a.loop.controllers.CronJobOf(job); {
-		case !found:
-			return nil, agentapi.NewStatusError(http.StatusNotFound, "no CronJob has a Job %q in namespace %q", job.Name, job.Namespace)
+		e := controller.DeleteJob{Job: job}
+		switch {
+		case !e.Exists(a.loop.controllers):
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "no CronJob or command has a Job %q in namespace %q", job.Name, job.Namespace)
 		case dryRun:
 			return nil, nil
 		}
-		return controller.DeleteJob{Job: job}, nil
+		return e, nil
 	})
 }
 

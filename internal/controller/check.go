@@ -26,7 +26,7 @@ func (pl *planner) checkCaches() error {
 	suffixes := workload.PodNameSuffixes(slices.Collect(maps.Keys(pl.plans)), pl.ownedPods)
 	for key, p := range pl.plans {
 		switch {
-		case p.object != pl.sources.Workload(key) || p.podNameSuffix != suffixes[key]:
+		case !p.isCommand && p.object != pl.sources.Workload(key), p.podNameSuffix != suffixes[key]:
 			return fmt.Errorf("%s: stale manifest or suffix", key)
 		case !pl.changes.owners.Has(key) && !workload.SamePods(pl.ownedPods[key], pl.currentOwnedPods(key)):
 			return fmt.Errorf("%s: stale owned pods", key)

@@ -40,7 +40,11 @@ func (p *pinner) followedTags(desired *corev1.Pod, injections pod.Sidecars) (fol
 			followed = append(followed, pod.TagOf(c.Image))
 		}
 	}
-	if owner, _ := apps.OwnerOf(desired); pod.FromWorkload(desired) && p.workloads.states[owner].FollowsTags {
+	owner, _ := apps.OwnerOf(desired)
+	if command := p.workloads.states[owner].Command; command != nil {
+		owner = command.From
+	}
+	if pod.FromWorkload(desired) && p.workloads.states[owner].FollowsTags {
 		add(*p.workloads.history(owner))
 	}
 	for name := range injections {

@@ -81,6 +81,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 // decision of every other workload is reused, unless decideHookDependents finds that the state of its Helm hooks has changed.
 func (pl *planner) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Timestamp) sets.Set[apps.Key] {
 	outdated := podmanager.TakeAll(&pl.changes.manifests)
+	pl.addCommandJobs(outdated)
 	plansChanged := pl.readManifests(outdated)
 	maps.Copy(outdated, podmanager.TakeAll(&pl.editedStates))
 	// A workload with a dropped pod must always decide again. Its last decision may have been made before that pod existed. The
@@ -118,7 +119,7 @@ func (pl *planner) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Times
 // readManifests applies the changed manifests to the plans, and reports whether a plan was added or removed.
 func (pl *planner) readManifests(changed sets.Set[apps.Key]) (plansChanged bool) {
 	for key := range changed {
-		source := pl.sources.SourceOf(key)
+		object, source := pl.manifestOf(key)
 		if p := pl.plans[key]; p != nil && p.source != source { // deleted, or moved to another source
 			pl.sources.ReplacePods(p.source, p.Pods, nil)
 			delete(pl.plans, key)
@@ -133,7 +134,7 @@ func (pl *planner) readManifests(changed sets.Set[apps.Key]) (plansChanged bool)
 			plansChanged = true
 		}
 		p := pl.plans[key]
-		p.object = source.WorkloadsByKey[key]
+		p.object, p.isCommand = object, pl.isCommandJob(key)
 		p.refs = objects.ReferencesOf(p.templatePod())
 	}
 	if plansChanged {
@@ -211,6 +212,9 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	pl.sources.ReplacePods(p.source, p.Pods, decision.Pods)
 	p.Decision = decision
 	pl.storeState(p.key, decision.State)
+	if p.isCommand && len(decision.Pods) == 0 {
+		pl.forget(p.key)
+	}
 	for _, e := range decision.Events {
 		out = append(out, workloadEvent(p.object, e.Type, e.Reason, e.Message))
 	}
@@ -223,16 +227,19 @@ func (pl *planner) currentProgress() []workload.Progress {
 	if pl.progress != nil && !justDecided {
 		return pl.progress
 	}
-	pl.progress = make([]workload.Progress, len(pl.order)) // other goroutines may read the old slice
-	for i, p := range pl.order {
+	pl.progress = make([]workload.Progress, 0, len(pl.order)) // other goroutines may read the old slice
+	for _, p := range pl.order {
+		if p.isCommand {
+			continue
+		}
 		ownedPods := pl.ownedPods[p.key]
 		if p.justDecided { // the decision has changed its pods since
 			ownedPods = pl.currentOwnedPods(p.key)
 		}
-		pl.progress[i] = workload.Progress{
+		pl.progress = append(pl.progress, workload.Progress{
 			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
 			HookMayNeedWorkload: p.HookMayNeedWorkload,
-		}
+		})
 	}
 	return pl.progress
 }

@@ -27,6 +27,8 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 	switch {
 	case !owned:
 		return false, nil
+	case m.workloads.isCommandJob(owner):
+		return true, nil // the Job ends with its pod
 	case m.pods.Sources.Workload(owner) == nil:
 		return true, fmt.Errorf("the manifest of %s is not loaded, so the pod would not be recreated", owner)
 	case ofJob && found.Terminated && !resultStored:

@@ -31,6 +31,9 @@ func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 		return revision.Action{}
 	}
 	owner, _ := apps.OwnerOf(desired)
+	if command := w.states[owner].Command; command != nil {
+		return revision.Action{Pins: command.Pins}
+	}
 	rollout := w.states[owner].Rollout
 	return rollout.ActionFor(desired)
 }

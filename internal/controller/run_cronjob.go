@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -24,11 +25,12 @@ type RunCronJob struct {
 
 func (e RunCronJob) key() apps.Key { return apps.Key{Kind: "CronJob", NamespacedName: e.CronJob} }
 
-// NewJobName returns an unused name for RunCronJob. The name ends with the Unix time in seconds, so it differs from the names of
-// scheduled Jobs, which end with the Unix time in minutes.
-func (m *Manager) NewJobName(cronJob types.NamespacedName, now time.Time) string {
+// NewJobName returns an unused name for RunCronJob or RunCommand. The name ends with the Unix time in seconds, so it differs from
+// the names of scheduled Jobs, which end with the Unix time in minutes.
+func (m *Manager) NewJobName(from types.NamespacedName, now time.Time) string {
+	prefix := strings.TrimRight(fmt.Sprintf("%.52s", from.Name), ".") // leaves room for the time
 	for n := now.Unix(); ; n++ {
-		if name := cronJob.Name + "-" + strconv.FormatInt(n, 10); m.userOfJobName(cronJob.Namespace, name) == "" {
+		if name := prefix + "-" + strconv.FormatInt(n, 10); m.userOfJobName(from.Namespace, name) == "" {
 			return name
 		}
 	}
@@ -52,17 +54,28 @@ func (m *Manager) userOfJobName(namespace, name string) string {
 	return ""
 }
 
+func (m *Manager) checkJobName(namespace, name string) error {
+	if len(name) > validation.DNS1123LabelMaxLength || len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return fmt.Errorf("the name %.80q is invalid: use at most 63 lowercase letters, digits, '-' and '.'", name)
+	}
+	if user := m.userOfJobName(namespace, name); user != "" {
+		return nameInUse(name, user)
+	}
+	return nil
+}
+
+func nameInUse(name, user string) error {
+	return fmt.Errorf("the name %q is in use by %s; choose another, or omit it", name, user)
+}
+
 // Check returns an error if the Job cannot start.
 func (e RunCronJob) Check(m *Manager) error {
 	object, declared := m.pods.Sources.Workload(e.key()).(*batchv1.CronJob)
 	if !declared {
 		return fmt.Errorf("CronJob %q does not exist in namespace %q", e.CronJob.Name, e.CronJob.Namespace)
 	}
-	if len(e.Job) > validation.DNS1123LabelMaxLength || len(validation.IsDNS1123Subdomain(e.Job)) > 0 {
-		return fmt.Errorf("the name %.80q is invalid: use at most 63 lowercase letters, digits, '-' and '.'", e.Job)
-	}
-	if user := m.userOfJobName(e.CronJob.Namespace, e.Job); user != "" {
-		return fmt.Errorf("the name %q is in use by %s; choose another, or omit it", e.Job, user)
+	if err := m.checkJobName(e.CronJob.Namespace, e.Job); err != nil {
+		return err
 	}
 	state := m.workloads.states[e.key()]
 	return state.CheckManualRun(object)
@@ -78,14 +91,20 @@ func (e RunCronJob) handle(m *Manager) {
 	m.changes.schedule(stepPlan)
 }
 
-// DeleteJob deletes a Job of a CronJob, and its pods.
+// DeleteJob deletes a Job of a CronJob or a command Job, and its pods.
 type DeleteJob struct {
 	podmanager.ControllerEvent
 	Job types.NamespacedName
 }
 
-// CronJobOf returns the CronJob that a Job belongs to. The Job may be active, or finished and still in the CronJob's history.
-func (m *Manager) CronJobOf(job types.NamespacedName) (key apps.Key, found bool) {
+// Exists reports whether there is such a Job.
+func (e DeleteJob) Exists(m *Manager) bool {
+	_, ofCronJob := m.cronJobOf(e.Job)
+	return ofCronJob || m.workloads.isCommandJob(jobKey(e.Job.Namespace, e.Job.Name))
+}
+
+// cronJobOf returns the CronJob that a Job belongs to. The Job may be active, or finished and still in the CronJob's history.
+func (m *Manager) cronJobOf(job types.NamespacedName) (key apps.Key, found bool) {
 	for _, p := range m.workloads.order {
 		if _, isRun := m.workloads.states[p.key].Runs[job.Name]; isRun && p.key.Kind == "CronJob" && p.key.Namespace == job.Namespace {
 			return p.key, true
@@ -95,7 +114,11 @@ func (m *Manager) CronJobOf(job types.NamespacedName) (key apps.Key, found bool)
 }
 
 func (e DeleteJob) handle(m *Manager) {
-	key, found := m.CronJobOf(e.Job)
+	if key := jobKey(e.Job.Namespace, e.Job.Name); m.workloads.isCommandJob(key) {
+		m.workloads.forget(key)
+		return
+	}
+	key, found := m.cronJobOf(e.Job)
 	if !found {
 		return
 	}

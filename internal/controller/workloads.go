@@ -43,6 +43,7 @@ type workloadPlan struct {
 	refs          []objects.Ref // the objects that the template references
 	podNameSuffix string
 	hooks         workload.Hooks // the state of the Helm hooks that the last decision saw
+	isCommand     bool           // the workload is a command Job; see run_command.go
 	justDecided   bool           // the last plan recomputed the decision
 	workload.Decision
 }
@@ -129,6 +130,10 @@ func (w *workloads) restart(key apps.Key, token string) {
 
 // forget drops the state of a workload. The next save removes it from the state file.
 func (w *workloads) forget(key apps.Key) {
+	if w.isCommandJob(key) { // the state is also the Job's manifest
+		w.changes.WorkloadChanged(key)
+		w.changes.schedule(stepPlan)
+	}
 	delete(w.states, key)
 	w.stored.drop(key.String())
 }

@@ -24,6 +24,8 @@ const (
 // retention returns how long the state of a workload outlasts its manifest.
 func retention(key apps.Key, state *workload.State) time.Duration {
 	switch {
+	case state.Command != nil:
+		return 0
 	case key.Kind == "Job" && state.Runs[key.Name].Result != nil:
 		return rememberJobsFor
 	case len(state.Rollout.History.Good) > 0:

@@ -26,9 +26,10 @@ func (n Namespaces) labelsOf(namespace string) labels.Set {
 }
 
 // Matches reports whether a set selects a pod by namespace and labels. An empty or invalid selector, which validation
-// rejects, matches nothing. Cluster pods never match, because the cluster injects their sidecars.
+// rejects, matches nothing. Cluster pods never match, because the cluster injects their sidecars. The pod of a command Job
+// never matches, because a sidecar would keep it from ending.
 func Matches(set *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
-	if pod.FromCluster(p) {
+	if pod.FromCluster(p) || p.Annotations[pod.CommandOfAnnotation] != "" {
 		return false
 	}
 	return SelectsNamespace(set, p.Namespace, namespaces) && Selects(set.Spec.Selector, labels.Set(p.Labels))

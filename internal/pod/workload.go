@@ -10,6 +10,10 @@ import (
 const (
 	// WorkloadAnnotation names the workload that created a pod, such as "Deployment/web".
 	WorkloadAnnotation = "nodelet.dev/workload"
+	// CommandOfAnnotation marks the pod of a command Job, and names the workload that the pod was copied from.
+	CommandOfAnnotation = "nodelet.dev/command-of"
+	// DefaultContainerAnnotation names the container that a command uses unless the user names another container.
+	DefaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
 	// KeepEmptyDirsAnnotation, if "true", keeps the content of emptyDir volumes when a container is updated in place.
 	KeepEmptyDirsAnnotation = "nodelet.dev/keep-empty-dirs"
 	// RestartOnLowerMemoryLimitAnnotation makes a container restart when its memory limit is lowered. A rollout sets it until one pod

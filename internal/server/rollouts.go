@@ -8,10 +8,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // shortenGraceBytesMax limits a request to shorten grace periods. It holds the UIDs of more than 20,000 pods.
 const shortenGraceBytesMax = 1 << 20
+
+// commandBytesMax limits a request to run a command, which the state file stores.
+const commandBytesMax = 128 << 10
 
 // Workloads serves the progress of rollouts and the deletion of their pods.
 type Workloads interface {
@@ -27,9 +31,11 @@ type Workloads interface {
 	// RunCronJob starts a Job of a CronJob now. It generates a name if job is empty. It never returns a not-found error,
 	// by which clients recognize an agent without the route.
 	RunCronJob(ctx context.Context, cronJob types.NamespacedName, job string) (agentapi.CreatedJob, error)
+	// RunCommand starts a command Job. Like RunCronJob, it never returns a not-found error.
+	RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRequest) (agentapi.CreatedJob, error)
 	// RestartSidecarSet starts a rollout that restarts the sidecars of a set.
 	RestartSidecarSet(ctx context.Context, name string) (token string, err error)
-	// DeleteJob deletes a Job of a CronJob. It returns a not-found error for any other Job.
+	// DeleteJob deletes a Job of a CronJob, or a command Job. It returns a not-found error for any other Job.
 	DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error
 }
 
@@ -49,6 +55,17 @@ func workloadRoutes(mux *http.ServeMux, w Workloads) {
 	mux.HandleFunc("POST /cronjobs/{namespace}/{name}/run", jsonHandler(func(r *http.Request) (agentapi.CreatedJob, error) {
 		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
 		return w.RunCronJob(r.Context(), key, r.URL.Query().Get("job"))
+	}))
+	mux.HandleFunc("POST /workloads/{kind}/{namespace}/{name}/run", jsonHandler(func(r *http.Request) (none agentapi.CreatedJob, _ error) {
+		var request agentapi.CommandRequest
+		switch err := readJSON(r, commandBytesMax, &request); {
+		case err != nil:
+			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)
+		case len(request.Command) == 0 || request.Command[0] == "":
+			return none, agentapi.NewStatusError(http.StatusBadRequest, "the command is empty")
+		}
+		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
+		return w.RunCommand(r.Context(), apps.Key{Kind: r.PathValue("kind"), NamespacedName: key}, request)
 	}))
 	mux.HandleFunc("POST /delete/grace", jsonHandler(func(r *http.Request) (none agentapi.ShortenedGrace, _ error) {
 		var request agentapi.ShortenGraceRequest

@@ -114,6 +114,11 @@ func (a unavailableAPI) RunCronJob(context.Context, types.NamespacedName, string
 	return agentapi.CreatedJob{}, a.unavailable()
 }
 
+// RunCommand implements server.Workloads.
+func (a unavailableAPI) RunCommand(context.Context, apps.Key, agentapi.CommandRequest) (agentapi.CreatedJob, error) {
+	return agentapi.CreatedJob{}, a.unavailable()
+}
+
 // Claims implements server.Storage.
 func (a unavailableAPI) Claims(context.Context, bool) (agentapi.ClaimList, error) {
 	return agentapi.ClaimList{}, a.unavailable()

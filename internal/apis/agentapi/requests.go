@@ -91,4 +91,15 @@ type ShortenedGrace struct {
 // CreatedJob is the response to a request to run a CronJob.
 type CreatedJob struct {
 	Name string `json:"name"`
+	// Omitted lists the workload's containers that a command Job does not run.
+	Omitted []string `json:"omitted,omitempty"`
+}
+
+// CommandRequest asks for a Job that runs one command in a copy of a workload's container.
+type CommandRequest struct {
+	// Job is the Job's name, which is generated if it is empty.
+	Job string `json:"job,omitempty"`
+	// Container is empty for the default container.
+	Container string   `json:"container,omitempty"`
+	Command   []string `json:"command"`
 }

@@ -62,6 +62,7 @@ func decideReplicas(in Input) Decision {
 
 	// Step 7: Report.
 	out.Status = r.status()
+	out.FirstReplica = r.firstReplica()
 	out.Disruption = r.disruption()
 	out.ListenerCheck = r.listenerCheck()
 	out.Paused = r.paused || r.onDelete || r.partition >= r.replicas

@@ -20,6 +20,8 @@ type State struct {
 	Rollout Rollout `json:"rollout,omitzero"`
 	// Runs holds the runs of a Job or CronJob by Job name.
 	Runs map[string]Run `json:"runs,omitempty"`
+	// Command is set for a command Job, which has no manifest.
+	Command *Command `json:"command,omitempty"`
 	// FirstSeen is when nodelet first saw a CronJob. Scheduled is the last scheduled time for which a run was started or dropped.
 	FirstSeen time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`

@@ -121,8 +121,10 @@ type Input struct {
 // Decision is the result of reconciling a workload.
 type Decision struct {
 	// Pods are the desired pods. All other pods are deleted.
-	Pods  []*corev1.Pod
-	State State
+	Pods []*corev1.Pod
+	// FirstReplica is the pod from which a command Job is copied. It is nil for a Job or a CronJob.
+	FirstReplica *corev1.Pod
+	State        State
 	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
@@ -162,6 +164,9 @@ func Decide(in Input) (out Decision) {
 	in.State = in.State.AdjustedForClockSteps(in.Now)
 	switch object := in.Workload.(type) {
 	case *batchv1.Job:
+		if in.State.Command != nil {
+			return decideCommand(in, object)
+		}
 		out = decideJob(in, object)
 	case *batchv1.CronJob:
 		out = decideCronJob(in, object)

@@ -78,6 +78,12 @@ func (c *Client) RunCronJob(ctx context.Context, cronJob types.NamespacedName, j
 	return created.Name, orOlderAgent(err)
 }
 
+// RunCommand starts a Job that runs one command in a copy of a workload's container.
+func (c *Client) RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRequest) (agentapi.CreatedJob, error) {
+	created, err := postJSON[agentapi.CreatedJob](ctx, c, "create the Job", "/workloads/"+from.Kind+"/"+pathOf(from.NamespacedName)+"/run", r)
+	return created, orOlderAgent(err)
+}
+
 // DeleteClaim erases the data of a claim, or unbinds its PersistentVolume.
 func (c *Client) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	return c.command(ctx, "delete claim "+key.String(), "/delete/claim/"+pathOf(key))

@@ -63,14 +63,12 @@ func containersByKind(spec *corev1.PodSpec) (initial, regular, ephemeral []strin
 	return initial, regular, ephemeral
 }
 
-const defaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
-
 // Container validates a container name. For an empty name it chooses the pod's default container, or else the first one
 // that was not injected, and returns a hint if there are others. A hot-upgrade sidecar resolves to its serving
 // hot-upgrade slot.
 func Container(p *corev1.Pod, name string) (chosen, note string, err error) {
 	initial, regular, ephemeral := containersByKind(&p.Spec)
-	name = injection.ServingContainer(p, cmp.Or(name, p.Annotations[defaultContainerAnnotation]))
+	name = injection.ServingContainer(p, cmp.Or(name, p.Annotations[pod.DefaultContainerAnnotation]))
 	switch all := Containers(p); {
 	case slices.Contains(all, name):
 		return name, "", nil

@@ -1,0 +1,123 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// commandTTLSeconds is how long the pod of a finished command Job stays.
+const commandTTLSeconds = 3600
+
+// Command is the state of a command Job: a Job that runs one command of the user in a copy of another workload's container.
+type Command struct {
+	From apps.Key `json:"from"`
+	// Pins has the image and the ConfigMap values of a workload that was rolled back when the Job was created.
+	Pins pod.Pins `json:"pins,omitzero"`
+	// Admitted means that the Job has had its pod, and must not get another pod.
+	Admitted bool `json:"admitted,omitempty"`
+}
+
+// decideCommand returns the pod of a command Job. Unlike other Jobs, it replaces neither an interrupted nor a deleted pod, because
+// a repair may not be safe to repeat. A decision without a pod means that the Job is over.
+func decideCommand(in Input, object *batchv1.Job) Decision {
+	out := Decision{State: in.State}
+	command := *in.State.Command
+	in.OwnedPods = maps.Clone(in.OwnedPods)
+	for name, owned := range in.OwnedPods {
+		command.Admitted = command.Admitted || owned.Admitted || owned.Terminating
+		owned.Interrupted = false
+		in.OwnedPods[name] = owned
+	}
+	j := newJob(&in, &out, object, in.State.Runs[object.Name])
+	if len(j.pods) > 0 || !command.Admitted {
+		j.decide()
+	}
+	out.State.Command, out.State.Runs = &command, map[string]Run{object.Name: j.run}
+	return out
+}
+
+// firstReplica returns the workload's first pod in the version that the pod runs, or would start with.
+func (r *reconciler) firstReplica() *corev1.Pod {
+	if len(r.regular) == 0 {
+		return r.target.pod(r.firstOrdinal)
+	}
+	first := r.regular[0]
+	if first.Postponed { // the desired version cannot start
+		return r.in.OwnedPods[first.Pod.Name].Pod
+	}
+	return first.Pod
+}
+
+// NewCommand returns the state of a command Job for the decided workload. An empty container means the default container. The Job
+// omits all other containers, which could start a second server, run a migration or never end.
+func (d *Decision) NewCommand(job, container string, command []string, now pod.Timestamp) (_ State, omitted []string, _ error) {
+	p := d.FirstReplica.DeepCopy()
+	from, _ := apps.OwnerOf(p)
+	container = cmp.Or(container, p.Annotations[pod.DefaultContainerAnnotation], p.Spec.Containers[0].Name)
+	for c := range pod.Containers(&p.Spec) {
+		if c.Name != container {
+			omitted = append(omitted, c.Name)
+		}
+	}
+	c, _ := pod.Find(&p.Spec, container)
+	if c == nil {
+		return State{}, nil, fmt.Errorf("container %.80q is not in %s, choose one of: %s", container, from, strings.Join(omitted, ", "))
+	}
+	spec := batchv1.JobSpec{
+		Template:    commandTemplate(p, commandContainer(p, *c, command)),
+		Parallelism: new(int32(1)), BackoffLimit: new(int32(0)), TTLSecondsAfterFinished: new(int32(commandTTLSeconds)),
+	}
+	pins := d.State.Rollout.ActionFor(d.FirstReplica).Pins
+	return State{
+		Command: &Command{From: from, Pins: pod.Pins{Containers: pins.Containers, Mounted: pins.Mounted}},
+		Runs:    map[string]Run{job: {Spec: spec, Started: now}},
+	}, omitted, nil
+}
+
+// commandTemplate reduces a pod to one container. The template has no labels, so that no Service selects its pod.
+func commandTemplate(p *corev1.Pod, c corev1.Container) corev1.PodTemplateSpec {
+	t := corev1.PodTemplateSpec{Spec: p.Spec}
+	t.Annotations = apps.WithoutKeys(p.Annotations,
+		pod.StoppedAnnotation, pod.RestartAnnotation, pod.RestartOnChangeAnnotation, pod.RestartOnLowerMemoryLimitAnnotation,
+		pod.ConfigHashAnnotation, pod.InitFilesAnnotation, pod.DefaultContainerAnnotation, pod.StandbyAnnotation)
+	t.Annotations[pod.CommandOfAnnotation] = p.Annotations[apps.Annotation]
+	t.Spec.Containers, t.Spec.InitContainers = []corev1.Container{c}, nil
+	t.Spec.RestartPolicy = corev1.RestartPolicyNever
+	t.Spec.ReadinessGates, t.Spec.Subdomain = nil, ""
+	t.Spec.Volumes = slices.DeleteFunc(t.Spec.Volumes, func(v corev1.Volume) bool {
+		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name }) &&
+			!slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+	})
+	return t
+}
+
+// commandContainer makes a container of p run a command, and removes the fields that only suit a server.
+func commandContainer(p *corev1.Pod, c corev1.Container, command []string) corev1.Container {
+	c.Command, c.Args = nil, nil
+	for _, word := range command {
+		c.Command = append(c.Command, strings.ReplaceAll(word, "$", "$$")) // as with exec, $(VAR) and $$ arrive unchanged
+	}
+	c.StartupProbe, c.ReadinessProbe, c.LivenessProbe = nil, nil, nil
+	c.Ports, c.Lifecycle = nil, nil
+	c.RestartPolicy, c.RestartPolicyRules, c.ResizePolicy = nil, nil, nil
+	c.Stdin, c.StdinOnce, c.TTY = false, false, false
+	for i, v := range c.Env {
+		if v.ValueFrom == nil || v.ValueFrom.FieldRef == nil {
+			continue
+		}
+		// The Job's pod lacks the labels that such a variable reads.
+		if label, isLabel := strings.CutPrefix(v.ValueFrom.FieldRef.FieldPath, "metadata.labels['"); isLabel {
+			c.Env[i] = corev1.EnvVar{Name: v.Name, Value: p.Labels[strings.TrimSuffix(label, "']")]}
+		}
+	}
+	return c
+}
