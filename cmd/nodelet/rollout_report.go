@@ -123,7 +123,8 @@ func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
 	} else if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
 		limit += ", or until the progress deadline (10m by default)"
 	}
-	return fmt.Sprintf("%s: the registry did not have the image at the last attempt.%s\nA build may still be pushing it, so this command waits %s.\n"+
+	return fmt.Sprintf("%s: the registry did not have the image at the last attempt.%s\n"+
+		"A build may still be pushing it, so this command waits %s.\n"+
 		"You can interrupt it with Ctrl-C; the agent keeps trying. If the tag is wrong, correct it and apply again.\n", r.ref, serving, limit)
 }
 

@@ -69,13 +69,14 @@ func (c Container) hashWithImage(image string) string {
 }
 
 // describeProbes returns a suffix that names the probes which an unready container has to pass, or "".
-func (c Container) describeProbes() (text string) {
+func (c Container) describeProbes() string {
+	var text strings.Builder
 	for _, kind := range []pod.ProbeKind{pod.Startup, pod.Readiness} {
 		if c.Spec != nil && !c.Ready && pod.ProbeOf(c.Spec, kind) != nil {
-			text += fmt.Sprintf(" (%s probe: %s)", strings.ToLower(kind.String()), pod.DescribeProbe(pod.ProbeOf(c.Spec, kind)))
+			fmt.Fprintf(&text, " (%s probe: %s)", strings.ToLower(kind.String()), pod.DescribeProbe(pod.ProbeOf(c.Spec, kind)))
 		}
 	}
-	return text
+	return text.String()
 }
 
 // ImageChange describes a change of an image's name.

@@ -126,5 +126,6 @@ func (f *Fault) describeProbe(p *corev1.Pod, kind pod.ProbeKind, state string) s
 	if spec == nil || pod.ProbeOf(spec, kind) == nil {
 		return ""
 	}
-	return f.withContainer(p, fmt.Sprintf("%s probe %s (%s)", strings.ToLower(kind.String()), state, pod.DescribeProbe(pod.ProbeOf(spec, kind))))
+	handler := pod.DescribeProbe(pod.ProbeOf(spec, kind))
+	return f.withContainer(p, fmt.Sprintf("%s probe %s (%s)", strings.ToLower(kind.String()), state, handler))
 }
