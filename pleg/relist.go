@@ -100,7 +100,7 @@ func (p *PLEG) inspectChangedPods(pods Listing, startedAt time.Time) {
 			p.scheduleInspection(uid, 0)
 			continue
 		}
-		// Every relist repeats the change until the inspection succeeds, so a relist must not shorten the inspection's retry delay.
+		// Every relist detects the same change until the inspection succeeds, so a relist must not shorten the retry delay.
 		if in.relistStatus = pods[uid]; in.relistStatus.TakenAt.IsZero() {
 			in.relistStatus.TakenAt = startedAt // the pod is gone
 		}

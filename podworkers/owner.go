@@ -69,7 +69,7 @@ func (w *Workers) claimOwner(hasStoredPods bool) error {
 	return nil
 }
 
-// adopt makes the client also report the pod's sandboxes and containers that were created before the program had an owner.
+// adopt makes the client also report the pod's sandboxes and containers that were created without an owner; see [runtime.Client.Adopt].
 // It returns the time from which the pod's statuses are complete.
 func (o ownership) adopt(p *corev1.Pod) (since time.Time, release func()) {
 	if o.client == nil {

@@ -13,10 +13,10 @@ import (
 // triggers the next sync. A new pod thus takes separate syncs to create its sandbox, to create its containers and to start
 // them. Neither a retry nor a restart of the agent is a special case.
 //
-// Unlike in the kubelet, the order of steps 2 to 8 enforces nothing: they only queue actions, which step 9 runs
+// Unlike in the kubelet, steps 2 to 8 do not wait for each other: they only queue actions, which step 9 runs
 // together. The planner decides which steps are due, and starts a container only after its sandbox and volumes exist and
 // its previous instance has stopped. To change what waits for what, edit internal/podsync/plan/compute.go, which has the
-// same step numbers. The order here matters only among the container starts of one sync, which run in sequence.
+// same step numbers. Only the container starts of one sync run in sequence, in the order in which they were queued.
 func (w *podWorker) SyncPod(ctx context.Context) {
 	// Step 1: Compute the sandbox and container changes, and publish the status that they are based on.
 	actions := w.computePodActions()
@@ -100,8 +100,8 @@ func (w *podWorker) computePodActions() podActions {
 	return actions
 }
 
-// configHashes hashes the ConfigMap and Secret values of each container that restarts when those values change. Config.Uses
-// computes that hash, and a container's Uses is the hash that it was created with.
+// configHashes hashes the ConfigMap and Secret values of each container that restarts when those values change. The planner
+// compares each hash with the hash that the container was created with.
 func (w *podWorker) configHashes() map[string]string {
 	names := pod.RestartsOnChange(w.pod)
 	if w.config.Uses == nil || len(names) == 0 {

@@ -72,8 +72,8 @@ func newWorkers(ctx context.Context, config func() *Config) *Workers {
 	return w
 }
 
-// StartWorker starts the worker of a pod that the caller has defaulted, validated and stored; [Workers.UpdatePod] includes
-// those steps. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it instead
+// StartWorker starts the worker of a pod that the caller has defaulted, validated and stored. Most callers use
+// [Workers.UpdatePod] instead. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it instead
 // of a first inspection. StartWorker panics if the pod already has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
 	w.start(newPodWorker(w.config(), w.reports, p, specHash, rec), observed)
@@ -114,7 +114,7 @@ func (w *Workers) Dispatch(uid types.UID, u Update) bool {
 // orphans again, by default at least once a minute.
 //
 // To adopt an orphan, pass its pod to [Workers.UpdatePod]. To remove an orphan, pass a pod with its UID and a deletion
-// timestamp. An orphan's status lacks the sandbox if the sandbox was created before the program had an owner.
+// timestamp. An orphan's status lacks the sandbox if the sandbox has no owner label of this program; see [runtime.Client.Adopt].
 func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change) {
 	changed = slices.DeleteFunc(changes.Take(), func(c pleg.Change) bool {
 		entry := w.pods[c.UID]
@@ -194,7 +194,7 @@ func (w *Workers) Stop(ctx context.Context) {
 		w.cancelActions()
 	})
 	w.stopWorkers()
-	w.Resync() // idle workers must exit too, or a late update would start them
+	w.Resync() // wakes the idle workers, so that they see the stop and exit
 	w.group.Wait()
 	w.defaults.close()
 }

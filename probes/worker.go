@@ -118,7 +118,7 @@ func (w *worker) doProbe(ctx context.Context) probeRun {
 	return probeRun{result: r, output: output, err: err, took: time.Since(start)}
 }
 
-// report records the metrics of a run, and an event unless the run was a plain success.
+// report records the metrics of a run, and an event for a failure, a warning, or an error that is not an outage of the runtime.
 func (w *worker) report(run probeRun) {
 	r, output, err := run.result, run.output, run.err
 	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, run.took)

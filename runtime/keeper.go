@@ -13,9 +13,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// A runtime cancels the calls of a client that disconnects. A container that was starting is then killed with a start error that does
-// not show whether it ran, so a job could run twice or never. A keeper process therefore holds open the connection that carries create
-// and start calls. If the agent is killed, the runtime completes those calls and the next agent sees the results.
+// A runtime cancels the calls of a client that disconnects. A container that was starting is then killed, and nobody can tell
+// whether its program had begun to run. A job could thus run twice or never. A keeper process therefore holds open the connection that
+// carries create and start calls. If the agent is killed, the runtime completes those calls and the next agent sees the results.
 
 // keeperScript waits for the agent to exit, then holds the connection for another minute, so that the agent's calls can
 // finish. The connection carries no events, so no data accumulates.

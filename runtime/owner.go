@@ -36,8 +36,9 @@ func validateOwner(name string) error {
 	return pod.Errorf(pod.ClassInvalid, "", "cannot use %q as Options.Owner: %s", name, problems[0])
 }
 
-// Adopt makes the client report a pod that this program created before it had an owner, until release is called. It never takes a pod
-// from another owner. Package podworkers calls Adopt for each pod that has a worker, if Config.Runtime has this method.
+// Adopt makes the client report a pod that this program created without an owner, until release is called. A program has such pods if
+// it was built with an earlier version of this package, or if Options.Owner was set later. Adopt never takes a pod from another owner.
+// Package podworkers calls Adopt for each pod that has a worker, if Config.Runtime has this method.
 func (c *Client) Adopt(p *corev1.Pod) (release func()) {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
@@ -73,7 +74,7 @@ func (c *Client) checkUIDIsFree(ctx context.Context, p *corev1.Pod) error {
 
 // ownerFilter decides which sandboxes and containers belong to the client.
 //
-// A label cannot be changed, so the pods that a program created before it had an owner keep the same label as the nodelet agent's pods.
+// A label cannot be changed, so the pods that a program created without an owner keep the same label as the nodelet agent's pods.
 // An annotation distinguishes them: every pod of the agent has an origin, which is the path or URL of its manifest.
 type ownerFilter struct {
 	mu      sync.RWMutex // guards the fields below
