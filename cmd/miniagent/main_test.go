@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -139,4 +141,11 @@ func TestManifestsAreSentOnlyWhenTheyChange(t *testing.T) {
 		n.remove("web.yaml")
 		require.Len(t, configCh, 2)
 	})
+}
+
+func TestFileHoldsOnePod(t *testing.T) {
+	const manifest = "# a comment\n---\nkind: Pod\nmetadata: {name: a}\n"
+	desired := desiredState{pods: map[types.UID]*corev1.Pod{}}
+	require.ErrorContains(t, desired.add([]byte(manifest+manifest), "/"), "one Pod")
+	require.NoError(t, desired.add([]byte(manifest), "/"))
 }

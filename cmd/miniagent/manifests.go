@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -22,6 +23,8 @@ import (
 )
 
 const maxFileBytes = 1 << 20
+
+var secondDocument = regexp.MustCompile(`(?ms)^[^#\s-].*^---`) // a separator after some content
 
 type desiredState struct {
 	pods        map[types.UID]*corev1.Pod
@@ -87,7 +90,7 @@ func (d *desiredState) add(text []byte, root string) error {
 	case header.Kind == "SidecarSet":
 		d.sidecarSets = append(d.sidecarSets, text)
 		return nil
-	case header.Kind != "Pod" || bytes.Contains(text, []byte("\n---")):
+	case header.Kind != "Pod" || secondDocument.Match(text):
 		return errors.New("the file must hold one Pod, or SidecarSets")
 	}
 	p := &corev1.Pod{}
@@ -99,7 +102,7 @@ func (d *desiredState) add(text []byte, root string) error {
 	if d.pods[p.UID] != nil {
 		return fmt.Errorf("a second Pod is named %q", p.Name)
 	}
-	if p.DeletionTimestamp == nil { // otherwise each finished deletion would start the next
+	if p.DeletionTimestamp == nil { // a pod with a deletion timestamp is not desired
 		d.pods[p.UID] = p
 	}
 	return nil
