@@ -50,7 +50,10 @@ func guides() (all []manual.Guide) {
 
 // mergedTopics maps each topic that has no guide of its own to the guide that covers it.
 func mergedTopics() map[string]string {
-	return map[string]string{"annotations": "pods", "network": "services", "rollouts": "rollbacks", "secrets": "recipes"}
+	return map[string]string{
+		"annotations": "pods", "network": "services", "rollouts": "rollbacks", "secrets": "recipes",
+		"compose": "application", "restore": "backup", "canary": "sidecars",
+	}
 }
 
 // guideAliases returns a guide under the name of each merged topic.
