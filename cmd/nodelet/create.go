@@ -40,8 +40,8 @@ func createJobCommand() *cobra.Command {
 		Short: "Run a command in a copy of a workload, or a CronJob now",
 		Long: `Run a command once with the image, variables and volumes of a Deployment, StatefulSet or DaemonSet,
 even if the workload is stopped. The pod has one container, no probes and no ports, and no Service
-selects it. Ctrl-C ends only the wait; nodelet delete job/NAME cancels the command.
-See nodelet help maintenance.
+selects it. Ctrl-C ends only the wait; nodelet delete job/NAME cancels the command. The command has
+no input, and its log cannot carry a file. See nodelet help maintenance.
 
 With --from cronjob/NAME, start its Job now, even if it is suspended. The schedule does not change.
 The concurrencyPolicy and history limits apply as to a scheduled Job. See nodelet help workloads.`,
@@ -75,6 +75,8 @@ func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, err
 	switch {
 	case f.from != "" && err != nil:
 		err = usageError(cmd, "--from: %v", err)
+	case f.from != "" && !strings.Contains(f.from, "/"):
+		err = usageError(cmd, "--from must be like deployment/%s; the other kinds are statefulset, daemonset and cronjob", f.from)
 	case !q.IsWorkload() || q.Kind == "Job":
 		err = usageError(cmd, "--from must be like deployment/NAME or cronjob/NAME; for any other Job, write a manifest and use %s", adviceApply)
 	case q.Kind == "CronJob" && isForCommand:
@@ -111,6 +113,9 @@ func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
 	job := apps.Key{Kind: "Job", NamespacedName: types.NamespacedName{Namespace: from.Namespace, Name: created.Name}}
 	if len(created.Omitted) > 0 {
 		printNotes(cmd, "the Job omits the other containers: "+strings.Join(created.Omitted, ", "))
+	}
+	if len(command) > 0 && hasPendingInput(cmd.InOrStdin()) { // no error, because the input may be the rest of a script
+		printWarnings(cmd, []string{"the command does not get the standard input; to pass input, " + adviceForData})
 	}
 	if f.wait {
 		fmt.Fprintln(cmd.ErrOrStderr(), job, "created") // standard output has only the log

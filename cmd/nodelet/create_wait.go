@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // commandWaiter implements create job --wait.
@@ -29,9 +30,14 @@ type commandWaiter struct {
 func (w commandWaiter) wait(startTimeout time.Duration) error {
 	ctx := w.cmd.Context()
 	p, err := w.awaitStart(ctx, startTimeout)
+	log := &commandLog{out: logging.Unwrap(w.cmd.OutOrStdout())} // unescaped, as in nodelet logs
+	var logErr error
 	if err == nil {
-		w.printLog(ctx, p)
+		logErr = w.printLog(ctx, p, log)
 		p, err = w.awaitPod(ctx, 0, hasEnded)
+	}
+	if err == nil && logErr != nil { // as after a restart of the agent
+		logErr = w.printLog(ctx, p, log)
 	}
 	switch {
 	case errors.Is(err, errInterrupted):
@@ -40,14 +46,24 @@ func (w commandWaiter) wait(startTimeout time.Duration) error {
 		return err
 	case p.DeletionTimestamp != nil:
 		return fmt.Errorf("%s was deleted", w.job)
-	case p.Status.Phase == corev1.PodSucceeded:
-		return nil
+	case p.Status.Phase != corev1.PodSucceeded:
+		return w.failure(p)
+	case logErr != nil: // a script must not take the output for a whole dump
+		return fmt.Errorf("%s has succeeded, but its output is incomplete: %s", w.job, logErr.Error())
+	case log.isBinary:
+		return fmt.Errorf("%s has succeeded, but a log does not preserve binary output; %s", w.job, adviceForData)
 	}
-	code := exitFailure // a command that was stopped has failed even if it exits with 0
+	return nil
+}
+
+func (w commandWaiter) failure(p *corev1.Pod) error {
+	code, why := exitFailure, describePodState(p) // a command that was stopped has failed even if it exits with 0
 	if exit := target.StatusOf(p, p.Spec.Containers[0].Name).State.Terminated; exit != nil && exit.ExitCode > 0 {
-		code = int(exit.ExitCode)
+		if code = int(exit.ExitCode); status.RowOf(p).Status == "Error" {
+			why = fmt.Sprintf("exit code %d", code) // the pod's state would repeat the last line of the log
+		}
 	}
-	return &exitError{code, fmt.Errorf("%s has failed: %s", w.job, describePodState(p))}
+	return &exitError{code, fmt.Errorf("%s has failed: %s", w.job, why)}
 }
 
 func hasEnded(p *corev1.Pod) bool { return status.Terminal(p.Status.Phase) }
@@ -78,12 +94,15 @@ func (w commandWaiter) awaitStart(ctx context.Context, timeout time.Duration) (*
 	return nil, fmt.Errorf("%s %s, and was deleted: %s", w.job, failure, describePodState(p))
 }
 
-func (w commandWaiter) printLog(ctx context.Context, p *corev1.Pod) {
-	printer := logs.Printer{Open: w.client.Logs, Stdout: w.cmd.OutOrStdout(), Stderr: w.cmd.ErrOrStderr()}
+// printLog follows the log from its beginning, and prints the part that is new.
+func (w commandWaiter) printLog(ctx context.Context, p *corev1.Pod, log *commandLog) error {
+	log.read = logPosition{}
+	printer := logs.Printer{Open: w.client.Logs, Stdout: log, Stderr: w.cmd.ErrOrStderr()}
 	printer.Request.Options.Follow = true
-	if err := printer.FollowPod(ctx, p); err != nil && ctx.Err() == nil {
-		printWarnings(w.cmd, []string{fmt.Sprintf("%v; for the whole log, run nodelet logs %s", err, w.job)})
+	if err := printer.FollowPod(ctx, p); err != nil {
+		return err
 	}
+	return log.checkComplete()
 }
 
 // awaitPod waits until the Job's pod has reached a state, also across a restart of the agent. It returns the pod as last seen, or nil.

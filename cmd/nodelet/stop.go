@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -121,6 +122,9 @@ func (f *lifecycleFlags) stopOrStart(
 	if t.IsApplication() { // its finished Jobs are not worth a warning
 		t.Pods = slices.DeleteFunc(t.Pods, func(p corev1.Pod) bool { return status.Terminal(p.Status.Phase) })
 	}
+	if err := checkCommandJobs(cmd, t.Pods); err != nil {
+		return err
+	}
 	var changing []types.NamespacedName
 	err = requestEach(cmd, t, send, func(key types.NamespacedName) error {
 		changing = append(changing, key)
@@ -158,6 +162,30 @@ func (f *lifecycleFlags) await(cmd *cobra.Command, key types.NamespacedName, rea
 		row := status.RowOf(p)
 		return reached(p), withDetail(row.Status, row.Why), nil
 	})
+}
+
+// checkCommandJobs refuses to stop or start a one-off command, and warns if a workload starts while a command uses its volumes.
+func checkCommandJobs(cmd *cobra.Command, selected []corev1.Pod) error {
+	owners := map[string]bool{}
+	for i := range selected {
+		p := &selected[i]
+		if job, _ := apps.OwnerOf(p); p.Annotations[pod.CommandOfAnnotation] != "" && len(selected) == 1 {
+			return fmt.Errorf("%s runs its command only once; nodelet delete %[1]s cancels it", job)
+		}
+		owners[p.Namespace+"/"+p.Annotations[apps.Annotation]] = true
+	}
+	if cmd.Name() != "start" {
+		return nil
+	}
+	all, err := clientFor(cmd).Pods(cmd.Context())
+	for i := range all {
+		p := &all[i]
+		if from := p.Annotations[pod.CommandOfAnnotation]; from != "" && owners[p.Namespace+"/"+from] && !hasEnded(p) {
+			job, _ := apps.OwnerOf(p)
+			printWarnings(cmd, []string{job.String() + " is still running with the same volumes"})
+		}
+	}
+	return err
 }
 
 // isDrained reports whether the node is known to be drained.

@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
@@ -191,6 +192,10 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)
+		isOwned := func(r *podsync.Report) bool { owner, _ := apps.OwnerOf(r.Pod); return owner == key }
+		if o == nil && kind == "Job" && slices.ContainsFunc(a.Snapshot().Pods.Started, isOwned) { // such as a one-off command
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%s %q cannot be restarted: no manifest declares it", kind, name)
+		}
 		if o == nil {
 			return nil, agentapi.NewStatusError(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
 		}
