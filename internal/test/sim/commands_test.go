@@ -66,6 +66,7 @@ func (c *commands) runScenario() {
 	for _, i := range w.rng.Perm(len(steps)) {
 		steps[i]()
 	}
+	c.runCommand()
 	c.removed = true
 	w.removeAll()
 }
@@ -227,6 +228,31 @@ func (c *commands) runCronJob() {
 		return ""
 	})
 	w.send(controller.DeleteJob{Job: defaultKey(e.Job)})
+}
+
+// runCommand checks that a one-off command starts at most once across crashes of the agent, and disturbs no pod of its workload.
+// The command runs until the workload is removed, so this must be the last step.
+func (c *commands) runCommand() {
+	w, web := c.w, apps.Key{Kind: "Deployment", NamespacedName: defaultKey("web")}
+	e := controller.RunCommand{From: web, Job: "repair", Command: []string{"repair"}}
+	if _, err := e.Check(w.agent.controllers); err != nil {
+		w.violate("command", "the one-off command is refused: %v", err)
+	}
+	c.expectRestarts(e, true, func(*container) bool { return false })
+	c.injectHarmlessFaults()
+	w.converge(func() string {
+		starts, isSettled := 0, false
+		for _, uid := range w.oracle.order {
+			if p := w.oracle.pod(uid); p.pod.Annotations[pod.CommandOfAnnotation] != "" {
+				starts += len(p.runs)
+				isSettled = p.startFailed["main"] || w.runningLocal(p.pod.Name, "main") != nil
+			}
+		}
+		if starts > 1 || !isSettled {
+			return fmt.Sprintf("the one-off command has started %d times, and runs or has failed to start: %t", starts, isSettled)
+		}
+		return ""
+	})
 }
 
 // completedRuns counts the containers of an image that have exited by themselves.
