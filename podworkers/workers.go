@@ -73,8 +73,8 @@ func newWorkers(ctx context.Context, config func() *Config) *Workers {
 }
 
 // StartWorker starts the worker of a pod that the caller has defaulted, validated and stored. Most callers use
-// [Workers.UpdatePod] instead. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it instead
-// of a first inspection. StartWorker panics if the pod already has a worker.
+// [Workers.UpdatePod] instead. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it
+// instead of a first inspection. StartWorker panics if the pod already has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
 	w.start(newPodWorker(w.config(), w.reports, p, specHash, rec), observed)
 }
