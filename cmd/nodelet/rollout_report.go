@@ -94,13 +94,12 @@ func (r *watchedRollout) newCrash() string {
 // reports exits.
 func (r *watchedRollout) newCause(now time.Time) string {
 	p := r.state.Pod
-	cause := p.Why
 	isDue := now.Sub(r.reportedAt) >= causePeriod && (p.State == agentapi.PodCannotStart || now.Sub(r.statusSince) >= causeDelay)
-	if cause == "" || p.LastExit != "" || p.Name+cause == r.reportedCause || !isDue {
+	if p.Why == "" || p.LastExit != "" || p.Name+p.Why == r.reportedCause || !isDue {
 		return ""
 	}
-	r.reportedCause, r.reportedAt = p.Name+cause, now
-	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(withDetail(p.Status, cause)))
+	r.reportedCause, r.reportedAt = p.Name+p.Why, now
+	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(withDetail(p.Status, p.Why)))
 }
 
 // newMissingImage explains once why the wait continues although the registry lacks an image. A timeout of 0 means no limit.

@@ -6,9 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -16,11 +14,6 @@ import (
 // successInterval is how long a CronJob whose runs overlap may go without a successful run before that is a problem. It is an
 // hour longer than a day, so that a daily run may be an hour late.
 const successInterval = 25 * time.Hour
-
-// hasFailed reports whether a workload is a Job whose own run has failed.
-func hasFailed(w *workload.Progress) bool {
-	return w.Key.Kind == "Job" && w.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(w.Key.Kind, &w.Status) == apps.RolloutFailed
-}
 
 func jobRemedy(name string, pods []*corev1.Pod) string {
 	if len(pods) == 0 {
@@ -36,7 +29,7 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 	case w.State.LastFailure != "":
 		failed.Cause = fmt.Sprintf("its last run has failed (%s)", w.State.LastFailure)
 		f.add(0, failed)
-	case hasFailed(w) && !apis.IsHook(w.Object.GetAnnotations()):
+	case w.IsFailedJob() && !w.IsFailedHook():
 		failed.Cause = fmt.Sprintf("it has failed (%s)", w.Status.Reason)
 		f.add(0, failed)
 	case stuck != nil:

@@ -56,7 +56,7 @@ func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 		return
 	}
 	for _, p := range s.pods {
-		row, faults := status.RowOf(p), status.FaultsOf(p)
+		faults := status.FaultsOf(p)
 		cannotStart := faults.Has(status.CannotStart) || p.Status.Phase == corev1.PodPending && p.Status.Reason != ""
 		update, isPostponed := faults.First(status.UpdatePending)
 		// Every update is postponed briefly, while its images are checked.
@@ -65,6 +65,7 @@ func (f *findings) addBlockedUpdate(s subject, isUpdating bool) {
 		case isPostponed:
 			f.addWaiting(s, waitingGrace, describeWait(update.Wait.Reason, update.Wait.Cause.Awaited), update.Describe(p))
 		case isUpdating && cannotStart:
+			row := status.RowOf(p)
 			f.addWaiting(s, waitingGrace, describeWait(row.Status, faults.Awaited()), row.Why)
 		}
 	}

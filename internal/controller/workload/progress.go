@@ -21,10 +21,14 @@ type Progress struct {
 	HookMayNeedWorkload bool
 }
 
+// IsFailedJob reports whether the workload is a Job whose own run has failed.
+func (p *Progress) IsFailedJob() bool {
+	return p.Key.Kind == "Job" && p.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(p.Key.Kind, &p.Status) == apps.RolloutFailed
+}
+
 // IsFailedHook reports whether the workload is a Helm hook whose own run has failed. A restart request runs such a hook again.
 func (p *Progress) IsFailedHook() bool {
-	hasFailed := p.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(p.Key.Kind, &p.Status) == apps.RolloutFailed
-	return hasFailed && p.Key.Kind == "Job" && apis.IsHook(p.Object.GetAnnotations())
+	return p.IsFailedJob() && apis.IsHook(p.Object.GetAnnotations())
 }
 
 // Replicas returns the pod counts that the Kubernetes API reports. The counts include the surge pod and omit terminating pods.
