@@ -10,10 +10,11 @@
 # If set, $VM_CUT is a command that cuts the power; it runs $CUTS times, at random moments. User namespaces
 # are tested if $VM_RUNTIME is a directory with a newer containerd, its shim and runc.
 #
-# The result is written to internal/test/vm/result.txt.
+# The result is written to a file for each system, such as internal/test/vm/debian-13-result.txt.
 set -euo pipefail
 packages=${1:?usage: run.sh DIR, where the packages are}
-result=$(dirname "$0")/result.txt
+system=$(${VM:?set it to a command prefix such as ssh root@HOST} '. /etc/os-release; echo "$ID-$VERSION_ID"')
+result=$(dirname "$0")/$system-result.txt
 . "$(dirname "$0")/lib.sh"
 
 # The front end reaches the store by its Service name.
