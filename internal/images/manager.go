@@ -45,6 +45,7 @@ type Manager struct {
 	observer  PullObserver
 	completed completedPulls
 	lastRuns  *lastRuns
+	tagHolds  *semaphore.Weighted // see HoldTag
 
 	sandboxImport *semaphore.Weighted // held during the import of the built-in pause image
 	newSandboxes  chan string         // the ID of a sandbox whose image may be new
@@ -68,8 +69,8 @@ func New(
 ) *Manager {
 	m := &Manager{
 		PullHooks: h, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(), lastRuns: loadLastRuns(h.Store),
-		Followed: func() []string { return nil },
-		purges:   make(chan purgeRequest), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
+		Followed: func() []string { return nil }, tagHolds: semaphore.NewWeighted(allTagHolds),
+		purges: make(chan purgeRequest), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
 	}
 	m.updateImages.Store(&map[string]pod.PrePullOptions{})
 	m.sandboxImport, m.newSandboxes = semaphore.NewWeighted(1), make(chan string, 1)
@@ -195,7 +196,7 @@ func (m *Manager) pullWith(
 // pullPolicy keeps every local pod from pulling a followed tag, whose newest build may be unproven or may have failed.
 func (m *Manager) pullPolicy(p *corev1.Pod, c *corev1.Container) corev1.PullPolicy {
 	policy := pod.PullPolicyOf(p, c)
-	if policy == corev1.PullAlways && !pod.FromCluster(p) && newRefSet(m.Followed())[fullName(c.Image)] {
+	if policy == corev1.PullAlways && !pod.FromCluster(p) && m.isFollowed(c.Image) {
 		return corev1.PullIfNotPresent
 	}
 	return policy

@@ -3,6 +3,8 @@ package images
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"math"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -25,8 +27,30 @@ func (m *Manager) ReadTag(ctx context.Context, tag string) (image local.Tagged, 
 	return image, err
 }
 
-// MoveTag is [local.Client.MoveTag].
+// allTagHolds is the weight of [Manager.tagHolds], so that acquiring it excludes every holder.
+const allTagHolds = math.MaxInt64
+
+// HoldTag keeps [Manager.MoveTag] from moving the tag of a container's image until release is called. The creation of a container
+// needs that: CRI turns the image ID into a cached name, and takes the files from the image that has this name now. During a move,
+// the container would get the files of one build and report the ID of the other build.
+func (m *Manager) HoldTag(ctx context.Context, p *corev1.Pod, container string) (release func(), err error) {
+	if c, _ := pod.Find(&p.Spec, container); c == nil || !m.isFollowed(pod.TagOf(c.Image)) {
+		return func() {}, nil
+	}
+	if err := m.tagHolds.Acquire(ctx, 1); err != nil {
+		return nil, fmt.Errorf("cannot create container %s while a followed tag is being moved: %w", container, err)
+	}
+	return func() { m.tagHolds.Release(1) }, nil
+}
+
+func (m *Manager) isFollowed(image string) bool { return newRefSet(m.Followed())[fullName(image)] }
+
+// MoveTag is [local.Client.MoveTag] for a followed tag. It waits for the callers of [Manager.HoldTag].
 func (m *Manager) MoveTag(ctx context.Context, tag, id string) (moved bool, err error) {
+	if err := m.tagHolds.Acquire(ctx, allTagHolds); err != nil {
+		return false, err
+	}
+	defer m.tagHolds.Release(allTagHolds)
 	err = m.pins.withClient(ctx, func(ctx context.Context, c *local.Client) error { moved, err = c.MoveTag(ctx, tag, id); return err })
 	return moved, err
 }

@@ -125,7 +125,8 @@ func (w *Watcher) settle(ctx context.Context, t *followedTag, v verdicts) {
 		if moved {
 			r.NodeID = id
 			w.save(t, r)
-		} else if err != nil && ctx.Err() == nil {
+		}
+		if err != nil && ctx.Err() == nil {
 			klog.ErrorS(err, "Cannot move a followed tag to its last good build", "image", t.name)
 		}
 	}

@@ -122,6 +122,11 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 	}
 	r.DNS.Prepare(ctx, p, req.Sandbox.ID, req.Sandbox.IPs)
 	err = r.Devices.Create(ctx, p, req.Name, func(edits pod.DeviceEdits) (err error) {
+		release, err := r.Images.HoldTag(ctx, p, req.Name)
+		if err != nil {
+			return err
+		}
+		defer release()
 		req.Pod, req.Devices = r.Volumes.WithVolumeGroups(p), edits
 		id, err = r.Client.CreateContainer(ctx, req)
 		return err

@@ -244,15 +244,22 @@ func (c *Client) waitForCRI(ctx context.Context, named []images.Image) error {
 	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
 	defer cancel()
 	for i := range named {
-		for {
-			status, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: named[i].Name}})
-			if err == nil && status.GetImage() != nil {
-				break
-			}
-			if !host.Sleep(ctx, criSyncPeriod) {
-				return errors.Join(fmt.Errorf("cannot use image %s yet: containerd has it, and its CRI service does not show it", named[i].Name), err)
-			}
+		if err := c.waitForCRIName(ctx, named[i].Name, ""); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// waitForCRIName waits until CRI resolves a name to the image with an ID, or to any image if the ID is "".
+func (c *Client) waitForCRIName(ctx context.Context, name, id string) error {
+	for {
+		status, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
+		if image := status.GetImage(); image != nil && (id == "" || image.GetId() == id) {
+			return nil
+		}
+		if !host.Sleep(ctx, criSyncPeriod) {
+			return errors.Join(fmt.Errorf("cannot use image %s yet: containerd has it, and its CRI service does not show it", name), err)
+		}
+	}
 }

@@ -118,7 +118,8 @@ func (c *Client) wasPulled(ctx context.Context, record images.Image) bool {
 	return hasSource && record.Labels[labelImported] != record.Target.Digest.String()
 }
 
-// MoveTag points a tag to the image with an ID. It reports false if either is not on the node.
+// MoveTag points a tag to the image with an ID, and waits until CRI shows that. It reports false if the tag or the image is not on
+// the node. If only the wait fails, it returns true with the error.
 func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err error) {
 	record, found, err := c.lookup(ctx, tag)
 	if !found {
@@ -135,5 +136,7 @@ func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err e
 	if err != nil {
 		return false, fmt.Errorf("cannot move the tag %s: %w", tag, err)
 	}
-	return true, nil
+	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
+	defer cancel()
+	return true, c.waitForCRIName(ctx, record.Name, id)
 }
