@@ -75,6 +75,21 @@ func getFile(serviceIP, name string, timeout time.Duration) testenv.Request {
 	return testenv.HTTPGet("http://"+serviceIP+":8080/"+name, timeout)
 }
 
+// awaitFirstVersions waits until new applications, which have the only pods of the node, serve. It sends no request before
+// the pods are ready. A request that precedes the rules of its Service leaves a conntrack entry without NAT for two minutes, and a
+// measured request that gets the same source port would be refused.
+func (b *bench) awaitFirstVersions(ctx context.Context, applications []application) error {
+	if err := b.agent.awaitReady(ctx, len(applications)); err != nil {
+		return err
+	}
+	for i, a := range applications {
+		if err := b.awaitVersion(ctx, a, serviceIPOf(i), "1"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // awaitVersion waits until an application serves a version of the image, and its rollout is complete.
 func (b *bench) awaitVersion(ctx context.Context, a application, serviceIP, version string) error {
 	request := getFile(serviceIP, "version", time.Second)

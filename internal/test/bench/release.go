@@ -51,15 +51,15 @@ func (g goodRelease) script() string {
 // release measures what a good release costs the clients of each kind of server.
 func (b *bench) release(ctx context.Context) error {
 	releases := goodReleases()
+	var applications []application
 	for i, g := range releases {
 		if err := b.agent.write(g.name(), g.manifest(testenv.BusyboxImage, g.script(), serviceIPOf(i))); err != nil {
 			return err
 		}
+		applications = append(applications, g.application)
 	}
-	for i, g := range releases {
-		if err := b.awaitVersion(ctx, g.application, serviceIPOf(i), "1"); err != nil {
-			return err
-		}
+	if err := b.awaitFirstVersions(ctx, applications); err != nil {
+		return err
 	}
 	seen := make([]traffic, len(releases))
 	all, allCtx := errgroup.WithContext(ctx)

@@ -30,14 +30,16 @@ const rollbackWatch = 12 * time.Minute
 // rollback measures what a crashing release costs the clients of each kind of application. They run side by side.
 func (b *bench) rollback(ctx context.Context) error {
 	releases := crashingReleases()
-	var clients []*testenv.CountingClient
 	for i, c := range releases {
 		if err := b.agent.write(c.name(), c.manifest(testenv.BusyboxImage, crashingServer, serviceIPOf(i))); err != nil {
 			return err
 		}
-		if err := b.awaitVersion(ctx, c, serviceIPOf(i), "1"); err != nil {
-			return err
-		}
+	}
+	if err := b.awaitFirstVersions(ctx, releases); err != nil {
+		return err
+	}
+	var clients []*testenv.CountingClient
+	for i := range releases {
 		// The timeout is below TCP's first retransmission, so a dropped connection attempt counts as a failure.
 		request := getFile(serviceIPOf(i), "version", 900*time.Millisecond)
 		clients = append(clients, testenv.StartCountingClient(ctx, request))
