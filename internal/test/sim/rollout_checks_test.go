@@ -84,7 +84,7 @@ func (r *rollouts) recordDelivery() {
 			}
 		}
 		next.generation++
-		delete(r.retryAnnounced, s.name)
+		delete(r.hasRetry, s.name)
 		r.changeDeliveredAt = r.w.now
 		if hash := injection.Hash(s.manifest()); r.byHash[hash] == nil {
 			r.byHash[hash] = next

@@ -137,7 +137,6 @@ func (r *rollouts) hotUpgrading(p *corev1.Pod, s *desiredSet) bool {
 func (r *rollouts) onEvent(e podmanager.RecordEvent) {
 	if r != nil && (e.Reason == "RolloutPostponed" || e.Reason == "RolledBack") {
 		r.postponed[e.Object.Name] = e.Reason == "RolloutPostponed"
-		r.retryAnnounced[e.Object.Name] = strings.Contains(e.Message, "the next try comes")
 	}
 	if r == nil || r.pods[e.Object.UID].stateUnknown() {
 		return
@@ -198,9 +197,9 @@ func (r *rollouts) mayRetry(p *rolloutPod, s *desiredSet) bool {
 }
 
 // keepsShare reports whether a pod counts against maxUnavailable because it was rolled back. Otherwise a bad version would visit
-// every pod in turn. An announced retry begins the rollout again, with any pod.
+// every pod in turn. A retry begins the rollout again, with any pod.
 func (r *rollouts) keepsShare(p *rolloutPod, s *desiredSet) bool {
-	retryIsDue := r.retryAnnounced[s.name] && r.w.now-p.history(s.name).rolledBackAt >= minRetryDelay
+	retryIsDue := r.hasRetry[s.name] && r.w.now-p.history(s.name).rolledBackAt >= minRetryDelay
 	beginsAgain := retryIsDue || r.postponed[s.name]
 	return r.rolledBack(p, s) && !beginsAgain && r.w.oracle.pod(p.uid).stop == nil
 }

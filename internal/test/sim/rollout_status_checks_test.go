@@ -5,13 +5,20 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // onStatus checks the published state of each pod of each SidecarSet.
 func (r *rollouts) onStatus(views []controller.SidecarSetView) {
-	if r == nil || r.w.disk.check() != nil || !r.agentHasManifests(r.w.now) {
+	if r == nil {
+		return
+	}
+	for _, view := range views {
+		r.hasRetry[view.Set.Name] = hasRetry(view)
+	}
+	if r.w.disk.check() != nil || !r.agentHasManifests(r.w.now) {
 		return // the stored pods or the agent's manifests are outdated
 	}
 	for _, view := range views {
@@ -21,6 +28,18 @@ func (r *rollouts) onStatus(views []controller.SidecarSetView) {
 			}
 		}
 	}
+}
+
+// hasRetry reports whether the newest version of a SidecarSet is being retried in a group of pods, or has a retry left there.
+func hasRetry(view controller.SidecarSetView) bool {
+	const maxRetries = 2
+	latest, _ := view.Revisions.Latest()
+	for _, h := range latest.Groups {
+		if h.State == revision.Retry || h.State == revision.Restored && h.Release.Retries < maxRetries {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *rollouts) checkPodStatus(p *rolloutPod, s *desiredSet, status sidecarset.PodUpdateStatus) {

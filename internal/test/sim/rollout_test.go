@@ -40,7 +40,7 @@ type rollouts struct {
 	anyWasAvailable   bool                   // some pod has been available
 	hasGoodRevision   map[string]bool        // the SidecarSets with which some pod has stayed available, outside a hot upgrade
 	postponed         map[string]bool        // the SidecarSets whose last rollback was announced as temporary
-	retryAnnounced    map[string]bool        // the SidecarSets whose newest version has failed, and has a retry left
+	hasRetry          map[string]bool        // the SidecarSets whose newest version has failed, and has a retry left or running
 	deliveredTo       *agent
 	changeDeliveredAt simTime
 
@@ -63,7 +63,7 @@ func newRollouts(w *simulation, seed uint64) *rollouts {
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 		byHash: map[string]*desiredSet{}, unpullableUntil: map[string]simTime{}, unreadyUntil: map[string]simTime{},
-		postponed: map[string]bool{}, retryAnnounced: map[string]bool{}, hasGoodRevision: map[string]bool{},
+		postponed: map[string]bool{}, hasRetry: map[string]bool{}, hasGoodRevision: map[string]bool{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
 		[]desiredSidecar{r.hotUpgradeSidecar("mesh")},
