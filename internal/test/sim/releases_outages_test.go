@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"strings"
 	"testing"
 	"time"
 )
@@ -136,8 +135,7 @@ func (r *releases) trialWasStalled() bool {
 		crashes, last := map[string]int{}, map[string]*run{}
 		for _, next := range r.w.oracle.pod(uid).runs {
 			name := next.c.Name
-			crashesLate := strings.HasPrefix(next.c.build(), qualityLate) || strings.HasPrefix(next.c.value, qualityLate)
-			if !crashesLate || next.startedAt < r.trials.releasedAt || crashes[name] >= exitsToFail {
+			if !next.c.hasQuality(qualityLate) || next.startedAt < r.trials.releasedAt || crashes[name] >= exitsToFail {
 				delete(last, name)
 				continue
 			}

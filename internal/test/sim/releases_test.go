@@ -306,24 +306,26 @@ func (r *releases) onStart(c *container) {
 	w := r.w
 	w.logf("  %s of %s has build %s and value %q", c.ID, c.key.Name, c.build(), c.value)
 	c.LogPath = c.ID + ".log" // so that a failure requests its last lines
-	has := func(quality string) bool {
-		return strings.HasPrefix(c.build(), quality) || strings.HasPrefix(c.value, quality)
-	}
-	r.countCrashWithoutBackend(c, has(qualityLate))
+	r.countCrashWithoutBackend(c, c.hasQuality(qualityLate))
 	switch {
 	case c.Name == backendName:
 		c.healthyAt = w.now + r.app.backendStartup
-	case has(qualityCrash), c.Name == releasedContainer && !r.backendReady():
+	case c.hasQuality(qualityCrash), c.Name == releasedContainer && !r.backendReady():
 		c.healthyAt = never
 		w.exitAfter(c, w.between(100*time.Millisecond, 2*time.Second))
-	case has(qualityUnready):
+	case c.hasQuality(qualityUnready):
 		c.healthyAt = never
-	case has(qualityLate):
+	case c.hasQuality(qualityLate):
 		w.exitAfter(c, lateCrashDelay)
 	}
 	if r.outage.affects(c, w.now) {
 		r.failForOutage(c)
 	}
+}
+
+// hasQuality reports whether the container's build or its configured value has the quality.
+func (c *container) hasQuality(quality string) bool {
+	return strings.HasPrefix(c.build(), quality) || strings.HasPrefix(c.value, quality)
 }
 
 func (r *releases) serves(c *container) bool { return c.alive && r.w.now >= c.healthyAt }
