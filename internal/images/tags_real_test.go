@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealHoldTag checks that no container is created while containerd and its CRI service disagree about a followed tag. Such a
-// container runs the files of another build than it reports.
+// TestRealHoldTag checks that the move of a followed tag waits for its holders, and ends only when CRI knows of the move. A container
+// that is created during a move runs the files of another build than it reports.
 func TestRealHoldTag(t *testing.T) {
 	needs.Isolation(t)
 	const tag = "nodelet.local/web:latest"
