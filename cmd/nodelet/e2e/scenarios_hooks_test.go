@@ -91,13 +91,16 @@ func preStopAfterFailedProbe(s *scenarioT, policy corev1.RestartPolicy, probe co
 
 // preStopHangs: the hook is canceled after the grace period, and the container still gets SIGTERM.
 func preStopHangs(s *scenarioT) {
-	s.apply(s.pod(corev1.RestartPolicyAlways, grace(3), regular("main", runUntilTerm("main", 0), preStop("echo main-pre >> LOG; sleep 1000"))))
+	// The grace period runs from the deletion. A busy agent can need several seconds of it to start the hook.
+	const graceSeconds = 15
+	s.apply(s.pod(corev1.RestartPolicyAlways, grace(graceSeconds),
+		regular("main", runUntilTerm("main", 0), preStop("echo main-pre >> LOG; sleep 1000"))))
 	s.awaitReady()
 	s.awaitLine("main", 1)
 	began := time.Now()
 	s.remove()
 	s.awaitGone()
-	require.GreaterOrEqual(s, time.Since(began), 3*time.Second)
+	require.GreaterOrEqual(s, time.Since(began), graceSeconds*time.Second)
 	require.Equal(s, []string{"main", "main-pre", "main-term"}, s.podOutput())
 	s.awaitEvent("FailedPreStopHook PreStop hook did not finish within the grace period and was canceled")
 }
