@@ -115,28 +115,34 @@ func TestRealExec(t *testing.T) {
 				}, 10*time.Second, 50*time.Millisecond)
 			}
 			require.Zero(t, countExecProcesses())
-			shim := 0
-			for pid, cmdline := range processesOf(t, id) {
-				if strings.HasPrefix(cmdline, "sh ") {
-					shim = parentOf(t, pid)
+			mainPID := 0
+			processes := processesOf(t, id)
+			for pid, cmdline := range processes {
+				// Between fork and exec, the shell's child has the same command line.
+				if strings.HasPrefix(cmdline, "sh ") && processes[parentOf(t, pid)] == "" {
+					mainPID = pid
 				}
 			}
-			require.NotZero(t, shim)
-			daemon := containerdPID(t, r.containerd.Dir())
+			require.NotZero(t, mainPID)
+			shim, daemon := parentOf(t, mainPID), containerdPID(t, r.containerd.Dir())
 			shimFiles, daemonFiles := openFiles(t, shim), openFiles(t, daemon)
 			for _, script := range []string{
 				"sleep 1000", "sleep 1001 & sleep 1002; true", "(sleep 1003 &) ; sleep 1004", "trap '' TERM; while :; do sleep 1005; done",
 			} {
-				var all sync.WaitGroup
-				for range 13 {
-					all.Go(func() {
-						_, _, err := run(time.Second, "sh", "-c", script)
-						if pod.ClassOf(err) != pod.ClassDeadline {
-							t.Errorf("%s: %v", script, err)
-						}
-					})
+				// ExecSync stops searching for a command two seconds after its timeout. A busy machine needs longer to start a dozen.
+				const rounds, concurrent = 4, 3
+				for range rounds {
+					var all sync.WaitGroup
+					for range concurrent {
+						all.Go(func() {
+							_, _, err := run(time.Second, "sh", "-c", script)
+							if pod.ClassOf(err) != pod.ClassDeadline {
+								t.Errorf("%s: %v", script, err)
+							}
+						})
+					}
+					all.Wait()
 				}
-				all.Wait()
 			}
 			// Of two identical commands, one changes its command line immediately, as a shell does when it execs its
 			// last command. Its orphans must be killed too.
@@ -148,7 +154,9 @@ func TestRealExec(t *testing.T) {
 						t.Errorf("identical commands: %v", err)
 					}
 				})
-				require.Eventually(t, func() bool { return countExecProcesses() > 0 }, time.Minute, 5*time.Millisecond)
+				require.EventuallyWithT(t, func(collect *assert.CollectT) {
+					assert.DirExists(collect, fmt.Sprintf("/proc/%d/root/first", mainPID))
+				}, time.Minute, 5*time.Millisecond)
 			}
 			both.Wait()
 			awaitKilled()
