@@ -36,7 +36,10 @@ func TestRealKubeletTable(t *testing.T) {
 		return
 	}
 	// The results depend on the runtime, so the test uses the containerd version that they were recorded with.
-	n := newNode(t, binary(t), testenv.ForTest(t, testenv.V2).Endpoint())
+	containerd := testenv.ForTest(t, testenv.V2)
+	// If a busy shim exceeds this timeout, an exec probe fails without having run, and the rows that count runs are one short.
+	require.NoError(t, containerd.Reconfigure(t.Context(), testenv.Settings{TaskStateTimeout: "30s"}))
+	n := newNode(t, binary(t), containerd.Endpoint())
 	n.start()
 	run := &tableRun{t: t, table: readTablePods(t), outDir: n.outDir, logDir: filepath.Join(n.dir, "logs"), apply: n.apply, pods: n.pods}
 	run.compare(true)

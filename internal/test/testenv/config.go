@@ -134,6 +134,8 @@ type Settings struct {
 	HostsDir string
 	// StatsPeriod, if set, is how often containerd v2 samples its containers.
 	StatsPeriod string
+	// TaskStateTimeout, if set, is how long containerd waits for a shim to report a container's state. The default is 2s.
+	TaskStateTimeout string
 	// Env has more variables for the daemon, such as HTTPS_PROXY.
 	Env []string
 }
@@ -154,6 +156,9 @@ func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 			plugin = "io.containerd.cri.v1.images"
 		}
 		text += fmt.Sprintf("\n[plugins.%q.registry]\n  config_path = %q\n", plugin, s.HostsDir)
+	}
+	if s.TaskStateTimeout != "" {
+		text += fmt.Sprintf("\n[timeouts]\n  'io.containerd.timeout.task.state' = %q\n", s.TaskStateTimeout)
 	}
 	if err := os.WriteFile(l.config(), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write containerd's configuration: %w", err)

@@ -9,6 +9,7 @@ await() { until [ -e "$1" ]; do sleep 1; done; }
 await_edit() {
 	echo "waiting for the edit"
 	until grep -q 2 "$1" && [ "$(ls -d "${1%/*}"/..2* | wc -l)" = 1 ]; do sleep 1; done
+	while [ -L "${1%/*}/only-in-1" ]; do sleep 1; done # the link of a removed key can briefly outlast the old content
 }
 # request prints the first HTTP request to a port, with its headers sorted.
 request() {
