@@ -47,7 +47,14 @@ used() { on "awk '/^(AnonPages|Shmem|SUnreclaim|KernelStack|PageTables|Percpu):/
 written() {
 	on 'bash -eu -s' <<'END'
 total() { sync; awk '{ print int($7 / 2) }' "/sys/dev/block/$(findmnt -rno MAJ:MIN /)/stat"; }
-sleep 120; before=$(total); sleep 60; echo $(($(total) - before))
+minute() { before=$(total); sleep 60; echo $(($(total) - before)); }
+sleep 60
+journalctl --sync # otherwise journald syncs five minutes after the boot, which can fall into the measurement
+sleep 60
+# The kernel logs a timer that a busy host has delayed. That write is not the pods', so the next minute counts instead.
+kernel_log=$(dmesg)
+kB=$(minute)
+if [ "$(dmesg)" = "$kernel_log" ]; then echo "$kB"; else minute; fi
 END
 }
 
