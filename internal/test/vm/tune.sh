@@ -46,6 +46,7 @@ used() { on "awk '/^(AnonPages|Shmem|SUnreclaim|KernelStack|PageTables|Percpu):/
 # which also gives the kernel the time to merge pages into huge pages.
 written() {
 	on 'bash -eu -s' <<'END'
+shopt -s inherit_errexit # an unreadable counter must not count as 0 kB
 total() { sync; awk '{ print int($7 / 2) }' "/sys/dev/block/$(findmnt -rno MAJ:MIN /)/stat"; }
 minute() { before=$(total); sleep 60; echo $(($(total) - before)); }
 sleep 60
