@@ -99,6 +99,25 @@ func TestOtherPodsDoNotPullAFollowedTag(t *testing.T) {
 	})
 }
 
+// TestTagMoveWaitsForContainerCreation guards against a container that gets the files of one build and reports the ID of another build.
+func TestTagMoveWaitsForContainerCreation(t *testing.T) {
+	withFollower(t, "2", func(r *rolloutFixture) {
+		moveTag := func() error {
+			ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+			defer cancel()
+			_, err := r.a.loop.images.MoveTag(ctx, "app:1", "sha256:new")
+			return err
+		}
+		r.apply()
+		r.advance(time.Minute) // a tag moves only once it has a good build
+		r.cri.Inject(fakecri.Fault{RPC: "CreateContainer", Mode: fakecri.Slow, Delay: 90 * time.Second})
+		r.findBuild(apps.ParseKey("shop/deployment/web"))
+		require.ErrorIs(r, moveTag(), context.DeadlineExceeded)
+		r.advance(time.Minute)
+		require.NoError(r, moveTag())
+	})
+}
+
 func TestTagStandsInForLostBuild(t *testing.T) {
 	withFollower(t, "2", func(r *rolloutFixture) {
 		r.apply()
