@@ -42,6 +42,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
 	out.HasData = writesDurableVolume(&r.Pod.Spec, spec)
+	out.ExitedID = r.exitedID(spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
 
@@ -107,6 +108,14 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 		return pod.Inputs{}
 	}
 	return values.Inputs(r.Pod, spec, r.Objects, r.HashKey)
+}
+
+// exitedID returns the ID of the container's last exited instance, or "" if that instance had another spec.
+func (r *Report) exitedID(spec *corev1.Container) string {
+	if exit := r.Record.Container(spec.Name).Exit; exit != nil && r.hasSpec(exit.Hash, spec) {
+		return exit.ContainerID
+	}
+	return ""
 }
 
 // addExits adds to out what the container's last two recorded exits show. It skips an exit whose instance had another spec than

@@ -122,6 +122,9 @@ func (j *judge) findOutdated() {
 			case slices.Contains(j.StartedEarlier, c.ID):
 				earlier = append(earlier, c.ID)
 			}
+			if j.Candidate != nil && j.hidesEarlierStart(c) {
+				earlier = append(earlier, c.ExitedID)
+			}
 		}
 	}
 	j.Outdated, j.StartedEarlier = outdated, earlier

@@ -180,6 +180,13 @@ func (j *judge) addToStartedEarlier(r Revision, predates func(*Pod, Container) b
 	}
 }
 
+// hidesEarlierStart reports whether a container's exited instance belongs in StartedEarlier although it is not the latest instance.
+// The exited instance can become the latest instance again, which must not look like the start of another release.
+func (j *judge) hidesEarlierStart(c Container) bool {
+	isHidden := c.ExitedID != "" && c.ExitedID != c.ID
+	return isHidden && (slices.Contains(j.StartedEarlier, c.ExitedID) || slices.Contains(j.StartedEarlier, c.ID))
+}
+
 // startup returns how long a pod took to become ready, without its pulls and its failed attempts. It is zero for an unready pod.
 func (p *Pod) startup() (total time.Duration) {
 	if !p.ready() {

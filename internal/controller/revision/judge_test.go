@@ -355,6 +355,34 @@ func TestOnlyANewStartEndsATrialEarly(t *testing.T) {
 	}
 }
 
+func TestReappearingInstanceEndsNoTrial(t *testing.T) {
+	for name, c := range map[string]struct {
+		id, template string
+		inputs       pod.Inputs
+	}{
+		"its successor was removed":              {"next", "v2", inputs("v1", "2")},
+		"its successor was blocked":              {"", "v2", inputs("v1", "2")},
+		"its restart before the update was lost": {"next", "v1", inputs("v1", "1")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := settledNode(t)
+			n.Desired = revision.Desired{Template: "v2", Values: inputs("", "2")}
+			n.start(n.a, "v2", inputs("v1", "2"))
+			n.serve(n.a)
+			exited := n.b.Containers[0]
+			exited.ExitedID, exited.RunningSince, exited.Ready = exited.ID, time.Time{}, false
+			successor := exited
+			successor.ID, successor.Inputs = c.id, c.inputs
+
+			n.b.Template, n.b.Containers[0], n.b.ReadySince = c.template, successor, pod.Timestamp{}
+			n.judge()
+			n.b.Template, n.b.Containers[0] = "v2", exited
+			n.judge()
+			require.Equal(t, "v1", n.history.LastGood().Template)
+		})
+	}
+}
+
 func TestHistoryOfAWithdrawnReleaseComesToRest(t *testing.T) {
 	n := settledNode(t)
 	n.Withdrawn = true

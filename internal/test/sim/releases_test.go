@@ -42,6 +42,9 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 	runSeed(t, t.Name(), 4, with) // the restored application exits after a reboot, and is then reverted
 	runSeed(t, t.Name(), 43, with)
 	runSeed(t, t.Name(), 50, with)
+	runSeed(t, t.Name(), 589465440, with) // a restart of the old sidecar is interrupted, and its container is removed
+	runSeed(t, t.Name(), 589465476, with) // the runtime loses the new sidecar before its start
+	runSeed(t, t.Name(), 589465577, with) // the new sidecar's start is blocked for a moment
 	runSeed(t, t.Name(), 227026576, with) // a good release fails after it was available, and a bad release follows
 }
 
