@@ -32,6 +32,7 @@ const commandSeeds = defaultSeeds / 5
 // the running containers. See TestSimulator.
 func TestCommands(t *testing.T) {
 	runSeeds(t, commandSeeds, withCommands)
+	runSeed(t, t.Name(), 589465611, withCommands) // the pull for the debug container fails
 }
 
 func withCommands(w *simulation, _ uint64) {
@@ -48,6 +49,8 @@ type commands struct {
 	devices     podmanager.DevicesChanged
 
 	jobDeclared, cronJobDeclared, claimBound, claimMounted, removed bool
+	// debuggerFailed means that the agent has removed the debug container, and has told the user why.
+	debuggerFailed bool
 }
 
 func (c *commands) runScenario() {
@@ -267,7 +270,14 @@ func (c *commands) completedRuns(image string) (runs int) {
 	return runs
 }
 
-// debug checks that a debug container runs to completion once, although no manifest declares it.
+func (c *commands) onEvent(e podmanager.RecordEvent) {
+	if c != nil && e.Reason == podmanager.ReasonDebugContainerFailed {
+		c.debuggerFailed = true
+	}
+}
+
+// debug checks that a debug container runs to completion once, although no manifest declares it. A fault may prevent its start,
+// which the agent does not retry.
 func (c *commands) debug() {
 	w := c.w
 	e := podmanager.AddDebugContainer{UID: w.runningLocal(pick(w, permanentPods), "main").uid}
@@ -275,10 +285,14 @@ func (c *commands) debug() {
 	if err := e.Check(w.agent.manager); err != nil {
 		w.violate("command", "the debug container is refused: %v", err)
 	}
+	requestedAt := w.now
 	c.expectRestarts(e, true, func(*container) bool { return false })
 	w.converge(func() string {
 		p := w.oracle.pod(e.UID)
-		if runs := p.runsOf("debugger"); len(runs) == 1 && runs[0].selfExited || len(runs) == 0 && p.startFailed["debugger"] {
+		runs := p.runsOf("debugger")
+		completed := len(runs) == 1 && runs[0].selfExited
+		prevented := p.startFailed["debugger"] || c.debuggerFailed && p.faultsUntil >= requestedAt
+		if completed || len(runs) == 0 && prevented {
 			return ""
 		}
 		return "the debug container has not completed exactly once"

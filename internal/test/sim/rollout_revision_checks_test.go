@@ -241,6 +241,17 @@ func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
 	return slices.ContainsFunc(p.submitted.Spec.Containers, keepsExiting) && slices.ContainsFunc(r.sets, isBlamed)
 }
 
+// cannotReturnUnderNotUpdate is the exception for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
+// upgrade has taken a pod back to its first revision, and the set has announced a rollback that its strategy forbids in place.
+func (r *rollouts) cannotReturnUnderNotUpdate(uid types.UID) bool {
+	return r != nil && r.pods[uid] != nil && slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
+		_, announced := r.postponed[s.name]
+		h := r.pods[uid].history(s.name)
+		isBackAtFirstRevision := h.previous != nil && h.current == h.initial
+		return announced && isBackAtFirstRevision && s.strategy.Type == kruise.NotUpdate
+	})
+}
+
 // repeatsReturn is the exception for the limit "endless return". It reports whether a pod that keeps restarting all its containers
 // has failed to return to the good revision, and tries again.
 func (r *rollouts) repeatsReturn(p *rolloutPod, s *desiredSet) bool {

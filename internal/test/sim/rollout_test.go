@@ -53,6 +53,7 @@ type rollouts struct {
 func TestRollouts(t *testing.T) {
 	runSeeds(t, defaultSeeds, withRollouts)
 	runSeed(t, t.Name(), 712653325, withRollouts) // a slow start delays the first good revision
+	runSeed(t, t.Name(), 589465465, withRollouts) // the strategy becomes NotUpdate during a hot upgrade that then fails
 	runSeed(t, t.Name(), 712653391, withRollouts) // a new pod cannot pull its sidecar for a while, under NotUpdate
 	runSeed(t, t.Name(), 712653240, withRollouts) // the limit "endless return"
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions

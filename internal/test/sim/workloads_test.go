@@ -21,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // availableAfter is the uptime after which the agent certainly considers a pod available, even with a stale status.
@@ -40,6 +41,8 @@ type workloads struct {
 
 	// down holds the names of the Deployment's pods that an update stopped and that have not restarted.
 	down map[string]bool
+	// updatedWhileUnready holds the IDs of the containers that were not ready when the update of their pod began.
+	updatedWhileUnready []string
 	// runsBadVersion has an entry for each pod that was once available: true if it last started a bad version.
 	runsBadVersion map[string]bool
 	// surgePodHealthy is set if the surge pod last started a good version, so it can stand in for another pod.
@@ -57,6 +60,7 @@ type workloads struct {
 // maxUnavailable, and a completed Job never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withWorkloads)
+	runSeed(t, t.Name(), 589465463, withWorkloads) // a pod becomes ready again while its update waits for the image
 }
 
 func withWorkloads(w *simulation, seed uint64) { w.workloads = newWorkloads(w, seed) }
@@ -225,6 +229,17 @@ func (u *workloads) onStart(c *container) {
 	u.checkBadVersionLimit(c)
 }
 
+func (u *workloads) onEvent(e podmanager.RecordEvent) {
+	if u == nil || e.Reason != "InPlaceUpdate" {
+		return
+	}
+	for _, c := range u.w.chaos.runningContainers() {
+		if c.uid == e.Object.UID && c.run.probeResults.Readiness == pod.Failed {
+			u.updatedWhileUnready = append(u.updatedWhileUnready, c.ID)
+		}
+	}
+}
+
 // onStop checks that stopping a container for an update does not exceed maxUnavailable.
 func (u *workloads) onStop(c *container) {
 	if u == nil || !c.alive || c.createdExternally || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
@@ -232,6 +247,9 @@ func (u *workloads) onStop(c *container) {
 	}
 	if sb := u.w.node.sandbox(c.SandboxID); sb == nil || !sb.Ready || c.run.probeResults.Readiness != pod.Passed {
 		return // it is down already
+	}
+	if slices.Contains(u.updatedWhileUnready, c.ID) {
+		return // the limit "recovery during a pull"
 	}
 	if a := u.w.agent; a != nil {
 		if k := a.workers[c.uid]; k != nil && !k.deleting && imageOf(&k.pod().Spec) == c.spec.Image {
