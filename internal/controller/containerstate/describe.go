@@ -42,7 +42,6 @@ func (r *Report) Describe(name string) revision.Container {
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
 	out.HasData = writesDurableVolume(&r.Pod.Spec, spec)
-	out.ExitedID = r.exitedID(spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
 
@@ -110,21 +109,17 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 	return values.Inputs(r.Pod, spec, r.Objects, r.HashKey)
 }
 
-// exitedID returns the ID of the container's last exited instance, or "" if that instance had another spec.
-func (r *Report) exitedID(spec *corev1.Container) string {
-	if exit := r.Record.Container(spec.Name).Exit; exit != nil && r.hasSpec(exit.Hash, spec) {
-		return exit.ContainerID
-	}
-	return ""
-}
-
 // addExits adds to out what the container's last two recorded exits show. It skips an exit whose instance had another spec than
-// the present one, or other inputs than the latest instance.
+// the present spec. Of an instance with other inputs than the latest instance, it adds only ExitedID and ExitedInputs.
 func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
 	latest, _ := r.latestInstance(spec.Name)
 	for _, exit := range []*pod.Exit{record.Previous, record.Exit} {
-		if exit == nil || !r.hasSpec(exit.Hash, spec) || exit.Inputs.Differs(latest.Inputs) {
+		if exit == nil || !r.hasSpec(exit.Hash, spec) {
+			continue
+		}
+		out.ExitedID, out.ExitedInputs = exit.ContainerID, exit.Inputs
+		if exit.Inputs.Differs(latest.Inputs) {
 			continue
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs

@@ -167,24 +167,27 @@ func (j *judge) markStartedBeforeRollout() {
 	}
 }
 
-// addToStartedEarlier adds the containers that predate a revision and differ from it.
+// addToStartedEarlier adds the containers that predate a revision and differ from it. That includes the last exited instance of each
+// container, which must not look like the start of another release if it becomes the latest instance again.
 func (j *judge) addToStartedEarlier(r Revision, predates func(*Pod, Container) bool) {
 	for i := range j.in.Pods {
 		p := &j.in.Pods[i]
-		for _, c := range p.Containers {
-			isUnlisted := c.ID != "" && !slices.Contains(j.StartedEarlier, c.ID)
-			if isUnlisted && predates(p, c) && c.differs(r.Containers[c.Name]) {
-				j.StartedEarlier = append(j.StartedEarlier, c.ID)
+		for _, latest := range p.Containers {
+			exited := latest
+			exited.ID, exited.Inputs = latest.ExitedID, latest.ExitedInputs
+			for _, c := range []Container{latest, exited} {
+				isUnlisted := c.ID != "" && !slices.Contains(j.StartedEarlier, c.ID)
+				if isUnlisted && predates(p, c) && c.differs(r.Containers[c.Name]) {
+					j.StartedEarlier = append(j.StartedEarlier, c.ID)
+				}
 			}
 		}
 	}
 }
 
-// hidesEarlierStart reports whether a container's exited instance belongs in StartedEarlier although it is not the latest instance.
-// The exited instance can become the latest instance again, which must not look like the start of another release.
+// hidesEarlierStart reports whether a container has an exited instance in StartedEarlier that is not its latest instance.
 func (j *judge) hidesEarlierStart(c Container) bool {
-	isHidden := c.ExitedID != "" && c.ExitedID != c.ID
-	return isHidden && (slices.Contains(j.StartedEarlier, c.ExitedID) || slices.Contains(j.StartedEarlier, c.ID))
+	return c.ExitedID != c.ID && slices.Contains(j.StartedEarlier, c.ExitedID)
 }
 
 // startup returns how long a pod took to become ready, without its pulls and its failed attempts. It is zero for an unready pod.

@@ -110,6 +110,8 @@ type Container struct {
 	// ExitedID is the ID of the last instance that has exited, or "". That instance becomes the latest instance again if its successor
 	// is removed without having run, or if the container's start is no longer blocked.
 	ExitedID string
+	// ExitedInputs is what the instance ExitedID started from.
+	ExitedInputs pod.Inputs
 	// Start is what the latest instance started from. If the container cannot be created, Start is what it would start from.
 	Start
 	// Uses is the hash of the values that the latest instance read at its start; see [pod.Container.Uses].

@@ -364,22 +364,31 @@ func TestReappearingInstanceEndsNoTrial(t *testing.T) {
 		"its successor was blocked":              {"", "v2", inputs("v1", "2")},
 		"its restart before the update was lost": {"next", "v1", inputs("v1", "1")},
 	} {
-		t.Run(name, func(t *testing.T) {
-			n := settledNode(t)
-			n.Desired = revision.Desired{Template: "v2", Values: inputs("", "2")}
-			n.start(n.a, "v2", inputs("v1", "2"))
-			n.serve(n.a)
-			exited := n.b.Containers[0]
-			exited.ExitedID, exited.RunningSince, exited.Ready = exited.ID, time.Time{}, false
-			successor := exited
-			successor.ID, successor.Inputs = c.id, c.inputs
+		for when, candidateIsFirst := range map[string]bool{"after": true, "before": false} {
+			t.Run(name+", and hid it "+when+" the first pod was available", func(t *testing.T) {
+				n := settledNode(t)
+				n.Desired = revision.Desired{Template: "v2", Values: inputs("", "2")}
+				n.start(n.a, "v2", inputs("v1", "2"))
+				if candidateIsFirst {
+					n.serve(n.a)
+				}
+				exited := n.b.Containers[0]
+				exited.ExitedID, exited.ExitedInputs = exited.ID, exited.Inputs
+				exited.RunningSince, exited.Ready = time.Time{}, false
+				successor := exited
+				successor.ID, successor.Inputs = c.id, c.inputs
 
-			n.b.Template, n.b.Containers[0], n.b.ReadySince = c.template, successor, pod.Timestamp{}
-			n.judge()
-			n.b.Template, n.b.Containers[0] = "v2", exited
-			n.judge()
-			require.Equal(t, "v1", n.history.LastGood().Template)
-		})
+				n.b.Template, n.b.Containers[0], n.b.ReadySince = c.template, successor, pod.Timestamp{}
+				n.judge()
+				if !candidateIsFirst {
+					n.serve(n.a)
+				}
+				require.NotNil(t, n.history.Candidate)
+				n.b.Template, n.b.Containers[0] = "v2", exited
+				n.judge()
+				require.Equal(t, "v1", n.history.LastGood().Template)
+			})
+		}
 	}
 }
 
