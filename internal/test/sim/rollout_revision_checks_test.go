@@ -26,6 +26,8 @@ type revisionHistory struct {
 	current, previous *desiredSet
 	// initial is the manifest of the pod's first revision.
 	initial *desiredSet
+	// provedInitial means that the pod has been available with its first revision.
+	provedInitial bool
 	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
 	rolledBackFrom int
 	rolledBackAt   simTime
@@ -162,11 +164,16 @@ func (r *rollouts) recordGoodRevisions(p *rolloutPod) {
 		return
 	}
 	for _, s := range r.sets {
-		if r.hasGoodRevision[s.name] || p.history(s.name).current == nil {
+		h := p.history(s.name)
+		mayProveInitial := h.previous == nil && !h.provedInitial
+		if h.current == nil || r.hasGoodRevision[s.name] && !mayProveInitial {
 			continue
 		}
 		readyFor := r.w.now - max(p.availableSince, r.lastStart(p, s))
-		r.hasGoodRevision[s.name] = readyFor > max(s.minReady(), r.stabilizationPeriod(s)) && r.updateFinished(p, p.storedPod, s)
+		if readyFor > max(s.minReady(), r.stabilizationPeriod(s)) && r.updateFinished(p, p.storedPod, s) {
+			r.hasGoodRevision[s.name] = true
+			h.provedInitial = h.provedInitial || mayProveInitial
+		}
 	}
 }
 
@@ -242,13 +249,14 @@ func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
 }
 
 // cannotReturnUnderNotUpdate is the exception for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
-// upgrade has taken a pod back to its first revision, and the set has announced a rollback that its strategy forbids in place.
+// upgrade has taken a pod back to its first revision, with which it has never been available, and the set has announced a rollback
+// that its strategy forbids in place.
 func (r *rollouts) cannotReturnUnderNotUpdate(uid types.UID) bool {
 	return r != nil && r.pods[uid] != nil && slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
 		_, announced := r.postponed[s.name]
 		h := r.pods[uid].history(s.name)
-		isBackAtFirstRevision := h.previous != nil && h.current == h.initial
-		return announced && isBackAtFirstRevision && s.strategy.Type == kruise.NotUpdate
+		isBackAtUnprovenRevision := h.previous != nil && h.current == h.initial && !h.provedInitial
+		return announced && isBackAtUnprovenRevision && s.strategy.Type == kruise.NotUpdate
 	})
 }
 

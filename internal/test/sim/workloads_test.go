@@ -233,8 +233,16 @@ func (u *workloads) onEvent(e podmanager.RecordEvent) {
 	if u == nil || e.Reason != "InPlaceUpdate" {
 		return
 	}
+	instance := u.w.agent.manager.Pods.Instances[e.Object.UID]
+	if instance == nil {
+		return
+	}
 	for _, c := range u.w.chaos.runningContainers() {
-		if c.uid == e.Object.UID && c.run.probeResults.Readiness == pod.Failed {
+		switch {
+		case c.uid != e.Object.UID:
+		case c.spec.Image == imageOf(&instance.Pod.Spec): // the update is withdrawn
+			u.updatedWhileUnready = slices.DeleteFunc(u.updatedWhileUnready, func(id string) bool { return id == c.ID })
+		case c.run.probeResults.Readiness == pod.Failed:
 			u.updatedWhileUnready = append(u.updatedWhileUnready, c.ID)
 		}
 	}
