@@ -195,8 +195,10 @@ SLOW = ./internal/agent ./internal/test/sim
 UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION) $(ARCH),$(call golist))
 
 SHORT = $(if $(filter 1,$(FULL)),,-short)
-# Vetting is left to make check. The timeout only catches a hang. Shuffling disables Go's result cache, so only CI does it.
-TIMEOUT = 40m
+# The timeout only catches a hang. In CI the slow packages get only the CPU time that the real tests leave, so they end after those
+# tests, which take up to 45 minutes. A longer timeout would print no stacks within CI's hour.
+TIMEOUT = 50m
+# Vetting is left to make check. Shuffling disables Go's result cache, so only CI does it.
 GO_TEST = go test -vet=off -timeout $(TIMEOUT) $(if $(filter true,$(CI)),-shuffle=on)
 # The real tests run only under this script. They have no network there, so what they build is downloaded first.
 ISOLATED    = -exec $(CURDIR)/internal/test/testenv/isolate.sh -count=1
