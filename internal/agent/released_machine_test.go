@@ -3,11 +3,14 @@ package agent
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,8 +18,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/rest"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/agent/listeners"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/pod"
@@ -33,9 +41,14 @@ type recordedRuntime struct {
 	// ManifestDir and AgentDir are the paths on the recording machine. AgentDir held the root and log directories.
 	ManifestDir string `json:"manifestDir"`
 	AgentDir    string `json:"agentDir"`
+	// JoinsCluster means that the agent ran as the kubelet of a cluster, and HasPullFallback that its imagePullFallback was Local.
+	JoinsCluster    bool `json:"joinsCluster,omitempty"`
+	HasPullFallback bool `json:"pullFallback,omitempty"`
 
-	Images []string      `json:"images"`
-	Steps  []runtimeStep `json:"steps"`
+	Images []string `json:"images"`
+	// PullErrors has the registry's answer for each image that could not be pulled.
+	PullErrors map[string]string `json:"pullErrors,omitempty"`
+	Steps      []runtimeStep     `json:"steps"`
 }
 
 // runtimeStep starts or stops the sandbox or container ID. A step without a configuration and an exit code stops a sandbox.
@@ -60,9 +73,60 @@ func releasedPrograms() map[string]fakecri.Program {
 	}
 }
 
+// releasedListeners simulates the TCP sockets of the replayed containers, by ID, and of those that the agent creates. Only the images
+// server:* listen, on port 80, and only if no command replaces their program.
+func (s *testAgent) releasedListeners(replayed map[string]*runtimeapi.ContainerConfig) listeners.Reader {
+	return func(_ context.Context, id string) ([]netip.AddrPort, error) {
+		created := replayed[id]
+		if created == nil {
+			for _, c := range s.calls("CreateContainer", "") {
+				if c.ID == id {
+					created = c.Request.(*runtimeapi.CreateContainerRequest).GetConfig()
+				}
+			}
+		}
+		if !strings.HasPrefix(created.GetImage().GetUserSpecifiedImage(), "server:") || len(created.GetCommand()) > 0 {
+			return nil, nil
+		}
+		return []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), 80)}, nil
+	}
+}
+
+// joinCluster makes the next agent the kubelet of a cluster, whose pods the test sends. The kubeconfig does not exist, so the agent
+// connects to no API server.
+func (s *testAgent) joinCluster() {
+	s.cfg.Kubeconfig = filepath.Join(s.cfg.RootDirectory, "kubeconfig")
+	s.sourceNames = []string{objects.FileSource, pod.ClusterSource}
+}
+
+// closeReporter stops the goroutine of the status reporter's queue, which would outlive the bubble. Only Run stops that goroutine, and
+// an agent that has not connected never calls Run.
+func (s *testAgent) closeReporter() {
+	s.Helper()
+	noDial := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+	client, err := kubeclient.New(&rest.Config{Host: "cluster.invalid", Dial: noDial}, "test")
+	require.NoError(s, err)
+	ctx, cancel := context.WithCancel(s.Context())
+	cancel()
+	require.NoError(s, s.a.membership.reporter.Run(ctx, client, s.a.events, 0, func(uint64) {}))
+}
+
+// storedClusterPods returns the cluster's pods in a state file, as the API server has sent them.
+func storedClusterPods(t *testing.T, state string) (pods []*corev1.Pod) {
+	t.Helper()
+	for _, value := range dumpState(t, state)["instances"] {
+		var instance struct{ User *corev1.Pod }
+		require.NoError(t, json.Unmarshal([]byte(value), &instance))
+		if instance.User != nil && pod.FromCluster(instance.User) {
+			pods = append(pods, instance.User)
+		}
+	}
+	return pods
+}
+
 // withUpgradedMachine runs a test against today's agent as it takes over from a release, without a reboot. The agent finds
 // the state file, the containers and the manifests that the release left. It has just received those manifests, which are
-// passed to the test, and s.calls has only its own calls.
+// passed to the test, and s.calls has only its own calls. The node of a cluster has also received the same pods again.
 func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAgent, manifests objects.Set)) {
 	t.Helper()
 	unshare.Require(t)
@@ -71,21 +135,39 @@ func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAg
 	state := unpackReleaseFixture(t, release, name)
 	dir := unpackManifests(t, filepath.Join("testdata", release, name+".yaml"))
 	rewriteState(t, state, strings.NewReplacer(recorded.ManifestDir, dir).Replace)
-	manifests := readManifests(t, dir, state)
+	manifests, clusterPods := readManifests(t, dir, state), storedClusterPods(t, state)
 
 	withAgent(t, fakecri.Options{Programs: releasedPrograms()}, fileSource, func(s *testAgent) {
 		s.stop()
 		moves := []string{recorded.AgentDir, filepath.Dir(s.cfg.RootDirectory), recorded.StoppedAt.BootID, s.clock.Now().BootID}
-		for recordedID, id := range s.replay(recorded, strings.NewReplacer(append(moves, recorded.ManifestDir, dir)...)) {
+		ids := s.replay(recorded, strings.NewReplacer(append(moves, recorded.ManifestDir, dir)...))
+		for recordedID, id := range ids {
 			moves = append(moves, recordedID, id)
 		}
 		move, shift := strings.NewReplacer(moves...), s.clock.Now().Boot-recorded.StoppedAt.Boot
 		rewriteState(s, state, func(text string) string { return shiftBootClock(s, move.Replace(text), shift) })
 		require.NoError(s, os.Rename(state, filepath.Join(s.cfg.RootDirectory, stateFile)))
 
-		s.listeners = func(context.Context, string) ([]netip.AddrPort, error) { return nil, nil } // only the recorded Services count
+		replayed := map[string]*runtimeapi.ContainerConfig{}
+		for _, step := range recorded.Steps {
+			if step.Container != nil {
+				replayed[ids[step.ID]] = step.Container
+			}
+		}
+		s.listeners = s.releasedListeners(replayed) // only the recorded Services count
+		if recorded.HasPullFallback {
+			s.cfg.ImagePullFallback = config.PullFallbackLocal
+		}
+		if recorded.JoinsCluster {
+			s.joinCluster()
+		}
 		s.start()
 		s.sendSet(manifests)
+		if recorded.JoinsCluster {
+			defer s.closeReporter()
+			require.NotEmpty(s, clusterPods)
+			s.send(pod.ClusterSource, clusterPods...)
+		}
 		test(s, manifests)
 		s.removeAllPods()
 	})
@@ -93,7 +175,9 @@ func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAg
 
 // removeAllPods unmounts the volumes, so that the test's directory can be removed.
 func (s *testAgent) removeAllPods() {
-	s.sendSet(objects.Set{Source: objects.FileSource})
+	for _, name := range s.sourceNames {
+		s.send(name)
+	}
 	s.advance(time.Minute)
 }
 
@@ -104,6 +188,9 @@ func (s *testAgent) replay(recorded recordedRuntime, move *strings.Replacer) map
 	ctx, ids := s.Context(), map[string]string{}
 	for _, image := range recorded.Images {
 		s.cri.SetImage(fakecri.Image{Ref: image, Present: true})
+	}
+	for image, answer := range recorded.PullErrors {
+		s.cri.SetImage(fakecri.Image{Ref: image, Present: slices.Contains(recorded.Images, image), PullError: errors.New(answer)})
 	}
 	text, err := json.Marshal(recorded.Steps)
 	require.NoError(s, err)

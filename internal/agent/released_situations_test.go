@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -217,10 +218,97 @@ func situationsOfDc70f841() map[string]string {
 	}
 }
 
+// situationsOfVersion030 is situationsOfDc70f841 for nodelet 0.3.0. pod/NAME names the specs and the record of a pod.
+func situationsOfVersion030() map[string]string {
+	return map[string]string{
+		"revisions": `
+			deployment/settled              !history.state good.0 !candidate replaced claimName=settled pod-0=app:2
+			deployment/trial                state=Trial candidate migratedIn claimName=trial pod-0=app:2
+			deployment/held                 state=Held hold=Data migratedIn keptAfterFailure crashedLate pod-0=app:migrates
+			deployment/restored             state=Restored retries=2 failure.brief claimName=restored pod-0=app:1
+			deployment/restored             failure.changed.0.what=image failure.changed.0.name=app:bad failure.changed.0.note
+			deployment/settled-annotated    !history.state good.0 !candidate claimName=settled-annotated pod-0=app:2
+			deployment/trial-annotated      state=Trial candidate migratedIn claimName=trial-annotated pod-0=app:2
+			deployment/held-annotated       state=Held hold=Data migratedIn claimName=held-annotated pod-0=app:migrates
+			deployment/restored-annotated   state=Restored retries=2 claimName=restored-annotated pod-0=app:1
+			deployment/unprobed-annotated   !history.state good.0 pod-0=app:2
+			statefulset/trial-stateful      state=Trial candidate migratedIn pod-0=app:2
+			Deployment:/settled             readinessProbe !dev/rollback-volume
+			Deployment:/trial               readinessProbe !dev/rollback-volume
+			Deployment:/held                readinessProbe !dev/rollback-volume
+			Deployment:/restored            readinessProbe !dev/rollback-volume
+			Deployment:/settled-annotated   readinessProbe dev/rollback-volume=data
+			Deployment:/trial-annotated     readinessProbe dev/rollback-volume=data
+			Deployment:/held-annotated      readinessProbe dev/rollback-volume=data
+			Deployment:/restored-annotated  readinessProbe dev/rollback-volume=data
+			Deployment:/unprobed-annotated  !readinessProbe dev/rollback-volume=data
+			StatefulSet:/trial-stateful     readinessProbe dev/rollback-volume=data volumeClaimTemplates
+			deployment/repair               state=Trial good.0.listens=true startingSince !candidate
+			pod/repair-0                    command.0=sleep claimName=repair
+			deployment/repair-ended         state=Restored good.0.listens=true overdue retries=2
+			Deployment:/repair-ended        command.0=sleep
+			pod/repair-ended-0              !command claimName=repair-ended
+			deployment/crashed-twice        state=Trial times.1 brief=code pod-0=app:2
+			deployment/recovering           state=Trial candidate earlierFailure keptAfterFailure crashedLate pod-0=app:2
+			deployment/both-crash           state=Trial goodIsUnstable pod-0=app:2
+			deployment/withdrawn            state=Trial isRevert goodIsWithdrawn
+			Stopped:shop/withdrawn-0        since
+			deployment/postponed            failure.waiting failure.awaited.kind=ConfigMap failure.awaited.name=shop/postponed
+			deployment/values               state=Restored retries=2 changed.0.what=ConfigMap pod-0=app:1
+			job/command                     command.from.Name=values command.pins.containers command.admitted !result pod-0=app:1
+			meta:user.problems              0.kind=ReleaseFailed 0.object=shop/deployment/held 1.object=shop/deployment/held-annotated
+			meta:user.problems              2.object=shop/deployment/repair-ended 6.kind=UpdateWaiting !7`,
+		"applications": `
+			Application:/kept.yaml                 kept.0.Name=kept-dropped-hook kept.1.Name=kept-install kept.2.Name=kept-key
+			Application:/kept.yaml                 kept.3.Name=kept-settings !kept.4
+			Secret:/kept-key                       sh/resource-policy=keep
+			Secret:/kept-dropped-hook              sh/hook=pre-install
+			Secret:/kept-hook                      sh/hook=pre-install WORD=first
+			ConfigMap:/kept-settings               sh/resource-policy=keep
+			Secret:/database                       sh/resource-policy=keep
+			pod/database-0                         claimName=database secretRef.name=database
+			Application:/removed.yaml              removedAt !kept
+			RetiredObject:Secret/shop/removed      sh/resource-policy=keep
+			Application:/uninstalled.yaml          uninstalled=true
+			Application:/pruned.yaml               deleted.0.Kind=Secret deleted.0.Name=pruned
+			Application:/undone.yaml               releases.3.skippedHooks returned=true !releases.4
+			deployment/undone                      state=Trial isRevert pod-0=app:2
+			Application:/partly-installed.yaml     partlyInstalled=true
+			deployment/half-applied                !history.state pod-0=app:2
+			RetiredObject:Secret/shop/lost-secret  secret
+			pod/lost-secret-0                      secretRef.name=lost-secret running
+			pod/no-key-0                           cause.text cause.subject cause.awaited.kind=Secret cause.awaited.key=OTHER
+			pod/no-image-0                         cause.awaited.name=app:missing cause.imageNotFound=true
+			ImageLastRun:app:latest                owner=shop/deployment/refused ref=sha256 refusalClass refusalMessage
+			cronjob/no-disk                        schedule created.wall no-disk-15778105 no-disk-15778110 no-disk-15778115 !result
+			pod/no-disk-15778105-0                 hostPath.path=/mnt/unplugged-disk !running
+			job/edited                             awaitsOldPods pod-0=app:1 !pod-1
+			Service:/udp                           ports.0.protocol=UDP !ports.1
+			pod/udp-0                              swap.to=app:2 !readinessProbe
+			pod/swapped-0                          swap.to=app:2 swap.proven=true
+			pod/restarted-0                        restart.steps.0.state=restarted !oldSandbox
+			pod/vpn-0                              restart.steps.0.state=restarted oldSandbox
+			pod/vpn-restarting-0                   restart.steps.0.state=begun oldSandbox
+			pod/pre-stop-0                         preStop.stage=2 preStop.until
+			Evicted:shop/evicted                   signal=ephemeralpodfs.limit backoff
+			meta:user.limitBackoffs                count=4 last.wall
+			meta:user.problems                     0.object=shop/deployment/no-image 1.object=shop/deployment/no-key 2.kind=InvalidManifest
+			meta:user.problems                     3.kind=InvalidManifest 4.object=shop/cronjob/no-disk 5.kind=PullRefused !6`,
+		"cluster": `
+			pod/plain              io/config.source=file !com/checksum running
+			pod/annotated          io/config.source=file com/checksum=first running
+			pod/annotation-edited  io/config.source=file com/checksum=second running
+			pod/db-0               io/config.source=api ownerReferences.0.kind=StatefulSet running
+			pod/logs-x7k2p         io/config.source=api ownerReferences.0.kind=DaemonSet running
+			pod/web-5d8f-q4n9z     io/config.source=api ownerReferences.0.kind=ReplicaSet running`,
+	}
+}
+
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	requireSituations(t, "60de628e", releasedSituations())
 	requireSituations(t, "dc70f841", situationsOfDc70f841())
+	requireSituations(t, "v0.3.0", situationsOfVersion030())
 }
 
 func requireSituations(t *testing.T, release string, files map[string]string) {
@@ -233,6 +321,8 @@ func requireSituations(t *testing.T, release string, files map[string]string) {
 				var stored string
 				if bucket, key, isEntry := strings.Cut(fields[0], ":"); isEntry {
 					stored = entryFacts(t, content[bucket], key)
+				} else if name, isPod := strings.CutPrefix(fields[0], "pod/"); isPod {
+					stored = podFacts(t, content, name)
 				} else {
 					stored = storedFacts(t, db, fields[0])
 				}
@@ -265,6 +355,19 @@ func entryFacts(t *testing.T, bucket map[string]string, suffix string) string {
 	}
 	require.NotEmpty(t, facts, suffix)
 	return strings.Join(facts, "\n")
+}
+
+// podFacts returns the specs and the record of a pod.
+func podFacts(t *testing.T, content map[string]map[string]string, name string) string {
+	t.Helper()
+	for uid := range content["instances"] {
+		specs := entryFacts(t, content["instances"], uid)
+		if slices.Contains(strings.Split(specs, "\n"), ".pod.metadata.name="+name) {
+			return specs + "\n" + entryFacts(t, content["records"], uid)
+		}
+	}
+	require.Fail(t, "the pod is not stored", name)
+	return ""
 }
 
 // storedFacts returns the state of a workload, or the histories of a SidecarSet, and the images of the pods of that name.

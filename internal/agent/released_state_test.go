@@ -81,6 +81,11 @@ func releases() []nodeletRelease {
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Deployment Job CronJob
 			Application Event ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems`, false},
+		{"v0.3.0", "2", slices.Collect(maps.Keys(situationsOfVersion030())), `instances records
+			ConfigMap Secret Service PersistentVolumeClaim Deployment StatefulSet Job CronJob
+			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState ServiceAllocation
+			ImageUse ImagePullRecord ImageLastRun
+			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems user.limitBackoffs`, false},
 	}
 }
 
@@ -167,6 +172,7 @@ func storedType(kind string) any {
 		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange), "ConfigMapVersion": new(corev1.ConfigMap),
 		"Application": new(release.Application), "user.problems": new([]agentapi.Problem), "user.shutdown": new(shutdownTimes),
+		"user.limitBackoffs": new(eviction.LimitBackoffs),
 	}[kind]
 }
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // changedPods returns the sorted names of the pods in which the agent has created or stopped a container.
@@ -29,6 +30,8 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 	for file, c := range map[string]struct {
 		// unstable pods are crashing or stopping, and due pods reach a retry or a deadline some minutes after the upgrade.
 		unstable, due []string
+		// invalid names the files that already had an invalid object before the upgrade.
+		invalid []string
 	}{
 		"dc70f841/revisions":  {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
 		"dc70f841/hooks":      {},
@@ -36,12 +39,22 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 		"dc70f841/problems":   {unstable: []string{"failed-surge"}},
 		"dc70f841/drained":    {unstable: []string{"stopping-0"}},
 		"6e8e548a/standalone": {unstable: []string{"held-0"}},
+		"v0.3.0/revisions":    {unstable: []string{"crashed-twice-0", "held-0", "held-annotated-0"}, due: []string{"repair-0"}},
+		"v0.3.0/applications": {
+			unstable: []string{"edited-0", "edited-1", "pre-stop-0", "vpn-restarting-0"},
+			invalid:  []string{"half-applied.yaml", "partly-installed.yaml"},
+		},
+		"v0.3.0/cluster": {},
 	} {
 		t.Run(file, func(t *testing.T) {
 			withUpgradedMachine(t, path.Dir(file), path.Base(file), func(s *testAgent, manifests objects.Set) {
+				invalid := sets.New[string]()
 				for _, p := range manifests.Problems {
-					require.True(s, p.IsInformational(), "a manifest that was in force is rejected: %s", p.Message)
+					if !p.IsInformational() {
+						invalid.Insert(path.Base(p.Origin))
+					}
 				}
+				require.ElementsMatch(s, c.invalid, sets.List(invalid), "a manifest that was in force is rejected: %v", manifests.Problems)
 				s.advance(2 * time.Minute)
 				require.Subset(s, c.unstable, s.changedPods())
 				s.advance(13 * time.Minute)
@@ -88,5 +101,21 @@ func TestUpgradeKeepsAnnouncedProblems(t *testing.T) {
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, JobFailed shop/job/job",
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, JobFailed shop/job/job",
 		}, s.announcements(15*time.Minute))
+	})
+}
+
+// Only the state file has the kept objects, the first values of install hooks, and the refusals of a registry.
+func TestUpgradeKeepsWhatNoManifestHas(t *testing.T) {
+	withUpgradedMachine(t, "v0.3.0", "applications", func(s *testAgent, _ objects.Set) {
+		s.advance(time.Minute)
+		words := map[string]string{}
+		for _, name := range []string{"kept-key", "kept-hook", "kept-dropped-hook", "pruned", "uninstalled"} {
+			if secret, found := s.a.components.Objects.Secret(pod.ObjectKey{NamespacedName: pod.ParseKey("shop/" + name)}); found {
+				words[name] = string(secret.Data["WORD"])
+			}
+		}
+		require.Equal(s, map[string]string{"kept-key": "example", "kept-hook": "first", "kept-dropped-hook": "example"}, words,
+			"the other two Secrets were deleted while no agent ran")
+		require.Equal(s, []string{"shop/deployment/refused main app:latest unauthorized"}, s.refusedPulls())
 	})
 }
