@@ -13,7 +13,7 @@
 //
 // Exec, Attach and PortForward use containerd's streaming library on a loopback port, so they do not work under
 // synctest. Programs can read client input (read, cat, stty size) and listen on pod ports ([Process.Listen], or nc -ll
-// -p PORT -e cat).
+// -p PORT -e cat). httpd -f -p PORT -h DIR serves a container's files, and wget -qO- URL fetches them within the pod.
 //
 // A [Fault] makes calls fail, hang or take effect late. [Server.Crash], [Server.Resume], [Server.Reboot] and
 // [Server.Wipe] simulate runtime and node failures.

@@ -42,7 +42,8 @@ type Options struct {
 	Programs map[string]Program
 	// Exec replaces the built-in fake shell for ExecSync. It returns handled=false to leave a command to that shell.
 	Exec func(ctx context.Context, container string, command []string) (result ExecResult, handled bool)
-	// AddressPrefix is the first two octets of pod IPs. It defaults to "10.88".
+	// AddressPrefix is the first two octets of pod IPs. It defaults to "10.88". With a prefix such as "127.88", programs
+	// listen on their pod's IP, where probes and other clients on the host can reach them.
 	AddressPrefix string
 	// JournalSize limits the calls that [Server.Calls] retains. It defaults to 100,000.
 	JournalSize int

@@ -14,9 +14,15 @@ import (
 // Listen listens on a pod port for PortForward connections. The listener is closed when the container exits.
 func (p *Process) Listen(port int32) (net.Listener, error) { return p.listen(port) }
 
-// listen backs a sandbox port with an ephemeral loopback port.
+// listen backs a sandbox port with an ephemeral loopback port, or with the port itself if the pod has a loopback address.
 func (s *Server) listen(b *sandbox, p *Process, port int32) (net.Listener, error) {
-	l, err := new(net.ListenConfig).Listen(p.ctx(), "tcp", "127.0.0.1:0")
+	address := "127.0.0.1:0"
+	s.mu.Lock()
+	if net.ParseIP(b.ip).IsLoopback() {
+		address = net.JoinHostPort(b.ip, strconv.Itoa(int(port)))
+	}
+	s.mu.Unlock()
+	l, err := new(net.ListenConfig).Listen(p.ctx(), "tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen on port %d: %w", port, err)
 	}

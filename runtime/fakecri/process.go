@@ -44,6 +44,7 @@ type Process struct {
 	stdout      broadcaster
 	stderr      broadcaster
 	listen      func(port int32) (net.Listener, error)
+	dial        func(ctx context.Context, port int32) (*net.TCPConn, error) // connects to a port of the same pod
 }
 
 // Terminated is closed when the container has been sent TERM.
@@ -117,6 +118,7 @@ func (s *Server) newProcessLocked(b *sandbox, c *container) (*Process, error) {
 		p.pty = &terminal{echo: p.Stdout}
 	}
 	p.listen = func(port int32) (net.Listener, error) { return s.listen(b, p, port) }
+	p.dial = func(ctx context.Context, port int32) (*net.TCPConn, error) { return s.dial(ctx, b.id, port) }
 	for _, env := range c.config.GetEnvs() {
 		p.Env[env.GetKey()] = string(env.GetValue())
 	}

@@ -37,7 +37,7 @@ const forever = 100 * 365 * 24 * time.Hour
 func supportedCommands() []string {
 	return []string{
 		"sh", "hold", "sleep", "true", "false", ":", "echo", "cat", "touch", "rm", "test", "[", "exit", "trap", "wait", "date",
-		"hostname", "oom", "exec", "pause", "env", "top", "ls", "pgrep", "stty", "nc",
+		"hostname", "oom", "exec", "pause", "env", "top", "ls", "pgrep", "stty", "nc", "httpd", "wget",
 	}
 }
 
@@ -123,6 +123,10 @@ func (sh *shell) runTool(name string, args []string) int {
 		}
 		sh.stdout(sh.pty.rowsAndColumns())
 		return 0
+	case "httpd":
+		return sh.httpd(args)
+	case "wget":
+		return sh.wget(args)
 	case "pgrep":
 		return 1 // an exec command sees no other processes
 	case "date":
