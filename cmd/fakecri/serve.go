@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +38,8 @@ type settings struct {
 	images     []string
 	events     bool
 	logFiles   bool
+	imageStore bool
+	prefix     string
 }
 
 // initialImage is the image of the pods that --pods creates.
@@ -67,7 +70,10 @@ func command() *cobra.Command {
 	flags.IntVar(&set.containers, "containers", 1, "number of containers in each of those pods")
 	flags.StringArrayVar(&set.latencies, "latency", nil, "RPC latency: DURATION for all calls, or RPC=DURATION; may be repeated")
 	flags.StringArrayVar(&set.faults, "fault", nil, "fault to inject, in the format above; may be repeated")
-	flags.StringArrayVar(&set.images, "image", nil, "image that is already present (any other can be pulled); may be repeated")
+	flags.StringArrayVar(&set.images, "image", nil,
+		"image that is already present (any other can be pulled): NAME, or NAME=SCRIPT to set its command; may be repeated")
+	flags.BoolVar(&set.imageStore, "image-store", false, "also serve the part of containerd's own API that lists, pins and removes images")
+	flags.StringVar(&set.prefix, "address-prefix", "10.88", "first two octets of pod addresses; with 127.N, the host can reach the pods")
 	flags.BoolVar(&set.events, "events", true, "serve GetContainerEvents")
 	flags.BoolVar(&set.logFiles, "log-files", false, "write container logs to each pod's log directory")
 	if err := cmd.MarkFlagRequired("socket"); err != nil {
@@ -93,7 +99,13 @@ func serve(ctx context.Context, set settings, out io.Writer) error {
 		}
 		server.Inject(fault)
 	}
-	if err := server.Listen(set.socket); err != nil {
+	if set.imageStore {
+		stop, err := listenWithImageStore(ctx, server, set.socket)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	} else if err := server.Listen(set.socket); err != nil {
 		return err
 	}
 	if _, err := fmt.Fprintf(out, "fakecri: containerd %s on unix://%s, %s; press Ctrl-C to stop\n",
@@ -106,7 +118,7 @@ func serve(ctx context.Context, set settings, out io.Writer) error {
 
 func (set settings) options() (fakecri.Options, error) {
 	o := fakecri.Options{
-		Flavor: fakecri.Flavor(set.flavor), NoEvents: !set.events, PullAny: true, LogFiles: set.logFiles,
+		Flavor: fakecri.Flavor(set.flavor), NoEvents: !set.events, PullAny: true, LogFiles: set.logFiles, AddressPrefix: set.prefix,
 		Images:  []fakecri.Image{{Ref: initialImage, Present: true}},
 		Latency: map[string]time.Duration{},
 	}
@@ -116,8 +128,16 @@ func (set settings) options() (fakecri.Options, error) {
 	if set.pods < 0 || set.containers < 0 {
 		return o, fmt.Errorf("invalid --pods %d or --containers %d: the numbers must not be negative", set.pods, set.containers)
 	}
-	for _, image := range set.images {
-		o.Images = append(o.Images, fakecri.Image{Ref: image, Present: true})
+	if address, err := netip.ParseAddr(set.prefix + ".0.1"); err != nil || !address.Is4() {
+		return o, fmt.Errorf("invalid --address-prefix %q: must be two octets, such as 10.88", set.prefix)
+	}
+	for _, text := range set.images {
+		name, script, hasScript := strings.Cut(text, "=")
+		image := fakecri.Image{Ref: name, Present: true}
+		if hasScript {
+			image.Command = []string{"sh", "-c", script}
+		}
+		o.Images = append(o.Images, image)
 	}
 	for _, text := range set.latencies {
 		call, value, found := strings.Cut(text, "=")

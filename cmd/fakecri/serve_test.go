@@ -63,6 +63,7 @@ func TestRefusesBadFlags(t *testing.T) {
 		"invalid --flavor \"docker\"":         {"--socket", socket, "--flavor", "docker"},
 		"invalid --latency \"soon\"":          {"--socket", socket, "--latency", "soon"},
 		"invalid fault \"Nothing\"":           {"--socket", socket, "--fault", "Nothing"},
+		"invalid --address-prefix \"10\"":     {"--socket", socket, "--address-prefix", "10"},
 		"the numbers must not be negative":    {"--socket", socket, "--pods", "-1"},
 		"cannot listen on /no/such/directory": {"--socket", "/no/such/directory/s"},
 	} {
