@@ -150,7 +150,7 @@ func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 		disabled = strconv.Quote("io.containerd.grpc.v1.cri")
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
-		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime, s.StatsPeriod)
+		cniPluginDir(), l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime, s.StatsPeriod)
 	if plugin := "io.containerd.grpc.v1.cri"; s.HostsDir != "" {
 		if flavor == V2 {
 			plugin = "io.containerd.cri.v1.images"

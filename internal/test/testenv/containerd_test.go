@@ -179,7 +179,7 @@ func TestSplitRule(t *testing.T) {
 }
 
 func TestBusyboxDigestIsReproducible(t *testing.T) {
-	needs.Program(t, busyboxPath, "busybox-static")
+	needs.Program(t, busyboxPath(), "busybox-static")
 	var digests []v1.Hash
 	for range 2 {
 		image, err := Busybox(t.Context(), "1")

@@ -28,13 +28,13 @@ const pauseScript = `[ "$0" != -v ] || exit 0; trap "exit 0" TERM INT; while :; 
 // Busybox builds an image from the host's static busybox, with all applets in /bin. /etc/version is a separate layer,
 // so pulling a new version always fetches a blob that a test can stall.
 func Busybox(ctx context.Context, version string) (v1.Image, error) {
-	applets, err := exec.CommandContext(ctx, busyboxPath, "--list").Output()
+	applets, err := exec.CommandContext(ctx, busyboxPath(), "--list").Output()
 	if err != nil {
-		return nil, fmt.Errorf("cannot list the applets of %s: install the Debian package busybox-static: %w", busyboxPath, err)
+		return nil, fmt.Errorf("cannot list the applets of %s: install the Debian package busybox-static: %w", busyboxPath(), err)
 	}
-	binary, err := os.ReadFile(busyboxPath)
+	binary, err := os.ReadFile(busyboxPath())
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath, err)
+		return nil, fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath(), err)
 	}
 	base := []entry{
 		dir("bin", 0o755), dir("etc", 0o755), dir("root", 0o700), dir("tmp", 0o1777), dir("var", 0o755), dir("home", 0o755),
@@ -65,6 +65,18 @@ func Pause(ctx context.Context) (v1.Image, error) {
 	pause.Entrypoint, pause.Cmd = []string{"/bin/sh", "-c", pauseScript}, nil
 	if image, err = mutate.Config(image, *pause); err != nil {
 		return nil, fmt.Errorf("cannot build the pause image: %w", err)
+	}
+	return image, nil
+}
+
+// ScriptImage builds a Busybox image whose command is a shell script.
+func ScriptImage(ctx context.Context, script string) (v1.Image, error) {
+	image, err := Busybox(ctx, "1")
+	if err != nil {
+		return nil, err
+	}
+	if image, err = mutate.Config(image, v1.Config{Cmd: []string{"sh", "-c", script}, Env: []string{"PATH=/bin"}}); err != nil {
+		return nil, fmt.Errorf("cannot set the image's command: %w", err)
 	}
 	return image, nil
 }

@@ -3,12 +3,21 @@ package testenv
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+)
+
+// No setting of containerd moves these directories.
+const (
+	shimSocketDir = "/run/containerd/s"
+	cniResults    = "/var/lib/cni/results"
 )
 
 // Sweep stops the containerd instances under dir whose owning test process has died without cleaning up, for example
@@ -29,10 +38,35 @@ func Sweep(ctx context.Context, dir string) error {
 	return errors.Join(failures...)
 }
 
+// removeSandboxFiles removes what containerd leaves outside its directory even for a sandbox that was deleted in the ordinary
+// way: the shim's socket and cached CNI results. All containerd instances share those directories, and only the log still names
+// this instance's sandboxes.
+func (c *Containerd) removeSandboxFiles() error {
+	ids := regexp.MustCompile(`\b[0-9a-f]{64}\b`).FindAllString(c.Log(), -1)
+	slices.Sort(ids)
+	results, err := filepath.Glob(cniResults + "/*")
+	failures := []error{err}
+	for _, id := range slices.Compact(ids) {
+		// A socket is named by the hash of containerd's address, the namespace and the sandbox ID.
+		paths := []string{fmt.Sprintf("%s/%x", shimSocketDir, sha256.Sum256([]byte(filepath.Join(c.Address(), "k8s.io", id))))}
+		for _, path := range results {
+			if strings.Contains(path, "-"+id+"-") { // NETWORK-SANDBOX-INTERFACE
+				paths = append(paths, path)
+			}
+		}
+		for _, path := range paths {
+			if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+				failures = append(failures, err)
+			}
+		}
+	}
+	return errors.Join(failures...)
+}
+
 // removeCNICache removes libcni's cached results for network namespaces under dir. The cache path is fixed, and libcni
 // removes an entry only after a successful DEL. The JSON key of the path differs between releases.
 func removeCNICache(dir string) error {
-	paths, err := filepath.Glob("/var/lib/cni/results/*")
+	paths, err := filepath.Glob(cniResults + "/*")
 	if err != nil {
 		return err
 	}

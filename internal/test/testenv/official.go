@@ -98,9 +98,9 @@ func officialProxy(ctx context.Context, name string, uid int, config v1.Config, 
 
 // OfficialPause builds an image that, like registry.k8s.io/pause, runs unprivileged and has no /bin/sh.
 func OfficialPause() (v1.Image, error) {
-	binary, err := os.ReadFile(busyboxPath)
+	binary, err := os.ReadFile(busyboxPath())
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath, err)
+		return nil, fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath(), err)
 	}
 	return build(v1.Config{Entrypoint: []string{"/busybox", "sh", "-c", pauseScript}, User: "65535:65535"},
 		[]entry{file("busybox", 0o755, string(binary))})

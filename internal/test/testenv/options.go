@@ -23,9 +23,6 @@ const (
 	PauseImage = "nodelet.local/pause:1"
 	// BusyboxImage is the image that every instance has imported when it is ready.
 	BusyboxImage = "nodelet.local/busybox:1"
-
-	cniPluginDir = "/usr/lib/cni"
-	busyboxPath  = "/bin/busybox"
 )
 
 // Options configure an instance. Only Dir is required.

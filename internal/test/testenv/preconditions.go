@@ -59,9 +59,9 @@ func findBinaries(o Options) (binaries, error) {
 	find("iptables", "iptables")
 	find("ip", "iproute2")
 	for _, plugin := range []string{"bridge", "host-local", "loopback", "portmap"} {
-		if _, err := os.Stat(filepath.Join(cniPluginDir, plugin)); err != nil {
+		if _, err := os.Stat(filepath.Join(cniPluginDir(), plugin)); err != nil {
 			missing = append(missing, fmt.Errorf("cannot find the CNI plugin %s in %s: install the Debian package "+
-				"containernetworking-plugins", plugin, cniPluginDir))
+				"containernetworking-plugins", plugin, cniPluginDir()))
 		}
 	}
 	if err := checkBusybox(); err != nil {
@@ -84,15 +84,34 @@ func lookPath(name string) (string, error) {
 	return "", err
 }
 
+// cniPluginDir returns the directory of the CNI plugins: Debian's, Fedora's or that of the plugins' own release.
+// internal/test/demo/checks.sh searches the same places for the plugins and for busybox.
+func cniPluginDir() string {
+	return filepath.Dir(firstExisting("/usr/lib/cni/bridge", "/usr/libexec/cni/bridge", "/opt/cni/bin/bridge"))
+}
+
+// busyboxPath returns the program from which images are built.
+func busyboxPath() string { return firstExisting("/bin/busybox", "/usr/sbin/busybox") }
+
+// firstExisting returns the first path that exists, or else the first path, for an error to name.
+func firstExisting(paths ...string) string {
+	for _, path := range paths {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return paths[0]
+}
+
 func checkBusybox() error {
-	file, err := elf.Open(busyboxPath)
+	file, err := elf.Open(busyboxPath())
 	if err != nil {
-		return fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath, err)
+		return fmt.Errorf("cannot read %s: install the Debian package busybox-static: %w", busyboxPath(), err)
 	}
 	defer func() { _ = file.Close() }()
 	for _, prog := range file.Progs {
 		if prog.Type == elf.PT_INTERP {
-			return fmt.Errorf("cannot use %s: it is linked dynamically; install the Debian package busybox-static", busyboxPath)
+			return fmt.Errorf("cannot use %s: it is linked dynamically; install the Debian package busybox-static", busyboxPath())
 		}
 	}
 	return nil
