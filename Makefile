@@ -9,10 +9,10 @@ ifneq ($(words $(CURDIR)),1)
 $(error make cannot work in a path with spaces: move the checkout)
 endif
 
-# Go 1.21 and later download the required toolchain, and then report its version.
+# Go 1.21 and later download the required toolchain, and then report its version. The demo checks the machine before any download.
 GO_REQUIRED := $(shell sed -n 's/^go //p' go.mod)
-GO_FOUND    := $(shell go env GOVERSION 2>/dev/null | grep -o '[0-9][0-9.]*' | head -1)
-ifneq ($(filter-out help deps,$(MAKECMDGOALS)),)
+GO_FOUND     = $(shell go env GOVERSION 2>/dev/null | grep -o '[0-9][0-9.]*' | head -1)
+ifneq ($(filter-out help deps demo demo-down demo-hot,$(MAKECMDGOALS)),)
 ifneq ($(shell printf '%s\n' $(GO_REQUIRED) '$(GO_FOUND)' | sort -V | head -1),$(GO_REQUIRED))
 $(error Go $(GO_REQUIRED) or later must be in PATH$(if $(GO_FOUND), (found $(GO_FOUND))): see https://go.dev/doc/install)
 endif
@@ -21,9 +21,12 @@ endif
 BIN        := $(CURDIR)/bin
 TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
-DEMO_DIR   ?= /var/tmp/nodelet-demo
 VERSION    ?= $(shell cmd/nodelet/packaging/version.sh)
 GO_LDFLAGS := -s -w
+
+# Each user has a separate demo: root's directory has no suffix, and the others end in the user ID.
+DEMO_DIR      ?= /var/tmp/nodelet-demo$(filter-out -0,-$(shell id -u))
+DEMO_PROGRAMS := ./cmd/nodelet ./cmd/fakecri ./internal/test/demo
 
 include tools.mk
 
@@ -40,7 +43,7 @@ HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 # grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`. The linker discards debug information,
 # so the compiler need not generate it. Kubernetes' validation and conversion are large and run only when a manifest changes, so
 # they are compiled without inlining.
-export GOFLAGS     := $(shell go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false \
+export GOFLAGS     := $(shell GOTOOLCHAIN=local go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false \
                       -gcflags=k8s.io/kubernetes/pkg/apis/...=-l
 export CGO_ENABLED := 0
 
@@ -65,17 +68,19 @@ endif
 
 ## First steps
 
-demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
-demo demo-hot: SERVERS :=
+# The script checks the machine before it calls demo-build.
+demo: ## tour a swap, a sidecar, a hot upgrade and a rollback: as root on a private containerd, otherwise simulated
+	@internal/test/demo/demo.sh up '$(DEMO_DIR)'
 
-demo: deps build ## start a private containerd and nodelet with example pods
-	go run ./internal/test/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
+demo-down: ## stop the demo and delete its files
+	@internal/test/demo/demo.sh down '$(DEMO_DIR)'
 
-demo-down: build ## stop the demo and delete its files
-	go run ./internal/test/demo down $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
+demo-hot: ## upgrade a server 50 times under load, hot and then cold, as root
+	@internal/test/demo/demo.sh hot '$(DEMO_DIR)-hot'
 
-demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
-	go run ./internal/test/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
+# The programs go into the demo's directory, so that sudo make demo leaves no file of root in the checkout.
+demo-build:
+	@go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o '$(DEMO_DIR)/bin/' $(DEMO_PROGRAMS)
 
 # The unit tests compute while the others mostly wait, so all run at once, after their common packages are compiled.
 test: ## run the short unit tests and the integration tests; as root, also four scenarios on containerd
@@ -254,7 +259,7 @@ test-real: export TEST_CONTAINERD = $(CONTAINERD)
 test-real: export E2E_SOAK = $(SOAK)
 test-real: deps containerd $(TOOLS)/gotestsum ## test on both containerd versions, or on CONTAINERD=debian or v2, as root
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
-	@go list -deps ./cmd/nodelet $(DEVICE_PLUGIN) > /dev/null
+	@go list -deps ./cmd/nodelet $(DEMO_PROGRAMS) $(DEVICE_PLUGIN) > /dev/null
 	@$(if $(filter ./runtime/conformance,$(REAL)),$(MAKE) $(TOOLS)/critest)
 	@mkdir -p $(LOGS); rm -f $(LOGS)/real.json
 	$(TOOLS)/gotestsum --format pkgname-and-test-fails --jsonfile $(LOGS)/real.json \
@@ -358,7 +363,7 @@ record-apiserver: controlplane ## record the real API server's verdicts, with wh
 help:
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot build docs reference tree install uninstall package packages
+.PHONY: demo demo-down demo-hot demo-build build docs reference tree install uninstall package packages
 .PHONY: check fmt vet lint shellcheck arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
 .PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden help

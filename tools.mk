@@ -39,8 +39,8 @@ DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
 # Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
 # The race detector needs gcc and libc6-dev.
-DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
+PACKAGES      := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base \
+                 postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry

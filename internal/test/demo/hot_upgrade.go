@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"time"
@@ -19,25 +18,16 @@ import (
 // upgrades is how often each of the two servers is upgraded.
 const upgrades = 50
 
-// upgradeWait bounds how long one upgrade may take.
-const upgradeWait = time.Minute
-
 // compareUpgrades runs hot and then cold upgrades of a server under closed-loop load, and prints the client's statistics.
-func (d demo) compareUpgrades(ctx context.Context) (err error) {
-	defer func() {
-		err = errors.Join(err, d.down(context.WithoutCancel(ctx))) //nolint:forbidigo // to clean up after an interrupt
-	}()
-	runtime, err := d.containerd(ctx)
+func (d demo) compareUpgrades(ctx context.Context) error {
+	if err := d.reset(ctx); err != nil {
+		return err
+	}
+	images, err := d.serverImages(ctx)
 	if err != nil {
 		return err
 	}
-	if err := d.importServers(ctx, runtime); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(d.path("manifests"), 0o700); err != nil {
-		return fmt.Errorf("cannot create the manifest directory: %w", err)
-	}
-	if err := d.startAgent(ctx, runtime.Endpoint()); err != nil {
+	if err := d.startWithImages(ctx, images); err != nil {
 		return err
 	}
 	var rows []upgradeResult
@@ -60,20 +50,20 @@ func (d demo) compareUpgrades(ctx context.Context) (err error) {
 	return nil
 }
 
-// importServers imports two versions of the test server, and its hotUpgradeEmptyImage.
-func (d demo) importServers(ctx context.Context, runtime *testenv.Containerd) error {
+// serverImages builds two versions of the test server, and its hotUpgradeEmptyImage.
+func (d demo) serverImages(ctx context.Context) (map[string]v1.Image, error) {
 	logStep("building the hot-upgrade test server")
 	image, err := testenv.TwoSlot(ctx, d.dir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	images := map[string]v1.Image{}
 	for _, version := range []string{"a", "b", "empty"} {
 		if images["nodelet.local/twoslot:"+version], err = image(version); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return runtime.Import(ctx, images)
+	return images, nil
 }
 
 // write renames a manifest into place.
@@ -171,47 +161,18 @@ func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (upgradeResult,
 	return r, os.Remove(d.path("manifests", "pod-"+name+".yaml"))
 }
 
-// wait polls a condition for up to upgradeWait.
-func wait(ctx context.Context, condition func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, upgradeWait)
-	defer cancel()
-	for !condition() {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	return nil
-}
-
-// getJSON runs a nodelet command and decodes its JSON output.
-func (d demo) getJSON(ctx context.Context, into any, args ...string) bool {
-	out, err := exec.CommandContext(ctx, d.nodelet, append(args, "-o", "json", "--run-dir", d.path("run"))...).Output()
-	return err == nil && json.Unmarshal(out, into) == nil
-}
-
 // address returns the address of a pod that is ready.
 func (d demo) address(ctx context.Context, name string) (string, bool) {
-	var p struct {
-		Status struct {
-			PodIP      string
-			Conditions []struct{ Type, Status string }
-		}
-	}
-	if !d.getJSON(ctx, &p, "status", name) {
-		return "", false
-	}
-	for _, c := range p.Status.Conditions {
-		if c.Type == "Ready" && c.Status == "True" {
-			return p.Status.PodIP, p.Status.PodIP != ""
-		}
-	}
-	return "", false
+	p, err := d.pod(ctx, name)
+	return p.Status.PodIP, err == nil && isReady(&p) && p.Status.PodIP != ""
 }
 
 // isUpdated reports whether a SidecarSet's only pod is updated and ready.
 func (d demo) isUpdated(ctx context.Context, name string) bool {
 	var s struct{ Pods []struct{ State string } }
-	return d.getJSON(ctx, &s, "sidecarsets", name) && len(s.Pods) == 1 && s.Pods[0].State == "Updated"
+	out, err := d.nodelet(ctx, "sidecarsets", name, "-o", "json").Output()
+	if err != nil || json.Unmarshal(out, &s) != nil {
+		return false
+	}
+	return len(s.Pods) == 1 && s.Pods[0].State == "Updated"
 }

@@ -1,0 +1,31 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+)
+
+// exportLine returns the shell command that directs every nodelet command to the demo. The configuration names the run
+// directory too, but a command that cannot read it, as after make demo-down, would fall back to the machine's agent.
+func (d demo) exportLine() string {
+	line := fmt.Sprintf(`export PATH="%[1]s/bin:$PATH" NODELET_CONFIG=%[1]s/config.yaml NODELET_RUN_DIR=%[1]s/run KUBECONFIG=%[1]s/kubeconfig`,
+		d.dir)
+	for _, name := range overridingVariables() {
+		if name != config.EnvVar("run-dir") {
+			line += " " + name + "="
+		}
+	}
+	return line
+}
+
+// overridingVariables returns the variables of this process that would take precedence over the demo's configuration.
+func overridingVariables() []string {
+	names := []string{"CONTAINER_RUNTIME_ENDPOINT", config.EnvVar(config.FlagConfigDir)}
+	for _, setting := range config.Settings() {
+		names = append(names, config.EnvVar(setting.Flag))
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return os.Getenv(name) == "" })
+}
