@@ -38,9 +38,9 @@ func Sweep(ctx context.Context, dir string) error {
 	return errors.Join(failures...)
 }
 
-// removeSandboxFiles removes what containerd leaves outside its directory even for a sandbox that was deleted in the ordinary
-// way: the shim's socket and cached CNI results. All containerd instances share those directories, and only the log still names
-// this instance's sandboxes.
+// removeSandboxFiles removes the shim sockets and cached CNI results of every sandbox that the instance has had. A shim that is
+// killed, even while it exits, leaves its socket. All containerd instances share these directories, and once a sandbox's bundle
+// is gone, only the log names its owner.
 func (c *Containerd) removeSandboxFiles() error {
 	ids := regexp.MustCompile(`\b[0-9a-f]{64}\b`).FindAllString(c.Log(), -1)
 	slices.Sort(ids)
