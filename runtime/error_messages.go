@@ -151,7 +151,7 @@ func (e *registryUnreachableError) Error() string {
 func (e *registryUnreachableError) Unwrap() error { return e.cause }
 
 // explainPullError prefixes a registry's error with a uniform summary and advice.
-func explainPullError(class pod.Class, reason, image string, err error) error {
+func explainPullError(class pod.Class, reason, image, credentialsFile string, err error) error {
 	registry := registryOf(image)
 	switch advice := tlsAdvice(err, registry); {
 	case advice != "":
@@ -166,7 +166,10 @@ func explainPullError(class pod.Class, reason, image string, err error) error {
 		text := "not found: check the image name and that it exists in " + registry
 		return pod.WithCause(fmt.Errorf("%s: %w", text, err), pod.Cause{Text: text, ImageNotFound: true})
 	case reason == ReasonPull && class == pod.ClassUnauthorized:
-		return fmt.Errorf("unauthorized: add credentials for %s to one of registryConfigFiles: %w", registry, err)
+		if credentialsFile == "" {
+			return fmt.Errorf("unauthorized: add credentials for %s: %w", registry, err)
+		}
+		return fmt.Errorf("unauthorized: add credentials for %s to %s (see nodelet help container-images): %w", registry, credentialsFile, err)
 	}
 	return err
 }

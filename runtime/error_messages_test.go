@@ -53,15 +53,20 @@ func TestExplainPullError(t *testing.T) {
 		want   string
 	}{
 		{pod.ClassNotFound, ReasonPull, "not found: check the image name and that it exists in docker.io: registry error"},
-		{pod.ClassUnauthorized, ReasonPull, "unauthorized: add credentials for docker.io to one of registryConfigFiles: registry error"},
+		{
+			pod.ClassUnauthorized, ReasonPull,
+			"unauthorized: add credentials for docker.io to /login.json (see nodelet help container-images): registry error",
+		},
 		{pod.ClassUnavailable, ReasonRegistry, "registry unreachable: check that this node can reach docker.io, or load the image with nodelet images import: registry error"},
 		{pod.ClassUnavailable, ReasonPull, "registry error"},
 		{pod.ClassInvalid, ReasonSignature, "registry error"},
 	} {
-		err := explainPullError(c.class, c.reason, "web:1", cause)
+		err := explainPullError(c.class, c.reason, "web:1", "/login.json", cause)
 		require.EqualError(t, err, c.want)
 		require.ErrorIs(t, err, cause)
 	}
+	require.EqualError(t, explainPullError(pod.ClassUnauthorized, ReasonPull, "web:1", "", cause),
+		"unauthorized: add credentials for docker.io: registry error", "a program that embeds the engine may have no such file")
 }
 
 func TestEveryPullFailureButARefusalIsAnOutage(t *testing.T) {

@@ -33,13 +33,15 @@ type imageManager struct {
 	pullStarted   func(image string, stalled func()) (done func())
 	wrapPull      func(ctx context.Context, image string, pull func(context.Context) error) error
 	pulled        func(took time.Duration, sizeBytes int64)
+
+	credentialsFile string
 }
 
 func newImageManager(cri runtimeapi.ImageServiceClient, pulls *pullScheduler, o Options) *imageManager {
 	return &imageManager{
 		cri: cri, pulls: pulls, imageUsers: lru.New(maxImageUsers),
 		access: o.Access, credentials: o.Credentials, waitForImport: o.WaitForImport, pullStarted: o.PullStarted, pulled: o.Pulled,
-		wrapPull: o.WrapPull,
+		wrapPull: o.WrapPull, credentialsFile: o.CredentialsFile,
 	}
 }
 
@@ -198,7 +200,8 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull, isPresent b
 			// The runtime cancelled the pull because it made no progress.
 			class, reason = pod.ClassUnavailable, ReasonRegistry
 		}
-		return Image{}, imageError(class, reason, "pull", key.image, explainPullError(class, reason, key.image, trimRPCPrefix(err)))
+		err = explainPullError(class, reason, key.image, m.credentialsFile, trimRPCPrefix(err))
+		return Image{}, imageError(class, reason, "pull", key.image, err)
 	}
 	image, found, err := m.imageStatus(ctx, pulled.GetImageRef())
 	if err != nil {

@@ -57,6 +57,9 @@ type Options struct {
 	// Credentials, if set, returns the node's credentials for an image, in the order to try them. If it returns both
 	// credentials and an error, the credentials are used. The error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
+	// CredentialsFile, if set, is where a user adds the node's credentials. The error of a denied pull names it.
+	// The client does not read it.
+	CredentialsFile string
 	// Objects, if set, provides the ConfigMaps and Secrets for variables and for the default volumes of package podworkers.
 	// It must be safe for concurrent use, and complete before podworkers.Open: an object that it lacks counts as deleted, and
 	// empties an optional volume.

@@ -25,6 +25,8 @@ const (
 	adviceKubectl = "nodelet kubeconfig gives kubectl access"
 	adviceBuild   = "nodelet does not build or publish images; use docker or podman, and then a registry or nodelet images import FILE"
 	adviceAll     = "--all --all-namespaces --a --A"
+
+	adviceCredentials = "/var/lib/nodelet/config.json; for its format, and for imagePullSecrets, see nodelet help container-images"
 )
 
 //nolint:gochecknoglobals // a constant table
@@ -54,7 +56,8 @@ var adviceTable = []advice{
 	{"", "down", "use nodelet delete -f FILE to remove an application, or nodelet stop TARGET to keep it"},
 	{"", "play kube", "use " + adviceApply + " and nodelet delete -f FILE"},
 	{"", "kustomize", "use kubectl kustomize DIR | nodelet apply -f -"},
-	{"", "login logout", "put the registry's credentials in a Secret that imagePullSecrets names; see nodelet help container-images"},
+	{"", "login", "add credentials for the registry to " + adviceCredentials},
+	{"", "logout", "remove the registry's credentials from " + adviceCredentials},
 	{"", "pull", "use nodelet images pull IMAGE"},
 	{"", "load import", "use nodelet images import FILE"},
 	{"", "rmi", "use nodelet images rm IMAGE"},

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -41,6 +42,7 @@ func runtimeOptions(c config.Configuration, nodeInfo node.Info) runtime.Options 
 		},
 	}
 	o.RuntimeHandler = runtimeHandler(c)
+	o.CredentialsFile = images.CredentialsFile(&c)
 	if c.ResolvConf != nil {
 		o.ResolvConf = *c.ResolvConf
 	}

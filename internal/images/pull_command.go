@@ -18,7 +18,7 @@ func PullWithoutAgent(ctx context.Context, c *config.Configuration, client *loca
 	endpoint, keyring := cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint), newKeyring(c, func(_, message string) { warn(message) })
 	downloads := Downloads{Connect: func(ctx context.Context) (*local.Client, error) { return local.Connect(ctx, endpoint) }}
 	cri := runtime.New(runtime.Options{
-		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: endpoint, WrapPull: downloads.WrapPull,
+		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: endpoint, WrapPull: downloads.WrapPull, CredentialsFile: CredentialsFile(c),
 		Credentials: func(ctx context.Context, image string) ([]runtime.Auth, error) {
 			found, err := keyring.Lookup(ctx, image)
 			return runtimeAuths(found, runtime.SecretID{}), err

@@ -82,6 +82,9 @@ func registryFiles(c *config.Configuration) []string {
 	return []string{filepath.Join(c.RootDirectory, "config.json"), "/root/.docker/config.json"}
 }
 
+// CredentialsFile returns the file to which a user should add the credentials for a registry.
+func CredentialsFile(c *config.Configuration) string { return registryFiles(c)[0] }
+
 func (h *PullHooks) newArchives(dir string) *local.Directory {
 	return local.NewDirectory(dir,
 		func(ctx context.Context) (local.Store, error) { return h.connect(ctx) },

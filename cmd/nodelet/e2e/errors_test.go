@@ -121,9 +121,10 @@ func TestRealPodErrors(t *testing.T) {
 			require.NoError(t, err)
 			closedAddress := l.Addr().String()
 			require.NoError(t, l.Close())
+			logIn := "add credentials for " + address + " to " + filepath.Join(n.dir, "root", "config.json")
 			for name, want := range map[string]struct{ image, reason, text string }{
 				"absent": {address + "/shop/absent:1", "ErrImagePull", "not found: check the image name and that it exists in " + address + ": "},
-				"secret": {address + "/shop/private:1", "ErrImagePull", "unauthorized: add credentials for " + address + " to one of registryConfigFiles: "},
+				"secret": {address + "/shop/private:1", "ErrImagePull", "unauthorized: " + logIn + " (see nodelet help container-images): "},
 				"down":   {closedAddress + "/shop/web:1", "RegistryUnavailable", "registry unreachable: check that this node can reach " + closedAddress + ", or load the image with nodelet images import: "},
 			} {
 				n.apply(name, strings.ReplaceAll(sleepPod(false, name), testenv.BusyboxImage, want.image))

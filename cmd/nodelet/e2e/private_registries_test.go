@@ -81,6 +81,7 @@ func TestRealPrivateRegistryExamples(t *testing.T) {
 		write(filepath.Join(hosts, host, "ca.crt"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 		write(hostsFile, examples[0])
 		require.Contains(t, failure(), "no credentials for registry "+host)
+		require.Contains(t, failure(), "add credentials for "+host+" to "+login+" ")
 		write(login, guideExamples(t, "json")[0])
 		n.images("pull", image)
 

@@ -67,7 +67,8 @@ func (r *runtimeInfo) checkRegistries(m Machine) []Result {
 		return []Result{warn(name, "move them to "+configPath, "containerd ignores the settings in %s", hostsDir)}
 	case len(s.own) > 0:
 		return []Result{warn(name,
-			"move them to "+hostsDir+"/HOST/hosts.toml, and logins to a pull secret; then run nodelet setup; see nodelet help container-images",
+			"move them to "+hostsDir+"/HOST/hosts.toml, and logins to /var/lib/nodelet/config.json; then run nodelet setup; "+
+				"see nodelet help container-images",
 			"containerd ignores %s, because %s has settings of its own: %s", hostsDir, r.configFile, strings.Join(s.own, ", "))}
 	}
 	result := ok(name, "no settings; after nodelet setup, containerd reads them from %s", hostsDir)
