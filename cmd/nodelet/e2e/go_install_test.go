@@ -5,16 +5,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
-	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 var goInstall = flag.Bool("go-install", false, "run TestGoInstall, which unpacks every dependency into a new module cache")
@@ -28,6 +25,15 @@ func shellOutput(t *testing.T, dir, script string, env ...string) string {
 	out, err := cmd.Output()
 	require.NoError(t, err, "%s\n%s", script, out)
 	return strings.TrimSpace(string(out))
+}
+
+// commitWorkingTree creates a git repository whose only commit is the working tree, with its uncommitted edits.
+func commitWorkingTree(t *testing.T, repository string) {
+	t.Helper()
+	shellOutput(t, repoRoot, `
+		source=$PWD; git init -q "$REPOSITORY"; cd "$REPOSITORY"
+		git --work-tree "$source" add -A
+		git -c user.name=test -c user.email=test@example.invalid commit -qm release`, "REPOSITORY="+repository, "GIT_CONFIG_GLOBAL=/dev/null")
 }
 
 func TestModuleNeedsNoWorkspace(t *testing.T) {
@@ -57,11 +63,10 @@ func TestGoInstall(t *testing.T) {
 		"GOPROXY=file://" + dir + "/proxy,file://" + cache + "/cache/download", "GONOPROXY=none", "GOSUMDB=off",
 		"GOMODCACHE=" + dir + "/modules", "GOBIN=" + dir, "GOFLAGS=-modcacherw -trimpath",
 	}
+	commitWorkingTree(t, filepath.Join(dir, "repository"))
 	shellOutput(t, dir, `
 		at=$PWD/proxy/$MODULE/@v; mkdir -p "$at"
-		git init -q repository; cd repository
-		git --work-tree "$SOURCE" add -A
-		git -c user.name=test -c user.email=test@example.invalid commit -qm release
+		cd repository
 		git tag $TAG
 		git tag > "$at/list"
 		git show $TAG:go.mod > "$at/$TAG.mod"
@@ -88,30 +93,4 @@ func TestGoInstall(t *testing.T) {
 		require.Contains(t, modules, "k8s.io/kubernetes v1.")
 		require.NotContains(t, modules+"\n", " v0.0.0\n")
 	})
-	t.Run("the embedding guide works as printed", func(t *testing.T) {
-		followEmbeddingGuide(t, "REPOSITORY="+dir+"/repository", "GOPROXY=file://"+cache+"/cache/download", "GONOPROXY=none", "GOSUMDB=off")
-	})
-}
-
-// followEmbeddingGuide builds the guide's agent, and runs the guide's pod with it on the fake runtime.
-func followEmbeddingGuide(t *testing.T, env ...string) {
-	t.Helper()
-	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)\n```").FindAllStringSubmatch(editedFile(t, "../../../docs/embedding.md"), -1)
-	require.Len(t, blocks, 3)
-	buildScript, manifest, startLine := blocks[0][1], blocks[1][1], blocks[2][1]
-	dir := t.TempDir()
-	shellOutput(t, dir, buildScript+"\nmkdir pods", env...)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "myagent", "pods", "hello.yaml"), []byte(manifest), 0o600))
-
-	fake := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
-	defer fake.Close()
-	t.Chdir(filepath.Join(dir, "myagent")) // the absolute path may be too long for a socket
-	require.NoError(t, fake.Listen("cri.sock"))
-	agent := exec.Command("sh", "-c", strings.Replace(startLine, "sudo", "exec", 1)+" -endpoint cri.sock")
-	agent.Stderr = t.Output()
-	require.NoError(t, agent.Start())
-	defer func() { _, _ = agent.Process.Kill(), agent.Wait() }()
-	require.Eventually(t, func() bool {
-		return exec.Command("grep", "-rq", "stdout F hello", "state/logs").Run() == nil
-	}, time.Minute, 100*time.Millisecond)
 }

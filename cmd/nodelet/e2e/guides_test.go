@@ -36,7 +36,7 @@ var guidesTestedElsewhere = map[string]string{
 	"kubectl":       "TestRealKubectl",
 	"clusters":      "make test-kubeadm",
 	"csi":           "make test-conformance SPECS=storage",
-	"embedding":     "TestGoInstall",
+	"embedding":     "TestRealEmbeddingGuide",
 	"performance":   "make bench",
 }
 
