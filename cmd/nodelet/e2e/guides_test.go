@@ -61,8 +61,8 @@ func readerRuntime(t *testing.T) *testenv.Containerd {
 	require.NoError(t, err)
 	images := map[string]v1.Image{}
 	for name, image := range map[string]v1.Image{
-		"nginx:1.27": nginx, "nginx:1.28": newer, "postgres:17": postgres, "busybox:1.36": busybox(t, "1.36"), "busybox:1.37": busybox(t, "1.37"),
-		"busybox:1.37-musl": busybox(t, "1.37-musl"),
+		"nginx:1.27": nginx, "nginx:1.28": newer, "postgres:17": postgres, "postgres:17.2": postgres,
+		"busybox:1.36": busybox(t, "1.36"), "busybox:1.37": busybox(t, "1.37"), "busybox:1.37-musl": busybox(t, "1.37-musl"),
 	} {
 		images["docker.io/library/"+name] = image
 	}
@@ -176,6 +176,7 @@ func TestRealRecipes(t *testing.T) {
 	n.writeManifests(page + backup)
 	n.followAll(page)
 	require.Equal(t, "new-secret\n", n.mustRun(`nodelet exec db-0 -- sh -c 'echo $POSTGRES_PASSWORD'`), "the database has restarted too")
+	require.Regexp(t, `(?m)^postgres +Running .*postgres:17\.2\s`, n.mustRun("nodelet status db-0"), "the tag from Kustomize runs")
 
 	const insert = `nodelet exec db-0 -- psql -U postgres shop -c "insert into stock values (42)"`
 	require.Contains(t, editedFile(t, "../../../docs/application.md"), insert, "the reader has this row")
