@@ -33,7 +33,7 @@ func guideGroups() []guideGroup {
 			"configuration", "performance",
 		}},
 		{"Join a cluster", []string{"clusters", "csi"}},
-		{"Look up", []string{"rollback-rules", "embedding", "glossary"}},
+		{"Look up", []string{"rollback-rules", "embedding", "alternatives", "glossary"}},
 	}
 }
 

@@ -116,9 +116,9 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 	}
 	for _, g := range guides() {
 		require.Regexp(t, `\nGuides.*:(\n  .*)*\n    `+g.Topic+` +`+regexp.QuoteMeta(g.Title), out.String())
-		require.Contains(t, readme(t), "(docs/"+g.Topic+".md)")
 		require.Contains(t, string(readMarkdown(t, "../../docs/README.md")), "("+g.Topic+".md): "+g.Title+"\n")
 	}
+	require.Contains(t, readme(t), "(docs/README.md)", "the README lists only the first guides, and leads to the others")
 	files, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
 	others := []string{"README.md", "commands.md", "settings.md"}

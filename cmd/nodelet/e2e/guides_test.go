@@ -209,8 +209,8 @@ func TestRealGuideExamples(t *testing.T) {
 	n := readerNode(t)
 	for _, file := range files {
 		topic := strings.TrimSuffix(filepath.Base(file), ".md")
-		isReference := slices.Contains([]string{"README", "commands", "settings", "glossary", "rollback-rules"}, topic) // these have no steps
-		if guidesTestedElsewhere[topic] != "" || isReference {
+		hasNoSteps := slices.Contains([]string{"README", "commands", "settings", "glossary", "rollback-rules", "alternatives"}, topic)
+		if guidesTestedElsewhere[topic] != "" || hasNoSteps {
 			continue
 		}
 		t.Log(file)

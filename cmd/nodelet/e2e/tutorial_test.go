@@ -47,13 +47,23 @@ func TestRealTutorial(t *testing.T) {
 	})
 }
 
-// The README quotes the tutorial and the opening of a guide. Other tests run those steps, so its output is tested too.
+// The README quotes the opening of a guide, and the tutorial. TestRealGuideExamples and TestRealTutorial run those, so its
+// manifest and output are tested too.
 func TestReadmeQuotesTestedSteps(t *testing.T) {
 	read := func(path string) string { return editedFile(t, filepath.Join(repoRoot, path)) }
+	opening, rest, _ := strings.Cut(read("README.md"), "\n## ")
 	rollback, _, _ := strings.Cut(read("docs/rollbacks.md"), "\n## ")
-	quoted := fencedBlocks(read("README.md"), "console")
+	for _, language := range []string{"yaml", "console"} {
+		require.Len(t, fencedBlocks(opening, language), 1)
+		require.Equal(t, fencedBlocks(rollback, language), fencedBlocks(opening, language))
+	}
+
+	quoted := strings.Join(fencedBlocks(rest, "console"), "")
 	require.NotEmpty(t, quoted)
-	require.Subset(t, fencedBlocks(read("docs/tutorial.md")+rollback, "console"), quoted)
+	for _, block := range fencedBlocks(read("docs/tutorial.md"), "console") {
+		quoted = strings.TrimPrefix(quoted, block)
+	}
+	require.Empty(t, quoted, "the README may quote only whole blocks of the tutorial, in their order")
 }
 
 func fencedBlocks(page, language string) []string {

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A new reader sees a manifest and its rollback before any design or caveat. Details belong in the guides.
+func TestReadmeIsShortAndBeginsWithAnExample(t *testing.T) {
+	text := readme(t)
+	require.LessOrEqual(t, len(text), 7138)
+	require.LessOrEqual(t, strings.Count(text, "\n"), 114)
+	for _, part := range []string{
+		"kubelet-like pod engine", "(docs/README.md)", "\nmake demo ", "\nmake test ", "\n# web.yaml\n", "RolledBack",
+		"\n## Installation\n", "\n## Design\n", "```mermaid", "\n## Alternatives and limits\n", "\n## Guides\n",
+	} {
+		var found bool
+		_, text, found = strings.Cut(text, part)
+		require.True(t, found, "%q is missing, or out of order", part)
+	}
+}
+
+// Each headline has the form "nodelet's figure (the kubelet's figure)", and repeats a row of the benchmark.
+func TestReadmeFiguresAreThoseOfTheBenchmark(t *testing.T) {
+	guide, _ := findGuide("performance")
+	medians := regexp.MustCompile(` \([^)]*\) \|`).ReplaceAllString(guide.Text, " |")
+	headline := regexp.MustCompile(`([\d.]+) (?:ms|MB|% of a core) \((?:the kubelet: )?([\d.]+) (?:ms|MB|%)\)`)
+	figures := headline.FindAllStringSubmatch(readme(t), -1)
+	rows := []string{"start of a pod, ms", "restart, ms", "100 idle pods, % of a core", "100 pods", "file removed, until stopped, ms"}
+	require.Len(t, figures, len(rows))
+	for i, row := range rows {
+		own, kubelet := regexp.QuoteMeta(figures[i][1]), regexp.QuoteMeta(figures[i][2])
+		pattern := fmt.Sprintf(`(?m)^\| %s \|( \d+ \|)? %s \| %s \|`, row, own, kubelet)
+		require.True(t, regexp.MustCompile(pattern).MatchString(medians), "the row %q does not say %s", row, figures[i][0])
+	}
+	require.Contains(t, readme(t), "The kubelet [removes pods faster]")
+}
+
+func TestInstallationNamesTheTestedSystemsAndGo(t *testing.T) {
+	guide, _ := findGuide("installation")
+	releases := []string{"12", "13"}
+	for _, release := range releases {
+		result := readMarkdown(t, "../../internal/test/vm/debian-"+release+"-result.txt")
+		m := regexp.MustCompile(`_(\w+)\nDebian GNU/Linux (\d+) .* containerd (\d+\.\d+)`).FindSubmatch(result)
+		require.NotNil(t, m, release)
+		require.Contains(t, guide.Text, fmt.Sprintf("| Debian %s on %s, with its containerd %s |", m[2], m[1], m[3]))
+	}
+	goVersion := regexp.MustCompile(`(?m)^go (.*)`).FindSubmatch(readMarkdown(t, "../../go.mod"))[1]
+	for _, page := range []string{guide.Text, readme(t)} {
+		require.Contains(t, page, "nodelet is tested on Debian "+strings.Join(releases, " and ")+" on amd64")
+		require.Contains(t, page, fmt.Sprintf("Go %s or later", goVersion))
+	}
+}
