@@ -89,7 +89,7 @@ func TestRealDemoNamesASudoCommandThatFindsGo(t *testing.T) {
 	needs.Isolation(t)
 	a := rootAccount(t)
 	programs := a.replacePrograms(map[string]string{"go": ""})
-	cmd := a.command("[ ! -d /usr/local/go ] || mount -n -t tmpfs tmpfs /usr/local/go; export SUDO_USER=ann; " + a.makeLine("demo"))
+	cmd := a.command("[ ! -d /usr/local/go ] || mount -n -t tmpfs none /usr/local/go; export SUDO_USER=ann; " + a.makeLine("demo"))
 	cmd.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
 	requireRefusal(t, cmd, programs, `run: sudo env "PATH=\$PATH" make demo\n`)
 }

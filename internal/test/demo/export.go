@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 )
@@ -11,14 +12,16 @@ import (
 // exportLine returns the shell command that directs every nodelet command to the demo. The configuration names the run
 // directory too, but a command that cannot read it, as after make demo-down, would fall back to the machine's agent.
 func (d demo) exportLine() string {
-	line := fmt.Sprintf(`export PATH="%[1]s/bin:$PATH" NODELET_CONFIG=%[1]s/config.yaml NODELET_RUN_DIR=%[1]s/run KUBECONFIG=%[1]s/kubeconfig`,
-		d.dir)
+	words := []string{
+		"export", fmt.Sprintf(`PATH="%s:$PATH"`, d.path("bin")), "NODELET_CONFIG=" + d.path("config.yaml"),
+		"NODELET_RUN_DIR=" + d.path("run"), "KUBECONFIG=" + d.path("kubeconfig"),
+	}
 	for _, name := range overridingVariables() {
 		if name != config.EnvVar("run-dir") {
-			line += " " + name + "="
+			words = append(words, name+"=")
 		}
 	}
-	return line
+	return strings.Join(words, " ")
 }
 
 // overridingVariables returns the variables of this process that would take precedence over the demo's configuration.

@@ -41,9 +41,9 @@ func (d demo) newTerminal() *terminal {
 }
 
 // say prints a line of commentary.
-func (t *terminal) say(format string, args ...any) {
+func (t *terminal) say(text string) {
 	if t.err == nil {
-		fmt.Fprintf(t.out, "\n==> "+format+"\n", args...)
+		fmt.Fprintf(t.out, "\n==> %s\n", text)
 	}
 }
 
