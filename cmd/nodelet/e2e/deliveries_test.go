@@ -16,8 +16,11 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/sets"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -30,7 +33,7 @@ var deliveries = []struct{ name, setUp, deliver string }{
 	{"cp", ``, `cp -p new/* $M/; for f in $M/*; do [ -e new/${f##*/} ] || rm $f; done`},
 	{"link", `rmdir $M; ln -s $PWD/current/new $M`, `d=$(mktemp -d -p .); cp -a new $d; ln -s $d next; mv -T next current`},
 	{"url", `mkdir www`, `cat new/* >www/.all; mv www/.all www/all.yaml`},
-	{"apply", ``, `cat new/* | $NODELET apply --name shop -f - $FLAGS || grep -q imaeg new/*`},
+	{"apply", ``, `cat new/* | $NODELET apply --name shop -f - $FLAGS || grep -q "imag[0-9]" new/*`},
 }
 
 // gitSteps are the commands of the delivery guide, as printed.
@@ -75,6 +78,18 @@ type deliveredRelease struct {
 	kind, file string
 }
 
+// typo returns a misspelling of the field image that tells this release from the others.
+func (r deliveredRelease) typo() string { return fmt.Sprint("imag", r.version) }
+
+// images returns the images from which the release starts containers.
+func (r deliveredRelease) images() []string {
+	app, bad, sql := fmt.Sprint("app:", r.version), fmt.Sprint("bad:", r.version), fmt.Sprint("sql:", r.version)
+	if r.version == 0 { // an install runs no pre-upgrade hook
+		return []string{app}
+	}
+	return map[string][]string{"good": {sql, app}, "crash": {sql, app, bad}, "hook": {bad}, "typo": nil}[r.kind]
+}
+
 // manifest has the same size for all releases.
 func (r deliveredRelease) manifest() string {
 	image := func(name, brokenIn string) string {
@@ -89,7 +104,7 @@ func (r deliveredRelease) manifest() string {
 	}
 	web := deployment("web", image("app", "crash"))
 	if r.kind == "typo" {
-		web = strings.Replace(web, "image", "imaeg", 1)
+		web = strings.Replace(web, "image", r.typo(), 1)
 	}
 	return deployment("witness", image("app", "none")) + web +
 		"---\n{apiVersion: batch/v1, kind: Job, metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}},\n" +
@@ -101,19 +116,20 @@ type deliveryNode struct {
 	*node
 
 	name, deliver string
+	cri           *fakecri.Server
 }
 
 func startDeliveryNode(t *testing.T, name, setUp, deliver string, versions int) *deliveryNode {
 	t.Helper()
-	n := &deliveryNode{newNodeWithoutRuntime(t, binary(t)), name, deliver}
+	n := &deliveryNode{node: newNodeWithoutRuntime(t, binary(t)), name: name, deliver: deliver}
 	programs := map[string]fakecri.Program{}
 	for v := range versions {
 		programs[fmt.Sprint("bad:", v)] = func(context.Context, *fakecri.Process) int { return 1 }
 		programs[fmt.Sprint("sql:", v)] = func(context.Context, *fakecri.Process) int { return 0 }
 	}
-	cri := fakecri.New(fakecri.Options{PullAny: true, Programs: programs})
-	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
-	t.Cleanup(cri.Close)
+	n.cri = fakecri.New(fakecri.Options{PullAny: true, Programs: programs})
+	require.NoError(t, n.cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
+	t.Cleanup(n.cri.Close)
 	n.shell(setUp)
 	config := "fileCheckFrequency: 1h\n" // events alone must find each change
 	if name == "url" {
@@ -176,6 +192,27 @@ func (n *deliveryNode) awaitState(want string, r deliveredRelease) {
 		waitTimeout, 100*time.Millisecond, "%s after %+v", n.name, r)
 }
 
+// awaitRollouts waits until the agent has read the current manifests, and each Deployment is stable or has failed.
+func (n *deliveryNode) awaitRollouts() {
+	n.t.Helper()
+	inProgress := func(r agentapi.Rollout) bool { return r.Kind == "Deployment" && r.Phase == apps.RolloutProgressing }
+	n.eventually(n.name+" ends its rollouts", func() bool {
+		var list agentapi.RolloutList
+		return n.get("/rollouts?sync=true", &list) == nil && list.Pending == "" && !slices.ContainsFunc(list.Items, inProgress)
+	})
+}
+
+// createdImages returns the images of all containers that the agent has ever created.
+func (n *deliveryNode) createdImages() []string {
+	images := sets.New[string]()
+	for _, call := range n.cri.Calls() {
+		if request, ok := call.Request.(*runtimeapi.CreateContainerRequest); ok {
+			images.Insert(request.GetConfig().GetImage().GetUserSpecifiedImage())
+		}
+	}
+	return sets.List(images)
+}
+
 // A seeded sequence of good and bad releases leads to the same states, however it is delivered.
 func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 	needs.Program(t, "git", "git")
@@ -193,6 +230,7 @@ func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 
 	var web, witness int
 	var want string
+	var images []string
 	for version, kind := range kinds {
 		release := deliveredRelease{version, kind, fmt.Sprintf("shop%d.yaml", rng.IntN(2))}
 		reasons := map[string][2]string{
@@ -207,18 +245,20 @@ func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 		if kind != "typo" {
 			want = fmt.Sprintf("web-0=app:%d web:%s witness-0=app:%d witness:%s", web, reasons[0], witness, reasons[1])
 		}
+		images = append(images, release.images()...)
 		for _, n := range nodes {
 			n.receive(release)
 		}
 		for _, n := range nodes {
 			if kind == "typo" && n.name != "apply" {
-				n.eventually(n.name+" reports the typo", func() bool { return strings.Contains(n.output("status"), "imaeg") })
+				n.eventually(n.name+" reports the typo", func() bool { return strings.Contains(n.output("status"), release.typo()) })
 			}
 			n.awaitState(want, release)
 		}
-		time.Sleep(3 * time.Second) // until a good revision is stable, and a wrong change shows
 		for _, n := range nodes {
+			n.awaitRollouts() // only now, because its request makes the agent read the manifests
 			require.Equal(t, want, n.state(), "%s after %+v", n.name, release)
+			require.ElementsMatch(t, images, n.createdImages(), "%s after %+v", n.name, release)
 		}
 	}
 }
@@ -239,8 +279,8 @@ func TestGitStepsRaiseNoProblem(t *testing.T) {
 	steps := readGitSteps(t, "repo", "$M")
 	for line := range strings.Lines(steps.rename + steps.clone + cronCommand(t, steps.cronLine)) {
 		n.shell(line)
-		time.Sleep(500 * time.Millisecond) // the agent reads the directory 150 ms after a change
-		n.output("status", "--problems")   // exits with 1 if there is a problem
+		n.awaitRollouts()
+		n.output("status", "--problems") // exits with 1 if there is a problem
 		require.Equal(t, available, n.state(), line)
 	}
 	after := n.awaitReady("web-0")

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"io"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"testing"
@@ -35,7 +34,13 @@ spec:
 // metricValue returns the value of a series, zero when there is none.
 func (n *node) metricValue(series string) float64 {
 	n.t.Helper()
-	body, err := newClient(filepath.Join(n.dir, "run")).open(context.Background(), "/metrics")
+	return n.metricValueAt("/metrics", series)
+}
+
+// metricValueAt is metricValue for any path that serves metrics.
+func (n *node) metricValueAt(path, series string) float64 {
+	n.t.Helper()
+	body, err := n.client.open(context.Background(), path)
 	require.NoError(n.t, err)
 	text, err := io.ReadAll(body)
 	require.NoError(n.t, err)

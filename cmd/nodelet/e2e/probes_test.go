@@ -1,13 +1,13 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -61,16 +61,16 @@ func TestRealProbes(t *testing.T) {
 		n.start()
 		n.apply("shop", probedPod)
 		n.await("shop", "the sidecar runs", func(p *corev1.Pod) bool { return containerID(p, "side") != "" })
-		time.Sleep(2 * time.Second) // gives main time to start prematurely
-		p := n.pods()["shop"]
-		require.Empty(t, containerID(&p, "main"), "main waits for the sidecar")
+		n.holdsForResults(probeResult{"side", "Startup", "failed"}, 3, "main waits for the sidecar", func(p *corev1.Pod) bool {
+			return containerID(p, "main") == ""
+		})
 		touch("side")
 		n.await("shop", "main runs", func(p *corev1.Pod) bool { return containerID(p, "main") != "" })
 		touch("ready")
 		n.eventually("the startup probe is retried", func() bool { return len(n.podOutput("startup")) >= 3 })
 		require.False(t, n.isReady("shop"))
 		touch("up")
-		p = n.awaitReady("shop")
+		p := n.awaitReady("shop")
 		startupProbes := len(n.podOutput("startup"))
 
 		t.Run("a ready pod stays ready across agent restarts", func(t *testing.T) {
@@ -78,10 +78,7 @@ func TestRealProbes(t *testing.T) {
 				n.kill()
 				n.start()
 				n.eventually("the agent responds", func() bool { return n.pods() != nil })
-				for range 30 {
-					require.True(t, n.isReady("shop"))
-					time.Sleep(50 * time.Millisecond)
-				}
+				n.holdsForResults(probeResult{"main", "Readiness", "successful"}, 2, "ready", isReady)
 			}
 			p2 := n.pods()["shop"]
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
@@ -89,23 +86,18 @@ func TestRealProbes(t *testing.T) {
 		})
 		t.Run("an unready pod stays unready across an agent restart", func(t *testing.T) {
 			remove("ready")
-			n.await("shop", "not ready", func(p *corev1.Pod) bool { return !isReady(p) })
+			isUnready := func(p *corev1.Pod) bool { return !isReady(p) }
+			n.await("shop", "not ready", isUnready)
 			n.kill()
 			n.start()
 			n.eventually("the agent responds", func() bool { return n.pods() != nil })
-			for range 40 {
-				require.False(t, n.isReady("shop"))
-				time.Sleep(50 * time.Millisecond)
-			}
+			n.holdsForResults(probeResult{"main", "Readiness", "failed"}, 2, "not ready", isUnready)
 			touch("ready")
 			n.awaitReady("shop")
 		})
 		t.Run("a runtime outage is not a probe failure", func(t *testing.T) {
 			require.NoError(t, c.Kill9(t.Context()))
-			for range 60 {
-				require.True(t, n.isReady("shop"))
-				time.Sleep(100 * time.Millisecond)
-			}
+			n.holdsForResults(probeResult{"stuck", "Liveness", "unknown"}, 4, "ready", isReady) // its failureThreshold is 3
 			require.NoError(t, c.Restart(t.Context()))
 			n.eventually("the runtime is back", func() bool { return strings.Contains(n.output("status"), "events from") })
 			p2 := n.awaitReady("shop")
@@ -128,6 +120,23 @@ func TestRealProbes(t *testing.T) {
 			p2 := n.await("shop", "main restarted and ready", func(p2 *corev1.Pod) bool { return restarts(p2, "main") >= 1 && isReady(p2) })
 			require.NotEqual(t, containerID(&p, "main"), containerID(&p2, "main"))
 		})
+	})
+}
+
+// probeResult selects a series of prober_probe_total.
+type probeResult struct{ container, probe, result string }
+
+// holdsForResults requires a condition of the pod shop until one of its probes has had a result count more times.
+func (n *node) holdsForResults(r probeResult, count float64, what string, holds func(p *corev1.Pod) bool) {
+	n.t.Helper()
+	series := fmt.Sprintf(`prober_probe_total{container=%q,namespace="default",pod="shop",pod_uid=%q,probe_type=%q,result=%q}`,
+		r.container, n.pods()["shop"].UID, r.probe, r.result)
+	target := n.metricValueAt("/metrics/probes", series) + count
+	n.eventually(series+" grows", func() bool {
+		reached := n.metricValueAt("/metrics/probes", series) >= target
+		p, found := n.pods()["shop"]
+		require.True(n.t, found && holds(&p), what)
+		return reached
 	})
 }
 
