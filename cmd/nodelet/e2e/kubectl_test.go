@@ -17,7 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
-	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -211,7 +213,14 @@ func kubectlIsRefused(admin, view kubeShell) {
 func kubectlFollowsChanges(v kubeShell, manifest string) {
 	config, err := clientcmd.BuildConfigFromFlags("", v.kubeconfig())
 	require.NoError(v.t, err)
-	source := cache.NewListWatchFromClient(corev1client.NewForConfigOrDie(config).RESTClient(), "pods", "default", fields.Everything())
+	// This is the REST client of client-go's typed clients, whose packages would add a minute to the compilation of the tests.
+	scheme := runtime.NewScheme()
+	require.NoError(v.t, corev1.AddToScheme(scheme))
+	config.APIPath, config.GroupVersion = "/api", &corev1.SchemeGroupVersion
+	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+	core, err := rest.RESTClientFor(config)
+	require.NoError(v.t, err)
+	source := cache.NewListWatchFromClient(core, "pods", "default", fields.Everything())
 	informer := cache.NewSharedInformer(source, &corev1.Pod{}, 0)
 	ctx, cancel := context.WithCancel(v.t.Context())
 	var running sync.WaitGroup

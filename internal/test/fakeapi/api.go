@@ -16,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
 )
 
 // api handles requests. Server adds fault injection.
@@ -186,7 +185,7 @@ func decode(r *http.Request, kind schema.GroupVersionKind, into runtime.Object) 
 	if err != nil || len(body) == 0 {
 		return err
 	}
-	if _, _, err := scheme.Codecs.UniversalDeserializer().Decode(body, &kind, into); err != nil {
+	if _, _, err := deserializer.Decode(body, &kind, into); err != nil {
 		return apierrors.NewBadRequest(err.Error())
 	}
 	return nil

@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
 )
@@ -59,6 +61,22 @@ func kinds() []kind {
 		{authenticationv1.SchemeGroupVersion.WithKind("TokenReview"), "tokenreviews", false},
 		{authorizationv1.SchemeGroupVersion.WithKind("SubjectAccessReview"), "subjectaccessreviews", false},
 	}
+}
+
+// scheme has only the groups of [kinds]. The scheme of client-go would make the tests compile every API group.
+//
+//nolint:gochecknoglobals // never modified
+var (
+	scheme       = newScheme()
+	deserializer = serializer.NewCodecFactory(scheme).UniversalDeserializer()
+)
+
+func newScheme() *runtime.Scheme {
+	s := runtime.NewScheme()
+	groups := runtime.NewSchemeBuilder(corev1.AddToScheme, coordinationv1.AddToScheme, certificatesv1.AddToScheme, nodev1.AddToScheme,
+		storagev1.AddToScheme, authenticationv1.AddToScheme, authorizationv1.AddToScheme)
+	utilruntime.Must(groups.AddToScheme(s))
+	return s
 }
 
 // findKind returns the first matching kind.

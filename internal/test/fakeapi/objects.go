@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes/scheme"
 )
 
 // waitTimeout is the timeout of WaitFor. It allows for a busy host.
@@ -88,7 +87,7 @@ func (s *Server) keyOf(o Object) key {
 
 func (s *Server) kindOf(o runtime.Object, suffix string) kind {
 	s.t.Helper()
-	gvks, _, err := scheme.Scheme.ObjectKinds(o)
+	gvks, _, err := scheme.ObjectKinds(o)
 	require.NoError(s.t, err)
 	k, found := findKind(func(k kind) bool {
 		return k.Group == gvks[0].Group && k.Kind == strings.TrimSuffix(gvks[0].Kind, suffix)

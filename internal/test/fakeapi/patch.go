@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
-	"k8s.io/client-go/kubernetes/scheme"
 )
 
 func (a *api) patch(r *http.Request, k key, subresource string) (any, error) {
@@ -48,7 +47,7 @@ func (a *api) patch(r *http.Request, k key, subresource string) (any, error) {
 }
 
 func newObject(k kind) (Object, error) {
-	o, err := scheme.Scheme.New(k.GroupVersionKind)
+	o, err := scheme.New(k.GroupVersionKind)
 	if err != nil {
 		return nil, err
 	}
