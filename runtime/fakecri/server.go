@@ -23,6 +23,8 @@ const (
 	messageSize = 16 << 20
 	// handshakeTimeout limits the HTTP/2 handshake of a new connection.
 	handshakeTimeout = 5 * time.Second
+	// streamWorkers goroutines serve the calls, so that not every call has to grow a new stack. Further calls get their own goroutines.
+	streamWorkers = 4
 )
 
 // Server is an in-memory CRI runtime. It is safe for concurrent use.
@@ -161,7 +163,7 @@ func (s *Server) open(e *endpoint) error {
 	// Handshakes need a timeout, because Stop waits for them. If a client is killed while connecting, another process may
 	// hold its connection open.
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(messageSize), grpc.MaxSendMsgSize(messageSize),
-		grpc.ConnectionTimeout(handshakeTimeout))
+		grpc.ConnectionTimeout(handshakeTimeout), grpc.NumStreamWorkers(streamWorkers))
 	s.Register(server)
 	s.mu.Lock()
 	defer s.mu.Unlock()
