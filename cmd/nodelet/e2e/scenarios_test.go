@@ -336,16 +336,24 @@ func TestScenarios(t *testing.T) {
 	bin := binary(t)
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
 		t.Run(string(flavor), func(t *testing.T) {
+			if flavor == fakecri.Containerd16 {
+				needs.Long(t)
+			}
 			n := newNodeWithoutRuntime(t, bin)
 			require.NoError(t, os.MkdirAll(n.outDir, 0o700))
-			cri := fakecri.New(fakecri.Options{Flavor: flavor, LogFiles: true, Latency: slowSandboxRemoval(), Images: []fakecri.Image{
+			cri := fakecri.New(fakecri.Options{Flavor: flavor, LogFiles: true, Images: []fakecri.Image{
 				{Ref: imageOne, Present: true},
 				{Ref: imageTwo, Present: true},
 				{Ref: imageMissing, PullError: status.Error(codes.Unknown, "dial tcp 127.0.0.1:1: connect: connection refused")},
 			}})
-			require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
+			socket := filepath.Join(n.dir, "fake.sock")
+			require.NoError(t, cri.Listen(socket))
 			t.Cleanup(cri.Close)
+			proxy, err := testenv.NewProxy(t.Context(), strings.TrimPrefix(n.endpoint, "unix://"), socket)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, proxy.Close()) })
 			runner := newScenarioRunner(t, n, 1000)
+			proxy.Hook(runner.observeFinalPhase)
 			runner.oom, runner.deadline = []string{"oom"}, 4
 			runner.reboot = func(context.Context) error {
 				cri.Reboot()
@@ -356,9 +364,14 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// slowSandboxRemoval delays sandbox removal, so that polling observes the final phase of a deleted pod.
-func slowSandboxRemoval() map[string]time.Duration {
-	return map[string]time.Duration{"RemovePodSandbox": 500 * time.Millisecond}
+// observeFinalPhase is a proxy hook that delays the removal of a sandbox until the pods have been polled. A deleted pod would
+// otherwise have its final phase for only a few milliseconds.
+func (runner *scenarioRunner) observeFinalPhase(method string, stage testenv.Stage) error {
+	if method == "RemovePodSandbox" && stage == testenv.Before {
+		runner.awaitPoll()
+		runner.awaitPoll() // the first poll may have started before this call
+	}
+	return nil
 }
 
 // TestRealScenarios runs the scenarios on both containerd versions. To save time, the restart policies are split between
@@ -370,14 +383,7 @@ func TestRealScenarios(t *testing.T) {
 		importImageTwo(t, c)
 		n, proxy := newProxiedNode(t, bin, c)
 		runner := newScenarioRunner(t, n, *scenarioParallelism)
-		// A deleted pod has its final phase for a few milliseconds. The second poll is the first to start after this call.
-		proxy.Hook(func(method string, stage testenv.Stage) error {
-			if method == "RemovePodSandbox" && stage == testenv.Before {
-				runner.awaitPoll()
-				runner.awaitPoll()
-			}
-			return nil
-		})
+		proxy.Hook(runner.observeFinalPhase)
 		runner.oom, runner.deadline = []string{"tail", "/dev/zero"}, 30
 		ownPolicies := map[testenv.Flavor]string{testenv.Debian: " (always|never)$", testenv.V2: " onfailure$"}[c.Flavor()]
 		runner.exclude = func(name string) bool {

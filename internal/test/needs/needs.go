@@ -55,13 +55,29 @@ func Program(tb testing.TB, program, debianPackage string) {
 	}
 }
 
-// Build skips a test that builds a program under -short. Otherwise it lists the module's files: the test does not import
-// the program, so go test would not know that an edit invalidates its cached result.
+// Long skips a long test under -short, and so in make test without FULL=1. Call it in a test that takes more than about half a
+// second of CPU time, usually because it repeats a scenario with many inputs or for hours of virtual time. make test-race needs -short
+// for other reductions, and sets TEST_LONG=1 to keep these tests.
+func Long(tb testing.TB) {
+	tb.Helper()
+	if testing.Short() && os.Getenv("TEST_LONG") != "1" {
+		tb.Skip("-short omits the long tests; make test FULL=1 runs them")
+	}
+}
+
+// Build skips a test that builds a program under -short. Otherwise it calls [Sources].
 func Build(tb testing.TB) {
 	tb.Helper()
 	if testing.Short() {
 		tb.Skip("-short omits the tests that build a program")
 	}
+	Sources(tb)
+}
+
+// Sources lists the module's files for a test that builds a program. The test does not import the program, so go test would not
+// otherwise know that an edit invalidates its cached result.
+func Sources(tb testing.TB) {
+	tb.Helper()
 	goMod, err := exec.CommandContext(tb.Context(), "go", "env", "GOMOD").Output()
 	require.NoError(tb, err)
 	require.NoError(tb, filepath.WalkDir(filepath.Dir(string(goMod)), func(_ string, entry fs.DirEntry, err error) error {
