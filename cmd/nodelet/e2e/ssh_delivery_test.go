@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +15,7 @@ import (
 const sshStandIn = `ssh() { shift; (export -f sudo nodelet; cd / && bash -c "$*" < <(cat)); }; `
 
 // TestRealDeliveryOverSSH follows the guide with a good and a crashing release. follow checks their exit codes, 0 and 1.
+// An upload that is cut off must change nothing.
 func TestRealDeliveryOverSSH(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
@@ -22,6 +25,11 @@ func TestRealDeliveryOverSSH(t *testing.T) {
 	n := readerNode(t)
 	n.functions = sshStandIn
 	n.mustRun("cp /usr/share/doc/nodelet/examples/application/shop.yaml .")
-	n.followAll(guideSection(t, editedFile(t, "../../../docs/delivery.md"), "From CI or a laptop"))
+	section := guideSection(t, editedFile(t, "../../../docs/delivery.md"), "From CI or a laptop")
+	n.followAll(section)
+
+	checkedUpload := regexp.MustCompile(`gzip < .*`).FindString(section)
+	cutUpload := strings.Replace(checkedUpload, "| ssh", "| head -c 400 | ssh", 1)
+	require.Equal(t, "gzip: stdin: unexpected end of file", strings.TrimSpace(n.mustRun("! { "+cutUpload+"; } 2>&1")), "apply does not run")
 	require.Equal(t, "Welcome to the shop\n", n.mustRun("curl http://192.0.2.7:8080"))
 }
