@@ -26,7 +26,7 @@ func (d demo) down(ctx context.Context) error {
 	if err := os.RemoveAll(d.dir); err != nil {
 		return fmt.Errorf("cannot remove %s: %w", d.dir, err)
 	}
-	logStep("removed %s", d.dir)
+	logStep("removed %s; if you entered the demo's export line, open a new shell", d.dir)
 	return nil
 }
 

@@ -99,9 +99,11 @@ func (d demo) printNextSteps() {
 	}
 	fmt.Printf("    After this line, nodelet and kubectl work on the demo:\n\n%s\n\n", d.exportLine())
 	fmt.Println("    Try: nodelet status, nodelet events, nodelet images, nodelet help")
+	fmt.Println("    Leave out the sudo that the guides print: with it, a command reaches the real machine.")
 	fmt.Println("    To remove the demo, run:", d.downCommand())
+	fmt.Printf("    That and the next make demo delete everything in %s, so keep your own files elsewhere.\n", d.dir)
 	if d.simulated {
-		logStep("The containers were SIMULATED: no image is downloaded or run. For real containers, run: sudo make demo")
+		logStep("The containers were SIMULATED, and only the tour's images work. For your own manifests, run: sudo make demo")
 	}
 }
 
