@@ -30,7 +30,7 @@ func (s *testAgent) loseState() {
 func TestRestart(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := editedPod(newPod("a"), func(p *corev1.Pod) {
-			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: []string{"true"}}}
+			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: succeedSoon()}}
 		})
 		s.send("file", p)
 		s.advance(time.Minute)

@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -43,6 +44,7 @@ func whenPrinting(t *testing.T, text string, edit func(*corev1.PodSpec)) (cause,
 }
 
 func TestOutputIsQuotedAsItIsAndChangesNoCause(t *testing.T) {
+	needs.Long(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	failing := []corev1.Container{{Name: "fail", Image: "app:1"}}
 	for want, edit := range map[string]func(spec *corev1.PodSpec, probe *corev1.Probe){
@@ -70,6 +72,7 @@ func TestOutputIsQuotedAsItIsAndChangesNoCause(t *testing.T) {
 }
 
 func TestProblemsNameWhatIsAwaited(t *testing.T) {
+	needs.Long(t)
 	mount := func(source corev1.VolumeSource) func(*corev1.PodSpec) {
 		return func(spec *corev1.PodSpec) {
 			spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: source}}

@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // waitForNode waits until the Node object satisfies a condition, and returns it.
@@ -33,6 +35,7 @@ func nodeReady(n *corev1.Node) bool {
 }
 
 func TestClusterNodeKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.start()
 	n := m.waitForNode("the node is ready", nodeReady)
@@ -78,6 +81,7 @@ func TestClusterNodePassesPodCIDRsToRuntime(t *testing.T) {
 }
 
 func TestClusterNodeReportsDrainImmediately(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.start()
 	defer m.stop()

@@ -19,6 +19,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -135,6 +136,7 @@ func TestClusterNodePodLifecycle(t *testing.T) {
 
 // An agent that starts during an API server outage runs its stored pods, and reports their status later.
 func TestStartDuringAPIServerOutage(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
 	steady, crashing, plain := m.createBoundPod(newPod("steady")), newPod("crashing"), newPod("plain")
@@ -201,6 +203,7 @@ func addServiceAccountVolume(p *corev1.Pod) {
 
 // Cluster pods restart after a reboot, even if the API server is unavailable.
 func TestRebootDuringAPIServerOutage(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	web := newPod("web")
@@ -230,6 +233,7 @@ func (m *clusterNode) injectAPIFault(random *rand.Rand) {
 // Pods are created and deleted during API server faults and agent restarts. Eventually every pod reaches its expected
 // state, nothing leaks, and no container has run twice.
 func TestUnreliableCluster(t *testing.T) {
+	needs.Long(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	m, random := newClusterNode(t), rand.New(rand.NewPCG(seed, 0))

@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -28,6 +29,7 @@ func (r *rolloutFixture) failCommand(job string) {
 }
 
 func TestCommandRunsOnce(t *testing.T) {
+	needs.Long(t)
 	for name, interrupt := range map[string]func(*rolloutFixture){
 		"failure": func(r *rolloutFixture) { r.failCommand("fix") },
 		"reboot":  (*rolloutFixture).reboot,
@@ -95,7 +97,7 @@ func TestCommandPodIsNoServer(t *testing.T) {
 		c.Args, c.Ports = []string{"serve"}, []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}}
 		c.LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: succeed}}
 		c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: succeed}}
-		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "migrate", Image: "tool:1", Command: []string{"true"}}}
+		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "migrate", Image: "tool:1", Command: succeedSoon()}}
 		r.setSidecarSet("logs", strings.Join([]string{
 			"selector: {matchExpressions: [{key: quiet, operator: DoesNotExist}]}",
 			"containers: [{name: log, image: 'log:1', command: [sleep, infinity]}]",

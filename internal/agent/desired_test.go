@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -126,6 +127,7 @@ func TestInPlace(t *testing.T) {
 
 // No pod is terminated before its source has synced, and an unavailable source delays only its own pods (INV-6).
 func TestColdStart(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
 		s.send("http", newPod("c"))

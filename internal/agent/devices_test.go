@@ -29,6 +29,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/test/fakedevice"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -134,6 +135,7 @@ func TestAllocateResponseIsAppliedToContainer(t *testing.T) {
 }
 
 func TestAssignmentsSurviveRestartsAndReboots(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("y")
 		a := gpuPod("a")
@@ -239,7 +241,7 @@ func TestInitContainerDevicesAreReused(t *testing.T) {
 		p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "second", Image: "app:1", Resources: gpus(1)})
 		p.Spec.InitContainers = []corev1.Container{
 			{Name: "sidecar", Image: "app:1", Resources: gpus(1), RestartPolicy: new(corev1.ContainerRestartPolicyAlways)},
-			{Name: "init", Image: "app:1", Resources: gpus(2), Command: []string{"true"}},
+			{Name: "init", Image: "app:1", Resources: gpus(2), Command: succeedSoon()},
 		}
 		s.send("file", p)
 		s.advance(time.Minute)
@@ -310,6 +312,7 @@ func TestFaultyPluginDelaysOnlyItsOwnPods(t *testing.T) {
 }
 
 func TestClusterNodeAdvertisesDevicesAndWaitsForPlugin(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.start()
 	defer m.stop()
@@ -339,6 +342,7 @@ func TestClusterNodeAdvertisesDevicesAndWaitsForPlugin(t *testing.T) {
 }
 
 func TestTensOfThousandsOfDevices(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		ids := make([]string, 24576)
 		for i := range ids {
@@ -372,7 +376,7 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		plugin := connectPlugin(s, s.a, gpu, &pluginapi.DevicePluginOptions{PreStartRequired: true}, "x", "y")
 		s.settle()
 		p := gpuPod("a")
-		p.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:1", Resources: gpus(2), Command: []string{"true"}}}
+		p.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:1", Resources: gpus(2), Command: succeedSoon()}}
 		s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Mode: fakecri.Slow, Delay: 20 * time.Second})
 		s.send("file", p)
 		require.Empty(s, s.cri.Snapshot().Sandboxes)

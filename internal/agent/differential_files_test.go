@@ -22,10 +22,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestWorkloadsMatchKubernetes(t *testing.T) {
+	needs.Long(t)
 	for _, sc := range loadScenarios(t) {
 		t.Run(sc.Kind+"/"+sc.Name, func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -70,6 +71,7 @@ func TestWaitEvents(t *testing.T) {
 
 // The node gets an event when it becomes not ready, and another when it recovers.
 func TestNodeReadiness(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
 		s.advance(time.Minute)
 		require.Equal(t, 1, s.eventCounts("edge")["NodeReady"])
@@ -86,6 +88,7 @@ func TestNodeReadiness(t *testing.T) {
 // A week of container crashes and agent restarts, after an initial pull failure, does not grow the event log, state
 // file, goroutine count or memory.
 func TestWeekOfRestarts(t *testing.T) {
+	needs.Long(t)
 	t.Setenv("TMPDIR", "/dev/shm") // avoids thousands of disk fsyncs, also without a mount namespace
 	days := 7
 	if testing.Short() {

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -290,6 +291,7 @@ func TestEvictionDisk(t *testing.T) {
 
 // All pods that exceed their own storage limits are evicted together. They return at once, and after a back-off if that repeats.
 func TestEvictionLimits(t *testing.T) {
+	needs.Long(t)
 	withPressure(t, func(s *testAgent, g *fakeStats) {
 		writes := newPod("writes")
 		writes.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceEphemeralStorage: resource.MustParse("1Mi")}

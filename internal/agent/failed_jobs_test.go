@@ -14,10 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestFailedJobKeepsItsLogs(t *testing.T) {
+	needs.Long(t)
 	const deadline, backoff = "DeadlineExceeded", "BackoffLimitExceeded"
 	kinds := map[string]string{"Job": "%s", "CronJob": `{schedule: "1 0 * * *", timeZone: UTC, jobTemplate: {spec: %s}}`}
 	for name, c := range map[string]struct{ limit, policy, script, reason string }{

@@ -190,6 +190,10 @@ func newPod(name string) *corev1.Pod {
 	}
 }
 
+// succeedSoon returns the command of a container that exits with 0. It takes a moment, because virtual time would otherwise give the
+// status before the exit and the status after it the same timestamp, and the worker could keep the older status until the next relist.
+func succeedSoon() []string { return []string{"sleep", "0.001"} }
+
 // editedPod returns an edited copy of a pod.
 func editedPod(p *corev1.Pod, change func(*corev1.Pod)) *corev1.Pod {
 	p = p.DeepCopy()

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // setVersion declares a version of web with a backup, a migration and a post-upgrade hook. Only the backup's template never changes.
@@ -34,6 +35,7 @@ func (c chartFixture) latestRelease() apps.Release {
 }
 
 func TestReturnRunsNoHookAndForwardAgainWaitsForThem(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		const upgrade = "backup migrate2 -web-0 +web-0=2 post2"
 		require.Equal(c, "migrate1 +web-0=1", c.deliver("1"))
@@ -90,6 +92,7 @@ func TestReturnLetsOnlyTheRunningHookFinish(t *testing.T) {
 }
 
 func TestReturnEndsAHookThatCannotStart(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m1")
 		c.applyFor(2 * time.Minute)
@@ -120,6 +123,7 @@ func TestReturnWithANewHookIsAnUpgrade(t *testing.T) {
 }
 
 func TestReturnRunsThePostUpgradeHookThatNeverCompleted(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.deliver("1")
 		c.setVersion("2")
@@ -145,6 +149,7 @@ func TestFailedHookDoesNotRunAgainAtARestart(t *testing.T) {
 }
 
 func TestVersionThatWasTakenBackNeedsItsHooksAfterAHotfix(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.deliver("1")
 		c.deliver("2")

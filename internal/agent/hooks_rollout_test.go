@@ -10,9 +10,11 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestPostUpgradeHookDoesNotRunForAFailingRelease(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.deliver("1")
 		require.NotContains(c, c.deliver("bad")+c.applyFor(time.Hour), "post")
@@ -48,6 +50,7 @@ func TestPostUpgradeHookRunsAfterARetryThatSucceeds(t *testing.T) {
 }
 
 func TestPostUpgradeHookWaitsForARestartWithNewValues(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		c.setHook("post", "post-upgrade", 0, "post")
@@ -59,6 +62,7 @@ func TestPostUpgradeHookWaitsForARestartWithNewValues(t *testing.T) {
 }
 
 func TestHookThatIsAlsoPostInstall(t *testing.T) {
+	needs.Long(t)
 	t.Run("is the only migration", func(t *testing.T) {
 		withChart(t, func(c chartFixture) {
 			c.setHook("smoke", "post-upgrade", -1, "smoke")

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -122,6 +123,7 @@ func TestPostInstallHookDelaysOnlyUpgrades(t *testing.T) {
 }
 
 func TestFailedHookStopsRelease(t *testing.T) {
+	needs.Long(t)
 	for name, change := range map[string]func(c chartFixture){
 		"image":  func(c chartFixture) { c.mainContainer().Image = "app:2" },
 		"values": func(c chartFixture) { c.setValue("b") },
@@ -195,6 +197,7 @@ func TestRemovedHookReleasesWorkloads(t *testing.T) {
 }
 
 func TestJobsAndCronJobsWaitForHook(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		setTasks := func(version string) {
 			c.put(&batchv1.Job{ObjectMeta: metaOf("once"), Spec: c.taskSpec("once" + version)})
@@ -254,6 +257,7 @@ func TestHookExcusesNoCrashOfAnotherApplication(t *testing.T) {
 }
 
 func TestHooksRunForEachUpgrade(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.setValue("a")
 		c.setHook("backup", "pre-upgrade", 0, "backup-")

@@ -12,11 +12,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // The scenarios correspond to those of the kubelet's pod cleanup.
 func TestHousekeeping(t *testing.T) {
+	needs.Long(t)
 	for _, c := range []struct {
 		name string
 		test func(s *testAgent)
@@ -226,7 +228,7 @@ func TestRuntimeRestarts(t *testing.T) {
 func TestReboot(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := editedPod(newPod("a"), func(p *corev1.Pod) {
-			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: []string{"true"}}}
+			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: succeedSoon()}}
 		})
 		s.send("file", p)
 		s.advance(time.Minute) // an exit at the very instant of an inspection is found only by the next relist

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -49,6 +50,7 @@ func alwaysPullingPod(name string) *corev1.Pod {
 }
 
 func TestRefusedWorkloadStartsItsLastImage(t *testing.T) {
+	needs.Long(t)
 	for answer, class := range map[string]string{expiredToken: "unauthorized", withdrawnTag: "notfound"} {
 		withRollouts(t, 1, func(r *rolloutFixture) {
 			r.enablePullFallback()
@@ -108,6 +110,7 @@ func TestBadSignatureHasNoFallback(t *testing.T) {
 }
 
 func TestRefusedCronJobKeepsRunning(t *testing.T) {
+	needs.Long(t)
 	for name, upgraded := range map[string]bool{"without finished pods": false, "with the state of an earlier version": true} {
 		t.Run(name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -104,6 +105,7 @@ func (g *editGenerator) change(app *webApp) string {
 
 // TestUpdatedPodEqualsNewPod applies random edits, and compares the pods after each rollout with those of a new agent (INV-37).
 func TestUpdatedPodEqualsNewPod(t *testing.T) {
+	needs.Long(t)
 	unshare.Require(t)
 	var rollouts, inPlace int
 	seeds := *equalN

@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -20,6 +21,7 @@ import (
 
 // TestUpdateUsesLeastDisruptiveAction covers the table in `nodelet help updates`. Each updated pod must also equal a newly created one.
 func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
+	needs.Long(t)
 	unshare.Require(t)
 	const image, label, raiseLimit, lowerLimit = "image main 2", "label tier v2", "limit main memory 256Mi", "limit main memory 64Mi"
 	for _, c := range []struct{ name, setup, edit, action, reason string }{
@@ -77,6 +79,7 @@ func requireAction(t *testing.T, app *webApp, prepare func(r *webFixture), edit,
 
 // Changing a referenced object restarts no pod, but the next template edit must apply that change too.
 func TestEditAppliesChangedReferencedObjects(t *testing.T) {
+	needs.Long(t)
 	for reason, change := range map[string]func(r *webFixture){
 		"PriorityClass":   func(r *webFixture) { r.app.priority = 5 },
 		"RuntimeClass":    func(r *webFixture) { r.app.overhead = "20m"; r.configureRuntimeClass() },
@@ -95,6 +98,7 @@ func TestEditAppliesChangedReferencedObjects(t *testing.T) {
 
 // The second edit arrives while container main is stopping and its replacement is already created.
 func TestEditDuringInPlaceUpdate(t *testing.T) {
+	needs.Long(t)
 	for edit, action := range map[string]string{
 		"image main 1": "start main", "image main 3": "start main", "label tier v2": "start main", "label release r2": "start main",
 		"value b, image main 3": "start main", "value b, label release r2": "replace",
@@ -149,6 +153,7 @@ func TestBarePodIsNotRestartedForDownwardAPIEnv(t *testing.T) {
 }
 
 func TestLowerMemoryLimitIsVerifiedOnFirstPod(t *testing.T) {
+	needs.Long(t)
 	for kind, want := range map[string]map[string]string{
 		"StatefulSet": {"web-2": "start main", "web-1": "resize main", "web-0": "resize main"},
 		"Deployment":  {"web-surge": "replace", "web-2": "resize main", "web-1": "resize main", "web-0": "resize main"},
@@ -166,6 +171,7 @@ func TestLowerMemoryLimitIsVerifiedOnFirstPod(t *testing.T) {
 }
 
 func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
+	needs.Long(t)
 	const setup = "set helper KRUISE_CONTAINER_PRIORITY 10"
 	probed := newWebApp("Pod").edit(setup + ", annotate nodelet.dev/swap-order serial")
 	probed.container("helper").ReadinessProbe = &corev1.Probe{
@@ -211,6 +217,7 @@ func (r *webFixture) restartFromEarlierRelease() {
 
 // Upgrading nodelet restarts no workload (INV-21).
 func TestUpgradeRestartsNoWorkload(t *testing.T) {
+	needs.Long(t)
 	for _, kind := range []string{"Deployment", "StatefulSet", "DaemonSet"} {
 		t.Run(kind, func(t *testing.T) {
 			requireAction(t, newWebApp(kind).edit("image init 1, env main tier, mount main disk"), func(r *webFixture) {

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -97,6 +98,7 @@ func jobInterruptions() map[string]func(jobFixture) {
 }
 
 func TestInterruptedJobRunsAgainWithoutFailure(t *testing.T) {
+	needs.Long(t)
 	never, onFailure := "restartPolicy: Never, ", "restartPolicy: OnFailure, "
 	task := "containers: [" + tenMinuteTask("main", 0) + "]"
 	for name, c := range map[string]struct{ kind, job, pod string }{
@@ -132,6 +134,7 @@ func TestInterruptedJobRunsAgainWithoutFailure(t *testing.T) {
 
 // The agent has not seen the exit when the interruption begins, and the sidecar still runs.
 func TestJobThatFinishedBeforeInterruptionKeepsItsResult(t *testing.T) {
+	needs.Long(t)
 	for _, c := range []struct {
 		policy   string
 		exitCode int32

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node/logs/kept"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -45,6 +46,7 @@ func scriptPod(name, image, script string) *corev1.Pod {
 }
 
 func TestLogsOutliveTheirPodForSevenDays(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
 		s.send("file", scriptPod("a", "app:1", "echo old; sleep 9999 & wait"))
 		s.advance(time.Hour)

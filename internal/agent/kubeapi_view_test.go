@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -32,6 +33,7 @@ func apiGet[T any](s *testAgent, api http.Handler, path string) (out T) {
 }
 
 func TestKubeAPIDoesNotReportRolloutCompleteEarly(t *testing.T) {
+	needs.Long(t)
 	template := func(image string) corev1.PodTemplateSpec { return *apis.TemplateOf(deploymentOf(1, image)) }
 	const prefix = "/apis/apps/v1/namespaces/shop/"
 	// The conditions are those of kubectl rollout status.

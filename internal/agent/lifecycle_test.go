@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -116,6 +117,7 @@ func TestBadImage(t *testing.T) {
 // Each CRI call of a pod's lifecycle fails once in each fault mode. The pod still starts and terminates, and no
 // container runs twice.
 func TestFaultsAtEveryCall(t *testing.T) {
+	needs.Long(t)
 	modes := []fakecri.Mode{fakecri.FailBefore, fakecri.FailAfter, fakecri.HangBefore, fakecri.HangAfter, fakecri.Late}
 	for _, rpc := range []string{
 		"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemoveContainer", "RemovePodSandbox",

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/listeners"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -118,6 +119,7 @@ func TestTrafficFollowsThePodThatListens(t *testing.T) {
 }
 
 func TestReleaseThatNeverListensFails(t *testing.T) {
+	needs.Long(t)
 	for _, tag := range []string{"silent", "loopback", "moved"} {
 		for maxUnavailable, serving := range [][]string{{"web-0=1", "web-surge=" + tag}, {"web-0=1"}} {
 			withServer(t, 1, func(f *serverFixture) {
@@ -145,6 +147,7 @@ func TestNextReleaseDoesNotPromoteAReleaseThatNeverListened(t *testing.T) {
 }
 
 func TestWhichReleasesWaitForAListener(t *testing.T) {
+	needs.Long(t)
 	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
 	for name, c := range map[string]struct {
 		from, to      string

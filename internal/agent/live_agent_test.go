@@ -22,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -322,6 +323,7 @@ func TestSecondAgent(t *testing.T) {
 
 // The first response after a restart lists all stored pods.
 func TestFirstResponseListsStoredPods(t *testing.T) {
+	needs.Long(t)
 	f, want := newLiveAgent(t), map[string]string{}
 	for i := range 20 {
 		p := newPod(fmt.Sprintf("plain-%d", i))

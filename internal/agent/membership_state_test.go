@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -47,6 +48,7 @@ func (m *clusterNode) secretOnDisk() bool {
 }
 
 func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.createSecret()
 	m.createPodWithSecret("web", false)
@@ -78,6 +80,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 }
 
 func TestPodWaitsForUncachedOptionalSecret(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.createSecret()
 	m.createPodWithSecret("web", true)

@@ -25,6 +25,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -84,6 +85,7 @@ func readyAfter(seconds int32) *corev1.Probe {
 }
 
 func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
+	needs.Long(t)
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:worse": crashAfter(time.Second, 7)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		chat := r.openInbox()
@@ -115,6 +117,7 @@ func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
 }
 
 func TestFixThatIsNeverReadyBringsNoGoodNews(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:bad"
@@ -141,6 +144,7 @@ func TestReleaseThatIsReadyInItsRetriesIsOneMessage(t *testing.T) {
 }
 
 func TestDrainEndsNoProblem(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:bad"
@@ -159,6 +163,7 @@ func TestDrainEndsNoProblem(t *testing.T) {
 }
 
 func TestRebootAfterARecoveryReportsNoOutage(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.mainContainer().ReadinessProbe = readyAfter(30)
 		r.mainContainer().Image = "app:bad"
@@ -194,6 +199,7 @@ func TestSlowStartsRaiseNoProblem(t *testing.T) {
 }
 
 func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
+	needs.Long(t)
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(45*time.Second, 1)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.mainContainer().ReadinessProbe = readyAfter(46)
@@ -276,6 +282,7 @@ func headlines(texts []string) (lines []string) {
 }
 
 func TestMessagesWhenARolledBackApplicationGoesDownAndReturns(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:bad"
@@ -294,6 +301,7 @@ func TestMessagesWhenARolledBackApplicationGoesDownAndReturns(t *testing.T) {
 }
 
 func TestMessagesOfARebootDuringACrashLoop(t *testing.T) {
+	needs.Long(t)
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:flaky": crashAfter(12*time.Second, 1)}, func(r *rolloutFixture) {
 		r.mainContainer().Image = "app:flaky"
 		chat := r.openInbox()
@@ -310,6 +318,7 @@ func TestMessagesOfARebootDuringACrashLoop(t *testing.T) {
 }
 
 func TestDayWithoutAFaultSendsNoMessage(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.put(&batchv1.CronJob{ObjectMeta: metaOf("backup"), Spec: batchv1.CronJobSpec{
 			Schedule: "0 */6 * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, StartingDeadlineSeconds: new(int64(60)),

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -54,6 +55,7 @@ func (m *clusterNode) requireName(n int, name string) *runtimeapi.CreateContaine
 }
 
 func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
+	needs.Long(t)
 	m, p := newClusterNode(t), newPod("web")
 	field := &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}
 	p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "NAME", ValueFrom: &corev1.EnvVarSource{FieldRef: field}}}

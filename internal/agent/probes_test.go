@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -167,6 +168,7 @@ func TestProbesAcrossRestarts(t *testing.T) {
 
 // A runtime outage is not a probe failure, even if it affects only exec calls.
 func TestProbesWithoutRuntime(t *testing.T) {
+	needs.Long(t)
 	for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.HangBefore} {
 		withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 			s.send("file", probedPod("a"))
@@ -193,6 +195,7 @@ func TestProbesWithoutRuntime(t *testing.T) {
 
 // A hung exec probe is killed and counts as a failure, and its processes never accumulate.
 func TestStuckProbe(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
 			stuck := fileProbe("")

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -109,6 +110,7 @@ func TestCronJobThatHangsIsAProblemAfter25Hours(t *testing.T) {
 }
 
 func TestThreeMemoryKillsWithinAnHourAreAProblem(t *testing.T) {
+	needs.Long(t)
 	leak := func(period time.Duration) fakecri.Program {
 		return func(ctx context.Context, p *fakecri.Process) int {
 			select {

@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -32,6 +33,7 @@ func webService(name string, targetPorts ...int32) *corev1.Service {
 }
 
 func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
+	needs.Long(t)
 	const (
 		serving = "the previous version is serving (1 of 1 pods are ready)"
 		down    = "the application is down (shop/service/web refuses every connection)"
@@ -67,6 +69,7 @@ func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
 }
 
 func TestNoProblemSaysServingAfterThePortHasClosed(t *testing.T) {
+	needs.Long(t)
 	for name, fail := range map[string]func(c chartFixture){
 		"release": func(c chartFixture) { c.mainContainer().Image = "app:bad" },
 		"hook":    func(c chartFixture) { c.release("2", "bad") },

@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -91,6 +92,7 @@ func TestOrdinaryEventsAreNoProblems(t *testing.T) {
 }
 
 func TestUpdateThatWaitsIsAProblem(t *testing.T) {
+	needs.Long(t)
 	for awaited, edit := range map[string]func(r *rolloutFixture){
 		"image typo:1":          func(r *rolloutFixture) { r.mainContainer().Image = "typo:1" },
 		"ConfigMap shop/absent": func(r *rolloutFixture) { r.setEnvFrom("absent") },
@@ -155,6 +157,7 @@ func TestSidecarUpdateThatWaitsIsAProblem(t *testing.T) {
 }
 
 func TestFailedJobsAreProblems(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		run := func(task string) {
 			c.put(&batchv1.Job{ObjectMeta: metaOf("once"), Spec: c.taskSpec(task)})

@@ -11,9 +11,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
+	needs.Long(t)
 	// setSecrets also edits a Secret that web does not read.
 	setSecrets := func(r *rolloutFixture, origin, value string) {
 		r.set.Objects = r.set.Objects[:1:1]
@@ -75,6 +77,7 @@ func TestFailedReleaseNamesItsProbe(t *testing.T) {
 }
 
 func TestAdviceForAFailedHookRunsOnlyThatHook(t *testing.T) {
+	needs.Long(t)
 	for _, event := range []string{"pre-install", "post-install", "pre-upgrade", "post-upgrade"} {
 		t.Run(event, func(t *testing.T) {
 			withChart(t, func(c chartFixture) {

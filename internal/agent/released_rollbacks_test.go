@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -83,6 +84,7 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 // The files have no containers, so the agent starts as after a reboot. Each pod must keep its images for longer than a retry
 // would take, unless the release had left it in the middle of a change.
 func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
+	needs.Long(t)
 	unshare.Require(t)
 	for file, changing := range map[string][]string{
 		"60de628e/good":      {"probation-unready-0"},

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // releasedSituations returns, for each state file of 60de628e, a line with the stored facts of each object. A fact is a part of a
@@ -306,6 +307,7 @@ func situationsOfVersion030() map[string]string {
 
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
+	needs.Long(t)
 	requireSituations(t, "60de628e", releasedSituations())
 	requireSituations(t, "dc70f841", situationsOfDc70f841())
 	requireSituations(t, "v0.3.0", situationsOfVersion030())

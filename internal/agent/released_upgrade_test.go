@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // changedPods returns the sorted names of the pods in which the agent has created or stopped a container.
@@ -27,6 +28,7 @@ func (s *testAgent) changedPods() []string {
 // An upgrade of nodelet restarts no container and runs no hook or Job again. The test waits for longer than a trial lasts, and
 // lists the pods that the release would have changed in that time too.
 func TestUpgradeKeepsReleasedContainers(t *testing.T) {
+	needs.Long(t)
 	for file, c := range map[string]struct {
 		// unstable pods are crashing or stopping, and due pods reach a retry or a deadline some minutes after the upgrade.
 		unstable, due []string
@@ -65,6 +67,7 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 }
 
 func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
+	needs.Long(t)
 	withUpgradedMachine(t, "dc70f841", "hooks", func(s *testAgent, manifests objects.Set) {
 		startedPods := func(skip int) (names []string) {
 			for _, c := range s.calls("StartContainer", "")[skip:] {
@@ -106,6 +109,7 @@ func TestUpgradeKeepsAnnouncedProblems(t *testing.T) {
 
 // Only the state file has the kept objects, the first values of install hooks, and the refusals of a registry.
 func TestUpgradeKeepsWhatNoManifestHas(t *testing.T) {
+	needs.Long(t)
 	withUpgradedMachine(t, "v0.3.0", "applications", func(s *testAgent, _ objects.Set) {
 		s.advance(time.Minute)
 		words := map[string]string{}

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -69,6 +70,7 @@ func TestReloadNeedsRestart(t *testing.T) {
 
 // A new maximum back-off applies from the next container restart.
 func TestReloadBackoff(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := newPod("a")
 		p.Spec.Containers[0].Command = []string{"sh", "-c", "exit 1"}

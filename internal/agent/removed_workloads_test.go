@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func (r *rolloutFixture) removeManifestFor(d time.Duration) {
@@ -18,6 +19,7 @@ func (r *rolloutFixture) removeManifestFor(d time.Duration) {
 }
 
 func TestManifestThatComesBackKeepsItsGoodRevision(t *testing.T) {
+	needs.Long(t)
 	for name, release := range map[string]func(r *rolloutFixture){
 		"image":  func(r *rolloutFixture) { r.mainContainer().Image = "app:bad" },
 		"values": func(r *rolloutFixture) { r.setConfig("env", "bad") },

@@ -21,7 +21,7 @@ func TestReplaceLacksImage(t *testing.T) {
 	for name, addMissingImage := range map[string]func(p *corev1.Pod){
 		"a container": func(p *corev1.Pod) { p.Spec.Containers[0].Image = "typo:1" },
 		"an init container": func(p *corev1.Pod) {
-			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "typo:1", Command: []string{"true"}}}
+			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "typo:1", Command: succeedSoon()}}
 		},
 		"a volume": func(p *corev1.Pod) {
 			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "typo:1"}}}}
@@ -115,7 +115,7 @@ func TestInitContainerChanges(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		version := func(image string) *corev1.Pod {
 			return editedPod(newPod("a"), func(p *corev1.Pod) {
-				p.Spec.InitContainers = []corev1.Container{{Name: "schema", Image: image, Command: []string{"true"}}}
+				p.Spec.InitContainers = []corev1.Container{{Name: "schema", Image: image, Command: succeedSoon()}}
 				p.Spec.Containers[0].Image = image
 			})
 		}
@@ -140,7 +140,7 @@ func TestReplaceNeedsTwoImages(t *testing.T) {
 		s.send("file", newPod("a"))
 		before := s.uid("a")
 		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
-			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "prep:1", Command: []string{"true"}}}
+			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "prep:1", Command: succeedSoon()}}
 			p.Spec.Containers[0].Image, p.Spec.Containers[0].Command = "main:1", []string{"sleep", "100000"}
 		}))
 		s.advance(time.Minute)

@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -59,6 +60,7 @@ func (r *rolloutFixture) updatePending(name string) string {
 
 // A running pod is not stopped until its replacement can start (INV-38).
 func TestUpdateWaitsUntilReplacementCanStart(t *testing.T) {
+	needs.Long(t)
 	unreachable := func(r *rolloutFixture, present bool) (fix func()) {
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
 		r.setEnvValue("x")

@@ -14,6 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -254,6 +255,7 @@ func TestResizeBelowMemoryUsage(t *testing.T) {
 
 // A resize converges after any single fault in any of its calls, and after an agent restart (INV-19).
 func TestResizeFaults(t *testing.T) {
+	needs.Long(t)
 	for _, rpc := range []string{"UpdateContainerResources", "UpdatePodSandboxResources", "ContainerStats"} {
 		for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.FailAfter, fakecri.HangBefore, fakecri.HangAfter, fakecri.Late} {
 			for _, restartAgent := range []bool{false, true} {

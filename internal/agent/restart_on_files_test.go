@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -71,6 +72,7 @@ func TestEditOfAMountedConfigMapIsARollout(t *testing.T) {
 }
 
 func TestBrokenMountedConfigMapIsRolledBack(t *testing.T) {
+	needs.Long(t)
 	for name, strategy := range map[string]func(r *rolloutFixture){
 		"surge":    func(*rolloutFixture) {},
 		"in place": func(r *rolloutFixture) { r.setMaxUnavailable(1) },
@@ -96,6 +98,7 @@ func TestBrokenMountedConfigMapIsRolledBack(t *testing.T) {
 }
 
 func TestEditOfAConfigMapThatAnInitContainerMountsReplacesThePod(t *testing.T) {
+	needs.Long(t)
 	withMountedFiles(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "render", Image: "render:1", VolumeMounts: r.mainContainer().VolumeMounts}}
 		r.mainContainer().Image, r.mainContainer().VolumeMounts = "app:1", nil
@@ -153,6 +156,7 @@ func TestBarePodRestartsWithTheNewMountedFile(t *testing.T) {
 }
 
 func TestSidecarRestartsWithTheNewMountedFile(t *testing.T) {
+	needs.Long(t)
 	withMountedFiles(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.Volumes, r.web.Spec.Template.Annotations = nil, nil
 		r.mainContainer().Image, r.mainContainer().VolumeMounts = "idle:1", nil
@@ -171,6 +175,7 @@ volumes: [{name: conf, configMap: {name: conf}}]`)}
 }
 
 func TestFirstEditAfterAnUpgradeRestartsTheReleasedContainer(t *testing.T) {
+	needs.Long(t)
 	withUpgradedMachine(t, "dc70f841", "workloads", func(s *testAgent, manifests objects.Set) {
 		s.advance(time.Minute)
 		s.restart()

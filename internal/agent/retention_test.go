@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -74,6 +75,7 @@ func (r *rolloutFixture) mountClaim(name string) {
 }
 
 func TestRollbackMountsReleasedClaim(t *testing.T) {
+	needs.Long(t)
 	for _, order := range []string{"together", "claim first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {

@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -58,6 +59,7 @@ func forEachStrategyWith(t *testing.T, programs map[string]fakecri.Program, test
 }
 
 func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {
+	needs.Long(t)
 	const (
 		fromConfigMap = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', envFrom: [{configMapRef: {name: env}}]}]"
 		fromSpec      = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"
@@ -100,6 +102,7 @@ func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {
 }
 
 func TestBadSidecarGoesBackWithoutTheApplication(t *testing.T) {
+	needs.Long(t)
 	const spec = selectsWeb + "containers: [{name: proxy, image: '%s'}]"
 	forEachStrategy(t, func(r *rolloutFixture, _ func() string) {
 		r.setSidecarSet("proxy", fmt.Sprintf(spec, "proxy:1"))
@@ -134,6 +137,7 @@ func TestOldPodsNeverGetSidecarConfigurationOfGoodRelease(t *testing.T) {
 }
 
 func TestLaterSidecarConfigurationReachesRestoredPod(t *testing.T) {
+	needs.Long(t)
 	forEachStrategy(t, func(r *rolloutFixture, proxyValue func() string) {
 		const spec = selectsWeb + "containers: [{name: proxy, image: 'proxy:1', env: [{name: VALUE, value: %s}]}]"
 		r.setSidecarSet("proxy", fmt.Sprintf(spec, "old"), "nodelet.dev/update-scope: Container")
@@ -148,6 +152,7 @@ func TestLaterSidecarConfigurationReachesRestoredPod(t *testing.T) {
 }
 
 func TestLaterImageBringsNoConfigurationOfFailedRelease(t *testing.T) {
+	needs.Long(t)
 	forEachStrategy(t, func(r *rolloutFixture, _ func() string) {
 		const spec = selectsWeb + "containers: [{name: proxy, image: 'log:%d', env: [{name: VALUE, value: %s}]}]"
 		r.setSidecarSet("proxy", fmt.Sprintf(spec, 1, "old"), "nodelet.dev/update-scope: Container")
@@ -163,6 +168,7 @@ func TestLaterImageBringsNoConfigurationOfFailedRelease(t *testing.T) {
 
 // A release moves the container proxy between the template and two sets. If the application fails, the pod keeps exactly one.
 func TestMovedContainerSurvivesBadRelease(t *testing.T) {
+	needs.Long(t)
 	place := func(r *rolloutFixture, where, image string) {
 		containers := map[string]string{"a": "{name: a, image: 'log:1'}", "b": "{name: b, image: 'log:1'}"}
 		spec := &r.web.Spec.Template.Spec

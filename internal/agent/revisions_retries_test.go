@@ -14,10 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestReleaseCompletesAfterItsDependencyIsBack(t *testing.T) {
+	needs.Long(t)
 	var up atomic.Bool
 	programs := map[string]fakecri.Program{"app:2": serveIf(func(*fakecri.Process) bool { return up.Load() })}
 	for _, outage := range []time.Duration{30 * time.Second, 9 * time.Minute} {
@@ -116,6 +118,7 @@ func TestWorkerThatExitsByDesignKeepsItsRelease(t *testing.T) {
 }
 
 func TestWrongLivenessProbeIsRolledBack(t *testing.T) {
+	needs.Long(t)
 	forEachStrategyWith(t, nil, func(r *rolloutFixture) {
 		r.apply()
 		r.mainContainer().LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
@@ -172,6 +175,7 @@ func TestPodsThatCrashTogetherDoNotExcuseOneAnother(t *testing.T) {
 }
 
 func TestHeldSurgePodDoesNotBlockSidecarUpdates(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 		r.setSidecarSet("logs", coldUpgradeSpec("log:1"))

@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func (r *rolloutFixture) setOnlySecretKey(key, value string) {
@@ -23,6 +24,7 @@ func (r *rolloutFixture) readSecretKey(variable, key string) {
 }
 
 func TestGoodRevisionKeepsRenamedSecretKey(t *testing.T) {
+	needs.Long(t)
 	for name, before := range map[string]func(r *rolloutFixture){
 		"together":       func(*rolloutFixture) {},
 		"agent stopped":  func(r *rolloutFixture) { r.restart() },

@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -49,6 +50,7 @@ func (r *rolloutFixture) expectPod(reason, images string) {
 }
 
 func TestRestoredPodGetsTheSidecarSetsThatItHad(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct {
 		release   func(r *rolloutFixture)
 		corrected string
@@ -75,6 +77,7 @@ func TestRestoredPodGetsTheSidecarSetsThatItHad(t *testing.T) {
 }
 
 func TestNewSidecarSetIsATrialOfTheWorkload(t *testing.T) {
+	needs.Long(t)
 	const neverReady = "selector: {matchLabels: {app: web}}\n" +
 		"containers: [{name: log, image: 'log:1', readinessProbe: {exec: {command: ['false']}}}]"
 	for name, c := range map[string]struct{ spec, app string }{

@@ -15,11 +15,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // After each release, the pod crashes and the node reboots. It must then serve as before, and accept a correction.
 func TestGoodRevisionServesAfterBadRelease(t *testing.T) {
+	needs.Long(t)
 	recreate := func(r *rolloutFixture) {
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 	}
@@ -39,7 +41,7 @@ func TestGoodRevisionServesAfterBadRelease(t *testing.T) {
 		"value that an init container has read": {
 			prepare: func(r *rolloutFixture) {
 				r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{
-					Name: "render", Image: "tool:1", Command: []string{"true"}, EnvFrom: r.mainContainer().EnvFrom,
+					Name: "render", Image: "tool:1", Command: succeedSoon(), EnvFrom: r.mainContainer().EnvFrom,
 				}}
 			},
 			release: func(r *rolloutFixture) { r.setConfig("env", "bad"); r.apply(); r.reboot() }, reason: apps.ReasonRolledBack,

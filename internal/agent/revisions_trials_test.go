@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -35,6 +36,7 @@ func (r *rolloutFixture) rollbackState() string {
 }
 
 func TestReleaseOfValuesKeepsItsTrialInEveryPod(t *testing.T) {
+	needs.Long(t)
 	for name, prepare := range map[string]func(r *rolloutFixture){
 		"restart-on-change": func(r *rolloutFixture) {
 			r.mainContainer().Image = "app:late"
@@ -62,6 +64,7 @@ func TestReleaseOfValuesKeepsItsTrialInEveryPod(t *testing.T) {
 }
 
 func TestCrashLoopStaysAFailedRelease(t *testing.T) {
+	needs.Long(t)
 	for name, meanwhile := range map[string]func(r *rolloutFixture){
 		"nothing changes": func(*rolloutFixture) {},
 		"a label changes": func(r *rolloutFixture) {

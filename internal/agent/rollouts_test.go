@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -202,6 +203,7 @@ func TestSurge(t *testing.T) {
 }
 
 func TestRollbackWithoutSurge(t *testing.T) {
+	needs.Long(t)
 	mount := func(r *rolloutFixture, from corev1.VolumeSource) {
 		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: from}}
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
@@ -244,7 +246,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 
 func TestTemplateAnnotationReplacesPods(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
-		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: []string{"true"}}}
+		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: succeedSoon()}}
 		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b"} {
 			r.setConfig("env", value)
@@ -302,6 +304,7 @@ func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
 }
 
 func TestOldRevisionKeepsItsObjects(t *testing.T) {
+	needs.Long(t)
 	for _, order := range []string{"together", "objects first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {

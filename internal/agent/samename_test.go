@@ -7,11 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // At most one pod with a given name runs at a time, and only the latest version waits to replace it (INV-4).
 func TestSameName(t *testing.T) {
+	needs.Long(t)
 	version := func(n string) *corev1.Pod {
 		return editedPod(podIgnoringTerm("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "V", Value: n}} })
 	}

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // levelsAt builds shutdown levels from pairs of priority and grace seconds.
@@ -22,6 +23,7 @@ func levelsAt(pairs ...int32) (levels []config.ShutdownPriority) {
 // TestShutdownOrder checks the kubelet's shutdown order and grace periods. Each pod's expectation is "seconds since the
 // shutdown began, grace period".
 func TestShutdownOrder(t *testing.T) {
+	needs.Long(t)
 	byPriority := func(pairs ...int32) func(*config.Configuration) {
 		return func(c *config.Configuration) { c.ShutdownGracePeriodByPodPriority = levelsAt(pairs...) }
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -50,6 +51,7 @@ func (f *proxyFixture) crash(container string) {
 // TestFailingHotUpgrades disturbs hot upgrades at awkward moments. Each begins with three pods that serve with proxy:1
 // in proxy-1. The images 1, 2 and 3 work; hang runs but never listens; crash and late exit after 2 and 5 seconds.
 func TestFailingHotUpgrades(t *testing.T) {
+	needs.Long(t)
 	const (
 		probed   = hotProxy + "readiness" + proxyProbe
 		hold     = "nodelet.dev/on-failure: Hold"

@@ -7,11 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // A new slot may take the listener in its postStart hook, before it is ever ready.
 func TestRevertDuringPostStartChecksOldSlot(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct {
 		edits    []string
 		restarts int32

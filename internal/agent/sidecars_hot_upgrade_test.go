@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -141,6 +142,7 @@ containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MO
 // The new hot-upgrade slot must pass its probes after the old one stops, because the old one can answer them or drain
 // for a long time (INV-41).
 func TestHotUpgradeMustPassAlone(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct {
 		probe, image string
 		drain        time.Duration
@@ -178,6 +180,7 @@ func TestOldSlotKeepsServingWhenNewVersionCrashes(t *testing.T) {
 }
 
 func TestOldSlotDrains(t *testing.T) {
+	needs.Long(t)
 	f := &proxyFixture{fields: hotProxy + "readiness" + proxyProbe, drain: time.Hour, annotations: []string{`nodelet.dev/drain-seconds: "50"`}}
 	withProxies(t, f, func(f *proxyFixture) {
 		f.apply("2", "good", 50*time.Second)
@@ -192,6 +195,7 @@ func TestOldSlotDrains(t *testing.T) {
 }
 
 func TestIdleSlotNeedsNoShell(t *testing.T) {
+	needs.Long(t)
 	hooks := "lifecycle: {postStart: {exec: {command: [start]}}, preStop: {exec: {command: [stop]}}}, "
 	for command, restarts := range map[string]int32{"[/usr/sbin/proxy]": 0, "[sh, -c, 'exit 127']": 1} {
 		withProxies(t, &proxyFixture{fields: hotProxy + hooks + "command: " + command + ", "}, func(f *proxyFixture) {
@@ -208,6 +212,7 @@ func TestIdleSlotNeedsNoShell(t *testing.T) {
 }
 
 func TestSidecarConfigurationRollsOut(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct{ fields, policy, failed, fixed string }{
 		"cold":           {"", "Hold", "down/1,up/0,up/0", "up/1,up/1,up/1"},
 		"hot":            {hotProxy, "Hold", "up/0,up/0,up/0", "up/0,up/0,up/0"},

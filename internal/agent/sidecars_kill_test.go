@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -168,6 +169,7 @@ func (s *testAgent) finalUpgradeState() string {
 // The agent crashes before and after each mutating call, and after each write, of a cold and a hot upgrade of two pods.
 // The final state and the container starts must equal those of an uninterrupted upgrade.
 func TestUpgradeKilledAtEveryStep(t *testing.T) {
+	needs.Long(t)
 	want, undisturbed := upgradeWithCrash(t, "")
 	require.Contains(t, want, "mesh-1=empty:1 mesh-2=mesh:2")
 	require.Contains(t, want, "mesh-2: started 2 times, at most 1 at once")

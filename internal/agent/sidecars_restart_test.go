@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestRestartGivesPodsTheSidecarsOfANewPod(t *testing.T) {
+	needs.Long(t)
 	selecting, other := logSidecarSet(""), strings.Replace(logSidecarSet(""), "logs: v2", "logs: v3", 1)
 	newImage := strings.Replace(selecting, "log:1", "log:2", 1)
 	const inPlace = "start helper, start log, start main, start proxy"
@@ -49,6 +51,7 @@ func TestRestartGivesPodsTheSidecarsOfANewPod(t *testing.T) {
 }
 
 func TestRestartWithBadNewSidecarIsRolledBack(t *testing.T) {
+	needs.Long(t)
 	for _, kind := range []string{"Deployment", "StatefulSet"} {
 		t.Run(kind, func(t *testing.T) {
 			app := newWebApp(kind).edit("label logs v2")

@@ -9,12 +9,14 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // After the state file is lost, running pods keep their sidecars, even if new pods get different ones. The set's update
 // strategy decides when they change.
 func TestSidecarsSurviveStateLoss(t *testing.T) {
+	needs.Long(t)
 	tests := []struct {
 		name, before, after string
 		state, images, end  string

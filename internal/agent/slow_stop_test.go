@@ -10,10 +10,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestSlowStopDoesNotCountAgainstTheDeadline(t *testing.T) {
+	needs.Long(t)
 	programs := map[string]fakecri.Program{"app:1": func(ctx context.Context, p *fakecri.Process) int {
 		select {
 		case <-ctx.Done():

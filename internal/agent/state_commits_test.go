@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // Flash storage is slow and wears out, and each commit syncs twice. The agent must commit rarely per pod, and never
 // while idle.
 func TestStateCommitCount(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		var commits atomic.Int64
 		requireCommits := func(limit int64, what string) {

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -42,6 +43,7 @@ func (r *rolloutFixture) whileStopped(edit func()) (started []string) {
 }
 
 func TestStoppedDeploymentStartsWithTheVersionInForce(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct {
 		stoppedAfter time.Duration
 		edit         func(r *rolloutFixture)
@@ -89,6 +91,7 @@ func TestBadReleaseOfStoppedPodsIsRolledBack(t *testing.T) {
 }
 
 func TestWithdrawnVersionDoesNotReturnWhenTheRestoredVersionFails(t *testing.T) {
+	needs.Long(t)
 	var outage atomic.Bool
 	programs := map[string]fakecri.Program{"app:1": serveIf(func(*fakecri.Process) bool { return !outage.Load() })}
 	for _, served := range []time.Duration{time.Minute, 11 * time.Minute} {
@@ -136,6 +139,7 @@ func TestStoppedStatefulSetStartsWithTheVersionInForce(t *testing.T) {
 }
 
 func TestStoppedPodsStartWithTheSidecarInForce(t *testing.T) {
+	needs.Long(t)
 	for name, spec := range map[string]func(string) string{"cold": coldUpgradeSpec, "hot": hotUpgradeSpec} {
 		t.Run(name, func(t *testing.T) {
 			withRollouts(t, 2, func(r *rolloutFixture) {

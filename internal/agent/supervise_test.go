@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -98,6 +99,7 @@ func (l *logBuffer) Reset() {
 
 // A loop counts as stalled only if it stops iterating, not if the node is idle or the runtime is hung or unavailable.
 func TestStalled(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		alive := func(why string) {
 			s.Helper()

@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -20,6 +21,7 @@ var unequalSwaps = map[string]string{
 }
 
 func TestReleaseReplacesPodIfSwapDiffers(t *testing.T) {
+	needs.Long(t)
 	for template, reason := range unequalSwaps {
 		for name, c := range map[string]struct{ setup, edit, action string }{
 			"image":              {"", "image main 2", "replace"},
@@ -50,6 +52,7 @@ func TestSwapRuleSparesUpgradesAndSidecarSets(t *testing.T) {
 
 // The bad value changes no template, so only the pins restart the container.
 func TestRollbackAndRetryReplacePodIfSwapDiffers(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.mainContainer().SecurityContext = withNetAdmin()
 		r.setConfig("env", "a")
@@ -76,6 +79,7 @@ func (r *webFixture) requestRestart() {
 }
 
 func TestRestartRenewsOnlyChangeableNetwork(t *testing.T) {
+	needs.Long(t)
 	for setup, sandboxes := range map[string]int{
 		"netadmin main": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init": 1, "probe helper": 1,
 		"netadmin main, annotate " + pod.KeepEmptyDirsAnnotation + " true": 1,
@@ -132,6 +136,7 @@ func TestNativeSidecarIsNotSwappedTogetherWithItsProgram(t *testing.T) {
 }
 
 func TestRestartRunsInitContainerWithEditedValues(t *testing.T) {
+	needs.Long(t)
 	for setup, replaces := range map[string]bool{
 		"env init config": true, "env init secret": true, "mount init config": true, "image init 1, env main config": false,
 		"env init config, annotate " + pod.KeepEmptyDirsAnnotation + " true": false,
