@@ -39,7 +39,7 @@ TREE    := $(BIN)/tree
 # With DESTDIR, the package's scripts reload systemd instead.
 HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 
-# Builds, checks, tools and tests use the same flags, so that each package is compiled once, and once more for -race.
+# Builds, checks, tools and full tests use the same flags, so that each package is compiled once, and once more for -race.
 # grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`. The linker discards debug information,
 # so the compiler need not generate it. Kubernetes' validation and conversion are large and run only when a manifest changes, so
 # they are compiled without inlining.
@@ -60,6 +60,12 @@ RUN      ?= .
 FULL     ?=
 FUZZTIME ?= 30s
 
+# The demo and the short tests spend most of their time in the compiler. Without FULL=1, they share a build that inlines only in the
+# standard library, which compiles about a quarter faster.
+ifneq ($(FULL),1)
+demo-build test unit test-integration smoke: GOFLAGS += '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
+endif
+
 # CRUN=1 runs test-real and bench on crun instead of runc.
 ifeq ($(CRUN),1)
 test-real bench: export TEST_OCI_RUNTIME := $(CRUN_BINARY)
@@ -76,16 +82,16 @@ demo-down: ## stop the demo and delete its files
 	@internal/test/demo/demo.sh down '$(DEMO_DIR)'
 
 demo-hot: ## upgrade a server 50 times under load, hot and then cold, as root
-	@internal/test/demo/demo.sh hot '$(DEMO_DIR)-hot'
+	@FULL=1 internal/test/demo/demo.sh hot '$(DEMO_DIR)-hot'
 
 # The programs go into the demo's directory, so that sudo make demo leaves no file of root in the checkout.
 demo-build:
 	@go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o '$(DEMO_DIR)/bin/' $(DEMO_PROGRAMS)
 
 # The unit tests compute while the others mostly wait, so all run at once, after their common packages are compiled.
-test: ## run the short unit tests and the integration tests; as root, also four scenarios on containerd
+test: ## run the short unit and integration tests, or with FULL=1 all of them; as root, also four scenarios on containerd
 	@$(if $(MAY_ISOLATE),$(MAKE) deps,echo "==> the scenarios on containerd are skipped: they need root"; [ "$(CI)" != true ])
-	go list -export ./... > /dev/null
+	go list -export -test $(INTEGRATION) > /dev/null
 	@$(MAKE) -j3 unit test-integration $(if $(MAY_ISOLATE),smoke)
 
 build: ## build the programs into bin/
@@ -146,7 +152,7 @@ packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into
 
 ## Checks
 
-check: lint shellcheck arch compat deadcode lean ## check format, lint, scripts, architecture, compatibility, dead code and binary size
+check: lint shellcheck actionlint arch compat deadcode lean ## check format, lint, scripts, workflows, architecture, compatibility, dead code and binary size
 
 fmt: $(TOOLS)/golangci-lint ## format the code
 	$(TOOLS)/golangci-lint fmt ./...
@@ -159,6 +165,9 @@ lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 
 shellcheck: $(SHELLCHECK_BINARY) ## check the shell scripts
 	$< --external-sources --source-path=SCRIPTDIR .ci/run .ci/release $$(find cmd/nodelet/packaging internal/test -name '*.sh' -o -path '*/deb/p*')
+
+actionlint: $(ACTIONLINT_BINARY) $(SHELLCHECK_BINARY) ## check the GitHub workflows
+	$< -shellcheck $(SHELLCHECK_BINARY)
 
 ARCH = ./internal/test/arch
 arch: ## check the import rule and the size limits
@@ -220,7 +229,7 @@ smoke:
 	TEST_CONTAINERD=debian $(GO_TEST) $(ISOLATED) -parallel 4 -run '^TestRealSmoke' ./cmd/nodelet/e2e
 
 test-integration: ## test the commands and the agent's binary against a fake CRI runtime
-	$(GO_TEST) $(INTEGRATION)
+	$(GO_TEST) $(SHORT) $(INTEGRATION)
 
 # Pure packages start no goroutine, and the end-to-end tests start a build that has no race detector.
 PURE = $(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|./\1|p' .golangci.yml)
@@ -243,6 +252,7 @@ SYNCTEST    = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{ra
 # By default the detector sleeps for a second at each exit, and the command scripts run hundreds of programs.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: export CGO_ENABLED = 1
+test-race: export TEST_LONG = 1
 test-race: TIMEOUT = $(if $(SHORT),40m,2h)
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 test-race: $(RACE_AGENT_PATHS) ## run the race detector on the concurrent packages and a fixed part of the agent's tests
@@ -259,6 +269,7 @@ test-real: export TEST_CONTAINERD = $(CONTAINERD)
 test-real: export E2E_SOAK = $(SOAK)
 test-real: deps containerd $(TOOLS)/gotestsum ## test on both containerd versions, or on CONTAINERD=debian or v2, as root
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
+	@go mod download
 	@go list -deps ./cmd/nodelet $(DEMO_PROGRAMS) $(DEVICE_PLUGIN) > /dev/null
 	@$(if $(filter ./runtime/conformance,$(REAL)),$(MAKE) $(TOOLS)/critest)
 	@mkdir -p $(LOGS); rm -f $(LOGS)/real.json
@@ -364,6 +375,6 @@ help:
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo demo-down demo-hot demo-build build docs reference tree install uninstall package packages
-.PHONY: check fmt vet lint shellcheck arch compat surface api-baseline deadcode vulncheck lean
+.PHONY: check fmt vet lint shellcheck actionlint arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
 .PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden help

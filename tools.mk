@@ -9,6 +9,8 @@ VULNCHECK_VERSION  := v1.10.0
 NFPM_VERSION       := v2.47.0
 SHELLCHECK_VERSION := 0.10.0
 SHELLCHECK_BINARY  := $(TOOLS)/shellcheck-$(SHELLCHECK_VERSION)/bin/shellcheck
+ACTIONLINT_VERSION := 1.7.12
+ACTIONLINT_BINARY  := $(TOOLS)/actionlint-$(ACTIONLINT_VERSION)/bin/actionlint
 # The release of CRI's validation suite that belongs to the CRI API in go.mod.
 CRITEST_VERSION    := v1.37.0
 CONTAINERD_VERSION := v2.4.2
@@ -87,7 +89,8 @@ $(PODMAN_DIR)/usr/bin/podman:
 $(DOCKER_DIR)/usr/sbin/dockerd:
 	@echo "==> unpacking Docker"; $(call unpack,docker.io,$(DOCKER_DIR))
 
-tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest $(SHELLCHECK_BINARY) containerd ## build the pinned tools
+tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
+tools: $(SHELLCHECK_BINARY) $(ACTIONLINT_BINARY)
 
 containerd: $(CONTAINERD_DIR)/ctr $(SHIM_STAMP) ## build the newer of the two containerd versions that the tests use
 
@@ -113,9 +116,10 @@ $(CADDY_BINARY):                   CONDA = caddy=$(CADDY_VERSION)
 $(COMPOSE_BINARY):                 CONDA = docker-compose=$(COMPOSE_VERSION)
 $(CRUN_BINARY):                    CONDA = crun=$(CRUN_VERSION)
 $(SHELLCHECK_BINARY):              CONDA = shellcheck=$(SHELLCHECK_VERSION)
+$(ACTIONLINT_BINARY):              CONDA = actionlint=$(ACTIONLINT_VERSION)
 
 $(KUBERNETES_DIR)/bin/etcd $(KUBEADM_DIR)/bin/helm $(TOOLS)/clients/bin/ntfy $(TOOLS)/applications/bin/traefik \
-$(CADDY_BINARY) $(COMPOSE_BINARY) $(CRUN_BINARY) $(SHELLCHECK_BINARY):
+$(CADDY_BINARY) $(COMPOSE_BINARY) $(CRUN_BINARY) $(SHELLCHECK_BINARY) $(ACTIONLINT_BINARY):
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put the programs of these packages into $(@D): $(CONDA)"; exit 1; }
 	micromamba create -q -y -p $(@D:/bin=) -c conda-forge $(CONDA)
 

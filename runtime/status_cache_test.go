@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -38,6 +39,7 @@ func (f fake) inspectUncached(uid types.UID) runtime.PodStatus {
 
 // After any sequence of operations, cached and uncached inspections agree.
 func TestCacheMatchesRuntime(t *testing.T) {
+	needs.Long(t)
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}

@@ -26,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -33,9 +34,7 @@ import (
 
 // Every route must give the result that the sequence states, and so all routes give the same result.
 func TestReleasesAreAlikeByEveryRoute(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short omits the integration tests")
-	}
+	needs.Long(t)
 	unshare.Require(t)
 	for name, sequence := range releaseSequences() {
 		for _, route := range []string{"apply", "file", "url"} {
@@ -204,9 +203,6 @@ func (m *routeMachine) inForce(c *assert.CollectT) (names []string) {
 }
 
 func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short omits the integration tests")
-	}
 	unshare.Require(t)
 	m := newRouteMachine(t, "file")
 	release := func(version int) {
@@ -231,9 +227,6 @@ func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
 }
 
 func TestUndoAndDeleteExplainTheOtherRoutes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short omits the integration tests")
-	}
 	unshare.Require(t)
 	for _, c := range []struct{ route, app, undo, delete string }{
 		{"file", "shop", "put the earlier version into /tmp/", "use nodelet delete -f /tmp/"},

@@ -53,9 +53,6 @@ func TestMain(m *testing.M) {
 //
 // and $SHORT, a directory whose path is short enough for sockets.
 func TestScripts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short omits the integration tests")
-	}
 	unshare.Require(t)
 	testscript.Run(t, testscript.Params{
 		Dir:           filepath.Join("testdata", "script"),
@@ -114,7 +111,7 @@ func stopFakeCRI(ts *testscript.TestScript, _ bool, _ []string) {
 	fakeCRIOf(ts).Load().Close()
 }
 
-// await reruns a program until its output matches.
+// await reruns a program until its output matches. The pauses grow, because each start costs about 40 ms of CPU time.
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: await REGEXP PROGRAM ARG...")
@@ -123,7 +120,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
-	for {
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 400*time.Millisecond) {
 		err := ts.Exec(args[1], args[2:]...)
 		text := ts.ReadFile("stdout") + ts.ReadFile("stderr")
 		if want.MatchString(text) {
@@ -132,7 +129,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 		select {
 		case <-ctx.Done():
 			ts.Fatalf("no %q after %s, but %v and\n%s", args[0], scriptTimeout, err, text)
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(pause):
 		}
 	}
 }

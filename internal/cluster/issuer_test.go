@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func podWithProjection(s corev1.VolumeProjection) *corev1.Pod {
@@ -155,6 +156,7 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 }
 
 func TestKeysMatchTheirCSR(t *testing.T) {
+	needs.Long(t)
 	for _, keyType := range []string{"RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"} {
 		keyPEM, csr, err := newKey(keyType)
 		require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // injectFault injects a random API server fault.
@@ -27,6 +28,7 @@ func (s *fixture) injectFault(random *rand.Rand) {
 
 // TestUnreliable checks that pods and statuses converge under random faults.
 func TestUnreliable(t *testing.T) {
+	needs.Long(t)
 	first := rand.Uint64()
 	for seed := first; seed < first+10; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))

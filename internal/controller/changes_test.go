@@ -15,6 +15,9 @@ import (
 )
 
 func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test compiles without inlining, which causes other allocations than a release has; make test FULL=1 runs this test")
+	}
 	allocations := func(n int) float64 {
 		m, snapshot := testManager(t, objects.FileSource), objects.Set{Source: objects.FileSource}
 		for i := range n {

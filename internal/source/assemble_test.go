@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestIncrementalSetEqualsFreshOne(t *testing.T) {
+	needs.Long(t)
 	documents := []string{
 		"---\n" + manifest("a", "1"), "---\n" + manifest("a", "2"), "---\n" + manifest("b", "1"), "---\n" + manifest("b", ""), "---\n{broken\n",
 		deployment("a", 1, "i"), deployment("a", 3000, "i"), deployment("b", 3000, "i"), statefulSet("a", ""),

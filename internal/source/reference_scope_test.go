@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // randomFile returns one of a few files, each with one object whose references take random values.
@@ -52,6 +53,7 @@ func allObjects(s *lastGoodStore, edited string) (all []objects.Object) {
 // The store checks an edit against a part of the objects, and retries only some rejected edits. It must reach the results of a check
 // of all objects.
 func TestScopeDoesNotChangeTheResult(t *testing.T) {
+	needs.Long(t)
 	errorsOf := func(before, after []objects.Object) []objects.BrokenReference {
 		return slices.DeleteFunc(references.Broken(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })
 	}

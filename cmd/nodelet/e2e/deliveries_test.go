@@ -215,6 +215,7 @@ func (n *deliveryNode) createdImages() []string {
 
 // A seeded sequence of good and bad releases leads to the same states, however it is delivered.
 func TestAllDeliveriesEndInTheSameState(t *testing.T) {
+	needs.Long(t)
 	needs.Program(t, "git", "git")
 	needs.Program(t, "rsync", "rsync")
 	t.Parallel()

@@ -65,7 +65,7 @@ func binary(t *testing.T) string {
 	if path := os.Getenv(binaryVariable); path != "" {
 		return path
 	}
-	needs.Build(t)
+	needs.Sources(t)
 	unshare.Require(t)
 	path, err := build()
 	require.NoError(t, err)

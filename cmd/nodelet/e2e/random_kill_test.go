@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -77,6 +78,7 @@ func phaseMismatch(pods map[string]corev1.Pod, want int) string {
 // TestPodsConvergeAfterRandomKills kills the agent at random times while the runtime injects faults. Every pod must reach its
 // expected phase, and no container may run twice.
 func TestPodsConvergeAfterRandomKills(t *testing.T) {
+	needs.Long(t)
 	bin := binary(t)
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -52,10 +52,13 @@ func mountOverlay(t *testing.T, original string) string {
 	return merged
 }
 
+// reuseBuildCache makes the demo compile with the flags of the real tests, whose packages are in the cache.
+const reuseBuildCache = "FULL=1"
+
 func rootAccount(t *testing.T) *account {
 	t.Helper()
 	a := &account{t: t, checkout: filepath.Dir(goEnv(t, "GOMOD")), dir: filepath.Join(scratchDir(t), "d")}
-	a.env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "GOPROXY=off"}
+	a.env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "GOPROXY=off", reuseBuildCache}
 	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOFLAGS"} {
 		a.env = append(a.env, name+"="+goEnv(t, name))
 	}
@@ -75,7 +78,7 @@ func ordinaryAccount(t *testing.T) *account {
 	return &account{
 		t: t, id: nobody, checkout: mountOverlay(t, filepath.Dir(goEnv(t, "GOMOD"))), dir: filepath.Join(home, "d"),
 		env: []string{
-			"PATH=" + mountOverlay(t, goEnv(t, "GOROOT")) + "/bin:/usr/bin:/bin", "HOME=" + home, "GOPROXY=off",
+			"PATH=" + mountOverlay(t, goEnv(t, "GOROOT")) + "/bin:/usr/bin:/bin", "HOME=" + home, "GOPROXY=off", reuseBuildCache,
 			"GOCACHE=" + cache, "GOMODCACHE=" + mountOverlay(t, goEnv(t, "GOMODCACHE")), "GOFLAGS=" + goEnv(t, "GOFLAGS") + " -buildvcs=false",
 		},
 	}

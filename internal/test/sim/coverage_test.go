@@ -16,10 +16,12 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestDefaultSeedsSendEveryEvent replays default seeds until they have covered everything, so it depends on no other test.
 func TestDefaultSeedsSendEveryEvent(t *testing.T) {
+	needs.Long(t)
 	t.Parallel()
 	missing, clusterPodRan := managerEvents(t), false
 	require.Contains(t, missing, eventName[podmanager.Tick]())

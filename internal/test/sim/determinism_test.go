@@ -4,10 +4,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // Replaying a failure requires that a seed always produces the same simulation run.
 func TestSimulationIsDeterministic(t *testing.T) {
+	needs.Long(t)
 	t.Parallel()
 	for name, with := range map[string]func(*simulation, uint64){
 		"pods": nil, "injections": withInjections, "rollouts": withRollouts, "workloads": withWorkloads, "updates": withUpdates(t),

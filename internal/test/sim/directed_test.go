@@ -52,9 +52,13 @@ func TestDirected(t *testing.T) {
 		"SlowBatch":          (*scriptedScenario).slowBatch,
 		"Shutdown":           (*scriptedScenario).shutdown,
 	}
+	seeds := 3
+	if testing.Short() {
+		seeds = 1
+	}
 	for _, name := range sortedKeys(scripts) {
 		t.Run(name, func(t *testing.T) {
-			for i := range cmp.Or(*seedCount, 3) {
+			for i := range cmp.Or(*seedCount, seeds) {
 				runScripted(t, cmp.Or(*seedFirst, firstSeed)+uint64(i), scripts[name])
 			}
 		})

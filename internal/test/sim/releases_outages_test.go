@@ -3,6 +3,8 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestCorrectReleasesOutlastOutages releases only good builds and values, while a dependency outside the node is away for up to
@@ -13,6 +15,7 @@ func TestCorrectReleasesOutlastOutages(t *testing.T) {
 
 // TestBadReleasesStayRolledBackAfterOutages makes the good revision fail too. It must serve in the end.
 func TestBadReleasesStayRolledBackAfterOutages(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds/4, withOutages(t, (*releases).releaseBadBeforeOutage))
 	runSeed(t, t.Name(), 227026738, withOutages(t, (*releases).releaseBadBeforeOutage)) // the limit "long back-off"
 }

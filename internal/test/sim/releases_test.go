@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestReleases releases images, moved tags and ConfigMap values for one application, under reboots, agent kills, failing calls
@@ -20,6 +21,7 @@ func TestReleases(t *testing.T) {
 
 // TestReleasesThatChangeSidecarSets also adds, deletes and renames a SidecarSet with each release.
 func TestReleasesThatChangeSidecarSets(t *testing.T) {
+	needs.Long(t)
 	with := func(w *simulation, seed uint64) {
 		app := releaseWorkload(t, w, seed)
 		app.forcesRollback, app.changesSets = app.hasData(), true
@@ -33,6 +35,7 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
 func TestReleasesThatConfigureSidecar(t *testing.T) {
+	needs.Long(t)
 	with := func(w *simulation, seed uint64) {
 		app := releaseWorkload(t, w, seed)
 		app.injectsProxy, app.reader = true, otherContainer

@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // emptyImage is the image of an idle hot-upgrade slot.
@@ -51,6 +52,7 @@ type rollouts struct {
 // TestRollouts injects and updates SidecarSets in running pods, with random edits, broken images, kills and reboots. It
 // checks the slots, the rollout budget, each pod's revision and the published status throughout. See TestSimulator.
 func TestRollouts(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds, withRollouts)
 	runSeed(t, t.Name(), 712653325, withRollouts) // a slow start delays the first good revision
 	runSeed(t, t.Name(), 589465465, withRollouts) // the strategy becomes NotUpdate during a hot upgrade that then fails

@@ -25,7 +25,7 @@ var (
 // and package testing resumes parallel tests only when all tests have started.
 var seededScenarios = map[string]bool{}
 
-// runSeeds runs the seeds that the flags select: by default the first count, and a tenth of them with -short.
+// runSeeds runs the seeds that the flags select: by default the first count, and only the first seed with -short.
 // It calls t.Parallel, so only a top-level test may call it, and only once.
 func runSeeds(t *testing.T, count int, with func(w *simulation, seed uint64)) {
 	t.Helper()
@@ -34,7 +34,7 @@ func runSeeds(t *testing.T, count int, with func(w *simulation, seed uint64)) {
 	seededScenarios[t.Name()] = true
 	t.Parallel()
 	if testing.Short() {
-		count = max(1, count/10)
+		count = 1
 	}
 	shareOfTotal := (*seedTotal + len(seededScenarios) - 1) / len(seededScenarios) // rounded up
 	n, first := cmp.Or(*seedCount, shareOfTotal, count), cmp.Or(*seedFirst, firstSeed)

@@ -17,11 +17,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestUpdates updates a Deployment and a StatefulSet on a small node. Each round starts with all pods serving, mixes
 // edits with faults, waits with the last edit still applied, and then reverts or fixes it. See TestSimulator.
 func TestUpdates(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds/2, withUpdates(t))
 	runSeed(t, t.Name(), 1065, withUpdates(t))
 	// Node pressure refuses a replacement while another pod waits for resources.

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // referenceOutput is the reference implementation.
@@ -55,6 +56,7 @@ func referenceOutput(total int, tail int64, o Options) string {
 
 // Reads across rotated files match an in-memory reference implementation.
 func TestReadMatchesReference(t *testing.T) {
+	needs.Long(t)
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 7)) //nolint:gosec // a seed that can be replayed
 		c := newContainer(t)
