@@ -13,10 +13,13 @@ import (
 )
 
 const (
-	// routeProtocol marks our routes. The number is unassigned, and the packages' removal scripts use it too.
-	routeProtocol = 110
+	// RouteProtocol marks our routes. The number is unassigned, and the packages' removal scripts use it too.
+	RouteProtocol = 110
 	loopbackIndex = 1
 )
+
+// RouteMetric returns the metric of the routes of the agent that owns an nftables table. It distinguishes agents on the same host.
+func RouteMetric(table string) int { return int(crc32.ChecksumIEEE([]byte(table)) >> 1) }
 
 // fallbackRoutes make ClusterIPs reachable from a host without a default route, where connect fails before any
 // rule can translate the address. They are in the table "default", which the kernel consults last.
@@ -41,8 +44,8 @@ func (f *fallbackRoutes) update(table string, states []services.State, dns netip
 	}
 	f.installed = nil
 	template := netlink.Route{
-		Table: unix.RT_TABLE_DEFAULT, Protocol: routeProtocol, LinkIndex: loopbackIndex, Scope: netlink.SCOPE_LINK,
-		Priority: int(crc32.ChecksumIEEE([]byte(table)) >> 1), // distinguishes agents on the same host
+		Table: unix.RT_TABLE_DEFAULT, Protocol: RouteProtocol, LinkIndex: loopbackIndex, Scope: netlink.SCOPE_LINK,
+		Priority: RouteMetric(table),
 	}
 	existing, err := netlink.RouteListFiltered(unix.AF_INET, &template, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	missing := maps.Clone(desired)

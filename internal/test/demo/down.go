@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
@@ -61,11 +61,10 @@ func (d demo) removeContainers(ctx context.Context) error {
 		}
 	}
 	testenv.RemoveControlGroups(d.cgroupRoot())
-	// The table and the routes exist only if the agent has served Services or DNS. internal/network/proxy derives the routes'
-	// metric from the table's name.
+	// The table and the routes exist only if the agent has served Services or DNS.
 	table := strings.TrimPrefix(cgroups.DefaultRoot(d.path("root"), config.Default().RootDirectory), "/")
-	metric := strconv.Itoa(int(crc32.ChecksumIEEE([]byte(table)) >> 1))
+	protocol, metric := strconv.Itoa(proxy.RouteProtocol), strconv.Itoa(proxy.RouteMetric(table))
 	_ = exec.CommandContext(ctx, "nft", "delete", "table", "ip", table).Run()
-	_ = exec.CommandContext(ctx, "ip", "route", "flush", "table", "default", "proto", "110", "metric", metric).Run()
+	_ = exec.CommandContext(ctx, "ip", "route", "flush", "table", "default", "proto", protocol, "metric", metric).Run()
 	return testenv.UnmountBelow(d.path("root"))
 }

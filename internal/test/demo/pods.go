@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 )
 
 // webPods is the state of the tour's pods at one moment.
@@ -11,19 +12,11 @@ type webPods [3]corev1.Pod
 
 // isReady reports whether a pod and all its containers are ready.
 func isReady(p *corev1.Pod) bool {
-	hasCondition := slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
-	return hasCondition && !slices.ContainsFunc(p.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return !s.Ready })
+	return podutil.IsPodReady(p) && !slices.ContainsFunc(p.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return !s.Ready })
 }
 
 func container(p *corev1.Pod, name string) corev1.ContainerStatus {
-	for _, status := range p.Status.ContainerStatuses {
-		if status.Name == name {
-			return status
-		}
-	}
-	return corev1.ContainerStatus{}
+	return podutil.GetExistingContainerStatus(p.Status.ContainerStatuses, name)
 }
 
 // run reports whether a container is ready with an image in every pod.
