@@ -56,7 +56,7 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 	c := rest.CopyConfig(config)
 	c.UserAgent, c.QPS, c.Burst = userAgent, requestsPerSecond, requestsBurst
 	c.ContentType, c.AcceptContentTypes = runtime.ContentTypeProtobuf, runtime.ContentTypeProtobuf+","+runtime.ContentTypeJSON
-	scheme, err := newScheme()
+	scheme, err := NewScheme()
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,8 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 	return out, nil
 }
 
-func newScheme() (*runtime.Scheme, error) {
+// NewScheme returns a scheme with the API groups of a [Client]. The scheme of client-go would link every API group.
+func NewScheme() (*runtime.Scheme, error) {
 	scheme := runtime.NewScheme()
 	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"})
 	all := runtime.NewSchemeBuilder(corev1.AddToScheme, coordinationv1.AddToScheme, certificatesv1.AddToScheme,

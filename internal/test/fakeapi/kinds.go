@@ -18,6 +18,7 @@ import (
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 )
 
 // Object is a pointer to an object of the API, such as *corev1.Pod.
@@ -63,7 +64,7 @@ func kinds() []kind {
 	}
 }
 
-// scheme has only the groups of [kinds]. The scheme of client-go would make the tests compile every API group.
+// scheme has the API groups that the agent's client uses, which are the groups of [kinds].
 //
 //nolint:gochecknoglobals // never modified
 var (
@@ -72,10 +73,8 @@ var (
 )
 
 func newScheme() *runtime.Scheme {
-	s := runtime.NewScheme()
-	groups := runtime.NewSchemeBuilder(corev1.AddToScheme, coordinationv1.AddToScheme, certificatesv1.AddToScheme, nodev1.AddToScheme,
-		storagev1.AddToScheme, authenticationv1.AddToScheme, authorizationv1.AddToScheme)
-	utilruntime.Must(groups.AddToScheme(s))
+	s, err := kubeclient.NewScheme()
+	utilruntime.Must(err)
 	return s
 }
 
