@@ -103,11 +103,11 @@ func (m *miniAgent) awaitChange(before map[string]string, count int, names ...st
 // testMiniAgent runs the miniature agent beside a nodelet that has a pod of the same name.
 func testMiniAgent(t *testing.T, endpoint string, conn *grpc.ClientConn) {
 	t.Helper()
+	needs.Build(t)
 	m := &miniAgent{
 		node: newNode(t, binary(t), endpoint), dir: t.TempDir(), cri: runtimeapi.NewRuntimeServiceClient(conn),
 		program: filepath.Join(t.TempDir(), "miniagent"),
 	}
-	needs.Build(t)
 	shellOutput(t, repoRoot, `go build -ldflags '-s -w' -o "$PROGRAM" ./cmd/miniagent`, "PROGRAM="+m.program)
 	m.write("web", libraryPod)
 	m.write("old", libraryPod)
