@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/network/services"
@@ -33,6 +34,12 @@ func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *m
 			if err := services.CheckNodePort(port.NodePort); port.NodePort != 0 && err != nil {
 				errs = append(errs, fmt.Errorf("cannot accept Service %s: spec.ports[%d]: %w", pod.KeyOf(s), i, err))
 			}
+		}
+	}
+	for _, o := range plan.Inputs {
+		if _, err := apps.RollbackVolume(o); err != nil {
+			errs = append(errs, fmt.Errorf("cannot accept %s %s: metadata.annotations[%s]: %w",
+				apis.KindOf(o), pod.KeyOf(o), apps.RollbackVolumeAnnotation, err))
 		}
 	}
 	warnMissingPullSecrets(inputs, plan)

@@ -93,6 +93,9 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	if why := whyProblemsAreNotIgnored(object); ok && why != "" {
 		warn(nil, workload.GetAnnotations(), apps.IgnoreProblemsAnnotation, why)
 	}
+	if why := whyVolumeIsNotRolledBack(object); ok && why != "" {
+		warn(nil, workload.GetAnnotations(), apps.RollbackVolumeAnnotation, why)
+	}
 	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
 		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")
 	}
@@ -119,7 +122,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 
 // workloadAnnotations are the annotations that a user sets on a workload itself.
 func workloadAnnotations() []string {
-	return []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation}
+	return []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation, apps.RollbackVolumeAnnotation}
 }
 
 // podAnnotations are the annotations that a user sets on a Pod or in a template.
@@ -158,6 +161,21 @@ func whyTagsAreNotFollowed(object runtime.Object) string {
 	}
 	if _, err := apps.ParseFollowSchedule(value); err != nil {
 		return fmt.Sprintf(": %q is not a cron schedule, such as \"0 3 * * *\": %v", value, err)
+	}
+	return ""
+}
+
+// whyVolumeIsNotRolledBack completes the warning about an [apps.RollbackVolumeAnnotation] that has no effect, or returns "".
+func whyVolumeIsNotRolledBack(object runtime.Object) string {
+	o, ok := object.(apps.Object)
+	switch kind := KindOf(object); {
+	case !ok, kind == KindSidecarSet: // a SidecarSet gets the warning about any unknown annotation
+		return ""
+	case !apps.SupportsRollbackVolume(kind):
+		return " on a " + kind + "; it belongs on a Deployment or a StatefulSet"
+	}
+	if _, err := apps.RollbackVolume(o); err != nil {
+		return ": " + err.Error()
 	}
 	return ""
 }

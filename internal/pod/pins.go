@@ -24,6 +24,9 @@ type Pins struct {
 	Unproven bool `json:"unproven,omitempty"`
 	// Followed lists the tags whose builds arrive on a schedule; see [PullPolicyOf].
 	Followed []string `json:"followed,omitempty"`
+	// CopiedClaim names a claim that a rollback may yet restore. A container for which [ServesClaim] holds is not reported ready,
+	// because a client's write could be lost.
+	CopiedClaim string `json:"copiedClaim,omitempty"`
 }
 
 // PinsOf returns the pins of a pod. A cluster pod has none, because its annotations are not the node's.
@@ -42,7 +45,9 @@ func PinsOf(p *corev1.Pod) Pins {
 // WithPins returns a shallow copy of a pod with the given pins, or p itself if it has them.
 func WithPins(p *corev1.Pod, pins Pins) *corev1.Pod {
 	var text []byte
-	if len(pins.Containers) > 0 || pins.Mounted != "" || len(pins.Outdated) > 0 || pins.Unproven || len(pins.Followed) > 0 {
+	pinsInputs := len(pins.Containers) > 0 || pins.Mounted != "" || len(pins.Followed) > 0
+	marksPod := len(pins.Outdated) > 0 || pins.Unproven || pins.CopiedClaim != ""
+	if pinsInputs || marksPod {
 		text, _ = json.Marshal(pins) // strings always encode
 	}
 	if p.Annotations[PinsAnnotation] == string(text) {

@@ -143,3 +143,24 @@ func Merge(to, more map[string]string) map[string]string {
 func SameOwner(a, b *corev1.Pod) bool {
 	return a.Namespace == b.Namespace && a.Annotations[Annotation] == b.Annotations[Annotation]
 }
+
+// AddClaimVolumes adds a volume with the pod's own claim for each volumeClaimTemplate, replacing any volume of the same
+// name.
+func AddClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podName string) {
+	for i := range templates {
+		name := templates[i].Name
+		volume := corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name + "-" + podName},
+		}}
+		found := false
+		for j := range spec.Volumes {
+			if spec.Volumes[j].Name == name {
+				spec.Volumes[j] = volume
+				found = true
+			}
+		}
+		if !found {
+			spec.Volumes = append(spec.Volumes, volume)
+		}
+	}
+}

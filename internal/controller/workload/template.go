@@ -63,7 +63,7 @@ func (t template) pod(ordinal int) *corev1.Pod {
 		p.Labels[appsv1.PodIndexLabel] = strconv.Itoa(ordinal)
 		p.Spec.Hostname = apps.PodName(owner.Name, ordinal)
 		p.Spec.Subdomain = owner.Spec.ServiceName
-		addClaimVolumes(&p.Spec, owner.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
+		apps.AddClaimVolumes(&p.Spec, owner.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
 	case *batchv1.Job:
 		setJobLabels(p, owner)
 	}
@@ -76,27 +76,6 @@ func (t template) ownerAnnotation() string {
 		return controller.Kind + "/" + controller.Name
 	}
 	return apps.KindOf(t.owner) + "/" + t.owner.GetName()
-}
-
-// addClaimVolumes adds a volume with the pod's own claim for each volumeClaimTemplate, replacing any volume of the same
-// name.
-func addClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podName string) {
-	for i := range templates {
-		name := templates[i].Name
-		volume := corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name + "-" + podName},
-		}}
-		found := false
-		for j := range spec.Volumes {
-			if spec.Volumes[j].Name == name {
-				spec.Volumes[j] = volume
-				found = true
-			}
-		}
-		if !found {
-			spec.Volumes = append(spec.Volumes, volume)
-		}
-	}
 }
 
 // APIVersionOf returns the API version of a workload.
