@@ -118,8 +118,12 @@ func (s *ClaimStore) discard(dir string) error {
 	return os.Rename(dir, filepath.Join(removed, rand.Text()))
 }
 
-// Sweep erases the data of deleted claims until ctx is done; the next call continues.
+// Sweep erases the data of deleted claims and copies until ctx is done; the next call continues.
 func (s *ClaimStore) Sweep(ctx context.Context) error {
+	return errors.Join(s.discardInterruptedCopy(), s.eraseDiscarded(ctx))
+}
+
+func (s *ClaimStore) eraseDiscarded(ctx context.Context) error {
 	dir := filepath.Join(s.root, removedDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -40,6 +40,8 @@ type ClaimStore struct {
 	jobs        backgroundJobs
 	records     pathRecords
 	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see RetainForOwners
+	// copying is a semaphore. One claim is copied at a time, so that the check of the free space sees the earlier copies.
+	copying chan struct{}
 }
 
 // claimState is immutable once published.
@@ -58,7 +60,7 @@ type Claim struct {
 }
 
 func newClaimStore(root string) *ClaimStore {
-	s := &ClaimStore{root: root}
+	s := &ClaimStore{root: root, copying: make(chan struct{}, 1)}
 	bound, _ := s.readBindings() // Bind reports the error
 	s.state.Store(&claimState{bound: bound})
 	s.retainedFor.Store(&map[types.NamespacedName][]apps.Key{})

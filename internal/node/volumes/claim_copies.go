@@ -1,0 +1,258 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	goruntime "runtime"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
+	hostos "nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/host/printable"
+)
+
+const (
+	// copyingDir is the copy that is being made. It gets its name only when it is whole and on disk. No namespace has this name.
+	copyingDir = ".copying"
+	// minFreePercent is how much of the disk must be free after a copy, so that the copy causes no eviction.
+	minFreePercent = 15
+	// cpOutputMax is how many bytes of cp's messages are kept.
+	cpOutputMax = 500
+)
+
+// RunTask carries out a task. It may take as long as the disk does. Once ctx is done, the task no longer changes a claim.
+func (s *ClaimStore) RunTask(ctx context.Context, task claims.Task) (result claims.Result) {
+	var err error
+	switch task.Kind {
+	case claims.Copy:
+		result, err = s.copy(ctx, task)
+	case claims.Restore:
+		result, err = s.restore(ctx, task)
+	case claims.RemoveCopy:
+		err = s.removeCopy(copyKey(task))
+	}
+	if quoted, quotes := errors.AsType[*quotingError](err); quotes {
+		return claims.Result{Failure: quoted.summary, Detail: printable.Line(quoted.cause.Error())}
+	} else if err != nil {
+		return claims.Result{Failure: err.Error()}
+	}
+	return result
+}
+
+// quotingError has a cause that may name a user's files or processes, and a summary that does not.
+type quotingError struct {
+	summary string
+	cause   error
+}
+
+func (e *quotingError) Error() string { return e.summary + ": " + e.cause.Error() }
+
+func copyKey(task claims.Task) types.NamespacedName {
+	return types.NamespacedName{Namespace: task.Claim.Namespace, Name: task.Copy}
+}
+
+func (s *ClaimStore) copy(ctx context.Context, task claims.Task) (result claims.Result, err error) {
+	select {
+	case s.copying <- struct{}{}:
+		defer func() { <-s.copying }()
+	case <-ctx.Done():
+		return result, ctx.Err()
+	}
+	claim, staged := s.dir(task.Claim), filepath.Join(s.root, copyingDir)
+	result.Path = s.dir(copyKey(task))
+	if result.Dirs.Claim, err = s.checkPlainDir(task.Claim); err != nil {
+		return result, err
+	}
+	// An attempt that a crash has interrupted may have left either directory, whose space is needed.
+	if err := errors.Join(s.discardStaged(), s.removeCopy(copyKey(task))); err != nil {
+		return result, err
+	}
+	_ = s.eraseDiscarded(ctx) // housekeeping reports the error
+	if err := checkRoomFor(ctx, claim); err != nil {
+		return result, err
+	}
+	if err = copyTree(ctx, claim, staged); err == nil {
+		result.Dirs.Copy, err = dirIdentity(staged)
+	}
+	if err == nil {
+		err = renameDurably(ctx, staged, result.Path, unix.RENAME_NOREPLACE)
+	}
+	if err != nil {
+		_ = s.discardStaged() // Sweep tries again, and reports the error
+	}
+	return result, err
+}
+
+// discardStaged leaves a half-made copy to Sweep. The caller must hold s.copying.
+func (s *ClaimStore) discardStaged() error {
+	if staged := filepath.Join(s.root, copyingDir); exists(staged) {
+		return s.discard(staged)
+	}
+	return nil
+}
+
+// discardInterruptedCopy discards a half-made copy that a crash has left, and that no task has asked for again.
+func (s *ClaimStore) discardInterruptedCopy() error {
+	select {
+	case s.copying <- struct{}{}:
+		defer func() { <-s.copying }()
+		return s.discardStaged()
+	default:
+		return nil
+	}
+}
+
+// restore exchanges the directories of the claim and the copy in one step, so that the claim is whole at every moment. Their
+// identities show whether an earlier attempt has done that already.
+func (s *ClaimStore) restore(ctx context.Context, task claims.Task) (result claims.Result, err error) {
+	claim, copied := s.dir(task.Claim), s.dir(copyKey(task))
+	if id, _ := dirIdentity(claim); id != task.Dirs.Copy {
+		if err := s.checkRestorable(task); err != nil {
+			return result, err
+		}
+		if err := renameDurably(ctx, copied, claim, unix.RENAME_EXCHANGE); err != nil {
+			return result, err
+		}
+	}
+	// The claim is restored, so the displaced data keeps the copy's name if it cannot get its own name.
+	result.Path = claims.DisplacedBy(copied)
+	if unix.Renameat2(unix.AT_FDCWD, copied, unix.AT_FDCWD, result.Path, unix.RENAME_NOREPLACE) != nil && exists(copied) {
+		result.Path = copied
+	}
+	return result, atomicfile.SyncDir(filepath.Dir(claim))
+}
+
+func (s *ClaimStore) checkRestorable(task claims.Task) error {
+	claimID, err := s.checkPlainDir(task.Claim)
+	if err != nil {
+		return err
+	}
+	if claimID != task.Dirs.Claim {
+		return errors.New("the claim is no longer the directory that was copied")
+	}
+	if _, declared := s.lookUp(copyKey(task)); declared {
+		return errors.New("a manifest declares the copy as a claim")
+	}
+	copyID, err := s.checkPlainDir(copyKey(task))
+	if err == nil && copyID != task.Dirs.Copy {
+		err = errors.New("another directory has taken the place of the copy")
+	}
+	return err
+}
+
+func (s *ClaimStore) removeCopy(key types.NamespacedName) error {
+	if _, declared := s.lookUp(key); declared {
+		return errors.New("a manifest declares the copy as a claim")
+	}
+	if !exists(s.dir(key)) {
+		return nil
+	}
+	if err := s.discard(s.dir(key)); err != nil {
+		return &quotingError{"it cannot be removed", err}
+	}
+	return nil
+}
+
+// checkPlainDir returns the identity of a claim's directory, unless the claim has other storage, or something is mounted from it
+// or in it.
+func (s *ClaimStore) checkPlainDir(key types.NamespacedName) (identity string, err error) {
+	dir := s.dir(key)
+	if c, _ := s.lookUp(key); c.Path != dir {
+		return "", errors.New("the claim is not in nodelet's own directory, but needs a PersistentVolume")
+	}
+	info, err := os.Lstat(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("%s does not exist", dir)
+	case err != nil:
+		return "", err
+	case !info.IsDir():
+		return "", fmt.Errorf("%s is %s", dir, describeFileType(info.Mode()))
+	}
+	if err := checkUnmounted(dir); err != nil {
+		return "", &quotingError{dir + " is mounted, or has a mount in it", err}
+	}
+	if same, err := hostos.SameFileSystem(s.root, dir); err != nil || !same {
+		return "", fmt.Errorf("%s is not on the file system of %s", dir, s.root)
+	}
+	return dirIdentity(dir)
+}
+
+// dirIdentity identifies a directory across renames and reboots. The birth time tells it from a later directory with the same
+// inode number. The device number is left out, because it can change at a boot.
+func dirIdentity(dir string) (string, error) {
+	var stx unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_INO|unix.STATX_BTIME, &stx); err != nil {
+		return "", &os.PathError{Op: "statx", Path: dir, Err: err}
+	}
+	if stx.Mask&unix.STATX_BTIME == 0 {
+		stx.Btime = unix.StatxTimestamp{}
+	}
+	return fmt.Sprintf("%d/%d.%d", stx.Ino, stx.Btime.Sec, stx.Btime.Nsec), nil
+}
+
+// checkRoomFor asks for the full size even where a reflink needs less, because the release may then rewrite every file.
+func checkRoomFor(ctx context.Context, dir string) error {
+	used, err := usageOf(ctx, dir)
+	if err != nil {
+		return &quotingError{"its size cannot be measured", err}
+	}
+	disk, err := hostos.FileSystemOf(dir)
+	if err != nil {
+		return err
+	}
+	if uint64(max(used.Bytes, 0))+disk.Total/100*minFreePercent > disk.Free {
+		return fmt.Errorf("its %s would leave less than %d%% of the disk free, of which %s of %s are free now",
+			printable.Bytes(used.Bytes), minFreePercent, printable.Bytes(disk.Free), printable.Bytes(disk.Total))
+	}
+	return nil
+}
+
+// copyTree copies a directory and flushes the copy. One syncfs costs much less than a flush of each file.
+func copyTree(ctx context.Context, from, to string) error {
+	// The kernel sends Pdeathsig when the starting thread ends. Without that signal, cp would outlive a killed agent, and write into
+	// the next agent's copy.
+	goruntime.LockOSThread()
+	defer goruntime.UnlockOSThread()
+	cmd := exec.CommandContext(ctx, "cp", "-axT", "--preserve=xattr", "--reflink=auto", "--", from, to)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	var output firstBytes
+	cmd.Stderr = &output
+	if err := cmd.Run(); err != nil {
+		return &quotingError{"cp has failed", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(output)))}
+	}
+	dir, err := openRootDir(to)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd()))), dir.Close())
+}
+
+// firstBytes is a writer that keeps the first cpOutputMax bytes.
+type firstBytes []byte
+
+func (b *firstBytes) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), cpOutputMax-len(*b))]...)
+	return len(p), nil
+}
+
+// renameDurably renames a directory unless ctx is done. Pods may use the claim as soon as a task is cancelled.
+func renameDurably(ctx context.Context, from, to string, flags uint) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, flags); err != nil {
+		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+	}
+	return atomicfile.SyncDir(filepath.Dir(to))
+}
