@@ -21,7 +21,9 @@ func claimsCommand() *cobra.Command {
 		Aliases: []string{"claim", "pvc"},
 		Short:   "List PersistentVolumeClaims, or erase their data",
 		Long: `Show the PersistentVolumeClaims with their state, size, pods and path. A Released claim
-has no manifest; its data stays until you run nodelet claims delete.`,
+has no manifest; its data stays until you run nodelet claims delete. A Copy has a claim's
+data from before a release, and Displaced has the data of a release that was rolled back;
+see nodelet help rollback-data.`,
 		Example: `  nodelet claims
   nodelet claims -n shop -o yaml`,
 		Args: noArgs,
@@ -101,9 +103,22 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 		if err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
+		noteKeptCopies(cmd, list.Items, selected)
 		return deleteClaims(cmd, selected, yes)
 	}
 	return cmd
+}
+
+// noteKeptCopies names the copies and the displaced data of the selected claims. They are erased only by name, because they may be
+// the only good data.
+func noteKeptCopies(cmd *cobra.Command, all []agentapi.ClaimState, selected []*agentapi.ClaimState) {
+	for i := range all {
+		c := &all[i]
+		isOriginal := func(s *agentapi.ClaimState) bool { return s.Namespace == c.Namespace && s.Name == c.Of }
+		if slices.ContainsFunc(selected, isOriginal) && !slices.Contains(selected, c) {
+			printNotes(cmd, fmt.Sprintf("data of claim %s stays in %s; nodelet claims delete %s/%s erases it", c.Of, c.Path, c.Namespace, c.Name))
+		}
+	}
 }
 
 // selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.

@@ -174,6 +174,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
 		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped, pathChecker: newPathChecker(overrides.checkPath), listeners: r.Listeners,
+		claimTasks: newClaimTasks(a.controlLoops, r.Volumes.Claims.RunTask),
 	}
 	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports))
 	if err != nil {
@@ -235,7 +236,7 @@ func (a *Agent) newSyncLoop(
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		sourcesChanged: make(chan struct{}, 1),
-		paths:          host.pathChecker, claimsLane: newClaimsLane(), listeners: r.Listeners,
+		paths:          host.pathChecker, claimsLane: newClaimsLane(), claimTasks: host.claimTasks, listeners: r.Listeners,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }

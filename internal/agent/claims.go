@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -157,11 +158,16 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 			Namespace: c.Key.Namespace, Name: c.Key.Name, State: agentapi.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
 			Users: slices.Concat(references.ClaimUsers(c.Key)), Message: claimMessage(c),
 		}
-		switch {
+		switch original, isCopy := claims.ParseBeside(c.Key.Name); {
 		case c.Pending != "":
 			item.State = agentapi.ClaimPending
-		case !c.Declared:
+		case c.Declared:
+		case original == "":
 			item.State = agentapi.ClaimReleased
+		case isCopy:
+			item.State, item.Of = agentapi.ClaimCopy, original
+		default:
+			item.State, item.Of = agentapi.ClaimDisplaced, original
 		}
 		if measure && c.Path != "" {
 			item.SizeBytes = sizeOf(ctx, a.loop.claims, c)

@@ -29,6 +29,7 @@ import (
 // hostNode implements executor.Node.
 type hostNode struct {
 	*pathChecker
+	*claimTasks
 	logsLane  host.Lane // for reads of the log directory
 	images    *images.Manager
 	logs      *logs.Manager

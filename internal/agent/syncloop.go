@@ -73,6 +73,8 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.Handle(controller.ListenersChanged{Owners: l.listeners.TakeChanged()})
 		case <-l.claimsLane.Freed:
 			l.rebindClaims()
+		case done := <-l.claimTasks.done:
+			l.Handle(done)
 		case <-l.devices.Changes():
 			l.handleDevices()
 		case <-l.reloadCh:
@@ -116,6 +118,7 @@ type syncLoop struct {
 	hasRetainedClaims bool // claims are retained for superseded revisions; any local source update may release them
 	claimsLane        *host.Lane
 	claimsOutdated    bool // the last call of bindClaims has not got its result
+	claimTasks        *claimTasks
 	paths             *pathChecker
 	listeners         *listeners.Watcher
 	userNamespaces    *node.UserRanges

@@ -18,6 +18,8 @@
 //  3. On a Tick, each SidecarSet takes a step of its rollout (rollout.go, sidecars_rollout.go). A new pod gets its sidecars
 //     when it is admitted (sidecars_inject.go).
 //  4. A pod that must start from a stored revision gets pins for the images and ConfigMaps of that revision (pins.go).
+//  5. A pod whose claim is copied before a release, or restored with a rollback, waits for admission meanwhile (claim_copies.go,
+//     claim_guards.go).
 //
 // # Packages
 //

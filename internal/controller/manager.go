@@ -56,6 +56,7 @@ func (m *Manager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Eff
 	save := m.sidecars.save()
 	awaitsSave := m.sidecars.stored.isSaving()
 	m.pods.Admit(awaitsSave)
+	m.workloads.requestClaimTasks()
 
 	// Step 4: publish the status, but not before admission has run.
 	m.schedulePublish(e)
@@ -106,6 +107,7 @@ func declaresSidecarSets(s *podmanager.Snapshot) bool { return len(s.SidecarSets
 // longer allow an update that a rollout step would apply.
 func (m *Manager) decide(e podmanager.Event) {
 	tick, isTick := e.(podmanager.Tick)
+	m.workloads.checkCopies(m.now)
 	if m.changes.take(stepPlan) || isTick && m.workloads.needsPlan(m.now, m.changes.isDue(stepRollOut)) {
 		m.changes.schedule(stepPublish)
 		m.planner.plan(m.now)
@@ -133,7 +135,8 @@ func (m *Manager) WakeAt() pod.Timestamp {
 	if m.changes.isDue(stepRollOut) {
 		return m.now
 	}
-	return pod.Earliest(m.pods.WakeAt(), pod.Earliest(m.sidecars.wakeAt, m.workloads.wakeAt))
+	workloads := pod.Earliest(m.workloads.wakeAt, m.workloads.copiesWakeAt())
+	return pod.Earliest(m.pods.WakeAt(), pod.Earliest(m.sidecars.wakeAt, workloads))
 }
 
 // callbacks implements [podmanager.Controllers], through which the pod manager calls the controllers.

@@ -24,7 +24,7 @@ func (w *workloads) neighbours(key types.NamespacedName) (out revision.Neighbour
 		}
 		if name := "pod " + e.Key.String(); w.hasCrashed(e) {
 			out.Crashed = append(out.Crashed, name)
-		} else if isStarting(e) {
+		} else if isStarting(e) || w.copyOf(e.Owner()).IsBusy() {
 			out.Starting = min(cmp.Or(out.Starting, name), name)
 		}
 	}

@@ -37,6 +37,7 @@ func (p *pinner) PinsFor(desired *corev1.Pod, injections pod.Sidecars) pod.Pins 
 		pins.Outdated = slices.Concat(pins.Outdated, ofSet.Outdated)
 		pins.Unproven = pins.Unproven || ofSet.Unproven
 	}
+	pins.CopiedClaim = p.workloads.copiedClaim(desired)
 	pins.Followed = p.followedTags(desired, injections)
 	return pins
 }

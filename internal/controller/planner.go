@@ -193,6 +193,7 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.Values = pl.valuesOf(p.templatePod())
 	in.Neighbours = pl.neighbours
 	in.SetVersion = pl.sidecars.versionsFor(p)
+	in.CopyObstacle = pl.copyObstacle(p)
 	in.Hooks = pl.hooksOf(p)
 	if p.hooks = in.Hooks; in.Hooks.IsHook {
 		in.HookBuilds = pl.buildsOf(pl.charts[p.origin()])
@@ -207,6 +208,10 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 		if decision.Failed && history.Failure.LogPath != "" {
 			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
 		}
+	}
+
+	if decision.ClaimTask != p.ClaimTask {
+		pl.manager.RequestAdmission()
 	}
 
 	pl.sources.ReplacePods(p.source, p.Pods, decision.Pods)

@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
@@ -24,6 +25,9 @@ type workloads struct {
 	states       map[apps.Key]workload.State // a state may outlast its workload's manifest
 	editedStates sets.Set[apps.Key]          // the states that editState has changed since the last plan
 	stored       *storedCollection           // the encoded states, by Key.String
+
+	copies     map[apps.Key]*copyWatch // see claim_copies.go
+	claimTasks []claims.Task           // as last requested
 
 	plans     map[apps.Key]*workloadPlan                // one plan for each declared workload
 	order     []*workloadPlan                           // the plans, sorted by source and key
@@ -58,6 +62,7 @@ func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {
 		states:       map[apps.Key]workload.State{},
 		editedStates: sets.New[apps.Key](),
 		stored:       newStoredCollection(),
+		copies:       map[apps.Key]*copyWatch{},
 		plans:        map[apps.Key]*workloadPlan{},
 		ownedPods:    map[apps.Key]map[string]workload.OwnedPod{},
 	}
@@ -73,7 +78,9 @@ func (w *workloads) recover(saved map[string][]byte) error {
 			continue
 		}
 		w.stored.load(name, raw)
-		w.states[apps.ParseKey(name)] = state
+		key := apps.ParseKey(name)
+		w.states[key] = state
+		w.watchCopy(key, state.Rollout.History.Copy)
 	}
 	return errors.Join(errs...)
 }
@@ -93,7 +100,12 @@ func (w *workloads) clockJumped(now pod.Timestamp) bool {
 
 // storeState replaces the state of a workload, in memory and with the next save.
 func (w *workloads) storeState(key apps.Key, state workload.State) {
+	before := w.copyOf(key)
 	w.states[key] = state
+	w.watchCopy(key, *before)
+	if !sameStage(before, w.copyOf(key)) {
+		w.copyChanged(key)
+	}
 	name := key.String()
 	if raw := encodeState(name, state); string(raw) == "{}" {
 		w.stored.revert(name) // an empty state is not worth a write
@@ -149,15 +161,17 @@ func (w *workloads) save() []podmanager.Effect {
 		}
 		return nil
 	}
+	w.beginSavingCopies()
 	put, drop := w.stored.beginSave()
 	return []podmanager.Effect{SaveWorkloads{Put: put, Drop: drop}}
 }
 
-// finishSave records the result of save. Unlike SidecarSets, workloads keep rolling out after a failed save. The only consequence
-// is that the pods of finished Jobs are not deleted. Every plan retries the save.
+// finishSave records the result of save. Unlike SidecarSets, workloads keep rolling out after a failed save. Only the deletion
+// of the pods of finished Jobs waits, and whatever a restore of a claim could harm (claim_guards.go). Every plan retries the save.
 func (w *workloads) finishSave(err error, now pod.Timestamp) {
 	failedBefore := w.stored.failed
 	w.stored.finishSave(err)
+	w.finishSavingCopies(err == nil)
 	if w.stored.failed != failedBefore {
 		w.changes.schedule(stepRollOut | stepPlanAllWorkloads)
 	}

@@ -20,7 +20,7 @@ func (m *Manager) admit() {
 	}
 	admittedPods := m.Pods.admittedPods()
 	for _, c := range candidates {
-		if e := m.Pods.Entries[c.key]; e.reserved != nil && !m.queue.awaitsOldPods(e.Desired) {
+		if e := m.Pods.Entries[c.key]; e.reserved != nil && m.queue.rolloutWait(e.Desired) == nil {
 			e.releaseReservation() // the replacement takes the reserved resources now, or cannot use them
 			admittedPods = m.Pods.admittedPods()
 		}

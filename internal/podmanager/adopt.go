@@ -108,7 +108,8 @@ func (m *Manager) adopt(e *Entry) bool {
 	}
 	o := m.Pods.takeOrphan(uid)
 	identity, _ := o.Identity()
-	if e.Desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.Desired)) { // the manifest has changed
+	manifestChanged := e.Desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.Desired))
+	if manifestChanged || m.queue.controllers.ClaimWait(e.Desired) != nil { // an adopted pod would start without waiting
 		p := reconstruct(uid, o)
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)
 		// Store the deletion with the pod, so that a restarted agent does not mistake it for the desired pod.

@@ -30,6 +30,12 @@ type Controllers interface {
 	PinsFor(desired *corev1.Pod, sidecars pod.Sidecars) pod.Pins
 	WithPins(next *corev1.Pod, instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) *corev1.Pod
 
+	// ClaimWait returns why a workload's pod must wait for a copy or a restore of its claim, or nil. That takes a new pod, not an
+	// update in place. RequestClaims announces that admission has accepted a pod, and returns why that pod must wait for the claim of
+	// another workload, or nil.
+	ClaimWait(desired *corev1.Pod) *pod.Wait
+	RequestClaims(effective *corev1.Pod) *pod.Wait
+
 	// HasServed reports whether a pod of a workload has been available with the revision of this one.
 	HasServed(desired *corev1.Pod) bool
 	// JobFailure returns how to stop a pod if its Job has failed.
@@ -61,7 +67,7 @@ func (ControllerEffect) effect() {}
 
 // Register connects the controllers. It must precede the first event.
 func (m *Manager) Register(c Controllers) {
-	m.agenda.watcher, m.injector.controllers, m.updatePlanner.controllers = c, c, c
+	m.agenda.watcher, m.injector.controllers, m.queue.controllers, m.updatePlanner.controllers = c, c, c, c
 }
 
 // RequestSync makes the next Reconcile apply what the controllers have declared with [Sources.ReplacePods].

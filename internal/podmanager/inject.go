@@ -64,7 +64,9 @@ func (in *injector) injectOrphan(desired *corev1.Pod, o pod.Observation, now pod
 		message := "Adopted the running pod without its sidecars: " + err.Error()
 		return desired, nil, []Effect{PodEvent(desired, corev1.EventTypeWarning, ReasonInjection, message)}
 	}
-	return out, sidecars, nil
+	pins := pod.PinsOf(out)
+	pins.CopiedClaim = in.controllers.PinsFor(desired, sidecars).CopiedClaim // the other pins can follow the worker's first report
+	return pod.WithPins(out, pins), sidecars, nil
 }
 
 // restore returns a stored pod with what its controllers have decided since its checkpoint. Their state reaches the disk first.

@@ -20,6 +20,7 @@ type queue struct {
 	pods        *Table
 	suspensions *suspensions
 	injector    *injector
+	controllers Controllers
 
 	waiting map[pod.ObjectKey]*queueEntry // pods without a worker
 	round   int
@@ -111,12 +112,14 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 	if why := q.suspensions.reason(e.Desired, nil); why != nil {
 		return nil, q.keepPending(e.Desired, corev1.EventTypeNormal, pod.Wait{Reason: why.Reason, Message: why.Message}, why.Reason)
 	}
-	if q.awaitsOldPods(e.Desired) {
-		why := pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
-		return nil, q.keepPending(e.Desired, corev1.EventTypeNormal, why, why.Reason)
+	if why := q.rolloutWait(e.Desired); why != nil {
+		return nil, q.keepPending(e.Desired, corev1.EventTypeNormal, *why, why.Reason)
 	}
 	in, why := q.check(e.Desired, admittedPods, now)
 	if why == nil {
+		if why := q.controllers.RequestClaims(in.Pod); why != nil {
+			return nil, q.keepPending(e.Desired, corev1.EventTypeNormal, *why, why.Reason)
+		}
 		q.remove(c.key)
 		return &in, nil
 	}
@@ -229,6 +232,14 @@ func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause stri
 		}
 	}
 	return out
+}
+
+// rolloutWait returns why the rollout of its workload holds a new pod back, or nil. The pod keeps its reservation meanwhile.
+func (q *queue) rolloutWait(p *corev1.Pod) *pod.Wait {
+	if q.awaitsOldPods(p) {
+		return &pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
+	}
+	return q.controllers.ClaimWait(p)
 }
 
 // awaitsOldPods reports whether the strategy Recreate holds a new pod back. This is decided at admission, so that the

@@ -56,6 +56,7 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 	update := &updatePlan{class: specdiff.Classify(instance.Desired, desired), sidecars: instance.Sidecars}
 	owner := p.sources.ownerOf(desired)
 	changesInPlace := update.class != specdiff.None && !update.replaces()
+	claimWait := p.controllers.ClaimWait(desired)
 	switch {
 	case update.replaces() && pod.FromCluster(instance.Pod):
 		update.class = specdiff.ImageUpdate // the API server allows only in-place changes
@@ -65,6 +66,8 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 		update.class = specdiff.Replace
 	case !changesInPlace:
 		// The pod is unchanged, or is replaced anyway.
+	case claimWait != nil:
+		update.replaceReason = claimWait.Message
 	case !apps.TemplateChanged(instance.Desired, desired):
 		p.planRestart(update, instance, desired, now)
 	case !instance.IsObserved():

@@ -106,6 +106,8 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Node.PullImages(e.Images)
 	case podmanager.CheckPaths:
 		x.Node.CheckPaths(e.Paths)
+	case controller.RunClaimTasks:
+		x.Node.RunClaimTasks(e.Tasks)
 	case controller.WatchListeners:
 		x.Node.WatchListeners(e.Checks)
 	case controller.ReadFailureLog:

@@ -5,6 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/pod"
@@ -50,6 +51,7 @@ type Node interface {
 	ClaimPorts(p *corev1.Pod)
 	PullImages(images map[string]pod.PrePullOptions)
 	CheckPaths(paths []pod.RequiredPath)
+	RunClaimTasks(tasks []claims.Task)
 	WatchListeners(checks map[apps.Key]pod.ListenerCheck)
 	LastLogLines(path string) []string
 	SetSuspended(reason string)

@@ -96,7 +96,8 @@ func isInitializing(p *corev1.Pod) bool {
 
 // hasSetback reports whether a pod was rejected, or has a fault that a healthy start does not have.
 func hasSetback(p *corev1.Pod) bool {
-	return p.Status.Reason != "" || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
+	isRejected := p.Status.Reason != "" && p.Status.Reason != pod.ReasonCopyingClaim
+	return isRejected || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
 }
 
 // sentence joins the clauses that are not empty.

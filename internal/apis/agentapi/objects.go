@@ -147,6 +147,9 @@ const (
 	ClaimPending  = "Pending"
 	ClaimBound    = "Bound"
 	ClaimReleased = "Released"
+	// ClaimCopy is the data of a claim from before a release. ClaimDisplaced is the release's data, after that copy was restored.
+	ClaimCopy      = "Copy"
+	ClaimDisplaced = "Displaced"
 )
 
 // ClaimList is the response of GET /claims.
@@ -161,6 +164,8 @@ type ClaimState struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	State     string `json:"state"`
+	// Of names the claim that the data comes from, in the states ClaimCopy and ClaimDisplaced.
+	Of string `json:"of,omitempty"`
 	// Volume is the name of the PersistentVolume. It is empty if nodelet provisioned a local directory for the claim.
 	Volume string `json:"volume,omitempty"`
 	Path   string `json:"path,omitempty"`

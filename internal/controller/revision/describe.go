@@ -129,6 +129,10 @@ func (h *History) Report(restart string) Report {
 // WhatHappensNext says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet
 // does not go back. restart is the command that retries the revision, or "".
 func (h *History) WhatHappensNext(restart string) string {
+	return h.whatPodsDoNext(restart) + h.afterFailureNote()
+}
+
+func (h *History) whatPodsDoNext(restart string) string {
 	switch {
 	case h.State == Postponed:
 		return "pods start from the last good revision, and the update is retried automatically"

@@ -24,8 +24,11 @@
 // release, the failure is no longer reported. But the release passes only after a trialPeriod without a crash, and until then one
 // crash fails it again (recovery.go).
 //
-// A release has two retries, with two exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
-// If it has failed while the annotation on-failure was Hold, it gets no retry, even after the annotation is removed.
+// A workload may name a claim that goes back together with its pod. claim_copy.go has those rules.
+//
+// A release has two retries, with three exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
+// If it has failed while the annotation on-failure was Hold, it gets no retry, even after the annotation is removed. Nor does it
+// after its claim was restored.
 //
 // # One call
 //

@@ -125,9 +125,10 @@ func (j *judge) noRollbackEvent() event {
 	return rollbackBecameAllowed
 }
 
-// hasMigratedLate reports whether a pod that should go back still runs the release, and may have migrated its data by now.
+// hasMigratedLate reports whether a pod that should go back still runs the release, and may have migrated its data by now. It also
+// applies if the migrated data should have gone back with the pod, and does not.
 func (j *judge) hasMigratedLate() bool {
-	return j.findNoRollbackReason() == dataMigrated && slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated)
+	return j.findNoRollbackReason() == dataMigrated && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated))
 }
 
 // postponedEvent tries the release again after a waiting time. The release stays postponed while a ConfigMap or a Secret that it
@@ -166,6 +167,9 @@ func (j *judge) restoredEvent() event {
 
 // retryDelay returns how long the good revision must serve before the next retry, and whether a retry is left.
 func (h *History) retryDelay() (delay time.Duration, left bool) {
+	if h.Copy.MayBeRestored() {
+		return 0, false // the restore cancels the retries
+	}
 	if h.Release.Retries == 0 {
 		return firstRetryDelay, true
 	}

@@ -29,6 +29,9 @@ type Revision struct {
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
 	// MigratedIn names the pods in which a later revision may have migrated data.
 	MigratedIn []string `json:"migratedIn,omitempty"`
+	// LaterImageRan means that a later image may have run on the data, however briefly, and that no pod has been available with this
+	// revision since. A copy would then not hold this revision's data.
+	LaterImageRan bool `json:"laterImageRan,omitempty"`
 }
 
 // Start is what one container starts from.
@@ -229,15 +232,16 @@ func (j *judge) updateGood() {
 }
 
 // confirm completes the record of a good revision from an available pod that runs it, because an earlier nodelet version may have
-// stored only the template. It also removes the pod from MigratedIn.
+// stored only the template. The pod also shows that the revision can read its data.
 func (j *judge) confirm(p *Pod, good *Revision) {
 	good.Listens = good.Listens || p.Listens
 	containers := withStartsOf(p, good.Containers)
-	if maps.Equal(containers, good.Containers) && !slices.Contains(good.MigratedIn, p.name()) || !j.isAvailable(p) {
+	dataIsInDoubt := good.LaterImageRan || slices.Contains(good.MigratedIn, p.name())
+	if maps.Equal(containers, good.Containers) && !dataIsInDoubt || !j.isAvailable(p) {
 		return
 	}
 	good.Containers = containers
-	good.MigratedIn = without(good.MigratedIn, []string{p.name()}) // the pod has shown that the revision can read its data
+	good.MigratedIn, good.LaterImageRan = without(good.MigratedIn, []string{p.name()}), false
 }
 
 // withStartsOf returns a copy of known, in which the images and values that are missing are taken from the containers of a pod.

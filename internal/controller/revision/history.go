@@ -50,6 +50,12 @@ type History struct {
 	Release          release          `json:"release,omitzero"`
 	Observed         observation      `json:"turn,omitzero"`
 
+	// Copy is the latest copy of the workload's claim. KeptCopies has the copies that a later release removes; see claim_copy.go.
+	Copy       ClaimCopy  `json:"claimCopy,omitzero"`
+	KeptCopies []keptCopy `json:"keptCopies,omitempty"`
+	// CouldCopyClaim is [Input.CouldCopyClaim].
+	CouldCopyClaim bool `json:"-"`
+
 	// Unproven names the pods that run a revision with which no pod has been available.
 	Unproven []string `json:"onTrial,omitempty"`
 	// Migrated names the pods that must not go back, because they may have migrated their data.
@@ -97,6 +103,11 @@ type release struct {
 	// RestoredContainers names the containers that have failed with the good template, but with another build or other values. The
 	// template does not change in a retry, so no rollout restarts these containers; findOutdated does.
 	RestoredContainers []string `json:"restored,omitempty"`
+	// HadCopy means that the release has had its only chance of a copy of the claim.
+	HadCopy bool `json:"hadCopy,omitempty"`
+	// MissedRestore means that a rollback was decided because the copy was restorable, and that it is not restored after all. The next
+	// call of Judge decides again.
+	MissedRestore bool `json:"missedRestore,omitempty"`
 }
 
 // observation is what has been observed since the state began. It concerns the good revision in the state Restored, and the release
@@ -217,7 +228,7 @@ func (h *History) WithLog(lines []string) History {
 func (h *History) clone() History {
 	out := *h
 	out.Good, out.StartedEarlier = slices.Clone(h.Good), slices.Clone(h.StartedEarlier)
-	out.CrashedLate = slices.Clone(h.CrashedLate)
+	out.CrashedLate, out.KeptCopies = slices.Clone(h.CrashedLate), slices.Clone(h.KeptCopies)
 	out.Observed.Crashes = maps.Clone(h.Observed.Crashes)
 	if h.Candidate != nil {
 		out.Candidate = new(*h.Candidate)

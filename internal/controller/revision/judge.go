@@ -36,7 +36,7 @@ const maxTransitions = 5
 // times at which it must be called again. The package comment has an example.
 func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	j := judge{History: h.Declare(in.Desired, in.Now), in: in, requeue: requeue}
-	j.AwaitsHook = in.AwaitsHook
+	j.AwaitsHook, j.CouldCopyClaim = in.AwaitsHook, in.CouldCopyClaim
 	// Decide nothing until all pods have been inspected, because a pod may have become available while the agent was down.
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
@@ -68,7 +68,7 @@ func (j *judge) run() {
 	}
 	j.dropUnusedRevisions()
 
-	j.NoRollbackReason, j.Migrated = rollbackAllowed, nil
+	j.NoRollbackReason, j.Migrated, j.Release.MissedRestore = rollbackAllowed, nil, false
 	if j.State == NoRollback {
 		j.NoRollbackReason = j.findNoRollbackReason()
 		j.Release.KeptAfterFailure = j.KeepsFailedPods() && j.Published() != nil
@@ -76,8 +76,8 @@ func (j *judge) run() {
 	if len(j.Good) == 0 {
 		return // no pod has anything to go back to
 	}
-	if !j.StartsFromGood() && j.protectsData() {
-		j.Migrated = j.LastGood().MigratedIn
+	if !j.StartsFromGood() {
+		j.Migrated = j.heldByMigration()
 	}
 	j.Unproven = names(j.pods(j.isUnproven))
 	j.ReachedNoPod = len(j.pods(func(p *Pod) bool { return p.Reached })) == 0
@@ -112,13 +112,18 @@ func (j *judge) do(s step, ended observation) {
 			j.Candidate = nil
 		}
 		j.promoteCandidate()
+		j.forgetOldCopy()
 		j.Since, j.Failure, j.Release, j.Outdated = j.in.Now, nil, release{}, nil
 	case recordCandidate:
 		j.recordCandidate()
 		j.endFailure()
 		j.Release.WasAvailable = true
 	case settle:
-		j.promoteCandidate()
+		if j.Candidate != nil {
+			j.markObsoleteCopies()
+			j.promoteCandidate()
+			j.forgetOldCopy()
+		}
 		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
 		// template.
 		j.Good[len(j.Good)-1].MigratedIn = nil

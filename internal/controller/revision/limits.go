@@ -42,6 +42,14 @@ const (
 	resumeInitial, resumeMax = 30 * time.Second, time.Hour
 )
 
+// The copies of claims.
+const (
+	// MaxClaimTaskTime is how long the copy or the restore of a claim may keep a pod down.
+	MaxClaimTaskTime = 10 * time.Minute
+	// maxKeptCopies is how many unused copies a workload remembers for their removal. Only the user removes the older copies.
+	maxKeptCopies = 10
+)
+
 const (
 	// migrationTime is how long a container with a changed image must run in one go to have possibly migrated its data. Readiness
 	// says nothing about that, because databases migrate before they are ready.

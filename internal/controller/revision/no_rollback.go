@@ -41,7 +41,7 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 		return goodWithdrawn
 	case j.reachedOnlySurgePod(onTrial):
 		return onlySurgePod
-	case j.protectsData() && len(j.LastGood().MigratedIn) > 0:
+	case len(j.heldByMigration()) > 0:
 		return dataMigrated
 	}
 	return rollbackAllowed
@@ -58,6 +58,14 @@ func (j *judge) reachedOnlySurgePod(onTrial []*Pod) bool {
 
 // protectsData reports whether a possible migration prevents a rollback. It does unless on-failure is Rollback.
 func (j *judge) protectsData() bool { return j.in.OnFailure != apps.OnFailureRollback }
+
+// heldByMigration returns the pods that a possible migration keeps from going back. There are none if their data goes back too.
+func (j *judge) heldByMigration() []string {
+	if !j.protectsData() || j.Copy.MayBeRestored() {
+		return nil
+	}
+	return j.LastGood().MigratedIn
+}
 
 // canMigrate reports whether a pod has a container with a changed image and a writable volume, and on-failure is not Rollback. If
 // such a container runs for migrationTime, the pod no longer goes back.
@@ -81,6 +89,7 @@ func (j *judge) trackMigrations() {
 	for _, p := range j.pods(func(p *Pod) bool { return p.hasData() && !j.hasMigrated(p) && (j.isOnTrial(p) || !j.RunsGood(p)) }) {
 		migratedByOther := j.in.SharesData && len(good.MigratedIn) > 0
 		changed := slices.Concat(p.withChangedImage(good), p.successors(good))
+		good.LaterImageRan = good.LaterImageRan || slices.ContainsFunc(changed, func(c Container) bool { return c.HasData })
 		if migratedByOther || slices.ContainsFunc(changed, func(c Container) bool { return j.mayHaveMigrated(p, c) }) {
 			good.MigratedIn = union(good.MigratedIn, []string{p.name()})
 		}

@@ -14,7 +14,11 @@ func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
 	if since.IsZero() { // the beginning of the state, or a later boot
 		since = h.Observed.Since.Wall
 	}
-	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: h.next(onFailure, restart)}
+	next := h.next(onFailure, restart)
+	if h.Published() == nil {
+		next += h.claimNote()
+	}
+	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next}
 }
 
 func (h *History) next(onFailure, restart string) string {
@@ -27,8 +31,10 @@ func (h *History) next(onFailure, restart string) string {
 		return "pods start from the last good revision until the missing ConfigMap, Secret or key is added"
 	case h.State == Postponed:
 		return "pods start from the last good revision; the next try comes at " + clockTime(h.Observed.Since.Add(h.waitingTime()))
-	case h.Failure != nil:
+	case h.Published() != nil:
 		return h.WhatHappensNext(restart)
+	case h.Failure != nil:
+		return h.whatPodsDoNext(restart)
 	case h.AwaitsHook:
 		return "pods keep the last good revision until the Helm hooks of the release have succeeded"
 	}

@@ -30,6 +30,9 @@ func (r *reconciler) deadlineApplies() bool {
 	if r.deadline == 0 || r.rollout.Complete || r.failed() || r.awaitsHook {
 		return false
 	}
+	if r.rollout.History.Copy.IsBusy() {
+		return false
+	}
 	for _, owned := range r.in.OwnedPods {
 		if owned.Stopping {
 			return false // unlike in Kubernetes, the new version waits for the old version to exit

@@ -30,7 +30,7 @@
 //  2. Find the available pods (rollout.go, listeners.go).
 //  3. Record whether the rollout has completed or missed its deadline (rollout.go, deadline.go).
 //  4. Choose a revision for each missing pod (scale.go).
-//  5. Update pods to the target, within the budgets (update.go).
+//  5. Update pods to the target, within the budgets (update.go). Decide whether a claim is copied or restored first (claim_copy.go).
 //  6. List the desired pods (scale.go, surge.go).
 //  7. Report the status and the events (status.go, events.go).
 //

@@ -36,6 +36,7 @@ func decideReplicas(in Input) Decision {
 	r := newReconciler(&in, &out)
 
 	// Step 1: Judge the revisions, and find the target.
+	r.abandonUnwantedCopy()
 	r.judgeRevisions()
 	r.chooseTarget()
 
@@ -54,6 +55,7 @@ func decideReplicas(in Input) Decision {
 	// Step 5: Update pods. The budgets depend on whether a surge pod can run.
 	r.checkSurge()
 	r.updatePods()
+	r.prepareClaim()
 
 	// Step 6: List the desired pods.
 	r.addRegularPods()

@@ -54,8 +54,9 @@ func (r *reconciler) judgeInput() revision.Input {
 		Deadline:   cmp.Or(r.deadline, revision.DefaultDeadline),
 		Now:        r.in.Now,
 
-		Neighbours: r.in.Neighbours,
-		SetVersion: r.in.SetVersion,
+		CouldCopyClaim: apps.SupportsRollbackVolume(apps.KindOf(r.in.Workload)) && r.annotatedClaim() == "",
+		Neighbours:     r.in.Neighbours,
+		SetVersion:     r.in.SetVersion,
 	}
 	if r.paused {
 		in.Deadline = 0
@@ -85,7 +86,7 @@ func (r *reconciler) existing() []*replica {
 }
 
 func (r *reconciler) podsToJudge() (pods []revision.Pod) {
-	awaitsOldPods := r.recreate && r.hasOldPods()
+	waitsByDesign := r.recreate && r.hasOldPods() || r.rollout.History.Copy.IsBusy()
 	for _, rep := range r.existing() {
 		p := revision.Pod{
 			View:       rep.View,
@@ -94,7 +95,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Reached:    rep.revision == r.declared.id && !r.awaitsHook,
 			MinReady:   r.firstReadyPeriod(rep),
 			Down:       !rep.ready(),
-			Unadmitted: rep.AwaitsAdmission && !awaitsOldPods,
+			Unadmitted: rep.AwaitsAdmission && !waitsByDesign,
 			Surge:      rep == r.surge,
 			Containers: rep.Containers,
 			Sets:       rep.Sets,

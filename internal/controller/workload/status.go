@@ -97,6 +97,9 @@ func (r *reconciler) describeWait(status *apps.Status, progress string) {
 		}
 	}
 	status.Message += r.rollout.History.UncountedCrashNote()
+	if c := &r.rollout.History.Copy; c.IsBusy() {
+		status.Message += "; " + c.Describe()
+	}
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}

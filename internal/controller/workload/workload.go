@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/controller/minready"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/tags"
@@ -113,6 +114,9 @@ type Input struct {
 	HasTargetPort func(*corev1.Pod) bool
 	// RestartsContainers reports whether updating the existing pod with next's name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool
+	// CopyObstacle returns why a copy of a claim would not hold the good revision's data, as far as other workloads know, or "".
+	// newImages are the release's images that can write to the claim.
+	CopyObstacle func(claim string, newImages []string) string
 	// RunsAsOrphan looks for a pod with the given pod's name that is running although the agent has no stored state for it. runs
 	// means that there is such a pod, and same means that it runs the given version.
 	RunsAsOrphan func(*corev1.Pod) (runs, same bool)
@@ -138,6 +142,8 @@ type Decision struct {
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	// The message of Status then ends with [PostInstallAdvice].
 	HookMayNeedWorkload bool
+	// ClaimTask is the copy or the restore of a claim that must end before the desired pod starts, or "".
+	ClaimTask claims.TaskKind
 	// Paused means that the strategy updates no existing pod.
 	Paused        bool
 	Disruption    Disruption

@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -152,6 +153,7 @@ func (p executorDeps) Deleted(deleted *corev1.Pod) { p.w.cluster.confirmDeletion
 
 func (executorDeps) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
 func (executorDeps) ClaimPorts(*corev1.Pod)                           {}
+func (executorDeps) RunClaimTasks([]claims.Task)                      {}
 func (executorDeps) SetSuspended(string)                              {}
 func (executorDeps) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
 func (executorDeps) Describe(types.UID, pod.StatusOverlay)            {}

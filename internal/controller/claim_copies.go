@@ -1,0 +1,209 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// This file runs the copies and restores of claims that the workloads decide on (revision/claim_copy.go), and claim_guards.go keeps
+// the pods from making a restore unsafe. Both work from the stored states and not from the plans, because a restarted agent runs pods
+// before it has read their manifests.
+
+// RunClaimTasks lists the tasks that should run now. A running task that it omits is cancelled. Each task that is not cancelled
+// ends with the event ClaimTaskDone.
+type RunClaimTasks struct {
+	podmanager.ControllerEffect
+	Tasks []claims.Task
+}
+
+// ClaimTaskDone is the result of a task of RunClaimTasks.
+type ClaimTaskDone struct {
+	podmanager.ControllerEvent
+	Task   claims.Task
+	Result claims.Result
+}
+
+// copyWatch exists for a workload while its copy is active, in memory or in the state file, or while copies are being removed.
+type copyWatch struct {
+	// saved is the copy as a restarted agent would find it. saving is the copy in the save that is in progress.
+	saved, saving revision.ClaimCopy
+	// deadline is when the current copy or restore fails. It is not stored, because a restarted agent begins the task again.
+	deadline pod.Timestamp
+}
+
+func sameStage(a, b *revision.ClaimCopy) bool { return a.Stage == b.Stage && a.Name == b.Name }
+
+func (w *workloads) copyOf(key apps.Key) *revision.ClaimCopy {
+	return new(w.states[key].Rollout.History.Copy)
+}
+
+// watchedKeys returns the workloads that have a copyWatch, in a fixed order. On most nodes there are none.
+func (w *workloads) watchedKeys() []apps.Key {
+	return slices.SortedFunc(maps.Keys(w.copies), func(a, b apps.Key) int { return cmp.Compare(a.String(), b.String()) })
+}
+
+// watchCopy starts to watch a workload if its history needs that. saved is the copy in the state file.
+func (w *workloads) watchCopy(key apps.Key, saved revision.ClaimCopy) {
+	if w.copies[key] == nil && needsWatch(w.history(key)) {
+		w.copies[key] = &copyWatch{saved: saved, saving: saved}
+	}
+}
+
+func needsWatch(h *revision.History) bool { return h.Copy.IsActive() || len(h.Removals("")) > 0 }
+
+// copyChanged reports a new stage of a workload's copy, and makes the workload decide again.
+func (w *workloads) copyChanged(key apps.Key) {
+	w.editedStates.Insert(key)
+	w.changes.schedule(stepPlan)
+	if watch := w.copies[key]; watch != nil {
+		watch.deadline = pod.Timestamp{}
+	}
+	switch c := w.copyOf(key); c.Stage {
+	case revision.Restorable:
+		w.recordEvent(key, corev1.EventTypeNormal, "ClaimCopied", c.Describe())
+	case revision.DataRestored:
+		w.recordEvent(key, corev1.EventTypeWarning, "ClaimRestored", c.Describe())
+	case revision.Abandoned:
+		w.recordEvent(key, corev1.EventTypeNormal, "ClaimCopyAbandoned", c.Describe())
+	case revision.CopyFailed:
+		w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyFailed", withDetail(c.Describe(), c.Detail))
+	case revision.RestoreFailed:
+		w.recordEvent(key, corev1.EventTypeWarning, "ClaimRestoreFailed", withDetail(c.Describe(), c.Detail))
+	case revision.Copying, revision.Restoring: // the waiting pod has an event
+	}
+}
+
+func withDetail(message, detail string) string {
+	if detail == "" {
+		return message
+	}
+	return message + " (" + detail + ")"
+}
+
+// recordEvent records an event of a Deployment or a StatefulSet, whose manifest may be gone.
+func (w *workloads) recordEvent(key apps.Key, kind, reason, message string) {
+	object := corev1.ObjectReference{APIVersion: "apps/v1", Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
+	w.manager.Emit(podmanager.RecordEvent{Object: object, Type: kind, Reason: reason, Message: message})
+}
+
+func (w *workloads) setHistory(key apps.Key, h revision.History) {
+	w.editState(key, func(state *workload.State) { state.Rollout.History = h })
+	w.changes.schedule(stepPlan)
+}
+
+// checkCopies ends each copy that the pods, the user or the time have made unusable. It runs for every event, before the plan.
+func (w *workloads) checkCopies(now pod.Timestamp) {
+	for _, key := range w.watchedKeys() {
+		h, watch := w.history(key), w.copies[key]
+		if !needsWatch(h) && sameStage(&watch.saved, &h.Copy) {
+			delete(w.copies, key)
+			continue
+		}
+		if why := w.whyCopyIsAbandoned(key); why != "" {
+			w.setHistory(key, h.AbandonCopy(why))
+		} else if why := w.whyTaskFails(key, now); why != "" {
+			w.setHistory(key, h.FinishTask(h.ClaimTask(key.Namespace), claims.Result{Failure: why}))
+		}
+	}
+}
+
+// whyTaskFails returns why the copy or the restore of a workload's claim cannot go on, or "".
+func (w *workloads) whyTaskFails(key apps.Key, now pod.Timestamp) string {
+	c, watch := w.copyOf(key), w.copies[key]
+	if !c.IsBusy() || !w.pods.RuntimeListed {
+		return ""
+	}
+	if watch.deadline.IsZero() {
+		watch.deadline = now.Add(revision.MaxClaimTaskTime)
+	}
+	users := w.claimUsers(key, c.Claim)
+	switch i := slices.IndexFunc(users, mayRun); {
+	case i >= 0:
+		return "pod " + users[i].Key.Name + " mounts the claim"
+	case c.Stage == revision.Copying && w.stored.failed && !sameStage(c, &watch.saved):
+		return "the state file cannot be written"
+	case watch.deadline.Reached(now):
+		return fmt.Sprintf("that took more than %.0f minutes", revision.MaxClaimTaskTime.Minutes())
+	}
+	return ""
+}
+
+// copiesWakeAt returns the earliest deadline of a task.
+func (w *workloads) copiesWakeAt() (at pod.Timestamp) {
+	for key, watch := range w.copies {
+		if w.copyOf(key).IsBusy() {
+			at = pod.Earliest(at, watch.deadline)
+		}
+	}
+	return at
+}
+
+// tasksOf returns the tasks of a workload that can run now. A copy or a restore waits until the state file says that it has begun,
+// and until the earlier pods are cleaned up, because their subPath mounts refer to the claim's directory.
+func (w *workloads) tasksOf(key apps.Key) []claims.Task {
+	h := w.history(key)
+	tasks := h.Removals(key.Namespace)
+	hasBegun := h.Copy.IsBusy() && sameStage(&h.Copy, &w.copies[key].saved)
+	isInTheWay := func(i *podmanager.Instance) bool { return i.Deleting || mayRun(i) }
+	if hasBegun && w.pods.RuntimeListed && !slices.ContainsFunc(w.claimUsers(key, h.Copy.Claim), isInTheWay) {
+		tasks = append(tasks, h.ClaimTask(key.Namespace))
+	}
+	return tasks
+}
+
+// requestClaimTasks emits the tasks of all workloads, if they have changed.
+func (w *workloads) requestClaimTasks() {
+	var tasks []claims.Task
+	for _, key := range w.watchedKeys() {
+		tasks = append(tasks, w.tasksOf(key)...)
+	}
+	if !slices.Equal(tasks, w.claimTasks) {
+		w.claimTasks = tasks
+		w.manager.Emit(RunClaimTasks{Tasks: tasks})
+	}
+}
+
+func (e ClaimTaskDone) handle(m *Manager) {
+	w := m.workloads
+	for _, key := range w.watchedKeys() {
+		if !slices.Contains(w.tasksOf(key), e.Task) {
+			continue // the task belongs to another workload, or has just been cancelled
+		}
+		w.setHistory(key, w.history(key).FinishTask(e.Task, e.Result))
+		if e.Task.Kind == claims.RemoveCopy && e.Result.Failure != "" {
+			message := "The copy " + e.Task.Copy + " stays until nodelet claims delete, because " + e.Result.Failure
+			w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyKept", withDetail(message, e.Result.Detail))
+		}
+	}
+}
+
+// beginSavingCopies and finishSavingCopies keep [copyWatch.saved] up to date.
+func (w *workloads) beginSavingCopies() {
+	for key, watch := range w.copies {
+		watch.saving = *w.copyOf(key)
+	}
+}
+
+func (w *workloads) finishSavingCopies(succeeded bool) {
+	for key, watch := range w.copies {
+		if succeeded {
+			watch.saved = watch.saving
+		}
+		if succeeded && !sameStage(&watch.saved, w.copyOf(key)) {
+			w.changes.schedule(stepPlan) // which saves again
+		}
+		maps.Copy(w.changes.toPin, w.pods.ByOwner[key])
+		w.manager.RequestAdmission()
+	}
+}

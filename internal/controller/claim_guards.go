@@ -1,0 +1,188 @@
+package controller
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// A restore may displace only what the unready release has written (INV-47). So while the state file says that a copy may be
+// restored, the release's pod is not reported ready, and no other pod that can write to the claim is admitted. Either event first
+// ends the copy, and takes place once that end is saved.
+
+// ClaimWait returns why a workload's own pod cannot start yet, or nil. It implements [podmanager.Controllers].
+func (w *workloads) ClaimWait(desired *corev1.Pod) *pod.Wait {
+	if !pod.FromWorkload(desired) {
+		return nil
+	}
+	owner, _ := apps.OwnerOf(desired)
+	c, task := w.copyOf(owner), w.dueTask(owner)
+	switch watch := w.copies[owner]; {
+	case task == claims.Copy, c.Stage == revision.Copying:
+		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "its claim is copied before the new image starts"}
+	case task == claims.Restore, c.Stage == revision.Restoring:
+		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + c.Claim + " is restored before the earlier image starts"}
+	case watch == nil || sameStage(c, &watch.saved):
+		return nil
+	case watch.saved.MayBeRestored():
+		return awaitSave(pod.ReasonRestoringClaim, watch.saved.Claim)
+	case !w.stored.failed: // a full disk must not keep a release down
+		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
+	}
+	return nil
+}
+
+func awaitSave(reason, claim string) *pod.Wait {
+	return &pod.Wait{Reason: reason, Message: "waiting for the state file to record what has become of the copy of claim " + claim}
+}
+
+// dueTask returns the task that must end before the desired pod of a workload starts, or "".
+func (w *workloads) dueTask(key apps.Key) claims.TaskKind {
+	if p := w.plans[key]; p != nil {
+		return p.ClaimTask
+	}
+	return ""
+}
+
+// RequestClaims returns why a pod cannot mount the claims of other workloads yet, or nil. It abandons the copy of each claim that
+// the pod can write to. It implements [podmanager.Controllers].
+func (w *workloads) RequestClaims(p *corev1.Pod) (why *pod.Wait) {
+	for _, key := range w.watchedKeys() {
+		if pod.FromCluster(p) || key.Namespace != p.Namespace || key == objects.OwnerOf(p) {
+			continue
+		}
+		if wait := w.requestClaimOf(key, p); wait != nil {
+			why = wait
+		}
+	}
+	return why
+}
+
+func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
+	c, saved := w.copyOf(key), &w.copies[key].saved
+	// A rollback that is under way comes first. Otherwise a Job could leave the earlier image with the migrated data.
+	goesBack := c.Stage == revision.Restoring || w.dueTask(key) == claims.Restore && len(w.podsOf(key)) == 0
+	switch {
+	case c.Stage == revision.Copying && pod.MountsClaim(&p.Spec, c.Claim):
+		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "claim " + c.Claim + " is being copied for " + key.String()}
+	case goesBack && pod.MountsClaim(&p.Spec, c.Claim):
+		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + c.Claim + " is being restored for " + key.String()}
+	case c.Stage == revision.Restorable && canWrite(p, c.Claim):
+		w.setHistory(key, w.history(key).AbandonCopy(otherWriter(p)))
+		w.changes.schedule(stepRollOut) // the plan of this event is over, so the next Tick saves
+		return awaitSave(pod.ReasonCopyingClaim, c.Claim)
+	case saved.MayBeRestored() && canWrite(p, saved.Claim):
+		return awaitSave(pod.ReasonCopyingClaim, saved.Claim)
+	}
+	return nil
+}
+
+func canWrite(p *corev1.Pod, claim string) bool { return len(pod.ImagesWritingTo(&p.Spec, claim)) > 0 }
+
+func otherWriter(p *corev1.Pod) string { return "pod " + p.Name + " may have written to the claim" }
+
+// copiedClaim returns the value of [pod.Pins.CopiedClaim] for a pod.
+func (w *workloads) copiedClaim(desired *corev1.Pod) string {
+	if len(w.copies) == 0 || !pod.FromWorkload(desired) {
+		return ""
+	}
+	owner, _ := apps.OwnerOf(desired)
+	if c := w.copyOf(owner); c.MayBeRestored() {
+		return c.Claim
+	}
+	if watch := w.copies[owner]; watch != nil && watch.saved.MayBeRestored() {
+		return watch.saved.Claim
+	}
+	return ""
+}
+
+// whyCopyIsAbandoned returns why somebody may rely on the present data of a workload's claim, or "".
+func (w *workloads) whyCopyIsAbandoned(key apps.Key) string {
+	c := w.copyOf(key)
+	switch {
+	case c.Stage != revision.Copying && c.Stage != revision.Restorable:
+		return ""
+	case !w.states[key].ManifestRemovedAt.IsZero():
+		return "the workload was removed"
+	case w.isStoppedByUser(key): // which is how users make room for a repair
+		return "the pod was stopped"
+	case c.Stage == revision.Copying:
+		return ""
+	}
+	for _, i := range w.claimUsers(key, c.Claim) {
+		isOwn := objects.OwnerOf(i.Desired) == key
+		switch {
+		case isOwn && hasPassedProbe(i, c.Claim):
+			return "the release has been ready"
+		// Admission prevents these two cases, but not a sidecar that is injected into a running pod, or a state file from a backup.
+		case isOwn && mayRun(i) && c.Suits(pod.ImagesWritingTo(&i.Desired.Spec, c.Claim)):
+			return "the earlier image has run on the claim since"
+		case !isOwn && mayRun(i) && canWrite(i.Pod, c.Claim):
+			return otherWriter(i.Pod)
+		}
+	}
+	return ""
+}
+
+func (w *workloads) isStoppedByUser(owner apps.Key) bool {
+	for key := range w.pods.ByOwner[owner] {
+		if why := w.manager.SuspensionOf(w.pods.Entries[key].LastDesired()); why != nil && why.Reason == podmanager.ReasonStopped {
+			return true
+		}
+	}
+	return false
+}
+
+// hasPassedProbe reports whether a pod is ready, or whether only its pin keeps a container from being reported ready.
+func hasPassedProbe(i *podmanager.Instance, claim string) bool {
+	return i.IsReady() || slices.ContainsFunc(slices.Collect(pod.Containers(&i.Pod.Spec)), func(c *corev1.Container) bool {
+		return pod.ServesClaim(&i.Pod.Spec, c, claim) && i.Report.Record.Container(c.Name).Probed.Readiness == pod.Passed
+	})
+}
+
+// mayRun reports whether a pod runs, or will run again. That includes a suspended pod, which resumes without admission.
+func mayRun(i *podmanager.Instance) bool { return !i.Deleting && !i.Terminated() }
+
+// claimUsers returns all instances of a workload's pods, and the other pods that mount a claim, sorted by name.
+func (w *workloads) claimUsers(owner apps.Key, claim string) (users []*podmanager.Instance) {
+	ref := objects.Ref{Kind: objects.Claim, NamespacedName: types.NamespacedName{Namespace: owner.Namespace, Name: claim}}
+	for _, key := range podmanager.SortedKeys(w.pods.ByOwner[owner].Union(w.pods.ByReferencedObject[ref])) {
+		e := w.pods.Entries[key]
+		for _, i := range append([]*podmanager.Instance{e.Active}, e.Terminating...) {
+			if i != nil && !key.Cluster && (e.Owner() == owner || pod.MountsClaim(&i.Pod.Spec, claim)) {
+				users = append(users, i)
+			}
+		}
+	}
+	return users
+}
+
+// copyObstacle returns a function for [workload.Input.CopyObstacle]. A hook or a Job of the release may have migrated the data before
+// the workload's pod gets the release.
+func (w *workloads) copyObstacle(p *workloadPlan) func(claim string, newImages []string) string {
+	return func(claim string, newImages []string) string {
+		if c := w.charts[p.origin()]; c != nil {
+			for _, h := range c.hooks {
+				runs := h.plan != p && h.AtUpgrade() && !apps.IsSkippedHook(h.plan.object)
+				if runs && h.plan.key.Namespace == p.key.Namespace && pod.MountsClaim(&h.plan.templatePod().Spec, claim) {
+					return "the Helm hook " + h.plan.key.String() + " mounts the claim"
+				}
+			}
+		}
+		isNew := func(image string) bool { return slices.Contains(newImages, image) }
+		for _, i := range w.claimUsers(p.key, claim) {
+			if i.Terminated() && objects.OwnerOf(i.Desired) != p.key && slices.ContainsFunc(pod.ImagesWritingTo(&i.Pod.Spec, claim), isNew) {
+				return "pod " + i.Key.Name + " has already run the new image on the claim"
+			}
+		}
+		return ""
+	}
+}
