@@ -7,7 +7,7 @@ import (
 
 // Describe says what has happened to the claim and its copy. It quotes nothing, and is "" if there is no copy.
 func (c *ClaimCopy) Describe() string {
-	const byHand = "; nodelet help rollback-data shows how to go back to it by hand"
+	const byHand = "; nodelet help rollbacks shows how to go back to it by hand"
 	claim := "claim " + c.Claim
 	switch c.Stage {
 	case Copying:
