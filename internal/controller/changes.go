@@ -54,13 +54,15 @@ func stepsAfter(c podmanager.Change) step {
 		return stepRollOutIfPostponed | stepPlanAllSidecarSets
 	case podmanager.RuntimeListed, podmanager.AwaitedPodChanged, podmanager.UpdatePostponed:
 		return stepRollOut
+	case podmanager.SuspensionsChanged: // a pod that waits for its claim has no worker that would report
+		return stepRollOut
 	case podmanager.PodStopped:
 		return stepRollOutIfPostponed
 	case podmanager.PodProgressed:
 		return stepRollOutIfSidecarSets
 	case podmanager.CheckPeriodElapsed:
 		return stepRetrySidecarSave | stepRollOutIfPostponed
-	case podmanager.SuspensionsChanged, podmanager.PodQueued, podmanager.PodRemoved, podmanager.ResourcesChanged:
+	case podmanager.PodQueued, podmanager.PodRemoved, podmanager.ResourcesChanged:
 		return 0 // the controllers learn all that they need from the calls of PodChanged
 	}
 	panic(fmt.Sprintf("unknown change %d", c))
