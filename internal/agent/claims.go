@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
@@ -226,6 +227,7 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 			return agentapi.NewStatusError(http.StatusConflict, "%v", err)
 		}
 		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
+		l.Handle(controller.ClaimDeleted{Key: key})
 		l.rebindClaims()
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -32,6 +33,12 @@ type ClaimTaskDone struct {
 	podmanager.ControllerEvent
 	Task   claims.Task
 	Result claims.Result
+}
+
+// ClaimDeleted reports that a command has erased a claim, which may be a copy or displaced data.
+type ClaimDeleted struct {
+	podmanager.ControllerEvent
+	Key types.NamespacedName
 }
 
 // copyWatch exists for a workload while its copy is active, in memory or in the state file, or while copies are being removed.
@@ -184,6 +191,14 @@ func (e ClaimTaskDone) handle(m *Manager) {
 		if e.Task.Kind == claims.RemoveCopy && e.Result.Failure != "" {
 			message := "The copy " + e.Task.Copy + " stays until nodelet claims delete, because " + e.Result.Failure
 			w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyKept", withDetail(message, e.Result.Detail))
+		}
+	}
+}
+
+func (e ClaimDeleted) handle(m *Manager) {
+	for key := range m.workloads.states {
+		if h, concerned := m.workloads.history(key).ForgetDeleted(e.Key.Name); concerned && key.Namespace == e.Key.Namespace {
+			m.workloads.setHistory(key, h)
 		}
 	}
 }

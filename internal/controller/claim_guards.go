@@ -34,7 +34,7 @@ func (w *workloads) ClaimWait(desired *corev1.Pod) *pod.Wait {
 		return nil
 	case watch.saved.MayBeRestored():
 		return awaitSave(pod.ReasonRestoringClaim, watch.saved.Claim)
-	case !w.stored.failed: // a full disk must not keep a release down
+	case w.stored.hasUnsaved() && !w.stored.failed: // a full disk must not keep a release down
 		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
 	}
 	return nil

@@ -1,11 +1,13 @@
 package revision
 
 import (
+	"path"
 	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
@@ -82,6 +84,8 @@ type NextPod struct {
 	Writers, GoodImages []string
 	// Obstacle is why a copy would not hold the good revision's data, or "".
 	Obstacle string
+	// Containers has the state of the pod's containers, if it has started.
+	Containers []Container
 	// CanStart means that the pod has not started, that its predecessor has stopped, and that nothing suspends it.
 	CanStart bool
 }
@@ -107,6 +111,7 @@ func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKi
 		if c.Stage == Copying {
 			*c = ClaimCopy{}
 		}
+		out.reportNewBuild(p, now)
 		return out, ""
 	case c.Stage == Copying:
 		return out, claims.Copy
@@ -119,7 +124,6 @@ func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKi
 
 // beginCopy handles the first pod with a new image.
 func (h *History) beginCopy(p NextPod, now time.Time) claims.TaskKind {
-	next := ClaimCopy{Stage: Copying, copyRef: copyRef{Claim: p.Claim, Name: h.unusedCopyName(p.Claim, now), Images: p.GoodImages}}
 	if good := h.LastGood(); good.LaterImageRan || len(good.MigratedIn) > 0 {
 		if h.Copy.Stage != "" {
 			h.Release.HadCopy = true // a correction keeps the existing copy, or the reason why there is none
@@ -128,22 +132,38 @@ func (h *History) beginCopy(p NextPod, now time.Time) claims.TaskKind {
 		p.Obstacle = "a later image than the good revision's has already run on the claim"
 	}
 	if p.Obstacle != "" {
-		next.Stage, next.Why = CopyFailed, p.Obstacle
-		h.Copy, h.Release.HadCopy = next, true
+		h.skipCopy(p, p.Obstacle, now)
 		return ""
 	}
 	if p.CanStart {
-		h.Copy = next
-		h.KeptCopies = append(h.KeptCopies[max(0, len(h.KeptCopies)-maxKeptCopies+1):], keptCopy{copyRef: next.copyRef})
+		h.Copy = ClaimCopy{Stage: Copying, copyRef: h.newCopyRef(p, now)}
+		h.KeptCopies = append(h.KeptCopies[max(0, len(h.KeptCopies)-maxKeptCopies+1):], keptCopy{copyRef: h.Copy.copyRef})
 	}
 	return claims.Copy
 }
 
-func (h *History) unusedCopyName(claim string, at time.Time) string {
+// reportNewBuild tells users that the annotation has not protected them from a tag that has moved. A tag is resolved only when its
+// container starts, which is too late for a copy.
+func (h *History) reportNewBuild(p NextPod, now time.Time) {
+	isNewBuild := func(c Container) bool {
+		good := h.LastGood().Containers[c.Name]
+		return slices.Contains(p.Writers, c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
+	}
+	if h.State == Trial && !h.Release.HadCopy && slices.ContainsFunc(p.Containers, isNewBuild) {
+		h.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+apps.FollowTagsAnnotation, now)
+	}
+}
+
+func (h *History) skipCopy(p NextPod, why string, now time.Time) {
+	h.Copy, h.Release.HadCopy = ClaimCopy{Stage: CopyFailed, copyRef: h.newCopyRef(p, now), Why: why}, true
+}
+
+// newCopyRef chooses a name that no other copy has, even if the clock has been set back.
+func (h *History) newCopyRef(p NextPod, at time.Time) copyRef {
 	for ; ; at = at.Add(time.Second) {
-		name := claims.CopyName(claim, at)
+		name := claims.CopyName(p.Claim, at)
 		if name != h.Copy.Name && !slices.ContainsFunc(h.KeptCopies, func(k keptCopy) bool { return k.Name == name }) {
-			return name
+			return copyRef{Claim: p.Claim, Name: name, Images: p.GoodImages}
 		}
 	}
 }
@@ -160,6 +180,18 @@ func (h *History) AbandonCopy(why string) History {
 		out.Release.MissedRestore = out.StartsFromGood()
 	}
 	return out
+}
+
+// ForgetDeleted returns the history after the user has deleted a claim, and reports whether that claim was the copy or the displaced
+// data. A restore that is already due finds out for itself.
+func (h *History) ForgetDeleted(name string) (_ History, concerned bool) {
+	restoreIsDue := h.Copy.MayBeRestored() && h.StartsFromGood()
+	if path.Base(h.Copy.Path) != name || h.Copy.IsBusy() || restoreIsDue {
+		return *h, false
+	}
+	out := h.clone()
+	out.Copy = ClaimCopy{}
+	return out, true
 }
 
 // ClaimTask returns the task of a history whose copy is busy.

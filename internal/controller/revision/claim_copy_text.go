@@ -13,7 +13,7 @@ func (c *ClaimCopy) Describe() string {
 	case Copying:
 		return claim + " is being copied before the new image starts"
 	case Restorable:
-		return claim + " is copied to " + c.Path + ", and goes back with a rollback until the pod is ready"
+		return claim + " has a copy in " + c.Path + ", which a rollback restores unless the release has been ready"
 	case Restoring:
 		return c.describeComingRestore()
 	case DataRestored:

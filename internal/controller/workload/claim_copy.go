@@ -55,7 +55,7 @@ func (r *reconciler) prepareClaim() {
 	existing := r.in.OwnedPods[rep.Pod.Name]
 	next := revision.NextPod{
 		Claim: claim, Writers: pod.ImagesWritingTo(&rep.Pod.Spec, claim),
-		CanStart: !existing.Admitted && !existing.Stopping && !existing.Stopped,
+		Containers: rep.Containers, CanStart: !existing.Admitted && !existing.Stopping && !existing.Stopped,
 	}
 	for c := range pod.Containers(&r.good.spec.Spec) {
 		next.GoodImages = append(next.GoodImages, c.Image)

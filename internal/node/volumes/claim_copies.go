@@ -177,7 +177,7 @@ func (s *ClaimStore) checkPlainDir(key types.NamespacedName) (identity string, e
 	case err != nil:
 		return "", err
 	case !info.IsDir():
-		return "", fmt.Errorf("%s is %s", dir, describeFileType(info.Mode()))
+		return "", fmt.Errorf("%s is a symbolic link or a file, not a plain directory", dir)
 	}
 	if err := checkUnmounted(dir); err != nil {
 		return "", &quotingError{dir + " is mounted, or has a mount in it", err}
