@@ -12,7 +12,9 @@ import (
 func queueWithRunning(t *testing.T, running ...*corev1.Pod) *queue {
 	t.Helper()
 	n, from, pods := testNode(t), newSources(testAgenda(), nil), tableOf(running...)
-	return newQueue(n, from, pods, newSuspensions(pods), &injector{n, noControllers{}})
+	q := newQueue(n, from, pods, newSuspensions(pods), &injector{n, noControllers{}})
+	q.controllers = noControllers{}
+	return q
 }
 
 func enqueue(q *queue, pods ...*corev1.Pod) {
