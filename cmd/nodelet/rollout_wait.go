@@ -154,6 +154,9 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	case progressLine(before) != progressLine(state):
 		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
 	}
+	if state.Warning != "" && state.Warning != before.Warning {
+		fmt.Fprintf(w.out, "Warning: %s: %s\n", r.ref, printable.Line(state.Warning))
+	}
 	fmt.Fprint(w.out, r.newCause(time.Now()), r.newCrash())
 	if !w.once {
 		fmt.Fprint(w.out, r.newMissingImage(w.timeout))

@@ -22,6 +22,7 @@ import (
 // agentStep is one response of a scripted agent, and the log that it serves until the next.
 type agentStep struct {
 	phase, reason, revision, log string
+	warning                      string
 	disconnects, deleted         bool
 	serving                      bool
 	pod                          agentapi.RolloutPod
@@ -56,8 +57,8 @@ func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ..
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
-				Serving: step.serving,
-				Pod:     cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
+				Serving: step.serving, Warning: step.warning,
+				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
 	}))
@@ -70,6 +71,14 @@ func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ..
 	defer s.Close()
 	w := rolloutWaiter{client: c, out: out, appliedDir: dir}
 	return w.wait(t.Context(), []manifests.Ref{applied}, scriptTimeout)
+}
+
+func TestWaitPrintsAWarningOnce(t *testing.T) {
+	var out strings.Builder
+	const warning = "claim data was not copied"
+	require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"),
+		agentStep{phase: apps.RolloutProgressing, warning: warning}, agentStep{phase: apps.RolloutComplete, warning: warning}))
+	require.Equal(t, 1, strings.Count(out.String(), "Warning: deployment/web: "+warning))
 }
 
 func TestWaitShowsStoredLogOfRolledBackContainer(t *testing.T) {

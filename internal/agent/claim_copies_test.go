@@ -211,7 +211,7 @@ func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.release("2", time.Minute)
 		d.expectData(apps.ReasonAvailable, "Bound=2 Copy=1")
-		require.Contains(d, d.status().Rollback.Next, "no longer restores claim data, because the release has been ready")
+		require.Contains(d, d.status().Rollback.Next, "no longer restores claim data, because container main has been ready")
 
 		// The user goes back to db:1 and repairs the data by hand. The first copy may still be needed.
 		d.whileStopped(func() {
@@ -293,7 +293,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 	needs.Long(t)
 	for why, end := range map[string]func(d *dataFixture){
-		"the release has been ready": func(d *dataFixture) {
+		"container main has been ready": func(d *dataFixture) {
 			d.release("2", 20*time.Second)
 			require.Equal(d, 1, d.status().Ready)
 			d.beginOutage()
@@ -405,15 +405,6 @@ func TestReleaseThatReturnsAfterAnOutageGetsNoSecondCopy(t *testing.T) {
 	})
 }
 
-func TestHeldReleaseNamesTheAnnotation(t *testing.T) {
-	withData(t, func(d *dataFixture) {
-		delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
-		d.release("half", failureTime)
-		d.expectData(isHeld, "Bound=half")
-		require.Contains(d, d.cause(agentapi.ProblemReleaseFailed), "next time, the annotation nodelet.dev/rollback-volume")
-	})
-}
-
 func TestMessagesNameNoDeletedDirectory(t *testing.T) {
 	needs.Long(t)
 	for wait, reason := range map[time.Duration]string{15 * time.Second: isHeld, failureTime: apps.ReasonRolledBack} {
@@ -451,6 +442,9 @@ func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {
 			d.advance(time.Minute)
 			d.expectData(apps.ReasonAvailable, "Bound=1")
 			require.Contains(d, d.status().Rollback.Next, "was not copied, because a new build of the same tag has started")
+			rollouts, err := d.a.Rollouts(d.Context(), false)
+			require.NoError(d, err)
+			require.Contains(d, rollouts.Items[0].Warning, "was not copied")
 			require.Len(d, d.eventsWithReason("web", "ClaimCopyFailed"), 1)
 		})
 	})

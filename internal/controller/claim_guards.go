@@ -119,8 +119,10 @@ func (w *workloads) whyCopyIsAbandoned(key apps.Key) string {
 	}
 	for _, i := range w.claimUsers(key, c.Claim) {
 		isOwn := objects.OwnerOf(i.Desired) == key
-		switch {
-		case isOwn && hasPassedProbe(i, c.Claim):
+		switch ready := readyContainer(i, c.Claim); {
+		case isOwn && ready != "":
+			return "container " + ready + " has been ready with the release"
+		case isOwn && i.IsReady(): // a correction has removed the probe
 			return "the release has been ready"
 		// Admission prevents these two cases, but not a sidecar that is injected into a running pod, or a state file from a backup.
 		case isOwn && mayRun(i) && c.Suits(pod.ImagesWritingTo(&i.Desired.Spec, c.Claim)):
@@ -141,11 +143,15 @@ func (w *workloads) isStoppedByUser(owner apps.Key) bool {
 	return false
 }
 
-// hasPassedProbe reports whether a pod is ready, or whether only its pin keeps a container from being reported ready.
-func hasPassedProbe(i *podmanager.Instance, claim string) bool {
-	return i.IsReady() || slices.ContainsFunc(slices.Collect(pod.Containers(&i.Pod.Spec)), func(c *corev1.Container) bool {
-		return pod.ServesClaim(&i.Pod.Spec, c, claim) && i.Report.Record.Container(c.Name).Probed.Readiness == pod.Passed
-	})
+// readyContainer names a container that mounts a claim and has passed its readiness probe, or returns "". The pod's pin keeps
+// that result out of the status.
+func readyContainer(i *podmanager.Instance, claim string) string {
+	for c := range pod.Containers(&i.Pod.Spec) {
+		if pod.ServesClaim(&i.Pod.Spec, c, claim) && i.Report.Record.Container(c.Name).Probed.Readiness == pod.Passed {
+			return c.Name
+		}
+	}
+	return ""
 }
 
 // mayRun reports whether a pod runs, or will run again. That includes a suspended pod, which resumes without admission.

@@ -102,6 +102,8 @@ type Rollout struct {
 	Phase     string `json:"phase"` // see apps.RolloutPhase
 	Reason    string `json:"reason"`
 	Message   string `json:"message,omitempty"`
+	// Warning says that a claim could not be copied or restored. It is empty if Failure is set, because Message says so then.
+	Warning string `json:"warning,omitempty"`
 	// Pod is the pod that failed or that the rollout waits for.
 	Pod RolloutPod `json:"pod,omitzero"`
 	// Failure is set while the declared revision has failed. Pod may then run the restored revision.

@@ -71,6 +71,9 @@ func (c *ClaimCopy) MayBeRestored() bool { return c.Stage == Restorable || c.Sta
 // IsActive reports whether the copy still has an effect on pods.
 func (c *ClaimCopy) IsActive() bool { return c.IsBusy() || c.MayBeRestored() }
 
+// HasFailed reports whether the claim could not be copied or restored.
+func (c *ClaimCopy) HasFailed() bool { return c.Stage == CopyFailed || c.Stage == RestoreFailed }
+
 // Suits reports whether the copy holds the data for a pod whose containers write to the claim with the given images.
 func (c *ClaimCopy) Suits(writers []string) bool {
 	return len(writers) > 0 && len(without(writers, c.Images)) == 0

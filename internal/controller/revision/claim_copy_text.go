@@ -52,7 +52,7 @@ func (h *History) afterFailureNote() string {
 		note = "; " + c.describeComingRestore()
 	}
 	if goesBack := c.MayBeRestored() || c.Stage == DataRestored; goesBack && h.State == Restored && h.Failure.Overdue {
-		note += "; if its migration only needs more time, set " + apps.OnFailureAnnotation + ": Hold before the next try"
+		note += "; if its migration only needs more time, set " + apps.OnFailureAnnotation + ": Hold or a longer deadline, and then restart the workload"
 	}
 	return note
 }
