@@ -175,7 +175,7 @@ func TestFailedMigrationGoesBackWithItsData(t *testing.T) {
 		d.applyFor(failureTime)
 		d.expectData(apps.ReasonRolledBack, "Bound=1 Displaced=half")
 		require.Equal(d, 1, d.status().Available)
-		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+, and may hold work`, d.cause(agentapi.ProblemReleaseFailed))
+		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+ .*may hold work`, d.cause(agentapi.ProblemReleaseFailed))
 
 		uid = d.uid("web-0")
 		d.advance(2 * time.Minute)
@@ -211,7 +211,7 @@ func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.release("2", time.Minute)
 		d.expectData(apps.ReasonAvailable, "Bound=2 Copy=1")
-		require.Contains(d, d.status().Rollback.Next, "no longer restores claim data, because container main has been ready")
+		require.Contains(d, d.status().Rollback.Next, "no longer restored automatically, because container main has been ready")
 
 		// The user goes back to db:1 and repairs the data by hand. The first copy may still be needed.
 		d.whileStopped(func() {
@@ -270,7 +270,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 		"missed deadline": {func(d *dataFixture) {
 			d.web.Spec.ProgressDeadlineSeconds = new(int32(60))
 			d.release("slow", failureTime)
-			require.Contains(d, d.status().Message, "only needs more time, set nodelet.dev/on-failure: Hold")
+			require.Contains(d, d.status().Message, "for a long migration, set nodelet.dev/on-failure: Hold")
 		}, apps.ReasonRolledBack, "slow"},
 		"postponement": {func(d *dataFixture) {
 			d.setEnvFrom("missing")
@@ -393,32 +393,38 @@ func TestRevertCancelsACopy(t *testing.T) {
 	})
 }
 
-func TestReleaseThatReturnsAfterAnOutageGetsNoSecondCopy(t *testing.T) {
+func TestReleaseThatReturnsByItselfKeepsTheGoodDataButIsHeld(t *testing.T) {
 	needs.Long(t)
 	withData(t, func(d *dataFixture) {
+		d.release("half", failureTime)
 		d.beginOutage()
-		d.release("2", 40*time.Minute)
+		for end := time.Now().Add(time.Hour); d.status().Rollback.State == "Restored" && time.Now().Before(end); {
+			d.advance(time.Second)
+		}
 		require.NoError(d, os.Remove(filepath.Join(d.cfg.RootDirectory, "outage")))
-		d.advance(6 * time.Minute)
-		require.Len(d, d.eventsWithReason("web", "ClaimCopied"), 1)
-		require.Equal(d, 1, d.status().Ready, d.status().Message)
+		d.advance(5 * time.Minute)
+		d.expectData(isHeld, "Bound=half Copy=1 Displaced=half")
+		require.Contains(d, d.status().Message, "because the release has returned after an earlier restore")
 	})
 }
 
-func TestMessagesNameNoDeletedDirectory(t *testing.T) {
+func TestCopyCanBeDeletedOnlyWhenNoRollbackRestoresIt(t *testing.T) {
 	needs.Long(t)
-	for wait, reason := range map[time.Duration]string{15 * time.Second: isHeld, failureTime: apps.ReasonRolledBack} {
-		withData(t, func(d *dataFixture) {
-			d.release("half", wait)
-			list, err := d.a.Claims(d.Context(), false)
-			require.NoError(d, err)
-			beside := list.Items[1]
-			require.NoError(d, d.a.DeleteClaim(d.Context(), types.NamespacedName{Namespace: beside.Namespace, Name: beside.Name}))
-			d.advance(failureTime)
-			require.Equal(d, reason, d.status().Reason)
-			require.NotContains(d, d.status().Message, beside.Name)
-		})
-	}
+	withData(t, func(d *dataFixture) {
+		d.release("half", 15*time.Second)
+		list, err := d.a.Claims(d.Context(), false)
+		require.NoError(d, err)
+		key := types.NamespacedName{Namespace: d.web.Namespace, Name: list.Items[1].Name}
+		require.ErrorContains(d, d.a.DeleteClaim(d.Context(), key), "may still restore this copy")
+
+		d.advance(failureTime)
+		key.Name = claims.DisplacedBy(key.Name)
+		require.Contains(d, d.status().Message, key.Name)
+		require.NoError(d, d.a.DeleteClaim(d.Context(), key))
+		d.advance(time.Second)
+		d.expectData(apps.ReasonRolledBack, "Bound=1")
+		require.NotContains(d, d.status().Message, key.Name)
+	})
 }
 
 func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {

@@ -205,6 +205,10 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	defer l.housekeeper.SweepClaims(ctx, laneWait) // on a full disk, the user waits for the space
 	return l.call(ctx, func() error {
 		references := l.controllers.InUse()
+		if owner, isActive := l.controllers.OwnerOfActiveCopy(key); isActive {
+			return agentapi.NewStatusError(http.StatusConflict,
+				"a rollback of %s may still restore this copy; wait until the release is ready, or stop the workload to give up the copy", owner)
+		}
 		switch pods, owners := references.ClaimUsers(key); {
 		case !found:
 			return agentapi.NewStatusError(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)

@@ -195,10 +195,22 @@ func (e ClaimTaskDone) handle(m *Manager) {
 	}
 }
 
+// OwnerOfActiveCopy returns the workload whose rollback may restore the given claim, which is then a copy.
+func (m *Manager) OwnerOfActiveCopy(claim types.NamespacedName) (owner apps.Key, found bool) {
+	for _, key := range m.workloads.watchedKeys() {
+		if c := m.workloads.copyOf(key); key.Namespace == claim.Namespace && c.IsActive() && c.Name == claim.Name {
+			return key, true
+		}
+	}
+	return apps.Key{}, false
+}
+
+// handle keeps the status from naming a directory that is gone.
 func (e ClaimDeleted) handle(m *Manager) {
 	for key := range m.workloads.states {
-		if h, concerned := m.workloads.history(key).ForgetDeleted(e.Key.Name); concerned && key.Namespace == e.Key.Namespace {
-			m.workloads.setHistory(key, h)
+		if h := m.workloads.history(key); key.Namespace == e.Key.Namespace && h.Copy.IsAt(e.Key.Name) && !h.Copy.IsActive() {
+			h.Copy = revision.ClaimCopy{}
+			m.workloads.setHistory(key, *h)
 		}
 	}
 }

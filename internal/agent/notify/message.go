@@ -15,7 +15,7 @@ import (
 const (
 	problemsMax   = 20
 	fieldBytesMax = 300
-	causeBytesMax = 650
+	causeBytesMax = 780
 	textBytesMax  = 1900
 )
 

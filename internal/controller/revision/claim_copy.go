@@ -16,7 +16,7 @@ import (
 // restorable, a possible migration does not prevent a rollback.
 //
 //	no copy     the old pod has stopped, and the next pod has a new image     Copying, or CopyFailed
-//	Copying     the task ends                                                 Restorable, or CopyFailed
+//	Copying     the task ends                                                 Restorable, or CopyFailed; see also afterCopy
 //	Copying     the release is reverted or stopped                            no copy
 //	Restorable  somebody may rely on the newer data                           Abandoned
 //	Restorable  the pod has stopped, and the next pod has the earlier images  Restoring
@@ -73,6 +73,9 @@ func (c *ClaimCopy) IsActive() bool { return c.IsBusy() || c.MayBeRestored() }
 
 // HasFailed reports whether the claim could not be copied or restored.
 func (c *ClaimCopy) HasFailed() bool { return c.Stage == CopyFailed || c.Stage == RestoreFailed }
+
+// IsAt reports whether the copy, or the data that it has displaced, is listed as the claim of the given name.
+func (c *ClaimCopy) IsAt(name string) bool { return path.Base(c.Path) == name }
 
 // Suits reports whether the copy holds the data for a pod whose containers write to the claim with the given images.
 func (c *ClaimCopy) Suits(writers []string) bool {
@@ -185,18 +188,6 @@ func (h *History) AbandonCopy(why string) History {
 	return out
 }
 
-// ForgetDeleted returns the history after the user has deleted a claim, and reports whether that claim was the copy or the displaced
-// data. A restore that is already due finds out for itself.
-func (h *History) ForgetDeleted(name string) (_ History, concerned bool) {
-	restoreIsDue := h.Copy.MayBeRestored() && h.StartsFromGood()
-	if path.Base(h.Copy.Path) != name || h.Copy.IsBusy() || restoreIsDue {
-		return *h, false
-	}
-	out := h.clone()
-	out.Copy = ClaimCopy{}
-	return out, true
-}
-
 // ClaimTask returns the task of a history whose copy is busy.
 func (h *History) ClaimTask(namespace string) claims.Task {
 	if h.Copy.Stage == Restoring {
@@ -236,8 +227,7 @@ func (h *History) FinishTask(task claims.Task, result claims.Result) History {
 		out.Release.HadCopy = true
 		forget()
 	case task.Kind == claims.Copy:
-		c.Stage, c.Path, c.Dirs = Restorable, result.Path, result.Dirs
-		out.Release.HadCopy = true
+		out.afterCopy(result)
 	case failed:
 		c.Stage, c.Why, c.Detail = RestoreFailed, result.Failure, result.Detail
 		out.Release.MissedRestore = out.StartsFromGood()
@@ -251,12 +241,21 @@ func (h *History) FinishTask(task claims.Task, result claims.Result) History {
 	return out
 }
 
+// afterCopy records a complete copy. A release that returns by itself after a restore still gets a copy, because it would otherwise
+// migrate the only good data. But that copy is left to the user, or each round of an outage would leave another directory behind.
+func (h *History) afterCopy(result claims.Result) {
+	h.Copy.Stage, h.Copy.Path, h.Copy.Dirs = Restorable, result.Path, result.Dirs
+	h.Release.HadCopy = true
+	if h.Release.HadRestore {
+		h.Copy.Stage, h.Copy.Why = Abandoned, "the release has returned after an earlier restore"
+	}
+}
+
 // afterRestore records that the claim has the good revision's data again.
 func (h *History) afterRestore() {
 	good := &h.Good[len(h.Good)-1]
 	good.MigratedIn, good.LaterImageRan = nil, false
-	// A release that returns by itself gets no copy, because each round of an outage would leave another directory behind.
-	h.Release.HadCopy = h.StartsFromGood()
+	h.Release.HadCopy, h.Release.HadRestore = false, h.StartsFromGood()
 	if h.State == Restored {
 		h.Release.Retries = maxRetries
 	}

@@ -103,8 +103,10 @@ type release struct {
 	// RestoredContainers names the containers that have failed with the good template, but with another build or other values. The
 	// template does not change in a retry, so no rollout restarts these containers; findOutdated does.
 	RestoredContainers []string `json:"restored,omitempty"`
-	// HadCopy means that the release has had its only chance of a copy of the claim.
-	HadCopy bool `json:"hadCopy,omitempty"`
+	// HadCopy means that the claim was copied for the release, or could not be copied, and has not been restored since. HadRestore
+	// means that it has been restored.
+	HadCopy    bool `json:"hadCopy,omitempty"`
+	HadRestore bool `json:"hadRestore,omitempty"`
 	// MissedRestore means that a rollback was decided because the copy was restorable, and that it is not restored after all. The next
 	// call of Judge decides again.
 	MissedRestore bool `json:"missedRestore,omitempty"`

@@ -67,6 +67,9 @@ func (j *judge) run() {
 		j.Observed.AvailableSince = pod.Timestamp{}
 	}
 	j.dropUnusedRevisions()
+	if j.State == Settled && j.Copy.Stage != DataRestored { // after a revert, the status says where the displaced data is
+		j.forgetOldCopy()
+	}
 
 	j.NoRollbackReason, j.Migrated, j.Release.MissedRestore = rollbackAllowed, nil, false
 	if j.State == NoRollback {
@@ -121,9 +124,8 @@ func (j *judge) do(s step, ended observation) {
 	case settle:
 		if j.Candidate != nil {
 			j.markObsoleteCopies()
-			j.promoteCandidate()
-			j.forgetOldCopy()
 		}
+		j.promoteCandidate()
 		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
 		// template.
 		j.Good[len(j.Good)-1].MigratedIn = nil

@@ -15,8 +15,8 @@ func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
 		since = h.Observed.Since.Wall
 	}
 	next := h.next(onFailure, restart)
-	if h.Published() == nil {
-		next += h.claimNote()
+	if h.Published() == nil && h.Copy.Stage != "" {
+		next += "; " + h.Copy.Describe()
 	}
 	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next}
 }
