@@ -34,6 +34,8 @@ func (w *workloads) ClaimWait(desired *corev1.Pod) *pod.Wait {
 		return nil
 	case watch.saved.MayBeRestored():
 		return awaitSave(pod.ReasonRestoringClaim, watch.saved.Claim)
+	case watch.saved.Stage == revision.Copying: // a restarted agent would copy again, and so copy what the release has written
+		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
 	case w.stored.hasUnsaved() && !w.stored.failed: // a full disk must not keep a release down
 		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
 	}
