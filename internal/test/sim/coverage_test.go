@@ -38,6 +38,7 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 		runScenario(firstSeed+i, withCluster)
 		runScenario(firstSeed+i, withUpdates(t))
 		runScenario(firstSeed+i, withReleases(t))
+		runScenario(firstSeed+i, withDataRollbacks(t))
 	}
 	require.Empty(t, missing, "no default seed sends these events")
 	require.True(t, clusterPodRan, "no default seed runs a cluster pod")

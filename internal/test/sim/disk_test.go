@@ -166,6 +166,9 @@ func (d *disk) deleteStateFile() {
 
 // SaveEntries implements executor.EntryStore. It persists and deletes controller state entries.
 func (d *disk) SaveEntries(kind string, put map[string][]byte, drop []string) error {
+	if kind == executor.WorkloadCollection {
+		d.w.claim.onSave()
+	}
 	if d.full {
 		return errDiskFull
 	}
@@ -178,6 +181,9 @@ func (d *disk) SaveEntries(kind string, put map[string][]byte, drop []string) er
 	}
 	if kind == executor.RevisionCollection {
 		d.w.rollouts.maybeKillAgent()
+	}
+	if kind == executor.WorkloadCollection {
+		d.w.claim.onSave()
 	}
 	return nil
 }

@@ -101,6 +101,8 @@ func (p executorDeps) CheckPaths(paths []pod.RequiredPath) {
 	}
 }
 
+func (p executorDeps) RunClaimTasks(tasks []claims.Task) { p.w.claim.run(p.a, tasks) }
+
 func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)
 	if u := p.w.updates; u != nil {
@@ -153,7 +155,6 @@ func (p executorDeps) Deleted(deleted *corev1.Pod) { p.w.cluster.confirmDeletion
 
 func (executorDeps) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
 func (executorDeps) ClaimPorts(*corev1.Pod)                           {}
-func (executorDeps) RunClaimTasks([]claims.Task)                      {}
 func (executorDeps) SetSuspended(string)                              {}
 func (executorDeps) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
 func (executorDeps) Describe(types.UID, pod.StatusOverlay)            {}

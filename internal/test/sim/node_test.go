@@ -230,6 +230,7 @@ func (m *nodeModel) startProcess(c *container) {
 	m.w.rollouts.onStart(c)
 	m.w.workloads.onStart(c)
 	m.w.releases.onStart(c)
+	m.w.claim.onStart(c)
 	if m.w.commands != nil {
 		m.w.commands.suspensions.onStart(c)
 	}

@@ -222,6 +222,9 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 			// The status may have been generated before the hook returned.
 			started, ready = started && *s.Started, ready && s.Ready
 		}
+		if mountsClaim(r.c) && pod.PinsOf(k.pod()).CopiedClaim != "" {
+			ready = ready && s.Ready // INV-47 may delay the readiness
+		}
 		if *s.Started != started || s.Ready != ready {
 			t.w.violate("INV-10", "%s of %s is reported with started=%t ready=%t, but its probe results are %+v", r.c.ID, p.uid, *s.Started, s.Ready, r.probeResults)
 		}

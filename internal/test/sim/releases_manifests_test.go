@@ -37,6 +37,7 @@ const (
 	backendName       = "backend"
 	settingsName      = "settings" // the ConfigMap and its volume
 	settingsKey       = "VALUE"
+	dataVolume        = "data" // the claim and its volume
 )
 
 // application holds the properties that no release changes.
@@ -48,6 +49,10 @@ type application struct {
 	mounted, restartOnChange bool
 	// forcesRollback overrides the rule that protects data.
 	forcesRollback bool
+	// copiesData means that the workload asks for a copy of its claim before each release.
+	copiesData bool
+	// migratesInInit means that an init container with the released image mounts the claim too.
+	migratesInInit bool
 	// changesSets means that releases also change [release.helper].
 	changesSets bool
 	// injectsProxy means that a SidecarSet has the other container, and that each release has its own value for it.
@@ -105,7 +110,7 @@ func (a application) container(name, image string) corev1.Container {
 		c.EnvFrom[0].ConfigMapRef.Name = settingsName
 	}
 	if name == releasedContainer && a.hasData() {
-		c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: "data", MountPath: "/data"})
+		c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: dataVolume, MountPath: "/data"})
 	}
 	return c
 }
@@ -116,8 +121,8 @@ func (a application) volumes() (list []corev1.Volume) {
 		list = append(list, corev1.Volume{Name: settingsName, VolumeSource: corev1.VolumeSource{ConfigMap: source}})
 	}
 	if a.kind == claimDeployment {
-		source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}
-		list = append(list, corev1.Volume{Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source}})
+		source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: dataVolume}
+		list = append(list, corev1.Volume{Name: dataVolume, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source}})
 	}
 	return list
 }
@@ -135,6 +140,10 @@ func (a application) template(v release) (t corev1.PodTemplateSpec) {
 		t.Spec.Containers = append(t.Spec.Containers, a.container(releasedContainer, v.image))
 		t.Spec.Volumes = a.volumes()
 	}
+	if a.migratesInInit {
+		mounts := []corev1.VolumeMount{{Name: dataVolume, MountPath: "/data"}}
+		t.Spec.InitContainers = []corev1.Container{{Name: "migrate", Image: v.image, Args: []string{"3s:0"}, VolumeMounts: mounts}}
+	}
 	return t
 }
 
@@ -143,11 +152,14 @@ func (a application) workload(v release) apps.Object {
 	if a.forcesRollback {
 		meta.Annotations[kruise.AnnotationOnFailure] = kruise.FailRollback
 	}
+	if a.copiesData {
+		meta.Annotations[apps.RollbackVolumeAnnotation] = dataVolume
+	}
 	switch a.kind {
 	case statefulSet:
 		return &appsv1.StatefulSet{ObjectMeta: meta, Spec: appsv1.StatefulSetSpec{
 			Replicas: replicas, Template: t, Selector: &metav1.LabelSelector{},
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: dataVolume}}},
 		}}
 	case daemonSet:
 		return &appsv1.DaemonSet{ObjectMeta: meta, Spec: appsv1.DaemonSetSpec{Template: t}}
@@ -177,7 +189,7 @@ func (r *releases) deliverManifests(set *objects.Set) []objects.Ref {
 	set.Workloads = []apps.Object{apis.DefaultWorkload(r.app.workload(r.declared))}
 	set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: fileMeta(settingsName), Data: map[string]string{settingsKey: r.declared.value}}}
 	if r.app.kind == claimDeployment {
-		set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: fileMeta("data")})
+		set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: fileMeta(dataVolume)})
 	}
 	if r.app.kind == coldSidecar {
 		set.SidecarSets = []*kruise.SidecarSet{r.app.sidecarSet(releasedContainer, r.declared.image)}

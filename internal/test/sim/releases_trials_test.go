@@ -22,7 +22,7 @@ type trialCheck struct {
 }
 
 func (r *releases) onStatus(s controller.Status) {
-	if r == nil {
+	if r == nil || r.app.copiesData { // TestDataRollbacks also releases while the previous release is on its way to the agent
 		return
 	}
 	r.trials.mustPass = false

@@ -106,7 +106,8 @@ func (t *oracle) checkDeletionRequested(p *podOracle) {
 // evictions have their own checks.
 func (t *oracle) checkSuspensionRequested(p *podOracle) {
 	w := t.w
-	if w.commands != nil || w.updates != nil || w.cluster != nil {
+	hasOwnChecks := w.commands != nil || w.updates != nil || w.cluster != nil || w.claim != nil
+	if hasOwnChecks {
 		return
 	}
 	if !w.user.everStopped[p.key] {
@@ -116,8 +117,8 @@ func (t *oracle) checkSuspensionRequested(p *podOracle) {
 
 // checkRestartRequested checks that the user requested the restart of a container with this token (INV-21).
 func (t *oracle) checkRestartRequested(c *container, token string) {
-	if t.w.commands != nil {
-		return // see commands.expectRestarts
+	if t.w.commands != nil || t.w.claim != nil {
+		return // see commands.expectRestarts and dataRollbacks.restart
 	}
 	if r := t.w.releases; r != nil && r.app.restartOnChange && c.Name == r.app.reader {
 		return // the annotation is the request

@@ -12,7 +12,8 @@ func (t *oracle) checkRestartRequest(k *worker, p *podOracle, a plan.Action, c *
 	if p.restarted == nil {
 		p.restarted = map[string]string{}
 	}
-	if before := p.restarted[requestKey]; before != "" && before != c.ID {
+	mayRepeat := t.w.claim != nil // in TestDataRollbacks a restart can fail, and its rollback and its retry repeat a request
+	if before := p.restarted[requestKey]; before != "" && before != c.ID && !mayRepeat {
 		t.w.violate("restart", "%s: %v on request %s, which restarted %s before", k.uid, a, k.rec().Restart.Token, before)
 	}
 	p.restarted[requestKey] = c.ID

@@ -53,6 +53,7 @@ type simulation struct {
 	csi             *csiNode    // likewise
 	updates         *updates    // likewise
 	releases        *releases   // likewise
+	claim           *claimModel // likewise
 	objectNode      *objectNode // likewise
 	commands        *commands   // likewise
 	cluster         *cluster    // likewise

@@ -167,6 +167,7 @@ func (o *observedWorkers) Publish(r podworkers.Report) {
 	k := o.a.workers[r.Pod.UID]
 	k.record, o.a.reports[k.uid] = r.Record, r
 	o.w.oracle.checkPodStatus(k, r.Status)
+	o.w.claim.onReport(r)
 	o.w.cluster.report(r.Pod, r.Status)
 }
 
