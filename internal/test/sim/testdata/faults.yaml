@@ -391,3 +391,57 @@
   old: 'case rep.Listening.IsPending():'
   new: 'case rep.Listening.State == pod.PortsUnchecked:'
   test: TestUpdates
+
+- name: claim-copy/ready-before-save
+  file: internal/podsync/status/containers.go
+  old: 's.Ready = !pod.ServesClaim('
+  new: 's.Ready = true || !pod.ServesClaim('
+  test: TestDataRollbacks
+
+- name: claim-copy/job-keeps-copy
+  file: internal/controller/claim_guards.go
+  old: 'claim string) bool { return len(pod.ImagesWritingTo('
+  new: 'claim string) bool { return false && len(pod.ImagesWritingTo('
+  test: TestDataRollbacks
+
+- name: claim-copy/stop-keeps-copy
+  file: internal/controller/claim_guards.go
+  old: 'case w.isStoppedByUser(key):'
+  new: 'case false && w.isStoppedByUser(key):'
+  test: TestDataRollbacks
+
+- name: claim-copy/start-before-restore
+  file: internal/controller/claim_guards.go
+  old: 'case task == claims.Restore, c.Stage == revision.Restoring:'
+  new: 'case false:'
+  test: TestDataRollbacks
+
+- name: claim-copy/start-before-copy-is-saved
+  file: internal/controller/claim_guards.go
+  old: 'case watch.saved.Stage == revision.Copying:'
+  new: 'case false:'
+  test: TestDataRollbacks
+
+- name: claim-copy/failed-copy-is-restorable
+  file: internal/controller/revision/claim_copy.go
+  old: 'case task.Kind == claims.Copy && failed:'
+  new: 'case false:'
+  test: TestDataRollbacks
+
+- name: claim-copy/retry-after-restore
+  file: internal/controller/revision/claim_copy.go
+  old: 'h.Release.Retries = maxRetries'
+  new: 'h.Release.Retries = 0'
+  test: TestDataRollbacks
+
+- name: claim-copy/copy-is-never-removed
+  file: internal/controller/revision/claim_copy.go
+  old: 'len(without(writers, kept.Images)) > 0'
+  new: 'false && len(writers) > 0'
+  test: TestDataRollbacks
+
+- name: claim-copy/task-has-no-deadline
+  file: internal/controller/claim_copies.go
+  old: 'watch.deadline = now.Add(revision.MaxClaimTaskTime)'
+  new: 'watch.deadline = now.Add(100 * revision.MaxClaimTaskTime)'
+  test: TestDataRollbacks
