@@ -81,7 +81,7 @@ func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
 		w.setHistory(key, w.history(key).AbandonCopy(otherWriter(p)))
 		w.changes.schedule(stepRollOut) // the plan of this event is over, so the next Tick saves
 		return awaitSave(pod.ReasonCopyingClaim, c.Claim)
-	case saved.MayBeRestored() && canWrite(p, saved.Claim):
+	case saved.IsActive() && canWrite(p, saved.Claim): // in the stage Copying, a restarted agent would copy while the pod writes
 		return awaitSave(pod.ReasonCopyingClaim, saved.Claim)
 	}
 	return nil
