@@ -87,8 +87,8 @@ func (s *ClaimStore) copy(ctx context.Context, task claims.Task) (result claims.
 	if err == nil {
 		err = renameDurably(ctx, staged, result.Path, unix.RENAME_NOREPLACE)
 	}
-	if err != nil {
-		_ = s.discardStaged() // Sweep tries again, and reports the error
+	if err != nil { // the copy may have filled the disk, which the release needs now
+		_ = errors.Join(s.discardStaged(), s.eraseDiscarded(ctx)) // Sweep tries again, and reports the error
 	}
 	return result, err
 }

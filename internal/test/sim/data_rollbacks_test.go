@@ -282,8 +282,10 @@ func (d *dataRollbacks) deleteDirectory() {
 		return
 	}
 	name := pick(d.w, sortedKeys(m.beside))
+	if _, isRefused := d.w.agent.controllers.OwnerOfActiveCopy(defaultKey(name)); isRefused {
+		return
+	}
 	delete(m.beside, name)
-	m.doubt()
 	d.w.send(controller.ClaimDeleted{Key: defaultKey(name)})
 }
 
