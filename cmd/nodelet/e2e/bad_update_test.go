@@ -70,11 +70,6 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	s.requireServing("2", survivors...)
 
 	stop()
-	sandboxes := len(s.pods()) // including that of the surge pod, which keeps trying
-	s.kill()
-	s.eventually("only sandboxes and good containers run", func() bool { // simulatePowerLoss needs a stable list of processes
-		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= sandboxes+len(survivors)
-	})
 	s.cutPowerAndBoot(c)
 	for _, name := range survivors {
 		s.awaitReady(name)

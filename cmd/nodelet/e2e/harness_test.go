@@ -82,11 +82,15 @@ func newProxiedNode(t *testing.T, bin string, c *testenv.Containerd) (*node, *te
 // removeFiles removes the node's directory and its pod cgroups, which outlive the agent.
 func (n *node) removeFiles() {
 	n.t.Helper()
-	testenv.RemoveControlGroups(cgroups.DefaultRoot(filepath.Join(n.dir, "root"), config.Default().RootDirectory))
+	testenv.RemoveControlGroups(n.cgroupRoot())
 	if n.dirMounted {
 		require.NoError(n.t, syscall.Unmount(n.dir, syscall.MNT_DETACH))
 	}
 	require.NoError(n.t, os.RemoveAll(n.dir))
+}
+
+func (n *node) cgroupRoot() string {
+	return cgroups.DefaultRoot(filepath.Join(n.dir, "root"), config.Default().RootDirectory)
 }
 
 func tail(text string, lines int) string {

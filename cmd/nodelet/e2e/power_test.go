@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,11 +25,11 @@ func withNewBootID(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 	return withBootID(t, cmd, 5)
 }
 
-// withBootID is withNewBootID for one of several boots, numbered 0 to 9.
+// withBootID is withNewBootID for one of several numbered boots.
 func withBootID(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
 	t.Helper()
 	id := filepath.Join(t.TempDir(), "boot_id")
-	require.NoError(t, os.WriteFile(id, []byte("11111111-2222-3333-4444-55555555555"+strconv.Itoa(boot)+"\n"), 0o600))
+	require.NoError(t, os.WriteFile(id, fmt.Appendf(nil, "11111111-2222-3333-4444-%012d\n", boot), 0o600))
 	// Only this command sees the mount, and it keeps its process ID.
 	const script = `mount --make-private /proc && mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	wrapped := exec.Command("unshare", append([]string{"--mount", "--propagation", "unchanged", "sh", "-c", script, id, cmd.Path}, cmd.Args[1:]...)...)
@@ -35,24 +37,23 @@ func withBootID(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
 	return wrapped
 }
 
-// simulatePowerLoss kills the agent, the runtime and all containers.
+// simulatePowerLoss kills the agent, the runtime and all containers, including those that are just starting.
 func simulatePowerLoss(t *testing.T, n *node, c *testenv.Containerd) {
 	t.Helper()
-	tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
+	killAll := func(what string, list func() []int) {
+		n.eventually(what+" are killed", func() bool {
+			pids := list()
+			for _, pid := range pids {
+				_ = unix.Kill(pid, unix.SIGKILL) // the process may have exited
+			}
+			return len(pids) == 0
+		})
+	}
 	n.kill()
 	require.NoError(t, c.Kill9(t.Context()))
-	for _, shim := range shims(t, c.Address()) { // shims first, so that they record no exit status
-		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
-	}
-	for _, task := range tasks {
-		fields := strings.Fields(task)
-		if fields[2] != "RUNNING" {
-			continue // the PID may have been reused
-		}
-		pid, err := strconv.Atoi(fields[1])
-		require.NoError(t, err)
-		require.NoError(t, unix.Kill(pid, unix.SIGKILL))
-	}
+	// The shims come first, so that they record no exit status.
+	killAll("the shims", func() []int { return slices.Collect(maps.Values(shims(t, c.Address()))) })
+	killAll("the containers", func() []int { return testenv.ProcessesIn(n.cgroupRoot()) })
 }
 
 // TestRealPowerFailure kills all processes and truncates the CNI result cache, as a power failure does. The runtime

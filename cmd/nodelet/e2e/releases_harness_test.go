@@ -119,6 +119,14 @@ func (n *releaseNode) requireServingAfterPowerCut(answer string, pods ...string)
 func (n *node) cutPowerAndBoot(c *testenv.Containerd) {
 	n.t.Helper()
 	simulatePowerLoss(n.t, n, c)
+	n.bootWithoutAgent(c)
+	n.wrapCommand = withNewBootID
+	n.start()
+}
+
+// bootWithoutAgent starts the runtime after simulatePowerLoss, and removes the firewall rules and the mounts of the earlier boot.
+func (n *node) bootWithoutAgent(c *testenv.Containerd) {
+	n.t.Helper()
 	require.NoError(n.t, c.Restart(n.t.Context()))
 	require.NoError(n.t, exec.CommandContext(n.t.Context(), "nft", "flush", "ruleset").Run())
 	require.NoError(n.t, testenv.UnmountBelow(n.dir))
@@ -126,8 +134,6 @@ func (n *node) cutPowerAndBoot(c *testenv.Containerd) {
 	require.NoError(n.t, unix.Mount(n.dir, n.dir, "", unix.MS_BIND, ""))
 	n.dirMounted = true
 	require.NoError(n.t, unix.Mount("", n.dir, "", unix.MS_SHARED, ""))
-	n.wrapCommand = withNewBootID
-	n.start()
 }
 
 // podsWithoutFailedSurge omits the surge pods that have exited, which keep trying.

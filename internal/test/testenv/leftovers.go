@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -99,27 +100,42 @@ func removeDefaultCgroups() {
 	}
 }
 
-// RemoveControlGroups removes leftover pod cgroups under a root such as /nodelet. Cgroups with processes, and their
-// ancestors, remain.
-func RemoveControlGroups(root string) {
+// controlGroups returns the directories of the cgroups under a root such as /nodelet, in all hierarchies. A parent precedes its children.
+func controlGroups(root string) (dirs []string) {
 	for _, pattern := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/*"} {
-		tops, err := filepath.Glob(filepath.Join(pattern, root))
-		if err != nil {
-			continue // the pattern is valid
-		}
+		tops, _ := filepath.Glob(filepath.Join(pattern, root)) // the pattern is valid
 		for _, top := range tops {
-			var dirs []string
 			_ = filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 				if err == nil && d.IsDir() {
 					dirs = append(dirs, path)
 				}
 				return nil // ignore concurrently removed cgroups
 			})
-			for _, dir := range slices.Backward(dirs) {
-				_ = os.Remove(dir)
+		}
+	}
+	return dirs
+}
+
+// RemoveControlGroups removes leftover pod cgroups under a root such as /nodelet. Cgroups with processes, and their
+// ancestors, remain.
+func RemoveControlGroups(root string) {
+	for _, dir := range slices.Backward(controlGroups(root)) {
+		_ = os.Remove(dir)
+	}
+}
+
+// ProcessesIn returns the IDs of the processes in the cgroups under a root such as /nodelet.
+func ProcessesIn(root string) (pids []int) {
+	for _, dir := range controlGroups(root) {
+		text, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // a removed cgroup has no processes
+		for field := range strings.FieldsSeq(string(text)) {
+			if pid, err := strconv.Atoi(field); err == nil && pid > 0 {
+				pids = append(pids, pid)
 			}
 		}
 	}
+	slices.Sort(pids)
+	return slices.Compact(pids)
 }
 
 // anyContainerd reports whether any containerd runs on the host. The default cgroups must then stay, because runc fails
