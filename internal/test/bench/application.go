@@ -9,10 +9,11 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// application has one pod and a Service. It sets no deadline, annotation or probe interval.
+// application has one pod and a Service. It sets no deadline or probe interval.
 type application struct {
 	key, title string
 	kind       string
+	metadata   string // more fields of the workload's metadata
 	spec       string // one more line of the workload's spec
 	server     string // more fields of the server container
 	sidecar    bool   // whether a SidecarSet injects the server
@@ -52,7 +53,7 @@ spec: {selector: {matchLabels: {app: %[1]s}}, containers: [%[2]s]}
 	return set + fmt.Sprintf(`---
 apiVersion: apps/v1
 kind: %[2]s
-metadata: {name: %[1]s, namespace: bench}
+metadata: {name: %[1]s, namespace: bench, %[6]s}
 spec:
   %[3]s
   selector: {matchLabels: {app: %[1]s}}
@@ -64,7 +65,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: %[1]s, namespace: bench}
 spec: {clusterIP: %[5]s, selector: {app: %[1]s}, ports: [{port: 8080}]}
-`, a.name(), a.kind, a.spec, container, serviceIP)
+`, a.name(), a.kind, a.spec, container, serviceIP, a.metadata)
 }
 
 // serviceIPOf returns the ClusterIP for the application with an index.

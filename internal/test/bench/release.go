@@ -77,7 +77,7 @@ func (b *bench) release(ctx context.Context) error {
 		return err
 	}
 	for i, g := range releases {
-		startup, err := ownStartTime(ctx, serviceIPOf(i))
+		startup, err := reportedTime(ctx, serviceIPOf(i), "startup")
 		if err != nil {
 			return fmt.Errorf("%s: cannot read the start time: %w", g.title, err)
 		}
@@ -100,15 +100,15 @@ func (b *bench) rollOut(ctx context.Context, g goodRelease, serviceIP string) er
 	return sleep(ctx, releaseMargin)
 }
 
-// ownStartTime asks a server how long it took to listen.
-func ownStartTime(ctx context.Context, serviceIP string) (time.Duration, error) {
-	answer, err := getFile(serviceIP, "startup", requestTimeout)(ctx)
+// reportedTime returns the time between two values of /proc/uptime that a server has written to a file in its /etc.
+func reportedTime(ctx context.Context, serviceIP, file string) (time.Duration, error) {
+	answer, err := getFile(serviceIP, file, requestTimeout)(ctx)
 	if err != nil {
 		return 0, err
 	}
-	var began, listened float64
-	_, err = fmt.Sscan(answer, &began, &listened)
-	return time.Duration((listened - began) * float64(time.Second)), err
+	var began, ended float64
+	_, err = fmt.Sscan(answer, &began, &ended)
+	return time.Duration((ended - began) * float64(time.Second)), err
 }
 
 func (b *bench) recordRelease(g goodRelease, seen traffic, startup time.Duration) {

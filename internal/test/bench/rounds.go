@@ -60,6 +60,7 @@ func (b *bench) stages(subject string, round int) []stage {
 		{name: "workloads", run: b.workloads, once: true, onlyNodelet: true},
 		{name: "rollback", run: b.rollback, once: true, onlyNodelet: true}, // after the stages that measure memory
 		{name: "release", run: b.release, once: true, onlyNodelet: true},
+		{name: "copy", run: b.claimCopy, onlyNodelet: true},
 		{name: "cluster", run: b.cluster, once: true}, // last: it restarts the agent as a node
 	}, func(s stage) bool {
 		done := s.once && round > 0
