@@ -184,13 +184,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	a.loop.loadReleases(lastGood)
 	r.Images.Needed = a.loop.referencedObjects
-	a.evictor = pressure.New(pressure.Options{
-		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDeadContainers: r.RemoveDeadContainers,
-		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
-		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
-		CollectImages: r.Images.Collect, SetLowDisks: view.SetLowDisks,
-	})
+	a.evictor = a.newEvictor(overrides.statsSource, disk, host)
 	a.tags = a.newTagWatcher()
 	a.tags.Load()
 	view.FollowedTags, r.Images.Followed = a.tags.States, a.tags.Followed
@@ -211,6 +205,17 @@ func (c *components) newPodManager(sources []podSource, securityChecker *admissi
 		Objects:        c.Objects,
 		HashKey:        values.Key(c.configHashKey),
 		CheckObjects:   c.checkObjects,
+	})
+}
+
+func (a *Agent) newEvictor(source pressure.StatsSource, disk *pressure.DiskRecovery, host *hostNode) *pressure.Evictor {
+	r := a.components
+	return pressure.New(pressure.Options{
+		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
+		SetConditions: host.publishPressures, Stats: source, RemoveDeadContainers: r.RemoveDeadContainers,
+		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
+		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
+		CollectImages: r.Images.Collect, SetLowDisks: host.view.SetLowDisks,
 	})
 }
 

@@ -77,7 +77,7 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 		if !p.Sleep(migration) || migration == 20*time.Second || os.WriteFile(ready, nil, 0o600) != nil {
 			return 1
 		}
-		defer os.Remove(ready)
+		defer func() { _ = os.Remove(ready) }()
 		for !d.hasOutage() {
 			select {
 			case <-ctx.Done():
@@ -125,7 +125,7 @@ func (d *dataFixture) expectData(reason, want string) {
 		got = append(got, c.State+"="+string(schema))
 		require.NotNil(d, c.SizeBytes)
 	}
-	require.Equal(d, reason+" "+want, d.status().Reason+" "+strings.Join(got, " "), d.status().Message)
+	require.Equal(d, reason+" "+want, d.status().Reason+" "+strings.Join(got, ", "), d.status().Message)
 }
 
 // delayTasks makes each task of a kind wait before it runs.
@@ -169,11 +169,11 @@ func TestFailedMigrationGoesBackWithItsData(t *testing.T) {
 		uid := d.uid("web-0")
 		d.release("half", 10*time.Second)
 		require.NotEqual(d, uid, d.uid("web-0"), "the pod is replaced, not swapped")
-		d.expectData(apps.ReasonUpdating, "Bound=half Copy=1")
+		d.expectData(apps.ReasonUpdating, "Bound=half, Copy=1")
 
 		d.restart()
 		d.applyFor(failureTime)
-		d.expectData(apps.ReasonRolledBack, "Bound=1 Displaced=half")
+		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
 		require.Equal(d, 1, d.status().Available)
 		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+ .*may hold work`, d.cause(agentapi.ProblemReleaseFailed))
 
@@ -184,7 +184,7 @@ func TestFailedMigrationGoesBackWithItsData(t *testing.T) {
 		_, err := d.a.RestartWorkload(d.Context(), "Deployment", d.web.Namespace, "web")
 		require.NoError(d, err)
 		d.advance(failureTime)
-		d.expectData(apps.ReasonRolledBack, "Bound=1 Displaced=half Displaced=half")
+		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half, Displaced=half")
 	})
 }
 
@@ -202,7 +202,7 @@ func TestStatefulSetGoesBackWithTheClaimOfItsTemplate(t *testing.T) {
 			d.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
 			d.applyFor(failureTime)
 		}
-		d.expectData(apps.ReasonScaledDown, "Bound=1 Bound=1 Displaced=half")
+		d.expectData(apps.ReasonScaledDown, "Bound=1, Bound=1, Displaced=half")
 	})
 }
 
@@ -210,7 +210,7 @@ func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
 	needs.Long(t)
 	withData(t, func(d *dataFixture) {
 		d.release("2", time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2 Copy=1")
+		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
 		require.Contains(d, d.status().Rollback.Next, "no longer restored automatically, because container main has been ready")
 
 		// The user goes back to db:1 and repairs the data by hand. The first copy may still be needed.
@@ -219,10 +219,10 @@ func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
 			d.release("1", 5*time.Second)
 		})
 		d.advance(11 * time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=1 Copy=1")
+		d.expectData(apps.ReasonAvailable, "Bound=1, Copy=1")
 
 		d.release("2", 9*time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2 Copy=1 Copy=1")
+		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1, Copy=1")
 		d.advance(2 * time.Minute)
 		d.expectData(apps.ReasonAvailable, "Bound=2")
 	})
@@ -263,7 +263,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 		"end of Hold": {func(d *dataFixture) {
 			d.onFailure(apps.OnFailureHold)
 			d.applyFor(failureTime)
-			d.expectData(isHeld, "Bound=half Copy=1")
+			d.expectData(isHeld, "Bound=half, Copy=1")
 			delete(d.web.Annotations, apps.OnFailureAnnotation)
 			d.apply()
 		}, apps.ReasonRolledBack, "half"},
@@ -283,7 +283,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 				d.release("half", 15*time.Second)
 				c.goBack(d)
 				d.advance(failureTime)
-				d.expectData(c.reason, "Bound=1 Displaced="+c.schema)
+				d.expectData(c.reason, "Bound=1, Displaced="+c.schema)
 				require.Equal(d, 1, d.status().Ready)
 			})
 		})
@@ -322,7 +322,7 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 				end(d)
 				d.advance(failureTime)
 				tag := strings.TrimPrefix(d.mainContainer().Image, "db:")
-				d.expectData(isHeld, "Bound="+tag+" Copy=1")
+				d.expectData(isHeld, "Bound="+tag+", Copy=1")
 				require.Equal(d, d.mainContainer().Image, d.getPod("web-0").Spec.Containers[0].Image)
 				require.Regexp(d, `may have migrated data.*the copy of claim data in /\S+/data\.copy-.*`+why, d.status().Message)
 			})
@@ -380,7 +380,7 @@ func TestSlowCopyCountsAgainstNothing(t *testing.T) {
 			require.Equal(d, "Updating Trial", w.Status.Reason+" "+w.Status.Rollback.State, w.Name)
 		}
 		d.advance(2 * time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2 Copy=1")
+		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
 	})
 }
 
@@ -403,7 +403,7 @@ func TestReleaseThatReturnsByItselfKeepsTheGoodDataButIsHeld(t *testing.T) {
 		}
 		require.NoError(d, os.Remove(filepath.Join(d.cfg.RootDirectory, "outage")))
 		d.advance(5 * time.Minute)
-		d.expectData(isHeld, "Bound=half Copy=1 Displaced=half")
+		d.expectData(isHeld, "Bound=half, Copy=1, Displaced=half")
 		require.Contains(d, d.status().Message, "because the release has returned after an earlier restore")
 	})
 }
@@ -437,7 +437,7 @@ func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {
 			checked := controller.TagsChecked{Key: apps.KeyOf(d.web), Builds: map[string]tags.Build{"db:1": {ID: "sha256:new", Name: halfBuild}}}
 			require.NoError(d, d.a.loop.call(d.Context(), func() error { d.a.loop.handleTagsChecked(checked); return nil }))
 			d.advance(failureTime)
-			d.expectData(apps.ReasonRolledBack, "Bound=1 Displaced=half")
+			d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
 		})
 	})
 	t.Run("moved", func(t *testing.T) {

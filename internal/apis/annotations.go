@@ -87,14 +87,14 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	template := TemplateOf(object)
 	workload, ok := object.(metav1.Object)
-	if why := whyTagsAreNotFollowed(object); ok && why != "" {
-		warn(nil, workload.GetAnnotations(), apps.FollowTagsAnnotation, why)
-	}
-	if why := whyProblemsAreNotIgnored(object); ok && why != "" {
-		warn(nil, workload.GetAnnotations(), apps.IgnoreProblemsAnnotation, why)
-	}
-	if why := whyVolumeIsNotRolledBack(object); ok && why != "" {
-		warn(nil, workload.GetAnnotations(), apps.RollbackVolumeAnnotation, why)
+	for _, ignored := range []struct{ key, why string }{
+		{apps.FollowTagsAnnotation, whyTagsAreNotFollowed(object)},
+		{apps.IgnoreProblemsAnnotation, whyProblemsAreNotIgnored(object)},
+		{apps.RollbackVolumeAnnotation, whyVolumeIsNotRolledBack(object)},
+	} {
+		if ok && ignored.why != "" {
+			warn(nil, workload.GetAnnotations(), ignored.key, ignored.why)
+		}
 	}
 	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
 		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")

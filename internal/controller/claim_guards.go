@@ -120,18 +120,26 @@ func (w *workloads) whyCopyIsAbandoned(key apps.Key) string {
 		return ""
 	}
 	for _, i := range w.claimUsers(key, c.Claim) {
-		isOwn := objects.OwnerOf(i.Desired) == key
-		switch ready := readyContainer(i, c.Claim); {
-		case isOwn && ready != "":
-			return "container " + ready + " has been ready with the release"
-		case isOwn && i.IsReady(): // a correction has removed the probe
-			return "the release has been ready"
-		// Admission prevents these two cases, but not a sidecar that is injected into a running pod, or a state file from a backup.
-		case isOwn && mayRun(i) && c.Suits(pod.ImagesWritingTo(&i.Desired.Spec, c.Claim)):
-			return "the earlier image has run on the claim since"
-		case !isOwn && mayRun(i) && canWrite(i.Pod, c.Claim):
-			return otherWriter(i.Pod)
+		if why := whyPodEndsCopy(i, objects.OwnerOf(i.Desired) == key, c); why != "" {
+			return why
 		}
+	}
+	return ""
+}
+
+// whyPodEndsCopy returns why somebody may rely on what a pod has written to a copied claim, or "". isOwn means that the pod belongs to
+// the workload that has the copy.
+func whyPodEndsCopy(i *podmanager.Instance, isOwn bool, c *revision.ClaimCopy) string {
+	switch ready := readyContainer(i, c.Claim); {
+	case isOwn && ready != "":
+		return "container " + ready + " has been ready with the release"
+	case isOwn && i.IsReady(): // a correction has removed the probe
+		return "the release has been ready"
+	// Admission prevents these two cases, but not a sidecar that is injected into a running pod, or a state file from a backup.
+	case isOwn && mayRun(i) && c.Suits(pod.ImagesWritingTo(&i.Desired.Spec, c.Claim)):
+		return "the earlier image has run on the claim since"
+	case !isOwn && mayRun(i) && canWrite(i.Pod, c.Claim):
+		return otherWriter(i.Pod)
 	}
 	return ""
 }

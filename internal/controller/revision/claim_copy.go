@@ -18,8 +18,8 @@ import (
 //	no copy     the old pod has stopped, and the next pod has a new image     Copying, or CopyFailed
 //	Copying     the task ends                                                 Restorable, or CopyFailed; see also afterCopy
 //	Copying     the release is reverted or stopped                            no copy
-//	Restorable  somebody may rely on the newer data                           Abandoned
 //	Restorable  the pod has stopped, and the next pod has the earlier images  Restoring
+//	Restorable  somebody may rely on the newer data                           Abandoned
 //	Restoring   the task ends                                                 DataRestored, or RestoreFailed
 
 // CopyStage says how far a [ClaimCopy] has come. The values are stored.

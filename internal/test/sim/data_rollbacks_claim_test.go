@@ -224,9 +224,11 @@ func (m *claimModel) start(t *claimTask) {
 func (m *claimModel) step(t *claimTask, delay time.Duration, next func()) {
 	m.w.after(delay/2, m.maybeInterrupt)
 	m.w.after(delay, func() {
-		switch {
-		case !m.runs(t):
-		case m.w.chance(m.faults.failureRate):
+		if !m.runs(t) {
+			return
+		}
+		switch hangs := m.w.chance(m.faults.failureRate); {
+		case hangs:
 			m.w.logf("task %+v hangs", t.Task)
 			m.doubt()
 		case m.w.chance(m.faults.failureRate):
