@@ -140,7 +140,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	lastGood := checkpoints.LastGood(a.storedPods)
 	if overrides.sources == nil {
-		overrides.sources = newSources(a.cfg, lastGood)
+		overrides.sources = newSources(a.cfg, lastGood, checkpoints)
 		if s, joins := a.membership.Source(); joins {
 			overrides.sources = append(overrides.sources, podSource{Source: s, run: a.membership.RunSource})
 		}

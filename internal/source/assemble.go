@@ -39,7 +39,8 @@ func newSetBuilder() setBuilder {
 func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s.keepDeparted()
 	s.pruneVanished()
-	set := objects.Set{Source: s.source, Problems: slices.Clone(extra)}
+	maps.DeleteFunc(s.omissions.byOrigin, func(name string, _ objects.Omission) bool { return s.origins[name] == nil })
+	set := objects.Set{Source: s.source, Problems: slices.Clone(extra), Omissions: maps.Clone(s.omissions.byOrigin)}
 	for _, name := range slices.Sorted(maps.Keys(s.withProblems)) {
 		if set.Problems = append(set.Problems, s.withProblems[name].problems...); s.withProblems[name].incomplete {
 			set.IncompleteOrigins = append(set.IncompleteOrigins, name)

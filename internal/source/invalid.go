@@ -16,9 +16,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// One rule covers all invalid manifests (INV-25): if an invalid object may be a new version of an object that is in force, its
-// whole origin is rejected. A rejected origin applies none of its content. It keeps in force the objects that it may define, even
-// after the file that defined them has gone.
+// An edit is accepted whole or not at all (INV-25). An origin is rejected if it adds an invalid object to objects that are in force,
+// or if an invalid object may be a new version of an object that is in force. A rejected origin applies none of its content. It keeps
+// in force the objects that it may define, even after the file that defined them has gone.
+//
+// Only a first install is accepted without its invalid objects, which then hold back no later edit; see omissions.go.
 
 const (
 	// deliveryWindow is how long after the arrival of a new, invalid file the removal of another counts as part of the same delivery.
@@ -38,6 +40,8 @@ type invalidContent struct {
 	named, broken sets.Set[id]
 	// renamedKinds are the kinds of the broken objects that are new, and may be known ones under another name.
 	renamedKinds sets.Set[string]
+	// addsInvalid means that the content has an invalid object or document that the accepted content did not have.
+	addsInvalid bool
 	// incomplete means that a document could not be identified. guessedNames then has the names in the text.
 	incomplete   bool
 	guessedNames sets.Set[string]
@@ -50,21 +54,22 @@ type invalidContent struct {
 }
 
 // findInvalid returns nil if the next content of an origin has no invalid object.
-func (s *lastGoodStore) findInvalid(before *origin, content *parsedManifest) *invalidContent {
+func (s *lastGoodStore) findInvalid(name string, content *parsedManifest) *invalidContent {
 	if len(content.broken) == 0 && !content.incomplete {
 		return nil
 	}
 	c := &invalidContent{
-		arrivedAt: s.now, isNew: len(before.items) == 0,
+		arrivedAt: s.now, isNew: len(s.origin(name).items) == 0,
 		named: content.named(), broken: sets.New(content.broken...), renamedKinds: sets.New[string](),
 		incomplete: content.incomplete, guessedNames: content.guessedNames, brokenHook: content.brokenHook, problems: content.problems,
 	}
 	for i := range c.broken {
-		tolerated := before.invalid != nil && !before.invalid.rejectsAll && before.invalid.broken.Has(i)
-		if !tolerated && s.lastGood(i) == nil {
+		if !s.omissions.has(i) && s.lastGood(i) == nil {
 			c.renamedKinds.Insert(kindFamily(i.Kind))
 		}
 	}
+	addsDocument := c.incomplete && !s.omissions.byOrigin[name].Unidentified
+	c.addsInvalid = (len(c.renamedKinds) > 0 || addsDocument) && !s.omissions.unknown.Has(name)
 	return c
 }
 
@@ -84,8 +89,8 @@ func (c *invalidContent) mayBe(i id, related bool) bool {
 	return c.guessedNames.Has(i.Name) || related && (c.incomplete || c.renamedKinds.Has(kindFamily(i.Kind)))
 }
 
-// mustRejectAll reports whether an invalid object of an origin may be a new version of an object that is in force, or is a hook of
-// a workload that is in force.
+// mustRejectAll reports whether an origin adds an invalid object to objects that are in force, or whether an invalid object may be a
+// new version of an object that is in force, or is a hook of a workload that is in force.
 func (s *lastGoodStore) mustRejectAll(name string, c *invalidContent) bool {
 	replaced := sets.New(name) // a renamed or merged file replaces those whose objects it has
 	for i := range c.named {
@@ -94,7 +99,8 @@ func (s *lastGoodStore) mustRejectAll(name string, c *invalidContent) bool {
 		}
 	}
 	for i, owner := range s.owner {
-		if c.mayBe(i, replaced.Has(owner)) || c.brokenHook && replaced.Has(owner) && apis.WorkloadKind(i.Kind) != "" {
+		isHeldBack := c.addsInvalid || c.brokenHook && apis.WorkloadKind(i.Kind) != ""
+		if c.mayBe(i, replaced.Has(owner)) || isHeldBack && replaced.Has(owner) {
 			return true
 		}
 	}
@@ -127,6 +133,7 @@ func (s *lastGoodStore) keepDeparted() {
 		for heir, items := range byHeir {
 			next := *s.origins[heir]
 			next.inherit(items)
+			s.omissions.record(heir, nil) // it was no first install after all
 			s.rejectAll(heir, &next)
 		}
 	}

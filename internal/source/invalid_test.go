@@ -44,7 +44,9 @@ func restarted(s objects.Set) *lastGoodStore {
 	for _, p := range s.Pods {
 		stored[pod.Origin(p)] = append(stored[pod.Origin(p)], p)
 	}
-	return newLastGoodStore(objects.FileSource, stored)
+	h := newLastGoodStore(objects.FileSource, stored)
+	h.omissions.restore(s.Omissions)
+	return h
 }
 
 type files map[string]string // by name, in the form that the function pods takes
@@ -74,8 +76,14 @@ func TestInvalidObjectRejectsItsFile(t *testing.T) {
 		"edit that adds and removes":  {files{"f": "a=1 b=1"}, files{"f": "b=typo c=1"}, 0, "a=1 b=1"},
 		"syntax":                      {files{"f": "a=1 b=1"}, files{"f": "a=2 b=syntax"}, 0, "a=1 b=1"},
 		"renamed object":              {files{"f": "a=1 b=1"}, files{"f": "a=2 c=typo"}, 0, "a=1 b=1"},
-		"never valid":                 {files{"f": "a=1"}, files{"f": "a=2 b=typo"}, 0, "a=2"},
-		"never valid syntax":          {files{"f": "a=1"}, files{"f": "a=2 b=syntax"}, 0, "a=2"},
+		"new object":                  {files{"f": "a=1"}, files{"f": "a=2 b=typo"}, 0, "a=1"},
+		"new object with syntax":      {files{"f": "a=1"}, files{"f": "a=2 b=syntax"}, 0, "a=1"},
+		"new garbage":                 {files{"f": "a=1"}, files{"f": "a=2 garbage"}, 0, "a=1"},
+		"new object and a rename":     {files{"f": "a=1"}, files{"g": "a=2 b=typo"}, time.Minute, "a=1"},
+		"second invalid object":       {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo c=typo"}, 0, "a=1"},
+		"first install":               {files{}, files{"f": "a=1 b=typo"}, 0, "a=1"},
+		"never valid":                 {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, 0, "a=2"},
+		"never valid syntax":          {files{"f": "a=1 b=syntax"}, files{"f": "a=2 b=syntax"}, 0, "a=2"},
 		"never valid, and a removal":  {files{"f": "a=1 b=typo c=1"}, files{"f": "a=2 b=typo"}, 0, "a=2"},
 		"other file":                  {files{"f": "a=1", "g": "b=1"}, files{"f": "a=typo", "g": "b=2"}, 0, "a=1 b=2"},
 		"rename":                      {files{"f": "a=1 b=1 c=1"}, files{"g": "a=2 b=typo"}, time.Minute, "a=1 b=1 c=1"},
@@ -101,6 +109,36 @@ func TestInvalidObjectRejectsItsFile(t *testing.T) {
 
 			fixed := deliver(h, files{"g": "z=3"}, 0)
 			require.Equal(t, "z=3", summary(fixed))
+		})
+	}
+}
+
+func TestOnlyAnAcceptedInvalidObjectHoldsNothingBack(t *testing.T) {
+	const restart = "restart"
+	for name, c := range map[string]struct {
+		steps []string // FILE:CONTENT, or restart
+		want  string
+	}{
+		"after a restart":          {[]string{"f:a=1 b=typo", restart, "f:a=1 b=typo", "f:a=2 b=typo"}, "a=2"},
+		"edited during a restart":  {[]string{"f:a=1 b=typo", restart, "f:a=2 b=typo"}, "a=2"},
+		"added during a restart":   {[]string{"f:a=1", restart, "f:a=2 b=typo"}, "a=1"},
+		"after a rejected edit":    {[]string{"f:a=1 b=typo", "f:a=typo b=typo", "f:a=2 b=typo"}, "a=2"},
+		"after a rename":           {[]string{"f:a=1 b=typo", "g:a=1 b=typo", "g:a=2 b=typo"}, "a=2"},
+		"added alone":              {[]string{"f:a=1", "f:a=1 b=typo", "f:a=2 b=typo"}, "a=1"},
+		"added after a restart":    {[]string{"f:a=1", restart, "f:a=1", "f:a=1 b=typo", "f:a=2 b=typo"}, "a=1"},
+		"added after a correction": {[]string{"f:a=1 b=typo", "f:a=1", "f:a=2 b=typo"}, "a=1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newLastGoodStore(objects.FileSource, nil)
+			var set objects.Set
+			for _, step := range c.steps {
+				if file, content, isFile := strings.Cut(step, ":"); isFile {
+					set = deliver(h, files{file: content}, 0)
+				} else {
+					h = restarted(set)
+				}
+			}
+			require.Equal(t, c.want, podsOf(set))
 		})
 	}
 }

@@ -28,8 +28,9 @@ type lastGoodStore struct {
 	changed    map[id]bool
 	anyRemoved bool
 	// departed are the objects that have left each origin since the last set.
-	departed map[string][]item
-	vanished []vanishedFile // oldest first
+	departed  map[string][]item
+	vanished  []vanishedFile // oldest first
+	omissions omissions
 	// now is when the origins were last read.
 	now time.Time
 	// pendingEdits are the origins' valid contents that checkReferences has not accepted yet.
@@ -79,6 +80,7 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
 		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, departed: map[string][]item{},
 		pendingEdits: map[string]*origin{}, byTopic: map[id]sets.Set[definition]{}, dataBytesMax: dataBytesMax, setBuilder: newSetBuilder(),
+		omissions: omissions{byOrigin: objects.Omissions{}, unknown: sets.KeySet(lastGood)},
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -141,7 +143,7 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	s.rejectChanged(&content)
 	s.rejectForbiddenUpdates(name, &content)
 	o, rejected := s.origin(name), s.rejectExcessData(name, &content)
-	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(o, &content), rejectedData: rejected}
+	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(name, &content), rejectedData: rejected}
 	if next.invalid != nil {
 		if revived := s.revived(name, next.invalid); len(revived) > 0 || s.mustRejectAll(name, next.invalid) {
 			next.items, next.skipped, next.upgradeHooks = o.items, o.skipped, o.upgradeHooks

@@ -47,6 +47,8 @@ type Set struct {
 	// IncompleteOrigins are files or URLs that could not be read in full. They may declare more pods, so their running
 	// pods must not be removed.
 	IncompleteOrigins []string
+	// Omissions changes only together with Problems. It is nil for the cluster.
+	Omissions Omissions
 	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
 	// bound. It is nil for other sources, and if the Node does not exist.
 	Node *corev1.Node
@@ -60,6 +62,16 @@ func (s *Set) Equal(other *Set) bool {
 		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
 		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.IncompleteOrigins, other.IncompleteOrigins) &&
 		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks)
+}
+
+// Omissions has an entry for each file or URL that was accepted without its invalid objects. It is stored.
+type Omissions map[string]Omission
+
+// Omission is what was left out of one file or URL.
+type Omission struct {
+	Objects []Ref `json:"objects,omitempty"`
+	// Unidentified means that a document had no readable kind and name.
+	Unidentified bool `json:"unidentified,omitempty"`
 }
 
 // BlockedPod is a pod that its source withholds until the objects that it references can be read.
