@@ -38,6 +38,7 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 	if out.AwaitsAdmission && e.Desired != nil { // the pod may be waiting because of a new SidecarSet
 		out.Sets = pl.sidecars.setsForNewPod(e.Desired)
 	}
+	out.AwaitsVolume = live && instance.Report.Record.VolumesFailure != nil
 	if instance != nil && instance.Report.Status != nil {
 		pl.addStatus(instance, &out)
 	}

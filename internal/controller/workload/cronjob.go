@@ -12,6 +12,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -157,9 +158,35 @@ func (c *cronJob) startDueRun() {
 	if c.awaitsOldPods() {
 		return
 	}
+	if waiting := c.runAwaitingVolume(); waiting != "" {
+		// That run stands in for the due run. If the due run were only delayed, both would start at once when the volume returns.
+		c.out.State.Scheduled, c.out.State.Missed.Overlapped = at, true
+		c.out.recordEvent(corev1.EventTypeWarning, "MissSchedule", "Not starting a job, because job "+waiting+" still waits for a volume")
+		return
+	}
 	c.out.State.StartRun(c.object, name, c.in.Now)
 	c.out.State.Scheduled = at
 	c.out.recordEvent(corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+name)
+}
+
+// runAwaitingVolume names an active run of the present template that waits for a volume, or returns "". Each further run would wait
+// too, and hold its resources meanwhile. The policy Replace removes such a run instead.
+func (c *cronJob) runAwaitingVolume() string {
+	if c.object.Spec.ConcurrencyPolicy == batchv1.ReplaceConcurrent {
+		return ""
+	}
+	waiting := sets.New[string]()
+	for _, owned := range c.in.OwnedPods {
+		if owned.AwaitsVolume && !owned.finished() {
+			waiting.Insert(nameOfJob(owned.Pod))
+		}
+	}
+	for _, name := range c.out.State.activeRuns() {
+		if run := c.out.State.Runs[name]; waiting.Has(name) && run.hasTemplate(&c.out.State.JobTemplate.Spec.Template) {
+			return name
+		}
+	}
+	return ""
 }
 
 // activeRunsMax is the number of active runs at which a CronJob rejects a request for a manual run.

@@ -17,8 +17,8 @@ type MissedRuns struct {
 	Since time.Time `json:"since,omitzero"`
 	// Dropped is the due time of the last run that missed its starting deadline, unless another run was due soon afterwards.
 	Dropped time.Time `json:"dropped,omitzero"`
-	// Overlapped means that a run was still active when the next run was due. Depending on the concurrencyPolicy, the active run has
-	// then blocked the next run or was replaced by the next run.
+	// Overlapped means that a run was still active when the next run was due. Because of the concurrencyPolicy or a missing volume,
+	// the active run has then blocked the next run, or was replaced by the next run.
 	Overlapped bool `json:"overlapped,omitempty"`
 	// Schedule is the schedule and the time zone of the previous decision, or "" if the CronJob was suspended.
 	Schedule string `json:"schedule,omitempty"`
