@@ -12,7 +12,8 @@ import (
 
 func (c *components) newListenerWatcher(overrides hostOverrides) *listeners.Watcher {
 	o := listeners.WatcherOptions{
-		Pods: c.Pods, Listeners: c.listenersOf, TargetPorts: c.Services.TCPTargetPorts, SyncServices: c.Services.Wake, Now: c.Now,
+		Pods: c.Pods, Listeners: c.listenersOf, TargetPorts: c.Services.TCPTargetPorts, HasService: c.Services.SendsTo,
+		SyncServices: c.Services.Wake, Now: c.Now,
 	}
 	if overrides.listeners != nil {
 		o.Listeners = overrides.listeners

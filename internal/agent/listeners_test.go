@@ -60,10 +60,12 @@ func (f *serverFixture) socketsOf(containerID string) []netip.AddrPort {
 	return nil
 }
 
-func (f *serverFixture) setTargetPort(port int32) {
+func (f *serverFixture) setTargetPort(port int32) { f.setPort(corev1.ProtocolTCP, port) }
+
+func (f *serverFixture) setPort(protocol corev1.Protocol, port int32) {
 	f.set.Objects = []objects.Object{&corev1.Service{ObjectMeta: metaOf("web"), Spec: corev1.ServiceSpec{
 		Type: corev1.ServiceTypeClusterIP, Selector: f.web.Spec.Template.Labels,
-		Ports: []corev1.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(port)}},
+		Ports: []corev1.ServicePort{{Protocol: protocol, Port: 80, TargetPort: intstr.FromInt32(port)}},
 	}}}
 }
 
@@ -161,7 +163,10 @@ func TestWhichReleasesWaitForAListener(t *testing.T) {
 			spec := &f.web.Spec.Template.Spec
 			spec.Containers = append(spec.Containers, corev1.Container{Name: "exporter", Image: "exporter:1", ReadinessProbe: probe})
 		}},
-		"the sockets cannot be read":         {from: "1", to: "silent", hidden: true, surges: true},
+		"the sockets cannot be read": {from: "1", to: "silent", hidden: true, surges: true},
+		"the Service has only UDP ports": {from: "silent", to: "2", surges: true, edit: func(f *serverFixture) {
+			f.setPort(corev1.ProtocolUDP, 53)
+		}},
 		"the release removes the Service":    {from: "1", to: "silent", edit: func(f *serverFixture) { f.set.Objects = nil }},
 		"the previous version had no socket": {from: "silent", to: "2"},
 		"a startup probe shows the start": {from: "silent", to: "2", surges: true, edit: func(f *serverFixture) {

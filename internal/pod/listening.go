@@ -7,11 +7,11 @@ type PortState int
 
 // The states of a pod's target ports.
 const (
-	// NoTargetPort means that no Service with a ClusterIP sends TCP connections to the pod.
+	// NoTargetPort means that no Service with a ClusterIP selects the pod.
 	NoTargetPort PortState = iota
 	// PortsUnchecked means that the sockets of the pod's present containers have not been read.
 	PortsUnchecked
-	// PortsUnreadable means that the sockets cannot be read, as with a runtime that has its own network stack.
+	// PortsUnreadable means that the sockets cannot be read: the runtime has its own network stack, or no target port is a TCP port.
 	PortsUnreadable
 	// PortsClosed means that the pod listens on none of its target ports.
 	PortsClosed
@@ -26,6 +26,8 @@ type Listening struct {
 	Since Timestamp
 	// WasOpen means that the present containers have listened on a target port, which the Service may have changed since.
 	WasOpen bool
+	// IsSilent means that the last reading has found no listening TCP socket on any port, or that there is no reading yet.
+	IsSilent bool
 }
 
 // IsPending reports whether the pod has a target port, and has yet to be seen listening there.
@@ -39,6 +41,8 @@ const (
 	NoListenerCheck ListenerCheck = iota
 	// ReadListeners finds out whether the pods listen on a target port.
 	ReadListeners
+	// ReadAllListeners also reads the pods that have no target port.
+	ReadAllListeners
 	// AwaitListeners also makes Services prefer the pods that listen.
 	AwaitListeners
 )

@@ -102,7 +102,7 @@ func (c *Checker) check(ctx context.Context, targets []target) (result, error) {
 			return result{}, nil
 		}
 		for _, address := range addresses {
-			if slices.Contains(t.ports, address.Port()) || !t.hostNetwork { // most of the host's sockets belong to other programs
+			if t.owns(address) {
 				listening = append(listening, address)
 			}
 		}

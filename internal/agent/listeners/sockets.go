@@ -34,6 +34,8 @@ type target struct {
 	uid          types.UID
 	containerIDs []string
 	ports        []uint16
+	// lacksTCPPort means that the pod has a Service, but only with UDP or SCTP ports.
+	lacksTCPPort bool
 	// mayHideSockets is set for a pod with a RuntimeClass, whose runtime may have its own network stack.
 	mayHideSockets, hostNetwork bool
 }
@@ -47,6 +49,11 @@ func newTarget(p *corev1.Pod, containerIDs []string, ports []uint16) target {
 // isOpen reports whether one of the pod's listening sockets accepts the connections of a Service.
 func (t target) isOpen(listening []netip.AddrPort) bool {
 	return slices.ContainsFunc(listening, func(a netip.AddrPort) bool { return slices.Contains(t.ports, a.Port()) && !a.Addr().IsLoopback() })
+}
+
+// owns reports whether a socket belongs to the pod. Most of the host's sockets belong to other programs.
+func (t target) owns(socket netip.AddrPort) bool {
+	return !t.hostNetwork || slices.Contains(t.ports, socket.Port())
 }
 
 // RunningContainers returns the IDs of a pod's running containers, without ephemeral containers.

@@ -35,6 +35,8 @@ type WatcherOptions struct {
 	Listeners Reader
 	// TargetPorts returns the TCP ports of a pod to which Services send connections.
 	TargetPorts func(*corev1.Pod) []uint16
+	// HasService reports whether a Service sends traffic of any protocol to a pod.
+	HasService func(*corev1.Pod) bool
 	// SyncServices is called when the result of [Watcher.IsStarting] may have changed. It must not block.
 	SyncServices func()
 	Now          func() pod.Timestamp
@@ -155,14 +157,15 @@ func (w *Watcher) Run(ctx context.Context) error {
 // readDue reads the pods that are due, and returns when the pods that do not listen are due next.
 func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 	for _, report := range w.Pods.Started() {
-		if w.checkOf(report.Pod) == pod.NoListenerCheck {
+		check := w.checkOf(report.Pod)
+		if check == pod.NoListenerCheck {
 			continue
 		}
 		t := w.targetOf(report.Pod, report.Observed)
 		w.mu.Lock()
 		last := w.readingOf(t)
 		w.mu.Unlock()
-		if len(t.containerIDs) == 0 || len(t.ports) == 0 || last.isFinal(t) {
+		if isWanted := len(t.ports) > 0 || check >= pod.ReadAllListeners; !isWanted || len(t.containerIDs) == 0 || last.isFinal(t) {
 			continue
 		}
 		if !time.Now().Before(last.nextAt) {
@@ -224,7 +227,9 @@ func (w *Watcher) readingOf(t target) reading {
 }
 
 func (w *Watcher) targetOf(p *corev1.Pod, observed pod.Observation) target {
-	return newTarget(p, RunningContainers(observed), w.TargetPorts(p))
+	t := newTarget(p, RunningContainers(observed), w.TargetPorts(p))
+	t.lacksTCPPort = len(t.ports) == 0 && w.HasService(p)
+	return t
 }
 
 func (w *Watcher) checkOf(p *corev1.Pod) pod.ListenerCheck {
@@ -248,7 +253,10 @@ func (r reading) isFinal(t target) bool { return t.isOpen(r.listening) || errors
 
 func (r reading) describe(t target) pod.Listening {
 	out := pod.Listening{State: pod.PortsClosed, Since: r.openedAt, WasOpen: r.wasOpen}
+	out.IsSilent = r.err == nil && !slices.ContainsFunc(r.listening, t.owns)
 	switch {
+	case t.lacksTCPPort:
+		out.State = pod.PortsUnreadable
 	case len(t.ports) == 0:
 		out.State = pod.NoTargetPort
 	case r.firstAt.IsZero():

@@ -167,7 +167,10 @@ func newFailedRevision(
 	// failed revision are ready, they will soon either crash again or become available, which ends the failure.
 	isTransient := measured.isDown() && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
 	advice := "correct or revert the release"
-	if h.KeepsFailedPods() { // the previous version may be unable to read the data
+	switch {
+	case h.KeepsRepair():
+		advice = "finish the repair, if this is one, and then " + advice
+	case h.KeepsFailedPods(): // the previous version may be unable to read the data
 		advice = "correct the release"
 	}
 	return &failedRelease{

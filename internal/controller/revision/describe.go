@@ -151,6 +151,9 @@ func (h *History) whatPodsDoNext(restart string) string {
 		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
 	case h.NoRollbackReason == goodWithdrawn:
 		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
+	case h.KeepsRepair():
+		return "not rolled back, because it may be a repair: the command of a container with data has changed, and the pod opened no port; " +
+			"to go back, revert the manifests, or set " + apps.OnFailureAnnotation + ": Rollback"
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
 	}
@@ -190,6 +193,9 @@ func (h *History) HasStopped() bool {
 func (h *History) KeepsFailedPods() bool {
 	return h.HasStopped() && h.State == NoRollback && h.NoRollbackReason != onlySurgePod
 }
+
+// KeepsRepair reports whether the pods keep a failed release because the user may be repairing their data.
+func (h *History) KeepsRepair() bool { return h.NoRollbackReason == underRepair }
 
 // IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
 func (h *History) IsRetrying() bool {

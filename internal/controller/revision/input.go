@@ -81,6 +81,9 @@ type Pod struct {
 	// Listens means that the pod has listened on a target port of a Service. AwaitsListener means that the pod is Down only because
 	// it does not listen there.
 	Listens, AwaitsListener bool
+	// LooksLikeRepair means that the pod listens on no port, and that a container with HasData has another command or other
+	// arguments than in the good revision.
+	LooksLikeRepair bool
 	// StoppedByUser means that `nodelet stop` or an annotation keeps a workload's pod from running.
 	StoppedByUser bool
 	// Surge marks the extra pod in which a workload tries a release before it updates the regular pods.

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"cmp"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -23,6 +24,8 @@ const (
 	onlySurgePod noRollbackReason = "Surge"
 	// dataMigrated means that the release may have migrated data, which the good revision may be unable to read.
 	dataMigrated noRollbackReason = "Data"
+	// underRepair means that the user may be repairing the data in the pod, so that the good revision must not start on it.
+	underRepair noRollbackReason = "Repair"
 )
 
 // findNoRollbackReason returns why the pods must keep the release if it fails now, or rollbackAllowed. The first reason that
@@ -43,6 +46,8 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 		return onlySurgePod
 	case len(j.heldByMigration()) > 0:
 		return dataMigrated
+	case j.keepsRepair():
+		return underRepair
 	}
 	return rollbackAllowed
 }
@@ -56,7 +61,13 @@ func (j *judge) reachedOnlySurgePod(onTrial []*Pod) bool {
 	return len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod
 }
 
-// protectsData reports whether a possible migration prevents a rollback. It does unless on-failure is Rollback.
+// keepsRepair reports whether the reason underRepair applies to the present or the recorded failure.
+func (j *judge) keepsRepair() bool {
+	failure := cmp.Or(j.cause, j.Failure)
+	return failure != nil && failure.MayBeRepair && j.protectsData()
+}
+
+// protectsData reports whether a possible migration or repair prevents a rollback. It does unless on-failure is Rollback.
 func (j *judge) protectsData() bool { return j.in.OnFailure != apps.OnFailureRollback }
 
 // heldByMigration returns the pods that a possible migration keeps from going back. There are none if their data goes back too.

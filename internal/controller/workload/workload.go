@@ -112,7 +112,7 @@ type Input struct {
 	LoadZone func(name string) *time.Location
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
-	// HasTargetPort reports whether a Service would send TCP connections to a pod.
+	// HasTargetPort reports whether a Service would send traffic to a pod.
 	HasTargetPort func(*corev1.Pod) bool
 	// RestartsContainers reports whether updating the existing pod with next's name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool

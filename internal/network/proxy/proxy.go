@@ -255,6 +255,16 @@ func (p *Proxy) TCPTargetPorts(target *corev1.Pod) (ports []uint16) {
 	return ports
 }
 
+// SendsTo reports whether some Service sends traffic to a pod.
+func (p *Proxy) SendsTo(target *corev1.Pod) bool {
+	for _, s := range p.activeServices() {
+		if s.SendsTo(target) {
+			return true
+		}
+	}
+	return false
+}
+
 // pods returns the non-terminal pods, sorted by name.
 func (p *Proxy) pods() []services.Pod {
 	var out []services.Pod

@@ -179,6 +179,9 @@ func (s *Service) TCPTargetPorts(p *corev1.Pod) (ports []uint16) {
 	return ports
 }
 
+// SendsTo reports whether a Service sends traffic of any protocol to a pod. A headless Service only names its pods.
+func (s *Service) SendsTo(p *corev1.Pod) bool { return s.hasIP() && s.Selects(p) }
+
 // TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.
 func TargetPort(p *corev1.Pod, port *corev1.ServicePort) uint16 {
 	if port.TargetPort.Type == intstr.Int {

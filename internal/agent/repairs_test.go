@@ -1,0 +1,116 @@
+package agent
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
+)
+
+// repairFixture runs a server with a claim behind a Service. Only the good version listens on the target port, and the later
+// versions listen on otherPort, if that is set.
+type repairFixture struct {
+	*serverFixture
+	otherPort atomic.Uint32
+}
+
+func withRepair(t *testing.T, prepare, test func(f *repairFixture)) {
+	t.Helper()
+	withServer(t, 1, func(server *serverFixture) {
+		f := &repairFixture{serverFixture: server}
+		var isGood atomic.Bool
+		isGood.Store(true)
+		f.listeners = func(context.Context, string) ([]netip.AddrPort, error) {
+			port := uint16(f.otherPort.Load())
+			if isGood.Load() {
+				port = 80
+			}
+			if port == 0 {
+				return nil, nil
+			}
+			return []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), port)}, nil
+		}
+		f.restart()
+		service := f.set.Objects
+		f.mountClaim("data")
+		f.set.Objects = slices.Concat(service, f.set.Objects)
+		f.web.Spec.ProgressDeadlineSeconds = new(int32(60))
+		prepare(f)
+		f.applyFor(time.Minute)
+		f.expect(apps.ReasonAvailable, "web-0=1")
+		isGood.Store(false)
+		test(f)
+	})
+}
+
+func (f *repairFixture) probeWith(command string) {
+	f.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{command}}}}
+}
+
+func (f *repairFixture) replaceCommand() { f.mainContainer().Command = []string{"sleep", "86400"} }
+
+func (f *repairFixture) keepsRelease() bool {
+	running := f.getPod("web-0").Spec.Containers[0]
+	return slices.Equal(running.Command, f.mainContainer().Command) && slices.Equal(running.Args, f.mainContainer().Args) &&
+		len(running.Env) == len(f.mainContainer().Env)
+}
+
+func TestRepairKeepsRunningUntilTheUserEndsIt(t *testing.T) {
+	withRepair(t, func(*repairFixture) {}, func(f *repairFixture) {
+		f.replaceCommand()
+		f.applyFor(2 * time.Minute)
+		require.Regexp(f, "the application is down.*not rolled back, because it may be a repair", f.cause(agentapi.ProblemReleaseFailed))
+		container := f.getPod("web-0").Status.ContainerStatuses[0].ContainerID
+
+		f.otherPort.Store(5433) // a temporary server
+		f.restart()
+		f.applyFor(2 * time.Minute)
+		require.Equal(f, container, f.getPod("web-0").Status.ContainerStatuses[0].ContainerID)
+
+		f.onFailure(apps.OnFailureRollback)
+		f.apply()
+		f.expect(apps.ReasonRolledBack, "web-0=1")
+	})
+}
+
+func TestWhichReleasesCountAsARepair(t *testing.T) {
+	needs.Long(t)
+	nothing := func(*repairFixture) {}
+	probed := func(f *repairFixture) { f.probeWith("true") }
+	probedWithoutService := func(f *repairFixture) { probed(f); f.set.Objects = f.set.Objects[1:] }
+	unready := func(f *repairFixture) { f.replaceCommand(); f.probeWith("false") }
+	for name, c := range map[string]struct {
+		prepare, release func(f *repairFixture)
+		isKept           bool
+	}{
+		"arguments":             {nothing, func(f *repairFixture) { f.mainContainer().Args = []string{"sleep", "86400"} }, true},
+		"probe":                 {probed, unready, true},
+		"probe and no Service":  {probedWithoutService, unready, true},
+		"another port":          {nothing, func(f *repairFixture) { f.replaceCommand(); f.otherPort.Store(81) }, false},
+		"unready with its port": {probedWithoutService, func(f *repairFixture) { unready(f); f.otherPort.Store(80) }, false},
+		"only a variable":       {nothing, func(f *repairFixture) { f.setEnvValue("x") }, false},
+		"crash":                 {nothing, func(f *repairFixture) { f.replaceCommand(); f.setEnvValue("bad") }, false},
+		"read-only volume": {func(f *repairFixture) {
+			f.setMaxUnavailable(1)
+			f.mainContainer().VolumeMounts[0].ReadOnly = true
+		}, (*repairFixture).replaceCommand, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRepair(t, c.prepare, func(f *repairFixture) {
+				c.release(f)
+				f.applyFor(90 * time.Second)
+				require.Equal(f, c.isKept, f.keepsRelease(), f.rollout("web").Message)
+				require.Contains(f, f.problems(), agentapi.ProblemReleaseFailed)
+			})
+		})
+	}
+}
