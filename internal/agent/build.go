@@ -164,7 +164,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	view := introspection.NewView(health, introspection.ViewOptions{
 		Version: r.Version, StartupConfig: a.cfg, Current: r.Current, NodeInfo: r.NodeInfo, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
-		Activity: r.Activity, Volumes: r.Volumes, ConfigHash: r.hashContainerConfig, LocalServices: r.Objects.LocalServices,
+		Activity: r.Activity, Volumes: r.Volumes, Objects: r.Objects, ConfigHash: r.hashContainerConfig, LocalServices: r.Objects.LocalServices,
 	})
 	r.Metrics.Watch(view.Scrape)
 	shutdown := shutdownHandler{

@@ -3,6 +3,9 @@ package agent
 import (
 	"context"
 	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,9 +17,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -163,5 +168,79 @@ func TestAnnotationIgnoresOnlyTheListedProblems(t *testing.T) {
 		r.apply()
 		require.Equal(r, "Unavailable shop/pod/loud", r.problems())
 		require.Equal(r, []string{"Unavailable"}, r.a.Status(r.Context()).Workloads[0].IgnoredProblems)
+	})
+}
+
+func TestRunsDoNotPileUpWhileADiskIsMissing(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		disk := filepath.Join(c.TempDir(), "disk")
+		backup := &batchv1.CronJob{ObjectMeta: metaOf("backup"), Spec: batchv1.CronJobSpec{
+			Schedule: "*/5 * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: c.taskSpec("ok")},
+		}}
+		spec := &backup.Spec.JobTemplate.Spec.Template.Spec
+		spec.Volumes = []corev1.Volume{{Name: "disk", VolumeSource: corev1.VolumeSource{
+			HostPath: &corev1.HostPathVolumeSource{Path: disk, Type: new(corev1.HostPathDirectory)},
+		}}}
+		spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "disk", MountPath: "/disk"}}
+		expectRuns := func(after time.Duration, active, succeeded int) {
+			c.put(backup)
+			c.applyFor(after)
+			all := c.a.Status(c.Context()).Workloads
+			status := all[slices.IndexFunc(all, func(w agentapi.WorkloadState) bool { return w.Name == "backup" })].Status
+			require.Equal(c, [2]int{active, succeeded}, [2]int{status.Active, status.Succeeded})
+		}
+		expectRuns(18*time.Minute, 1, 0)
+		require.Equal(c, "JobFailed shop/cronjob/backup", c.problems())
+
+		c.stop()
+		time.Sleep(2 * time.Minute)
+		c.start()
+		expectRuns(time.Minute, 1, 0)
+
+		spec.Containers[0].Env = append(spec.Containers[0].Env, corev1.EnvVar{Name: "CORRECTED"})
+		expectRuns(9*time.Minute+30*time.Second, 2, 0)
+
+		require.NoError(c, os.Mkdir(disk, 0o700))
+		expectRuns(4*time.Minute, 0, 2)
+	})
+}
+
+func TestMissingObjectIsAProblemBeforeTheNextStart(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setEnvFrom("db")
+		r.applyFor(time.Minute)
+		require.Empty(r, r.problems(), "a first install waits for its objects")
+		r.setConfig("db", "")
+		r.apply()
+		cron := &batchv1.CronJob{ObjectMeta: metaOf("report"), Spec: batchv1.CronJobSpec{Schedule: "0 0 1 6 *"}}
+		cron.Spec.JobTemplate.Spec.Template.Spec = corev1.PodSpec{RestartPolicy: corev1.RestartPolicyNever, Containers: r.web.Spec.Template.Spec.Containers}
+		r.set.Workloads = []apps.Object{apis.DefaultWorkload(cron)}
+		both := r.set.Objects
+		for kind, left := range map[string][]objects.Object{"secret": both[:1], "configmap": both[1:]} {
+			r.set.Objects = left
+			r.apply()
+			require.Equal(r, "MissingObject shop/cronjob/report, MissingObject shop/deployment/web", r.problems())
+			require.Contains(r, r.a.Problems()[0].Cause, "no manifest has "+kind+"/db")
+			r.set.Objects = both
+			r.apply()
+			require.Empty(r, r.problems())
+		}
+
+		r.set.Objects, r.set.Workloads = nil, nil
+		r.web.Annotations[references.AllowAnnotation] = "true"
+		r.apply()
+		require.Empty(r, r.problems())
+	})
+}
+
+func TestRetainedObjectOfTheGoodRevisionIsNotMissing(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setEnvFrom("old")
+		r.setConfig("old", "")
+		r.apply()
+		r.setEnvFrom("new")
+		r.setConfig("new", "bad")
+		r.applyFor(time.Minute)
+		require.Equal(r, "ReleaseFailed shop/deployment/web", r.problems())
 	})
 }

@@ -31,7 +31,7 @@ func (v *View) SetNetworkFaults(faults problems.Network) { v.networkFaults.Store
 // servingState returns the part of the state that describes releases, and that decides whether applications serve.
 func (v *View) servingState(s *Snapshot, pods []corev1.Pod) *problems.State {
 	return &problems.State{
-		Status: s.Status, Now: v.Now().Wall, Pods: pods,
+		Status: s.Status, Now: v.Now().Wall, Pods: pods, Objects: v.Objects,
 		Services: v.LocalServices, ClosedServices: *v.closedServices.Load(), Network: *v.networkFaults.Load(),
 	}
 }

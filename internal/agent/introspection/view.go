@@ -28,6 +28,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -46,6 +47,7 @@ type ViewOptions struct {
 	Images        *images.Manager
 	Activity      *activity.Tracker
 	Volumes       *volumes.Manager
+	Objects       values.Objects
 	// LocalServices returns the Services of the local manifests.
 	LocalServices func() []*corev1.Service
 	// ConfigHash hashes the values that a container would get now, in the format of its previous hash.

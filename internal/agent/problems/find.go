@@ -21,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 )
 
 // How long a condition must last to be a problem. Every other condition is a problem at once.
@@ -58,6 +59,8 @@ type State struct {
 	MemoryKills map[types.UID]map[string][]time.Duration
 	// Outdated names the running containers of each pod that would get other variables or subPath files if they restarted.
 	Outdated map[types.UID][]string
+	// Objects has the ConfigMaps and Secrets.
+	Objects values.Objects
 	// Downloading means that some image is being downloaded. On a slow link, all other images may wait for that download.
 	Downloading bool
 	// Services returns the Services of the local manifests.

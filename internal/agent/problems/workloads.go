@@ -71,6 +71,7 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	f.addBlockedUpdate(s, false)
 	f.addOutdated(s)
 	f.addPodFaults(s)
+	f.addMissingObjects(s, p, podsThatStartAgain(s.pods))
 }
 
 // addPodFaults adds the conditions that any pod can have, even while it is ready.
@@ -94,6 +95,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addWaiting(s, waitingGrace, describeWait("", history.Failure.Awaited), st.Message)
 	}
 	f.addPodFaults(s)
+	f.addMissingObjects(s, w.Object, futurePods(w, s.pods))
 	if apps.RunsToCompletion(w.Key.Kind) {
 		f.addJob(s, w)
 		return

@@ -58,6 +58,7 @@ const (
 	ProblemHiddenVolume         = apps.ProblemHiddenVolume
 	ProblemOutOfMemory          = apps.ProblemOutOfMemory
 	ProblemOutdatedValues       = apps.ProblemOutdatedValues
+	ProblemMissingObject        = apps.ProblemMissingObject
 	ProblemPressure             = "Pressure"
 	ProblemDrained              = "Drained"
 	ProblemRuntimeDown          = "RuntimeDown"
@@ -69,7 +70,7 @@ const (
 func ProblemKinds() []string {
 	return []string{
 		ProblemReadOnlyDisk, ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening,
-		ProblemNetworkBroken, ProblemHiddenVolume, ProblemPressure,
+		ProblemNetworkBroken, ProblemHiddenVolume, ProblemPressure, ProblemMissingObject,
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
 		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemPullRefused, ProblemTagCheckFailed, ProblemOutdatedValues,
 		ProblemSecretsExposed,

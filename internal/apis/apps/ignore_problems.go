@@ -21,6 +21,7 @@ const (
 	ProblemTagCheckFailed = "TagCheckFailed"
 	ProblemPullRefused    = "PullRefused"
 	ProblemOutdatedValues = "OutdatedValues"
+	ProblemMissingObject  = "MissingObject"
 )
 
 // IgnoreProblemsAnnotation lists the kinds of problems that a workload, a bare Pod or a Service does not raise, separated by commas.
@@ -31,7 +32,7 @@ func IgnorableProblemKinds() []string {
 	return []string{
 		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
 		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemNetworkBroken, ProblemReadOnlyDisk, ProblemHiddenVolume,
-		ProblemPullRefused,
+		ProblemPullRefused, ProblemMissingObject,
 	}
 }
 

@@ -37,11 +37,17 @@ func newManifests(all []objects.Object) *manifests {
 		m.byRef[ref], m.refs = o, append(m.refs, ref)
 		if set, isSet := o.(*kruise.SidecarSet); isSet {
 			m.sidecarSets = append(m.sidecarSets, set)
-		} else if !objects.IsNonWorkload(o) {
+		} else if isOwner(o) {
 			m.owners = append(m.owners, ref)
 		}
 	}
 	return m
+}
+
+// isOwner reports whether an object is a workload or a Pod.
+func isOwner(o objects.Object) bool {
+	_, isSet := o.(*kruise.SidecarSet)
+	return !isSet && !objects.IsNonWorkload(o)
 }
 
 func (e edit) podsBefore(owner objects.Ref) []*corev1.Pod {

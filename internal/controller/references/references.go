@@ -18,8 +18,9 @@ import (
 const AllowAnnotation = "nodelet.dev/allow-broken-references"
 
 // Broken returns the references that resolve before an edit and no longer resolve after the edit, although both the referring and
-// the referenced object are still declared. It also returns a warning for a removed Service that an Ingress still names. If
-// several objects have the same kind, namespace and name, only the first object counts.
+// the referenced object are still declared. It also returns a warning for a removed Service that an Ingress still names, and for
+// a removed ConfigMap or Secret that a pod still requires. If several objects have the same kind, namespace and name, only the first
+// object counts.
 func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 	e := newEdit(before, after)
 	for _, ref := range e.after.refs {
@@ -36,6 +37,7 @@ func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 		if ref.Kind == apis.KindIngress {
 			found = append(found, e.checkRemovedBackends(ref)...)
 		}
+		found = append(found, e.checkRemovedValues(ref)...)
 		for _, b := range found {
 			if !e.allows(b.From) && !e.allows(b.To) {
 				if !b.IsWarning {
@@ -55,12 +57,16 @@ type edit struct {
 	// changedOwners are the workloads and Pods that existed before the edit, and whose pods the edit may have changed.
 	changedOwners []objects.Ref
 	removed       map[objects.Ref]bool
+	// removesValues means that the edit removes a ConfigMap or a Secret.
+	removesValues bool
 }
 
 func newEdit(before, after []objects.Object) edit {
 	e := edit{after: newManifests(after), removed: map[objects.Ref]bool{}}
 	for _, o := range before {
-		e.removed[objects.RefOf(o)] = e.after.byRef[objects.RefOf(o)] == nil
+		ref := objects.RefOf(o)
+		e.removed[ref] = e.after.byRef[ref] == nil
+		e.removesValues = e.removesValues || e.removed[ref] && (ref.Kind == objects.Secret || ref.Kind == objects.ConfigMap)
 	}
 	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))

@@ -96,6 +96,7 @@ func TestCorrectEditsAreAccepted(t *testing.T) {
 	set := edited(shop, "Deployment", "StatefulSet")
 	secondPod := edited(set, "{app: shop}", "{statefulset.kubernetes.io/pod-name: web-1}")
 	optional, stopped := edited(shop, "key: password", "key: password, optional: true"), edited(shop, "replicas: 2", "replicas: 0")
+	optionalOnly := edited(optional, secret, "", "secretName: login", "secretName: login, optional: true", "{name: login, items", "{name: login, optional: true, items")
 	for name, tt := range map[string][2]string{
 		"first install":             {secret, typo},
 		"broken before":             {typo, edited(typo, "shpo", "other")},
@@ -105,7 +106,11 @@ func TestCorrectEditsAreAccepted(t *testing.T) {
 		"renamed Service":           {shop, edited(shop, "front", "back")},
 		"removed workload":          {shop, secret + service + ingress},
 		"removed Service":           {shop, secret + web},
-		"removed Secret":            {shop, service + ingress + web},
+		"removed with its Secret":   {shop, service + ingress},
+		"Secret of a finished Job":  {secret + job, job},
+		"Secret of a stopped one":   {stopped, edited(stopped, secret, "")},
+		"optional Secret":           {secret + optionalOnly, optionalOnly},
+		"annotated workload":        {shop, edited(shop, secret, "", "{name: web}", "{name: web"+allow)},
 		"removed SidecarSet":        {edited(shop, "targetPort: 8080", "targetPort: tls") + sidecar, edited(shop, "targetPort: 8080", "targetPort: tls")},
 		"scale to zero":             {shop, stopped},
 		"key of a stopped one":      {stopped, edited(stopped, "password: x", "pw: x")},
@@ -144,6 +149,10 @@ func TestDoubtfulEditsOnlyWarn(t *testing.T) {
 		"with ConfigMap":  {configured, edited(configured, port, moved, "PORT: old", "PORT: new"), "targetPort 81"},
 		"removed Service": {shop, secret + ingress + web, `Service "front" is deleted`},
 		"renamed Service": {shop, edited(shop, "{name: front}", "{name: back}"), `Service "front" is deleted`},
+		"removed Secret":  {shop, service + ingress + web, "secret/login is deleted, but deployment/web still requires it"},
+		"new workload":    {secret, web, "secret/login is deleted, but deployment/web"},
+		"Job that reruns": {secret + job, edited(job, "image: seed", "image: b"), "secret/login is deleted, but job/seed"},
+		"ConfigMap":       {configured, edited(configured, "metadata: {name: conf}", "metadata: {name: new}"), "configmap/conf is deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			messages, warnings := broken(t, tt.before, tt.after)

@@ -33,6 +33,25 @@ func (e edit) checkSecret(ref objects.Ref) (broken []objects.BrokenReference) {
 	return broken
 }
 
+// checkRemovedValues warns of the ConfigMaps and Secrets that the edit removes, and that the pods of an object require.
+func (e edit) checkRemovedValues(owner objects.Ref) (warnings []objects.BrokenReference) {
+	o := e.after.byRef[owner]
+	if !e.removesValues || !isOwner(o) {
+		return nil
+	}
+	if !hasPods(o) || e.mayHaveFinished(owner) {
+		return nil
+	}
+	for _, required := range values.Required(&e.podsAfter(owner)[0].Spec) {
+		ref := owner
+		if ref.Kind, ref.Name = required.Kind, required.Name; e.removed[ref] {
+			warnings = append(warnings, objects.BrokenReference{From: owner, To: ref, IsWarning: true, Message: fmt.Sprintf(
+				"%s is deleted, but %s still requires it, and cannot start a container without it", ref, owner)})
+		}
+	}
+	return warnings
+}
+
 func hasKey(s *corev1.Secret, key string) bool {
 	_, encoded := s.Data[key]
 	_, plain := s.StringData[key]
