@@ -257,9 +257,10 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
 			d.release("1", time.Second)
 		}, apps.ReasonAvailable, "half"},
-		"failed correction": {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "fix"},
-		"reboot":            {func(d *dataFixture) { d.reboot() }, apps.ReasonRolledBack, "half"},
-		"a reader has run":  {func(d *dataFixture) { d.addJob("tool:1", "1", true, nil); d.apply() }, apps.ReasonRolledBack, "half"},
+		"failed correction":   {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "fix"},
+		"reboot":              {func(d *dataFixture) { d.reboot() }, apps.ReasonRolledBack, "half"},
+		"a reader has run":    {func(d *dataFixture) { d.addJob("tool:1", "1", true, nil); d.apply() }, apps.ReasonRolledBack, "half"},
+		"a reader still runs": {func(d *dataFixture) { d.addJob("tool:1", "200", true, nil); d.applyFor(failureTime) }, apps.ReasonRolledBack, "half"},
 		"end of Hold": {func(d *dataFixture) {
 			d.onFailure(apps.OnFailureHold)
 			d.applyFor(failureTime)
@@ -313,7 +314,7 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 			require.NoError(d, os.Rename(d.path("data"), d.path(".old")))
 			require.NoError(d, os.Mkdir(d.path("data"), 0o700))
 		},
-		"pod job-0 mounts the claim": func(d *dataFixture) { d.addJob("tool:1", "3600", true, nil); d.apply() },
+		"pod job-0 mounts the claim": func(d *dataFixture) { d.addJob("tool:1", "3600", true, nil); d.applyFor(11 * time.Minute) },
 		"more than 10 minutes":       func(d *dataFixture) { d.delayTasks(claims.Restore, time.Hour); d.advance(11 * time.Minute) },
 	} {
 		t.Run(why, func(t *testing.T) {

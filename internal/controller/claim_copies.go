@@ -134,8 +134,12 @@ func (w *workloads) whyTaskFails(key apps.Key, now pod.Timestamp) string {
 	if watch.deadline.IsZero() {
 		watch.deadline = now.Add(revision.MaxClaimTaskTime)
 	}
+	// A restore waits for a Job, such as a backup, because the application is down anyway. A copy would prolong the downtime of a
+	// release that is probably correct.
+	mayWait := c.Stage == revision.Restoring && !watch.deadline.Reached(now)
 	users := w.claimUsers(key, c.Claim)
-	switch i := slices.IndexFunc(users, mayRun); {
+	prevents := func(i *podmanager.Instance) bool { return mayRun(i) && (!mayWait || !pod.RunsToCompletion(&i.Pod.Spec)) }
+	switch i := slices.IndexFunc(users, prevents); {
 	case i >= 0:
 		return "pod " + users[i].Key.Name + " mounts the claim"
 	case c.Stage == revision.Copying && w.stored.failed && !sameStage(c, &watch.saved):
