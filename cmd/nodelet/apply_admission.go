@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/network/services"
@@ -23,7 +22,7 @@ import (
 // admitObjects applies an API server's admission rules to the inputs, and adds warnings to the plan. These rules are
 // not part of validation, so that installed files and stored objects stay valid.
 func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *manifests.Plan) error {
-	errs := []error{admitPods(c, plan)}
+	errs := []error{admitPods(c, plan), admitRollbackVolumes(plan)}
 	for _, n := range objects.OfType[*corev1.Namespace](plan.Inputs) {
 		if _, err := admission.NamespacePolicy(n.Labels); err != nil {
 			errs = append(errs, fmt.Errorf("cannot accept Namespace %s: %w", n.Name, err))
@@ -34,12 +33,6 @@ func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *m
 			if err := services.CheckNodePort(port.NodePort); port.NodePort != 0 && err != nil {
 				errs = append(errs, fmt.Errorf("cannot accept Service %s: spec.ports[%d]: %w", pod.KeyOf(s), i, err))
 			}
-		}
-	}
-	for _, o := range plan.Inputs {
-		if _, err := apps.RollbackVolume(o); err != nil {
-			errs = append(errs, fmt.Errorf("cannot accept %s %s: metadata.annotations[%s]: %w",
-				apis.KindOf(o), pod.KeyOf(o), apps.RollbackVolumeAnnotation, err))
 		}
 	}
 	warnMissingPullSecrets(inputs, plan)
