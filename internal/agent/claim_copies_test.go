@@ -211,7 +211,7 @@ func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.release("2", time.Minute)
 		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
-		require.Contains(d, d.status().Rollback.Next, "no longer restored automatically, because container main has been ready")
+		require.Contains(d, d.status().Rollback.Next, "is not restored automatically, because container main has been ready")
 
 		// The user goes back to db:1 and repairs the data by hand. The first copy may still be needed.
 		d.whileStopped(func() {
@@ -382,6 +382,15 @@ func TestSlowCopyCountsAgainstNothing(t *testing.T) {
 		}
 		d.advance(2 * time.Minute)
 		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
+	})
+}
+
+func TestRevertAfterAStopNamesTheWayBack(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		d.release("half", 15*time.Second)
+		d.whileStopped(func() { d.release("1", 5*time.Second) })
+		d.advance(30 * time.Second)
+		require.Regexp(d, `data\.copy-.*because the pod was stopped.*go back to it by hand`, d.status().Rollback.Next)
 	})
 }
 

@@ -18,7 +18,7 @@ func (c *ClaimCopy) Describe() string {
 	case DataRestored:
 		return claim + " was restored from its copy; " + describeDisplaced(c.Path)
 	case Abandoned:
-		return "the copy of " + claim + " in " + c.Path + " is no longer restored automatically, because " + c.Why
+		return "the copy of " + claim + " in " + c.Path + " is not restored automatically, because " + c.Why
 	case CopyFailed:
 		return claim + " was not copied, because " + c.Why
 	case RestoreFailed:
@@ -35,6 +35,14 @@ func describeDisplaced(path string) string {
 	return "the release's data stays in " + path + " until nodelet claims delete, and may hold work that was done while the pod was unready"
 }
 
+// adviceForNewerData returns a clause for a user who wants the earlier data back, or "" if there is no unused copy.
+func (c *ClaimCopy) adviceForNewerData() string {
+	if c.Stage == Abandoned || c.Stage == RestoreFailed {
+		return "; nodelet help rollbacks shows how to go back to it by hand"
+	}
+	return ""
+}
+
 // afterFailureNote returns the clauses about the claim that complete [History.WhatHappensNext], or "".
 func (h *History) afterFailureNote() string {
 	c := &h.Copy
@@ -43,10 +51,8 @@ func (h *History) afterFailureNote() string {
 		return "; next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"
 	case c.Stage == "":
 		return ""
-	case c.Stage == Abandoned, c.Stage == RestoreFailed:
-		return "; " + c.Describe() + "; nodelet help rollbacks shows how to go back to it by hand"
 	}
-	note := "; " + c.Describe()
+	note := "; " + c.Describe() + c.adviceForNewerData()
 	if c.Stage == Restorable && h.StartsFromGood() {
 		note = "; " + c.describeComingRestore()
 	}

@@ -17,6 +17,9 @@ func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
 	next := h.next(onFailure, restart)
 	if h.Published() == nil && h.Copy.Stage != "" {
 		next += "; " + h.Copy.Describe()
+		if h.State == Settled { // the manifests were reverted, but the data was not
+			next += h.Copy.adviceForNewerData()
+		}
 	}
 	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next}
 }

@@ -168,7 +168,7 @@ func (s *ClaimStore) removeCopy(key types.NamespacedName) error {
 func (s *ClaimStore) checkPlainDir(key types.NamespacedName) (identity string, err error) {
 	dir := s.dir(key)
 	if c, _ := s.lookUp(key); c.Path != dir {
-		return "", errors.New("the claim is not in nodelet's own directory, but needs a PersistentVolume")
+		return "", errors.New("the claim uses a PersistentVolume, not nodelet's own directory")
 	}
 	info, err := os.Lstat(dir)
 	switch {
@@ -212,7 +212,8 @@ func checkRoomFor(ctx context.Context, dir string) error {
 		return err
 	}
 	if uint64(max(used.Bytes, 0))+disk.Total/100*minFreePercent > disk.Free {
-		return fmt.Errorf("its %s would leave less than %d%% of the disk free, of which %s of %s are free now",
+		return fmt.Errorf("its %s would leave less than %d%% of the disk free, of which %s of %s are free now; "+
+			"nodelet claims lists the data that earlier releases have left",
 			printable.Bytes(used.Bytes), minFreePercent, printable.Bytes(disk.Free), printable.Bytes(disk.Total))
 	}
 	return nil

@@ -155,7 +155,7 @@ func TestCancelledTaskChangesNothing(t *testing.T) {
 func TestCopyRefusesWhatIsNoPlainUnusedDirectory(t *testing.T) {
 	unshare.Require(t)
 	for why, prepare := range map[string]func(f *copyFixture){
-		"needs a PersistentVolume": func(f *copyFixture) {
+		"uses a PersistentVolume": func(f *copyFixture) {
 			require.NoError(f, os.RemoveAll(f.claim))
 			bindClaims(f.ClaimStore, dataClaim(localAt(f.TempDir())))
 		},
