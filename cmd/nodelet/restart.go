@@ -82,6 +82,31 @@ func restartPods(cmd *cobra.Command, f *lifecycleFlags, t target.Target, contain
 	})
 }
 
+// requestEach sends a request for each pod of a target, and calls accepted after each. Pods whose state conflicts with
+// the request are skipped with a warning; it is an error only if all of them do. Any other error ends the
+// command, so that a restart that fails does not take the next pod down too.
+func requestEach(cmd *cobra.Command, t target.Target, send podRequest, accepted func(types.NamespacedName) error) error {
+	pods, err := t.CurrentPods()
+	if err != nil {
+		return err
+	}
+	changed := false
+	for i, p := range pods {
+		switch err := send(cmd.Context(), pod.KeyOf(p)); {
+		case client.IsConflict(err) && (changed || i < len(pods)-1):
+			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
+		case err != nil:
+			return err
+		default:
+			changed = true
+			if err := accepted(pod.KeyOf(p)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // restartApplication restarts the workloads of an application one after another, and then its bare Pods. It skips those that run
 // to completion.
 func restartApplication(cmd *cobra.Command, f *lifecycleFlags, t target.Target) error {

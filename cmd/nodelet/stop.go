@@ -37,30 +37,6 @@ func (f *lifecycleFlags) add(cmd *cobra.Command, noWait string) {
 // podRequest sends a request for one pod to the agent.
 type podRequest func(ctx context.Context, key types.NamespacedName) error
 
-// requestEach sends a request for each pod of a target, and calls accepted after each. Pods whose state conflicts with
-// the request are skipped with a warning; it is an error only if all of them do.
-func requestEach(cmd *cobra.Command, t target.Target, send podRequest, accepted func(types.NamespacedName) error) error {
-	pods, err := t.CurrentPods()
-	if err != nil {
-		return err
-	}
-	changed := false
-	for i, p := range pods {
-		switch err := send(cmd.Context(), pod.KeyOf(p)); {
-		case client.IsConflict(err) && (changed || i < len(pods)-1):
-			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
-		case err != nil:
-			return err
-		default:
-			changed = true
-			if err := accepted(pod.KeyOf(p)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 func stopCommand() *cobra.Command {
 	var f lifecycleFlags
 	var grace int64
@@ -69,7 +45,8 @@ func stopCommand() *cobra.Command {
 		Short: "Stop pods and keep them stopped",
 		Long: `Stop a pod until nodelet start, even across agent restarts and reboots. Its containers stop in the
 normal order and run their preStop hooks. The pod keeps its manifest, volumes and logs.
-For a workload, a Service or a selector, this stops the pods that exist now.`,
+For a workload, a Service or a selector, this stops the pods that exist now.
+It skips a pod that is being deleted, and continues after an error.`,
 		Example: `  nodelet stop web
   nodelet stop deploy/web -n shop --grace-period 5`,
 	}
@@ -125,31 +102,77 @@ func (f *lifecycleFlags) stopOrStart(
 	if err := checkCommandJobs(cmd, t.Pods); err != nil {
 		return err
 	}
-	var changing []types.NamespacedName
-	err = requestEach(cmd, t, send, func(key types.NamespacedName) error {
-		changing = append(changing, key)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if cmd.Name() == "start" && isDrained(cmd) {
+	changing, failures := requestAll(cmd, t, send)
+	if len(changing) > 0 && cmd.Name() == "start" && isDrained(cmd) {
 		err := errors.New("the node is drained, so the pods will start only after nodelet undrain")
 		if !f.noWait {
-			return err
+			return errors.Join(failures, err)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
-		return nil
+		return failures
 	}
-	for _, key := range changing {
-		if !f.noWait {
-			if err := f.await(cmd, key, reached, done); err != nil {
-				return err
-			}
+	return errors.Join(failures, f.awaitAll(cmd, t, changing, reached, done))
+}
+
+// requestAll sends a request for each pod of a target, whatever happens to the other pods, and returns the pods for which the agent
+// has accepted it. A pod that is terminating, or whose state conflicts with the request, is skipped with a warning. That is an
+// error only if no request is accepted.
+func requestAll(cmd *cobra.Command, t target.Target, send podRequest) (accepted []types.NamespacedName, failures error) {
+	pods, err := t.CurrentPods()
+	if err != nil {
+		return nil, err
+	}
+	var skipped []error
+	for _, p := range pods {
+		// Only the agent knows whether a terminating pod has a successor, for which the request must still be recorded.
+		switch key, err := pod.KeyOf(p), send(cmd.Context(), pod.KeyOf(p)); {
+		case err == nil:
+			accepted = append(accepted, key)
+		case client.IsNotFound(err):
+			skipped = append(skipped, fmt.Errorf("cannot %s: pod %q is terminating or has been deleted", cmd.Name(), p.Name))
+		case client.IsConflict(err):
+			skipped = append(skipped, err)
+		case affectsAllPods(cmd, err):
+			return nil, errors.Join(failures, err)
+		default:
+			failures = errors.Join(failures, fmt.Errorf("pod %s: %w", key, err))
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "pod %s %s\n", key, done)
 	}
-	return nil
+	if len(accepted) == 0 {
+		return nil, errors.Join(failures, errors.Join(skipped...))
+	}
+	for _, why := range skipped {
+		printWarnings(cmd, []string{why.Error()})
+	}
+	return accepted, failures
+}
+
+// affectsAllPods reports whether the remaining pods would only repeat an error.
+func affectsAllPods(cmd *cobra.Command, err error) bool {
+	return cmd.Context().Err() != nil || client.IsUnreachable(err)
+}
+
+// awaitAll waits for each pod in turn, and prints the pods that have reached the state.
+func (f *lifecycleFlags) awaitAll(
+	cmd *cobra.Command, t target.Target, pods []types.NamespacedName, reached func(*corev1.Pod) bool, done string,
+) (failures error) {
+	for _, key := range pods {
+		var err error
+		if !f.noWait {
+			err = f.await(cmd, key, reached, done)
+		}
+		switch {
+		case err == nil:
+			fmt.Fprintf(cmd.OutOrStdout(), "pod %s %s\n", key, done)
+		case isTargetNotFound(err) && !t.IsPod(): // such as a surge pod whose rollout has just ended
+			printWarnings(cmd, []string{fmt.Sprintf("pod %s has been deleted", key)})
+		case affectsAllPods(cmd, err):
+			return errors.Join(failures, err)
+		default:
+			failures = errors.Join(failures, err)
+		}
+	}
+	return failures
 }
 
 func (f *lifecycleFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
