@@ -27,9 +27,11 @@ func topCommand() *cobra.Command {
 	var f topFlags
 	cmd := &cobra.Command{
 		Use:   "top [pod] [TARGET] | node",
-		Short: "Show the CPU and memory usage of pods or of the node",
+		Short: "Show the resource usage of pods or of the node",
 		Long: `Show the CPU and memory usage of pods or of the node. CPU usage is measured for one second.
-Memory is the working set. The node's percentages refer to its capacity.`,
+Memory is the working set. The node's percentages refer to its capacity.
+DISK is a pod's ephemeral storage: the files that its containers have written, their logs, and its
+emptyDirs on disk. nodelet claims shows the size of claims.`,
 		Example: `  nodelet top
   nodelet top pod -n shop --sort-by memory
   nodelet top deploy/web --containers
@@ -102,7 +104,7 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 	if err != nil {
 		return err
 	}
-	usage, err := c.Usage(cmd.Context())
+	usage, err := c.UsageWithDisk(cmd.Context())
 	pods := top.Pods(&usage, t.Pods, f.sortBy)
 	if len(pods) == 0 { // without the runtime, the request fails or the summary omits the pods
 		err = usageFailure(cmd, err)

@@ -23,12 +23,16 @@ func (a api) Inspection() server.Inspection { return inspector{a} }
 
 // Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
 // covers pods that have just started.
-func (i inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
+func (i inspector) Usage(ctx context.Context, withDisk bool) (*statsapi.Summary, error) {
 	provider, err := i.nodeStats.NewProvider(i.NodeInfo.Name)
 	if err != nil {
 		return nil, err
 	}
-	summary, err := provider.Usage(ctx, i.Pods(ctx).Items)
+	measure := provider.Usage
+	if withDisk {
+		measure = provider.Summary
+	}
+	summary, err := measure(ctx, i.Pods(ctx).Items)
 	if err != nil && summary != nil && len(summary.Pods) > 0 { // one hung container must not hide the others
 		klog.InfoS("Cannot measure all pods", "err", err)
 		return summary, nil

@@ -72,7 +72,7 @@ func TestRealShellCommands(t *testing.T) {
 		require.NoError(t, unix.IoctlSetWinsize(int(shell.master.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 50, Col: 132}))
 		shell.await(`50 132`)
 		require.Zero(t, shell.localModes()&unix.ICANON)
-		require.Regexp(t, `\ndefault +site-0 +app +[1-9]\d*m +\d+Mi\n`, n.output("top", "deploy/site", "--containers"))
+		require.Regexp(t, `\ndefault +site-0 +app +[1-9]\d*m +\d+Mi +\d+Mi\n`, n.output("top", "deploy/site", "--containers"))
 
 		debug := n.onTerminal("debug", "-it", "deploy/site", "--image", "nodelet.local/busybox:1", "--target", "app", "--", "sh")
 		debug.await(`press Enter`)

@@ -148,7 +148,7 @@ func (a unavailableAPI) ForgetWorkload(context.Context, apps.Key) (agentapi.Forg
 func (a unavailableAPI) Inspection() server.Inspection { return a }
 
 // Usage implements server.Inspection.
-func (a unavailableAPI) Usage(context.Context) (*statsapi.Summary, error) {
+func (a unavailableAPI) Usage(context.Context, bool) (*statsapi.Summary, error) {
 	return nil, a.unavailable()
 }
 

@@ -64,6 +64,11 @@ func (c *Client) Usage(ctx context.Context) (statsapi.Summary, error) {
 	return get[statsapi.Summary](ctx, c, "get the usage", "/usage")
 }
 
+// UsageWithDisk is Usage with the disk usage of the pods, which takes longer. An older agent omits the disk usage.
+func (c *Client) UsageWithDisk(ctx context.Context) (statsapi.Summary, error) {
+	return get[statsapi.Summary](ctx, c, "get the usage", "/usage?disk=true")
+}
+
 // DrainState returns the progress of a drain.
 func (c *Client) DrainState(ctx context.Context) (agentapi.DrainState, error) {
 	return get[agentapi.DrainState](ctx, c, "get the state of the drain", "/drain")

@@ -22,8 +22,10 @@ type Usage struct {
 	Name      string `json:"name"`
 	NanoCores uint64 `json:"cpuNanoCores"`
 	// MemoryBytes is the working set.
-	MemoryBytes uint64  `json:"memoryBytes"`
-	Containers  []Usage `json:"containers,omitempty"`
+	MemoryBytes uint64 `json:"memoryBytes"`
+	// DiskBytes is the ephemeral storage of a pod, or the writable layer and the logs of a container. It is nil if it is unknown.
+	DiskBytes  *uint64 `json:"diskBytes,omitempty"`
+	Containers []Usage `json:"containers,omitempty"`
 }
 
 func usageOf(name string, cpu *statsapi.CPUStats, memory *statsapi.MemoryStats) Usage {
@@ -41,15 +43,38 @@ func sum(all []Usage) (total Usage) {
 	for _, u := range all {
 		total.NanoCores += u.NanoCores
 		total.MemoryBytes += u.MemoryBytes
+		total.DiskBytes = addKnown(total.DiskBytes, u.DiskBytes)
 	}
 	return total
+}
+
+// addKnown returns the sum of the sizes that are known, or nil if neither is.
+func addKnown(a, b *uint64) *uint64 {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	return new(*a + *b)
+}
+
+func usedBytes(fs *statsapi.FsStats) *uint64 {
+	if fs == nil {
+		return nil
+	}
+	return fs.UsedBytes
 }
 
 // cpu rounds up, as kubectl does, so that only an idle process shows 0m.
 func (u Usage) cpu() string    { return fmt.Sprintf("%dm", (u.NanoCores+1e6-1)/1e6) }
 func (u Usage) memory() string { return fmt.Sprintf("%dMi", u.MemoryBytes>>20) }
 
-// Pods returns the usage of those pods that have running containers. As with kubectl, it is the sum of the containers.
+func (u Usage) disk() string {
+	if u.DiskBytes == nil {
+		return "-"
+	}
+	return fmt.Sprintf("%dMi", *u.DiskBytes>>20)
+}
+
+// Pods returns the usage of those pods that have running containers. As with kubectl, CPU and memory are the sums of the containers.
 func Pods(s *statsapi.Summary, pods []corev1.Pod, sortBy string) []Usage {
 	out := []Usage{}
 	for i := range s.Pods {
@@ -60,8 +85,10 @@ func Pods(s *statsapi.Summary, pods []corev1.Pod, sortBy string) []Usage {
 		containers := make([]Usage, len(p.Containers))
 		for j, c := range p.Containers {
 			containers[j] = usageOf(c.Name, c.CPU, c.Memory)
+			containers[j].DiskBytes = addKnown(usedBytes(c.Rootfs), usedBytes(c.Logs))
 		}
 		u := sum(containers)
+		u.DiskBytes = usedBytes(p.EphemeralStorage) // its emptyDirs belong to no container
 		u.Namespace, u.Name, u.Containers = p.PodRef.Namespace, p.PodRef.Name, sorted(containers, sortBy)
 		out = append(out, u)
 	}
@@ -88,8 +115,8 @@ func PodRows(pods []Usage, containers, total bool) []string {
 	if containers {
 		names, blank = "NAMESPACE\tPOD\tNAME", "\t\t"
 	}
-	rows := []string{names + "\tCPU(cores)\tMEMORY(bytes)"}
-	add := func(names string, u Usage) { rows = append(rows, names+"\t"+u.cpu()+"\t"+u.memory()) }
+	rows := []string{names + "\tCPU(cores)\tMEMORY(bytes)\tDISK(bytes)"}
+	add := func(names string, u Usage) { rows = append(rows, names+"\t"+u.cpu()+"\t"+u.memory()+"\t"+u.disk()) }
 	for _, p := range pods {
 		if !containers {
 			add(p.Namespace+"\t"+p.Name, p)

@@ -23,11 +23,15 @@ func TestPodRows(t *testing.T) {
 		pod("web", container("app", 250e6, 10), statsapi.ContainerStats{Name: "new"}, container("cache", 1, 20)),
 		pod("db", container("main", 2e6, 100)), pod("other", container("main", 1e9, 1)),
 	}}
+	web := &summary.Pods[0]
+	used := func(mebibytes uint64) *statsapi.FsStats { return &statsapi.FsStats{UsedBytes: new(mebibytes << 20)} }
+	web.EphemeralStorage, web.Containers[0].Rootfs, web.Containers[0].Logs = used(50), used(3), used(4)
 	selected := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "web"}}, {ObjectMeta: metav1.ObjectMeta{UID: "db"}}}
-	require.Equal(t, []string{"ns\tweb\t251m\t30Mi", "ns\tdb\t2m\t100Mi", "\ttotal\t253m\t130Mi"},
+	require.Equal(t, []string{"ns\tweb\t251m\t30Mi\t50Mi", "ns\tdb\t2m\t100Mi\t-", "\ttotal\t253m\t130Mi\t50Mi"},
 		PodRows(Pods(summary, selected, ByCPU), false, true)[1:])
-	require.Equal(t, []string{"ns\tdb\tmain\t2m\t100Mi", "ns\tweb\tcache\t1m\t20Mi", "ns\tweb\tapp\t250m\t10Mi", "ns\tweb\tnew\t0m\t0Mi"},
-		PodRows(Pods(summary, selected, ByMemory), true, false)[1:])
+	require.Equal(t, []string{
+		"ns\tdb\tmain\t2m\t100Mi\t-", "ns\tweb\tcache\t1m\t20Mi\t-", "ns\tweb\tapp\t250m\t10Mi\t7Mi", "ns\tweb\tnew\t0m\t0Mi\t-",
+	}, PodRows(Pods(summary, selected, ByMemory), true, false)[1:])
 }
 
 func TestNodeRows(t *testing.T) {
