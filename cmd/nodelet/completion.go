@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -35,7 +36,28 @@ func (f *targetFlags) complete(cmd *cobra.Command, args []string, prefix string)
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	objects := slices.DeleteFunc(knownObjects(cmd), func(o target.Query) bool { return o.Kind == apis.KindSidecarSet && !f.SidecarSets })
-	return f.Complete(objects, args, prefix), cobra.ShellCompDirectiveNoFileComp
+	names := f.Complete(objects, args, prefix)
+	if f.Applications && len(args) == 0 {
+		names = append(names, f.knownApplications(cmd)...)
+		slices.Sort(names)
+	}
+	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+}
+
+// knownApplications returns the applications that can be a TARGET. They come from the agent, because the manifest directory may be
+// readable only for root.
+func (f *targetFlags) knownApplications(cmd *cobra.Command) (names []string) {
+	ctx, cancel := completionContext()
+	defer cancel()
+	rollouts, _ := clientFor(cmd).Rollouts(ctx, false)
+	for _, r := range rollouts.Items {
+		q := target.Query{Namespace: f.Namespace, Name: apps.ApplicationOf(r.Origin)}
+		isTarget := hasRollout(r.Kind) && (r.Kind != apis.KindSidecarSet || f.SidecarSets)
+		if isTarget && r.Origin != "" && q.IsInApplication(r.Origin, r.Namespace) {
+			names = append(names, printable.Line(q.Name))
+		}
+	}
+	return names
 }
 
 // targetIncomplete reports whether the next argument is still part of the target.
