@@ -19,6 +19,9 @@ type Release struct {
 	Removed []string `json:"removed,omitempty"`
 	// SkippedHooks names the upgrade hooks that did not run, because the release returned to earlier versions.
 	SkippedHooks []string `json:"skippedHooks,omitempty"`
+	// ManifestDigest identifies the manifest of the release. It is empty for a new build of a followed tag, and for a release that was
+	// replaced under nodelet 0.3.0 or earlier.
+	ManifestDigest string `json:"manifestDigest,omitempty"`
 	Outcome
 }
 
@@ -42,7 +45,20 @@ type History struct {
 	Kept []string `json:"kept,omitempty"`
 	// IgnoredHooks names the install hooks of the manifest whose addition or change has no effect.
 	IgnoredHooks []string `json:"ignoredHooks,omitempty"`
+	// Restorable has the numbers of the earlier releases to which rollout undo can return. The command rollout history fills it in,
+	// because the agent does not know the kept manifests.
+	Restorable []int `json:"restorable,omitempty"`
 	Install
+}
+
+// LatestEdit returns the latest release that has changed the manifest, and so is no new build of a followed tag. It may be nil.
+func LatestEdit(releases []Release) *Release {
+	for i := len(releases) - 1; i >= 0; i-- {
+		if r := &releases[i]; len(r.Added)+len(r.Changed)+len(r.Removed) > 0 {
+			return r
+		}
+	}
+	return nil
 }
 
 // Install is the progress of an application's first install.

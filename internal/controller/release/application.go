@@ -2,8 +2,11 @@ package release
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -78,12 +81,12 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 
 	previousDigests, digests := a.Digests, digestsOf(manifest)
 	if maps.Equal(digests, previousDigests) {
-		return wasRemoved
+		return a.addMissingDigest(manifest) || wasRemoved
 	}
 	previousVersions, images := a.versionsAndBuilds(), imagesOf(manifest)
 	newImages := sets.List(sets.New(images...).Delete(a.Images...))
 	release := describe(previousDigests, digests)
-	release.Images = limited(newImages)
+	release.Images, release.ManifestDigest = limited(newImages), ManifestDigest(manifest)
 	a.add(release, now)
 	a.Digests, a.Images, a.Versions = digests, images, versionsOf(manifest)
 	maps.DeleteFunc(a.Builds, func(tag, _ string) bool { return !slices.Contains(images, tag) })
@@ -96,6 +99,29 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 		withoutHooks := slices.DeleteFunc(slices.Clone(manifest), isHook)
 		a.chooseHooks(previousVersions, versionsOf(withoutHooks), wasReleased)
 	}
+	return true
+}
+
+// ManifestDigest returns [apps.Release.ManifestDigest] for the objects and upgrade hooks of a manifest. It leaves out the objects that
+// several files may share, because a source does not deliver those as each file has them.
+func ManifestDigest(manifest []objects.Object) string {
+	var digests []string
+	for _, o := range manifest {
+		if identifies(o) {
+			digests = append(digests, digestOf(o))
+		}
+	}
+	slices.Sort(digests)
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(digests, ""))))
+}
+
+// addMissingDigest completes the current release if an earlier nodelet version has recorded it, and reports whether it has done so.
+func (a *Application) addMissingDigest(manifest []objects.Object) (changed bool) {
+	current := apps.LatestEdit(a.Releases)
+	if current == nil || current.ManifestDigest != "" {
+		return false
+	}
+	current.ManifestDigest = ManifestDigest(manifest)
 	return true
 }
 
