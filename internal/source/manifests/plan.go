@@ -50,7 +50,7 @@ type Plan struct {
 type edit struct {
 	path          string
 	before, after []byte
-	// backupOf is set if path is a backup. It is the current manifest, whose mode and owner are copied.
+	// backupOf is set if path is a backup. It is the file whose mode and owner are copied, if that file exists.
 	backupOf string
 }
 
