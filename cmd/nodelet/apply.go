@@ -20,7 +20,8 @@ type applyFlags struct {
 	manifestFlags
 
 	prune, strict bool
-	undo          bool // the input is the previous manifest of the application
+	undo          bool // the input is an earlier manifest of the application
+	toRevision    int  // the release that an undo restores, or 0 for the previous manifest
 }
 
 func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
@@ -60,19 +61,20 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		if err != nil {
 			return err
 		}
-		if f.undo { // the previous manifest must be read while the directory is locked
-			previous, err := dir.Previous(f.app)
+		histories := newInstalledHistories(cmd.Context(), clientFor(cmd))
+		if f.undo { // the earlier manifest must be read while the directory is locked
+			earlier, err := f.earlierManifest(cmd, dir, histories.releases())
 			if err != nil {
 				return fmt.Errorf("nothing was changed: %w", err)
 			}
-			inputs = []*manifests.Manifest{previous}
+			inputs = []*manifests.Manifest{earlier}
 		}
 		warnings := printProblems(cmd, inputs)
 		rollouts := newInstalledRollouts(cmd.Context(), clientFor(cmd), l.Config.StaticPodPath)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
-			Undo: f.undo, IsReleaseFailing: rollouts.isReleaseFailing,
-			CheckReferences: references.Broken, InstallOf: installsOf(cmd.Context(), clientFor(cmd)),
+			Undo: f.undo, IsReleaseFailing: rollouts.isReleaseFailing, Releases: histories.releases(),
+			CheckReferences: references.Broken, InstallOf: histories.installOf,
 		})
 		if err == nil {
 			err = errors.Join(admitSidecarSets(cmd, plan), admitObjects(&l.Config, inputs, plan))

@@ -30,25 +30,6 @@ func newInstalledRollouts(ctx context.Context, c *client.Client, manifestDir str
 	})
 }
 
-// installsOf returns ApplyOptions.InstallOf, which queries the agent at most once. Without an agent, every install counts as having
-// succeeded, because repeating a hook can destroy data.
-func installsOf(ctx context.Context, c *client.Client) func(path string) apps.Install {
-	histories := sync.OnceValue(func() []apps.History {
-		ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
-		defer cancel()
-		list, _ := c.Releases(ctx)
-		return list.Items
-	})
-	return func(path string) apps.Install {
-		for _, h := range histories() {
-			if h.RemovedAt.IsZero() && sameFile(h.Origin, path) {
-				return h.Install
-			}
-		}
-		return apps.Install{}
-	}
-}
-
 // isReleaseFailing is ApplyOptions.IsReleaseFailing. A fix often arrives before the verdict on the release that it replaces, so
 // an unfinished update counts too. A crash of a workload that has been rolled out does not.
 func (rollouts installedRollouts) isReleaseFailing(ref manifests.Ref, isNew bool) bool {

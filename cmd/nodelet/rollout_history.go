@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +23,8 @@ func rolloutHistoryCommand() *cobra.Command {
 		Short: "List the last 20 releases of an application, or of each",
 		Long: `List the last 20 releases of an application, with what they changed and their outcome.
 An application is named like its file, without the extension; that of the agent's URL is "url".
-KIND/NAME selects the application that has this workload.`,
+KIND/NAME selects the application that has this workload.
+The last line of an application names the releases that rollout undo --to-revision can restore.`,
 		Example: `  nodelet rollout history shop
   nodelet rollout history deploy/web -o json`,
 		Args: targetArgs(0),
@@ -37,10 +39,11 @@ KIND/NAME selects the application that has this workload.`,
 			return usageError(cmd, "%v", err)
 		}
 		list, err := historiesOf(cmd, q)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case out.structured():
+		}
+		addRestorable(cmd, list.Items)
+		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
 		rows := historyRows(list.Items, widthOf(cmd.OutOrStdout()) > 0)
@@ -75,6 +78,21 @@ func historiesOf(cmd *cobra.Command, q target.Query) (agentapi.HistoryList, erro
 	return list, nil
 }
 
+// addRestorable fills in the releases to which an undo can return. It then clears the digests, because the output may be shared, and
+// a digest would confirm a guessed Secret.
+func addRestorable(cmd *cobra.Command, all []apps.History) {
+	for i := range all {
+		h := &all[i]
+		var err error
+		if h.Restorable, err = manifests.Restorable(h); err != nil {
+			printWarnings(cmd, []string{withSudoHint(err, os.Geteuid()).Error()})
+		}
+		for j := range h.Releases {
+			h.Releases[j].ManifestDigest = ""
+		}
+	}
+}
+
 // historyRows returns a row for each release, and further rows for its details. A terminal truncates a long row, so there
 // each clause of a failure gets its own row.
 func historyRows(all []apps.History, isTerminal bool) []string {
@@ -98,6 +116,9 @@ func historyRows(all []apps.History, isTerminal bool) []string {
 		}
 		if !h.RemovedAt.IsZero() {
 			rows = append(rows, fmt.Sprintf("%s\t-\t%s\tRemoved\t", name, h.RemovedAt.Local().Format(time.DateTime)))
+		}
+		if len(h.Restorable) > 0 {
+			rows = append(rows, "\t\t\t\trollout undo --to-revision can restore "+manifests.FormatReleases(h.Restorable))
 		}
 	}
 	return rows

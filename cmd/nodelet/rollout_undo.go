@@ -2,11 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 const undoAdvice = "undo restores a whole application: specify one name from nodelet applications; " +
@@ -16,13 +19,14 @@ func rolloutUndoCommand() *cobra.Command {
 	f := applyFlags{undo: true}
 	cmd := &cobra.Command{
 		Use:   "undo APP | --name APP",
-		Short: "Restore the previous manifest of an application",
+		Short: "Restore an earlier manifest of an application",
 		Long: `Apply the manifest that an application had before apply --name last changed it.
 A release that had failed or was not rolled out when it was replaced is skipped.
 A second undo reverts the first. The data in volumes is not restored.
-See nodelet help applying.`,
+--to-revision restores one of the five latest releases that were complete when apply replaced them.
+nodelet rollout history lists them. See nodelet help rollbacks.`,
 		Example: `  sudo nodelet rollout undo shop --wait
-  sudo nodelet rollout undo shop --dry-run`,
+  sudo nodelet rollout undo shop --to-revision 3 --dry-run`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch named := cmd.Flags().Changed("name"); {
 			case named && len(args) == 0:
@@ -35,15 +39,28 @@ See nodelet help applying.`,
 	}
 	cmd.ValidArgsFunction = completeApplications
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		kubectlFlags := []string{"n", "namespace", "l", "selector", "to-revision"}
+		kubectlFlags := []string{"n", "namespace", "l", "selector"}
 		if unknown, is := errors.AsType[*pflag.NotExistError](err); is && slices.Contains(kubectlFlags, unknown.GetSpecifiedName()) {
-			return usageError(cmd, "%s; undo takes no namespace, selector or revision", undoAdvice)
+			return usageError(cmd, "%s; undo takes no namespace or selector", undoAdvice)
 		}
 		return flagError(cmd, err)
 	})
 	addDirFlags(cmd)
 	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
+	cmd.Flags().IntVar(&f.toRevision, "to-revision", 0, "restore release `N` of rollout history; 0 means the previous manifest")
 	f.addPruneAndStrict(cmd)
 	f.setRunE(cmd)
 	return cmd
+}
+
+// earlierManifest returns the input of an undo. As with kubectl, an undo to the current release succeeds and changes nothing.
+func (f *applyFlags) earlierManifest(cmd *cobra.Command, dir *manifests.Dir, releases *manifests.Releases) (*manifests.Manifest, error) {
+	if f.toRevision == 0 {
+		return dir.Previous(f.app)
+	}
+	m, isCurrent, err := dir.Release(f.app, f.toRevision, releases)
+	if isCurrent {
+		printNotes(cmd, fmt.Sprintf("%s: skipped the undo, because the current manifest is release %d", f.app, f.toRevision))
+	}
+	return m, err
 }

@@ -97,15 +97,11 @@ func (m *Manifest) images() []string {
 
 // Previous loads the manifest that an application had before the last apply that changed it.
 func (d *Dir) Previous(app string) (*Manifest, error) {
+	if err := d.checkUndo(app); err != nil {
+		return nil, err
+	}
 	path := d.appPath(app)
-	wasApplied := d.existingPaths[path] && d.existingPaths[previousPath(path)] // either file alone may be left from the move to git
-	if file := d.fileFromGit(app); file != "" && !wasApplied {
-		return nil, undoInGitError(app, file)
-	}
-	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
-		return nil, d.cannotUndoError(app)
-	}
-	data, err := readlimit.File(previousPath(path), source.BytesMax)
+	data, err := readlimit.File(previousPath(path), len(failedMark)+source.BytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("the application %q has no previous manifest; to remove it, use nodelet delete --name %[1]s. "+
 			"If a ConfigMap or Secret in another file has changed it, undo that application instead", app)
@@ -121,6 +117,19 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 	return m, nil
 }
 
+// checkUndo returns what to do instead of an undo, unless the application comes from apply --name.
+func (d *Dir) checkUndo(app string) error {
+	path := d.appPath(app)
+	wasApplied := d.existingPaths[path] && d.existingPaths[previousPath(path)] // either file alone may be left from the move to git
+	if file := d.fileFromGit(app); file != "" && !wasApplied {
+		return undoInGitError(app, file)
+	}
+	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
+		return d.cannotUndoError(app)
+	}
+	return nil
+}
+
 // addBackupEdits adds the edits that maintain the previous manifests of the applications in a plan. backup returns the
 // previous manifest after an edit, or nil if that stays as it is.
 func (d *Dir) addBackupEdits(plan *Plan, backup func(edit) []byte) {
@@ -133,6 +142,7 @@ func (d *Dir) addBackupEdits(plan *Plan, backup func(edit) []byte) {
 			if d.existingPaths[previous.path] {
 				edits = append(edits, previous)
 			}
+			edits = append(edits, d.removeReleasesExcept(e.path, nil)...)
 		default:
 			if previous.after = backup(e); previous.after != nil {
 				edits = append(edits, previous)
@@ -182,7 +192,7 @@ func (a *applier) failingObjects(installed, previous *Manifest) []Ref {
 	})
 }
 
-// moveBackupLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.
+// moveBackupLast moves the edits of the earlier manifests to the end, so that an interrupted undo does not lose its target.
 func (p *Plan) moveBackupLast() {
 	isPrevious := func(e edit) bool { return e.backupOf != "" }
 	previous := filter(p.edits, isPrevious)

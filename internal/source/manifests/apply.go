@@ -29,8 +29,10 @@ type ApplyOptions struct {
 	Prune, PruneApp bool
 	// PodAPIAccess is the setting of that name, for warnings.
 	PodAPIAccess bool
-	// Undo means that the input is the previous manifest of App.
+	// Undo means that the input is an earlier manifest of App.
 	Undo bool
+	// Releases, if set, lets the apply keep the manifests that it replaces, for an undo to their releases.
+	Releases *Releases
 	// CheckReferences, if set, rejects inputs that break a reference.
 	CheckReferences source.ReferenceCheck
 	// InstallOf, if set, returns the progress of a file's first install. Otherwise that install counts as having succeeded.
@@ -92,6 +94,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.noteOldValues()
 	a.noteLoneHooks(plan)
 	d.addBackupEdits(plan, func(e edit) []byte { return a.backup(plan, e) })
+	a.keepReleases(plan)
 	if o.Undo {
 		plan.moveBackupLast()
 	}
