@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -28,6 +29,19 @@ func (d *decider) blockingFields(p *PodState, inj pod.Injection, next *kruise.Si
 		}
 	}
 	return append(fields, d.Revisions.ChangedVolumes(p.Pod, inj, next)...)
+}
+
+// MayUpdate reports whether the rollout of next can update a running pod that was created with the version from. It ignores the
+// partition, the gates and the health of the pods, so that the manifests alone decide.
+func MayUpdate(from, next *kruise.SidecarSet, p *corev1.Pod) bool {
+	strategy := &next.Spec.UpdateStrategy
+	if strategy.Type == kruise.NotUpdate || strategy.Paused || !inRollout(strategy, p.Labels) {
+		return false
+	}
+	initial := pod.SidecarRevision{Name: injection.RevisionName(from)}
+	changedVolumes := injection.RevisionIndex{initial.Name: from}.ChangedVolumes(p, pod.Injection{Base: initial, Revision: initial}, next)
+	changedFields := immutableChanges(from, next, kruise.ExtensionOf(next).Scope)
+	return len(changedFields)+len(newInitContainers(from.Spec.InitContainers, next))+len(changedVolumes) == 0
 }
 
 // newInitContainers lists the regular init containers of next that are not in known. They block an update, because they cannot
