@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/restarts"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -22,6 +24,7 @@ type applyFlags struct {
 	prune, strict bool
 	undo          bool // the input is an earlier manifest of the application
 	toRevision    int  // the release that an undo restores, or 0 for the previous manifest
+	notesRestarts bool // set for --dry-run; diff is a dry run too, but shows only files
 }
 
 func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
@@ -83,6 +86,9 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		printNotes(cmd, plan.Notes...)
+		if f.notesRestarts {
+			printNotes(cmd, restarts.Notes(plan.Installed, slices.Concat(plan.Inputs, plan.Kept), l.Config.NamespaceLabels)...)
+		}
 		printWarnings(cmd, plan.Warnings)
 		if n := len(warnings) + len(plan.Warnings); f.strict && n > 0 {
 			return fmt.Errorf("nothing was changed: %s, and --strict is set", printable.Count(n, "warning"))
@@ -123,7 +129,7 @@ func applyCommand() *cobra.Command {
 		Long: `Validate manifests and install them in the manifest directory. Each input replaces
 the file that already holds its objects. With --name, the input replaces that application,
 and objects that it no longer has are deleted. If any input is invalid, nothing changes.
-See nodelet help applying.`,
+--dry-run also names the workloads that would restart. See nodelet help applying.`,
 		Example: `  sudo nodelet apply -f shop.yaml -f https://example.com/blog.yaml
   sudo nodelet apply -R -f manifests/ -n shop --dry-run
   sudo nodelet apply -f shop.yaml --wait --timeout 5m
@@ -141,6 +147,7 @@ func (f *applyFlags) setRunE(cmd *cobra.Command) {
 	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
 	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		f.notesRestarts = f.dryRun
 		switch {
 		case *timeout < 0:
 			return usageError(cmd, "--timeout %s is negative", *timeout)

@@ -18,7 +18,7 @@ import (
 // noteOldValues adds a note for each workload or Pod whose containers go on with values that the apply changes.
 func (p *Plan) noteOldValues() {
 	declared := slices.Concat(p.Inputs, p.Kept)
-	before, after := valuesIn(p.Installed), valuesIn(declared)
+	before, after := ValuesIn(p.Installed), ValuesIn(declared)
 	installed := map[Ref]*corev1.Pod{}
 	for _, o := range p.Installed {
 		installed[refOf(o)] = longRunningPod(o)
@@ -43,7 +43,8 @@ func (p *Plan) noteOldValues() {
 	}
 }
 
-func valuesIn(all []objects.Object) *objects.Cache {
+// ValuesIn returns the ConfigMaps and Secrets among some objects, as containers read them.
+func ValuesIn(all []objects.Object) *objects.Cache {
 	var list []objects.Object
 	for _, o := range all {
 		if kind := apis.KindOf(o); kind == apis.KindConfigMap || kind == apis.KindSecret {

@@ -1,0 +1,161 @@
+// Package restarts predicts which containers an apply restarts, from the objects before and after it. It is pure.
+//
+// It assumes that every pod runs what the installed manifests declare, and then asks package specdiff the questions that the pod
+// manager asks about a running pod.
+package restarts
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/specdiff"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// Notes returns a note for each workload or Pod whose containers restart when the objects installed are replaced by the objects
+// declared. namespaceLabels is the setting of that name.
+func Notes(installed, declared []objects.Object, namespaceLabels map[string]map[string]string) (notes []string) {
+	before, after := newSnapshot(installed, namespaceLabels), newSnapshot(declared, namespaceLabels)
+	for _, o := range after.owners {
+		old := before.byRef[objects.RefOf(o)]
+		if old == nil {
+			continue
+		}
+		if effect := (change{before: before, after: after, old: old, next: o}).effect(); effect != "" {
+			notes = append(notes, fmt.Sprintf("%s would %s", manifests.NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()), effect))
+		}
+	}
+	return notes
+}
+
+// change is a workload or a Pod that exists before and after an apply.
+type change struct {
+	before, after *snapshot
+	old, next     objects.Object
+}
+
+// effect describes the restart, or returns "".
+func (c change) effect() string {
+	switch next := c.next.(type) {
+	case *batchv1.CronJob:
+		return "" // a run keeps the template that it has started with
+	case *batchv1.Job:
+		if ptr.Deref(next.Spec.Suspend, false) || apiequality.Semantic.DeepEqual(apis.TemplateOf(c.old), apis.TemplateOf(next)) {
+			return ""
+		}
+		return "restart: a changed template starts a new run"
+	}
+	running, desired := c.before.podOf(c.old), c.after.podOf(c.next)
+	if running == nil || desired == nil {
+		return ""
+	}
+	var causes []string
+	if updatesPods(c.next) {
+		swapped, whyReplaced := c.update(running, desired)
+		if whyReplaced != "" {
+			return "restart in a new pod: " + whyReplaced
+		}
+		causes = swapped
+	}
+	if causes = append(causes, c.sidecarRestarts(running, desired)...); len(causes) == 0 {
+		return ""
+	}
+	return "restart " + strings.Join(causes, "; ")
+}
+
+// updatesPods reports whether the strategy of an object lets an edit reach a running pod.
+func updatesPods(o objects.Object) bool {
+	if set, is := o.(*appsv1.StatefulSet); is && set.Spec.UpdateStrategy.RollingUpdate != nil {
+		return int(ptr.Deref(set.Spec.UpdateStrategy.RollingUpdate.Partition, 0)) < podCount(o)
+	}
+	return workload.CannotRestart(o) == ""
+}
+
+// update returns the containers that restart in place, each with its cause, or else why the pod is replaced.
+func (c change) update(running, desired *corev1.Pod) (swapped []string, whyReplaced string) {
+	isWorkload := pod.FromWorkload(desired)
+	if specdiff.Classify(running, desired) == specdiff.Replace {
+		return nil, "the edit cannot be applied to a running pod"
+	}
+	if isWorkload && running.Annotations[pod.InitFilesAnnotation] != desired.Annotations[pod.InitFilesAnnotation] {
+		return nil, "its init containers must read their ConfigMaps again"
+	}
+	if isWorkload && apps.NeedsReplacement(c.next, running, desired) {
+		return nil, c.whyNeedsReplacement(running, desired)
+	}
+	templateChanges := apps.TemplateChanged(running, desired)
+	running, desired = apis.Default(running), apis.Default(desired) // containers are created from the pod with its defaults
+	if isWorkload && pod.LowersMemoryLimit(running, desired) {
+		desired.Annotations[pod.RestartOnLowerMemoryLimitAnnotation] = "true"
+	}
+	r := specdiff.RunningPod{Pod: running, Observed: c.before.observe(running), ConfigHash: c.after.configHash}
+	names := r.SwappedContainers(desired)
+	if isWorkload && templateChanges {
+		whyReplaced = c.drift(r, desired)
+	}
+	if isWorkload {
+		whyReplaced = cmp.Or(whyReplaced, specdiff.SwapDrift(desired, names))
+	}
+	return describeSwaps(r, desired, names), whyReplaced
+}
+
+func (c change) whyNeedsReplacement(running, desired *corev1.Pod) string {
+	if !apps.UsesRecreateStrategy(c.next) {
+		return "an annotation of its template changes"
+	}
+	if apiequality.Semantic.DeepEqual(apis.TemplateOf(c.old), apis.TemplateOf(c.next)) &&
+		running.Annotations[pod.ConfigHashAnnotation] != desired.Annotations[pod.ConfigHashAnnotation] {
+		return "a ConfigMap or Secret value changes, and its strategy is Recreate"
+	}
+	return "its template changes, and its strategy is Recreate"
+}
+
+// drift returns why a workload's pod cannot get its new template in place, or "".
+func (c change) drift(r specdiff.RunningPod, desired *corev1.Pod) string {
+	if apps.UsesRecreateStrategy(c.next) && len(r.RecreatedContainers(desired)) > 0 {
+		return c.whyNeedsReplacement(r.Pod, desired)
+	}
+	return cmp.Or(c.sidecarDrift(r.Pod, desired), r.Drift(desired, desired))
+}
+
+// describeSwaps adds the cause to each swapped container, and adds the containers that the annotation for restarts names.
+func describeSwaps(r specdiff.RunningPod, desired *corev1.Pod, swapped []string) (out []string) {
+	request, err := pod.ParseRestart(desired.Annotations[pod.RestartAnnotation])
+	earlier, _ := pod.ParseRestart(r.Pod.Annotations[pod.RestartAnnotation])
+	hasRequest := err == nil && request.Token != earlier.Token
+	for c := range pod.Containers(&desired.Spec) {
+		old, kind := pod.Find(&r.Pod.Spec, c.Name)
+		status, _ := r.Observed.Latest(c.Name)
+		isRequested := slices.Contains(request.Containers, c.Name) || request.Containers == nil && kind != pod.KindInit
+		var cause string
+		switch {
+		case hasRequest && isRequested:
+			cause = "the annotation " + pod.RestartAnnotation
+		case !slices.Contains(swapped, c.Name):
+			continue
+		case old.Image != c.Image:
+			cause = "a new image"
+		case !pod.SameHash(status.Uses, r.ConfigHash(desired, c.Name)):
+			cause = "a new ConfigMap or Secret value"
+		case !apiequality.Semantic.DeepEqual(old.Resources, c.Resources):
+			cause = "new resources"
+		default:
+			cause = "a label or resource of its pod"
+		}
+		out = append(out, fmt.Sprintf("container %s for %s", c.Name, cause))
+	}
+	return out
+}

@@ -1,0 +1,104 @@
+package restarts
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/injection"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// snapshot has the objects of the manifest directory before or after an apply, with their defaults.
+type snapshot struct {
+	// owners are the workloads and Pods, except Helm hooks, which run for a release and not for an edit of their own.
+	owners     []objects.Object
+	byRef      map[objects.Ref]objects.Object
+	sets       []*kruise.SidecarSet
+	values     values.Objects
+	namespaces injection.Namespaces
+	// matched counts the pods that each SidecarSet selects.
+	matched map[string]int
+}
+
+func newSnapshot(all []objects.Object, namespaceLabels map[string]map[string]string) *snapshot {
+	s := &snapshot{
+		byRef: map[objects.Ref]objects.Object{}, values: manifests.ValuesIn(all), namespaces: injection.Namespaces{}, matched: map[string]int{},
+	}
+	declaredLabels, _ := objects.NamespaceLabels(all) // the plan reports conflicts
+	for _, o := range all {
+		_, isPod := o.(*corev1.Pod)
+		if set, isSet := o.(*kruise.SidecarSet); isSet {
+			s.sets = append(s.sets, kruise.WithDefaults(set))
+		} else if (isPod || apis.TemplateOf(o) != nil) && !apis.IsHook(o.GetAnnotations()) {
+			full, _ := apis.DefaultObject(o).(objects.Object)
+			s.owners, s.byRef[objects.RefOf(full)] = append(s.owners, full), full
+			s.namespaces[full.GetNamespace()] = labels.Merge(declaredLabels[full.GetNamespace()], namespaceLabels[full.GetNamespace()])
+		}
+	}
+	for _, o := range s.owners {
+		if p := s.podOf(o); p != nil {
+			for _, set := range s.setsFor(p) {
+				s.matched[set.Name] += podCount(o)
+			}
+		}
+	}
+	return s
+}
+
+func podCount(o objects.Object) int {
+	if _, isPod := o.(*corev1.Pod); isPod {
+		return 1
+	}
+	return int(apps.WorkloadSizeOf(o).Pods)
+}
+
+// podOf returns a Pod or a pod of a long-running workload, with the annotations of its revision. It is nil if no such pod runs.
+func (s *snapshot) podOf(o objects.Object) *corev1.Pod {
+	p, isPod := o.(*corev1.Pod)
+	if !isPod {
+		if podCount(o) == 0 || apps.RunsToCompletion(apis.KindOf(o)) {
+			return nil
+		}
+		p = workload.DeclaredPod(o, 0)
+	}
+	if pod.Stopped(p) {
+		return nil
+	}
+	p = p.DeepCopy()
+	p.Annotations = apps.Merge(p.Annotations, nil)
+	if pod.RunsToCompletion(&p.Spec) {
+		return p // new values restart it only while it runs, which no manifest shows
+	}
+	if hashes := pod.FormatConfigHashes(p, s.configHash); hashes != "" {
+		p.Annotations[pod.ConfigHashAnnotation] = hashes
+	}
+	if hash := pod.InitFilesHash(p, s.configHash); hash != "" {
+		p.Annotations[pod.InitFilesAnnotation] = hash
+	}
+	return p
+}
+
+// configHash is a [pod.ConfigHashFunc]. It needs no key, because its hashes are only compared with each other.
+func (s *snapshot) configHash(p *corev1.Pod, container string) string {
+	c, _ := pod.Find(&p.Spec, container)
+	return values.Key(nil).StartupHash(p, c, s.values, "")
+}
+
+// observe returns what the runtime would report about a pod that has started from these objects.
+func (s *snapshot) observe(p *corev1.Pod) (o pod.Observation) {
+	for c := range pod.Containers(&p.Spec) {
+		o.Containers = append(o.Containers, pod.Container{Name: c.Name, Hash: pod.ContainerSpecHash(p, c), Uses: s.configHash(p, c.Name)})
+	}
+	return o
+}
+
+func (s *snapshot) setsFor(p *corev1.Pod) []*kruise.SidecarSet {
+	return injection.ForNewPod(s.sets, p, s.namespaces)
+}
