@@ -41,7 +41,7 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 		"dc70f841/problems":   {unstable: []string{"failed-surge"}},
 		"dc70f841/drained":    {unstable: []string{"stopping-0"}},
 		"6e8e548a/standalone": {unstable: []string{"held-0"}},
-		"v0.3.0/revisions":    {unstable: []string{"crashed-twice-0", "held-0", "held-annotated-0"}, due: []string{"repair-0"}},
+		"v0.3.0/revisions":    {unstable: []string{"crashed-twice-0", "held-0", "held-annotated-0"}},
 		"v0.3.0/applications": {
 			unstable: []string{"edited-0", "edited-1", "pre-stop-0", "vpn-restarting-0"},
 			invalid:  []string{"half-applied.yaml", "partly-installed.yaml"},
