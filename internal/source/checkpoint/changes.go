@@ -3,7 +3,6 @@ package checkpoint
 import (
 	"slices"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
@@ -35,20 +34,9 @@ func (c *Changes) classify(before, after *objects.Set) {
 		case apis.KindPersistentVolume, apis.KindPersistentVolumeClaim:
 			c.Storage = true
 		default:
-			c.Storage = c.Storage || usesClaims(o)
+			c.Storage = c.Storage || objects.UsesClaims(o)
 		}
 	}
-}
-
-func usesClaims(o objects.Object) bool {
-	if set, is := o.(*appsv1.StatefulSet); is && len(set.Spec.VolumeClaimTemplates) > 0 {
-		return true
-	}
-	p, _ := o.(*corev1.Pod)
-	if template := apis.TemplateOf(o); template != nil {
-		p = &corev1.Pod{Spec: template.Spec}
-	}
-	return p != nil && slices.ContainsFunc(objects.ReferencesOf(p), func(r objects.Ref) bool { return r.Kind == objects.Claim })
 }
 
 // accountsUsing returns the ServiceAccounts that have one of the objects as a pull secret.

@@ -133,10 +133,7 @@ func load[T objects.Object](disk *store.Store, kind string, filters ...func(stor
 		if slices.ContainsFunc(filters, func(is func(store.Object) bool) bool { return !is(s) }) {
 			continue
 		}
-		var o runtime.Object = &apis.StoredOnlyObject{}
-		if kind != storedOnlyKind {
-			o = apis.New(kind)
-		}
+		o := newStored(kind)
 		if err := json.Unmarshal(s.Raw, o); err != nil {
 			klog.ErrorS(err, "Cannot decode a stored object", "kind", kind, "object", s.Key)
 			continue

@@ -1,0 +1,33 @@
+package objects
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// SurvivorsOfUninstall returns the objects of an application that stay in force when its manifest is removed. The data of a claim
+// always stays, so if the application has a claim, its Secrets with the policy keep stay too: they may have the password of that data.
+func SurvivorsOfUninstall(application []Object) []Object {
+	if !slices.ContainsFunc(application, func(o Object) bool { return apis.KindOf(o) == Claim || UsesClaims(o) }) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(application), func(o Object) bool {
+		return apis.KindOf(o) != Secret || !apis.HasKeepPolicy(o.GetAnnotations())
+	})
+}
+
+// UsesClaims reports whether an object is a Pod or a workload that mounts a claim.
+func UsesClaims(o Object) bool {
+	if set, is := o.(*appsv1.StatefulSet); is && len(set.Spec.VolumeClaimTemplates) > 0 {
+		return true
+	}
+	p, _ := o.(*corev1.Pod)
+	if template := apis.TemplateOf(o); template != nil {
+		p = &corev1.Pod{Spec: template.Spec}
+	}
+	return p != nil && slices.ContainsFunc(ReferencesOf(p), func(r Ref) bool { return r.Kind == Claim })
+}
