@@ -1,7 +1,6 @@
 package release
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,43 +16,69 @@ import (
 // A file from which nodelet delete has removed an object looks like a release that lacks the object. So the command also reports its
 // deletions. They are stored in the Application until its next upgrade, which lets the command work while the agent is stopped.
 
-// Keeps returns the objects of some deletions that an application keeps without a manifest.
+// Keeps returns the objects of some deletions that are in force without a manifest.
 func (s *Stage) Keeps(deletions []apps.Deletion) (kept []apps.Key) {
 	for _, d := range deletions {
+		isKept := len(s.unownedNamed(d.Object)) > 0
 		for _, app := range s.apps {
-			if app.keeps(d.Object) {
-				kept = append(kept, d.Object)
-			}
+			isKept = isKept || app.keeps(d.Object)
+		}
+		if isKept {
+			kept = append(kept, d.Object)
 		}
 	}
 	return kept
 }
 
+// Survivors returns the objects that have stayed in force after the deletions of whole files.
+func (s *Stage) Survivors(deletions []apps.Deletion) (survivors []apps.Key) {
+	for _, d := range deletions {
+		if d.Object == (apps.Key{}) {
+			survivors = append(survivors, refsOf(s.unownedFrom(d.Origin))...)
+		}
+	}
+	return survivors
+}
+
 // Delete records deletions, and returns the new objects of each source that has lost a kept object.
 func (s *Stage) Delete(deletions []apps.Deletion, now time.Time) (changed []objects.Set) {
-	keepers := map[string][]string{} // origins by source
-	for origin, app := range s.apps {
-		for _, d := range deletions {
+	sources, keepers := sets.New[string](), map[string][]string{} // origins by source
+	for _, d := range deletions {
+		for _, o := range s.unownedNamed(d.Object) {
+			sources.Insert(s.deleteUnowned(o))
+		}
+		for origin, app := range s.apps {
 			if d.Origin != origin && (d.Origin != "" || !app.keeps(d.Object)) {
 				continue
 			}
 			if app.keeps(d.Object) {
 				keepers[app.Source] = append(keepers[app.Source], origin)
 			}
+			if d.Object == (apps.Key{}) { // the source may not have seen the removal yet
+				s.keepSurvivors(app, slices.DeleteFunc(s.installed(), func(o objects.Object) bool { return pod.Origin(o) != origin }))
+			}
 			app.recordDeletion(d.Object)
 			s.unsaved.Insert(origin)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(keepers)) {
-		if src, origins := s.sources[name], sets.New(keepers[name]...); src != nil {
-			before := slices.DeleteFunc(contents(&src.inForce), func(o objects.Object) bool { // a deletion waits for no hook
-				return origins.Has(pod.Origin(o)) && s.apps[pod.Origin(o)].isDeleted(asDeclared(o))
-			})
-			s.number(s.newDelivery(&src.declared, before, origins, now))
-			changed = append(changed, s.decide(src, before, nil))
+	for _, name := range sets.List(sources.Union(sets.KeySet(keepers))) {
+		if src := s.sources[name]; src != nil {
+			changed = append(changed, s.withoutDeleted(src, sets.New(keepers[name]...), now))
 		}
 	}
 	return changed
+}
+
+// withoutDeleted decides on the objects of a source again, after deletions from some origins. A deletion waits for no hook.
+func (s *Stage) withoutDeleted(src *sourceState, origins sets.Set[string], now time.Time) objects.Set {
+	before := slices.DeleteFunc(contents(&src.inForce), func(o objects.Object) bool {
+		if s.isUnowned(o) {
+			return s.unowned[objects.RefOf(o)].IsDeleted
+		}
+		return origins.Has(pod.Origin(o)) && s.apps[pod.Origin(o)].isDeleted(asDeclared(o))
+	})
+	s.number(s.newDelivery(&src.declared, before, origins, now))
+	return s.decide(src, before, nil)
 }
 
 func (a *Application) recordDeletion(object apps.Key) {

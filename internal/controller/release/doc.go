@@ -6,7 +6,8 @@
 // that, for each workload alone.
 //
 // Before a manifest becomes a release, the stage amends it by Helm's rules for an upgrade (kept.go): install hooks stay as they were
-// installed, and hooks and objects with the policy keep stay in force until a command deletes them (deletions.go).
+// installed, and hooks and objects with the policy keep stay in force until a command deletes them (deletions.go). Some
+// Secrets even survive their application (unowned.go). No manifest can bring these objects back, so a backup needs them (restore.go).
 //
 // # Versions
 //

@@ -34,6 +34,8 @@ type Amendment struct {
 	Kept []objects.Ref `json:"kept,omitempty"`
 	// PartlyInstalled means that the first install has left out invalid objects, so that its correction may add install hooks.
 	PartlyInstalled bool `json:"partlyInstalled,omitempty"`
+	// IsRestoring means that the first install repeats an install from a backup, whose data depends on the restored hooks.
+	IsRestoring bool `json:"isRestoring,omitempty"`
 	// Deleted has the objects that a command has deleted since the last upgrade. Uninstalled means that it has deleted the whole file.
 	Deleted     []objects.Ref `json:"deleted,omitempty"`
 	Uninstalled bool          `json:"uninstalled,omitempty"`
@@ -71,7 +73,7 @@ func (s *Stage) newDelivery(set *objects.Set, before []objects.Object, changed s
 	}
 	for _, o := range before {
 		origin := pod.Origin(o)
-		if !changed.Has(origin) || apps.IsSkippedHook(o) {
+		if !changed.Has(origin) || apps.IsSkippedHook(o) || s.isUnowned(o) {
 			continue
 		}
 		if o = asDeclared(o); s.apps[origin] == nil || !s.apps[origin].isDeleted(o) {
@@ -126,6 +128,9 @@ func (s *Stage) upgrade(d *delivery, origin string, installed []objects.Object) 
 	if isInstalling && !isFirst {
 		unused = s.unusedHooks(installed, d.allBefore)
 	}
+	restored := without(s.restoredFor(d, origin), installed)
+	app.IsRestoring = len(restored) > 0 || app.IsRestoring && isInstalling && !isFirst
+	installed = slices.Concat(installed, restored)
 	result := objects.Upgrade[objects.Object]{
 		Installed: s.members(d.withMoves(origin, installed), origin, unused), Next: s.members(next, origin, nil), IsInstalling: isInstalling,
 		Equal: func(a, b objects.Object) bool { return a == b || digestOf(a) == digestOf(b) },
@@ -138,6 +143,7 @@ func (s *Stage) upgrade(d *delivery, origin string, installed []objects.Object) 
 	app.omitted, app.added = objects.Diff(manifest, amended)
 	if !d.isRejected(origin) { // after a restart of the agent, the last good objects include the kept objects
 		app.ignored = refsOf(slices.Concat(repeated, result.Ignored))
+		s.takeOver(app, amended)
 		if app.recordKept(refsOf(kept), isInstalling && d.omitsInvalid(origin)) {
 			s.unsaved.Insert(origin)
 		}
@@ -237,7 +243,7 @@ func (s *Stage) TakeExcessHooks() map[string]int {
 	return maps.Clone(s.excessHooks)
 }
 
-// amended returns a delivered set with the results of the upgrades of its applications.
+// amended returns a delivered set with the results of the upgrades of its applications, and with its unowned objects.
 func (s *Stage) amended(set objects.Set) objects.Set {
 	var omitted, added []objects.Object
 	for _, app := range s.apps {
@@ -247,7 +253,7 @@ func (s *Stage) amended(set objects.Set) objects.Set {
 	}
 	remove(&set, omitted)
 	slices.SortFunc(added, objects.Compare)
-	for _, o := range added {
+	for _, o := range append(added, s.unownedInForce(func(u Unowned) bool { return u.source() == set.Source })...) {
 		put(&set, o)
 	}
 	return set

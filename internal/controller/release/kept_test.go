@@ -42,7 +42,10 @@ func (n *node) restart() {
 	for _, o := range contents(&n.inForce) {
 		stored[pod.Origin(o)] = append(stored[pod.Origin(o)], o)
 	}
-	n.Stage = NewStage(n, applications, map[string]map[string][]objects.Object{objects.FileSource: stored})
+	bySource := map[string]map[string][]objects.Object{objects.FileSource: stored}
+	unowned := SeparateUnowned(n.sortedUnowned(), bySource)
+	n.Stage = NewStage(n, applications, bySource)
+	n.LoadUnowned(unowned)
 }
 
 func seeded(version string) string {

@@ -49,6 +49,9 @@ type Stage struct {
 	unpassed sets.Set[string]
 	// excessHooks is the next result of TakeExcessHooks.
 	excessHooks map[string]int
+	// unowned has the objects in force that belong to no release. unownedChanged means that TakeUnowned has yet to return them.
+	unowned        map[objects.Ref]Unowned
+	unownedChanged bool
 }
 
 type sourceState struct {
@@ -64,7 +67,7 @@ type sourceState struct {
 func NewStage(w Workloads, applications map[string]Application, stored map[string]map[string][]objects.Object) *Stage {
 	s := &Stage{
 		workloads: w, apps: map[string]*Application{}, sources: map[string]*sourceState{}, stored: stored,
-		unsaved: sets.New[string](), unpassed: sets.New[string](), excessHooks: map[string]int{},
+		unsaved: sets.New[string](), unpassed: sets.New[string](), excessHooks: map[string]int{}, unowned: map[objects.Ref]Unowned{},
 	}
 	for _, byOrigin := range stored {
 		for _, list := range byOrigin {
@@ -111,6 +114,20 @@ func (s *Stage) Accept(set objects.Set, now time.Time) objects.Set {
 	return s.decide(src, before, nil)
 }
 
+// installed returns the objects in force that belong to a release. For a source that has not synced, those are the stored objects.
+func (s *Stage) installed() []objects.Object {
+	var all []objects.Object
+	for _, src := range s.sources {
+		all = append(all, contents(&src.inForce)...)
+	}
+	for _, byOrigin := range s.stored {
+		for _, list := range byOrigin {
+			all = append(all, list...)
+		}
+	}
+	return slices.DeleteFunc(all, s.isUnowned)
+}
+
 // keepersOf returns the origins that keep some of a source's new objects, and so must give them up.
 func (s *Stage) keepersOf(source string, added []objects.Object) (origins []string) {
 	refs := sets.New(refsOf(added)...)
@@ -126,6 +143,7 @@ func (s *Stage) keepersOf(source string, added []objects.Object) (origins []stri
 func (s *Stage) number(d *delivery) {
 	for origin, app := range s.apps {
 		if app.RemovedAt.IsZero() && d.changed.Has(origin) && d.manifests[origin] == nil {
+			s.keepSurvivors(app, d.before[origin])
 			app.RemovedAt, app.lastObjects = d.now, d.before[origin]
 			app.omitted, app.added, app.ignored, app.Kept = nil, nil, nil, nil
 			s.unsaved.Insert(origin)
@@ -273,6 +291,7 @@ func (s *Stage) Resume() (changed []objects.Set) {
 // whether an origin still waits for a hook. If waits is nil, every origin with a pre-install or pre-upgrade hook is assumed to
 // wait.
 func (s *Stage) decide(src *sourceState, before []objects.Object, waits func(origin string) bool) objects.Set {
+	s.forgetDeletedUnowned(src.declared.Source)
 	set := s.withHooks(s.amended(src.declared), before)
 	src.finishing = s.keepRunningHooks(&set, before)
 	origins := slices.DeleteFunc(preHookOrigins(&set), func(origin string) bool { return waits != nil && !waits(origin) })
@@ -324,7 +343,7 @@ func (s *Stage) Histories() (out []apps.History) {
 		}
 		out = append(out, apps.History{
 			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: slices.Clone(app.Releases),
-			Kept: namesOf(app.Kept), IgnoredHooks: namesOf(app.ignored), Install: install,
+			Kept: namesOf(slices.Concat(app.Kept, refsOf(s.unownedFrom(origin)))), IgnoredHooks: namesOf(app.ignored), Install: install,
 		})
 	}
 	return out

@@ -32,7 +32,10 @@ func (s *Stage) unusedHooks(installed, inForce []objects.Object) []objects.Ref {
 		isCandidate := apis.IsInstallHook(o.GetAnnotations()) && !apis.IsTask(ref.Kind)
 		// A claim may have data from a failed hook, and a Secret that no template names may have been read through the API.
 		isUseUnknown := ref.Kind == objects.Claim || ref.Kind == objects.Secret && !referenced.Has(ref)
-		return !isCandidate || isUseUnknown || used.Has(ref)
+		app := s.apps[pod.Origin(o)]
+		hasRestoredData := app != nil && app.IsRestoring
+		mayBeInUse := isUseUnknown || hasRestoredData || used.Has(ref)
+		return !isCandidate || mayBeInUse
 	}))
 }
 

@@ -1,0 +1,58 @@
+package release
+
+import (
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// A nightly backup has the manifests and the claims, but not the state file. So the agent also saves the objects that the manifests
+// cannot bring back. After a restore, those objects are unowned until their manifest arrives. That manifest is a first install,
+// except that the restored objects count as installed, and so keep their versions.
+
+// Backup returns the objects in force that a backup needs besides the manifests.
+func (s *Stage) Backup() (b objects.Backup) {
+	for _, o := range s.installed() {
+		if s.needsBackup(o) {
+			b.Installed = append(b.Installed, o)
+		}
+	}
+	b.Installed = append(b.Installed, s.unownedInForce(func(u Unowned) bool { return u.IsRestored })...)
+	slices.SortFunc(b.Installed, objects.Compare)
+	b.Uninstalled = s.unownedInForce(func(u Unowned) bool { return !u.IsRestored })
+	return b
+}
+
+// needsBackup reports whether an installed object is kept or is an install hook. A hook counts even while its manifest has the same
+// version, because the restored machine may get a newer manifest. Jobs and Pods do not count: those of old releases would run again.
+func (s *Stage) needsBackup(o objects.Object) bool {
+	if !apis.SurvivesUpgrade(apis.KindOf(o), o.GetAnnotations()) || apis.IsTask(apis.KindOf(o)) {
+		return false
+	}
+	app := s.apps[pod.Origin(o)]
+	return app != nil && !app.isDeleted(o) && (apis.IsInstallHook(o.GetAnnotations()) || slices.Contains(app.Kept, declaredRef(o)))
+}
+
+// Restored returns the records for the objects of a backup.
+func Restored(b objects.Backup) (list []Unowned) {
+	for i, o := range b.All() {
+		list = append(list, Unowned{Ref: objects.RefOf(o), Object: o, IsRestored: i < len(b.Installed)})
+	}
+	return list
+}
+
+// restoredFor returns the restored objects that belong to a manifest. Its file may have got another name since the backup.
+func (s *Stage) restoredFor(d *delivery, origin string) []objects.Object {
+	isCandidate := func(u Unowned) bool { return u.IsRestored && u.source() == d.set.Source }
+	origins := []string{origin}
+	for _, o := range d.manifests[origin] {
+		if u := s.unowned[objects.RefOf(o)]; isCandidate(u) && identifies(o) && d.manifests[pod.Origin(u.Object)] == nil {
+			origins = append(origins, pod.Origin(u.Object))
+		}
+	}
+	return s.unownedInForce(func(u Unowned) bool {
+		return isCandidate(u) && (slices.Contains(origins, pod.Origin(u.Object)) || indexOf(d.manifests[origin], u.Object) >= 0)
+	})
+}
