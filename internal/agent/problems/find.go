@@ -70,6 +70,8 @@ type State struct {
 	// Network and Storage are measured only on a standalone node.
 	Network Network
 	Storage Storage
+	// KeptFile is the state of the file that has the kept objects.
+	KeptFile KeptFile
 
 	Sources []Source
 	// RemovedOrigins are the files that were in force and are gone.
@@ -125,6 +127,7 @@ func Find(s *State) []Finding {
 	f.addNode(s)
 	f.addNodeNetwork(s)
 	f.addReadOnlyDirs(s.Storage.ReadOnlyDirs)
+	f.addKeptFile(s.KeptFile)
 	f.addNotifications(s.Notifications)
 	for _, source := range s.Sources {
 		for _, p := range source.Problems {

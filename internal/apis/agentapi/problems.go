@@ -63,6 +63,7 @@ const (
 	ProblemDrained              = "Drained"
 	ProblemRuntimeDown          = "RuntimeDown"
 	ProblemSecretsExposed       = "SecretsExposed"
+	ProblemKeptObjectsAtRisk    = "KeptObjectsAtRisk"
 	ProblemNotificationsFailing = "NotificationsFailing"
 )
 
@@ -70,7 +71,7 @@ const (
 func ProblemKinds() []string {
 	return []string{
 		ProblemReadOnlyDisk, ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening,
-		ProblemNetworkBroken, ProblemHiddenVolume, ProblemPressure, ProblemMissingObject,
+		ProblemNetworkBroken, ProblemHiddenVolume, ProblemKeptObjectsAtRisk, ProblemPressure, ProblemMissingObject,
 		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
 		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemPullRefused, ProblemTagCheckFailed, ProblemOutdatedValues,
 		ProblemSecretsExposed,
