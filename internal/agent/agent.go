@@ -131,6 +131,7 @@ func (a *Agent) start(loaded func()) {
 	if !a.noPlugins { // it stops with the cluster client, so that a shutdown removes no driver from the CSINode
 		backends.run("plugins", a.components.watchPlugins)
 	}
+	backends.run("kept objects", loop.keptFile.run)
 	backends.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
 	loop.updateServices()
 	loop.Handle(podmanager.ConfigChanged{Config: loop.config()})

@@ -119,7 +119,11 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		a.ruleWatcher = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
 	a.noPlugins, a.noInotify = overrides.noPlugins, overrides.noInotify
-	if err := a.buildLoop(overrides, securityChecker); err != nil {
+	kept := newKeptFile(cfg.RootDirectory)
+	if err := kept.restore(db, a.events.Node); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	if err := a.buildLoop(overrides, securityChecker, kept); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	if newState {
@@ -129,7 +133,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.SecurityChecker) error {
+func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.SecurityChecker, kept *keptFile) error {
 	r := a.components
 	statsSource := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.NodeInfo.MemoryBytes,
@@ -139,6 +143,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	lastGood := checkpoints.LastGood(a.storedPods)
+	unowned := loadUnowned(a.store, lastGood)
 	if overrides.sources == nil {
 		overrides.sources = newSources(a.cfg, lastGood, checkpoints)
 		if s, joins := a.membership.Source(); joins {
@@ -182,7 +187,8 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	}
 	manager := r.newPodManager(overrides.sources, securityChecker)
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
-	a.loop.loadReleases(lastGood)
+	a.loop.keptFile, view.KeptFile = kept, kept.faults.Load
+	a.loop.loadReleases(lastGood, unowned)
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = a.newEvictor(overrides.statsSource, disk, host)
 	a.tags = a.newTagWatcher()

@@ -10,9 +10,11 @@ import (
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/release"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -49,11 +51,12 @@ func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err e
 // DeleteKept implements server.Storage.
 func (a api) DeleteKept(ctx context.Context, r agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
 	a.syncSources(ctx) // if that fails, the deletions take effect when the agent reads the file
-	kept := make(chan []apps.Key, 1)
+	response := make(chan agentapi.DeletedKept, 1)
 	err := a.loop.call(ctx, func() error {
-		kept <- a.loop.releases.Keeps(r.Deletions)
+		stage := a.loop.releases
+		response <- agentapi.DeletedKept{Kept: stage.Keeps(r.Deletions), Survivors: stage.Survivors(r.Deletions)}
 		if !r.DryRun {
-			a.loop.applyReleases(a.loop.releases.Delete(r.Deletions, a.loop.Now().Wall)...)
+			a.loop.applyReleases(stage.Delete(r.Deletions, a.loop.Now().Wall)...)
 			a.loop.resumeReleases()
 		}
 		return nil
@@ -61,7 +64,10 @@ func (a api) DeleteKept(ctx context.Context, r agentapi.DeleteKeptRequest) (agen
 	if err != nil {
 		return agentapi.DeletedKept{}, err
 	}
-	return agentapi.DeletedKept{Kept: <-kept}, nil
+	if !r.DryRun {
+		a.loop.keptFile.flush(ctx)
+	}
+	return <-response, nil
 }
 
 // DeleteStoredKept records deletions in the state of an agent that is not running.
@@ -70,15 +76,34 @@ func DeleteStoredKept(rootDir string, r agentapi.DeleteKeptRequest) (out agentap
 	if err != nil {
 		return out, err
 	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	stored := storedObjects(db)
 	applications, err := storedApplications.Load(db)
-	stage := release.NewStage(nil, applications, nil) // it needs no workloads until a source delivers
-	if out.Kept = stage.Keeps(r.Deletions); !r.DryRun {
-		stage.Delete(r.Deletions, time.Time{})
+	unowned, unownedErr := storedUnowned.Load(db)
+	unowned = release.SeparateUnowned(unowned, stored)
+	stage := release.NewStage(nil, applications, stored) // it needs no workloads until a source delivers
+	stage.LoadUnowned(unowned)
+	out = agentapi.DeletedKept{Kept: stage.Keeps(r.Deletions), Survivors: stage.Survivors(r.Deletions)}
+	if err = errors.Join(err, unownedErr); r.DryRun {
+		return out, err
+	}
+	stage.Delete(r.Deletions, time.Time{})
+	if list, changed := stage.TakeUnowned(); changed {
+		err = errors.Join(err, storedUnowned.Save(db, list))
 	}
 	for origin, app := range stage.TakeUnsaved() {
 		err = errors.Join(err, db.PutEntry(string(storedApplications), origin, app))
 	}
-	return out, errors.Join(err, db.Close())
+	if err != nil {
+		return out, err
+	}
+	return out, updateStoredKeptFile(rootDir, db, stage.Backup())
+}
+
+// storedObjects returns the objects in the state file by source and origin, for code that runs before or without the sync loop.
+func storedObjects(db *store.Store) map[string]map[string][]objects.Object {
+	pods, _ := db.All() // it returns the readable pods, and the agent reports the others
+	return checkpoint.Open(db, objects.NewCache()).LastGood(pods)
 }
 
 func openExistingState(rootDir string) (*store.Store, error) {

@@ -16,8 +16,20 @@ import (
 // storedApplications has the releases of each application, by origin.
 const storedApplications store.Collection[release.Application] = "Application"
 
-// loadReleases sets up the release stage. lastGood has the stored objects by source and origin.
-func (l *syncLoop) loadReleases(lastGood map[string]map[string][]objects.Object) {
+// storedUnowned names the objects in force that belong to no release.
+const storedUnowned store.Value[[]release.Unowned] = "unownedObjects"
+
+// loadUnowned moves the unowned objects out of lastGood, which has the stored objects by source and origin.
+func loadUnowned(db *store.Store, lastGood map[string]map[string][]objects.Object) []release.Unowned {
+	records, err := storedUnowned.Load(db)
+	if err != nil {
+		klog.ErrorS(err, "Cannot load the kept objects of deleted applications")
+	}
+	return release.SeparateUnowned(records, lastGood)
+}
+
+// loadReleases sets up the release stage.
+func (l *syncLoop) loadReleases(lastGood map[string]map[string][]objects.Object, unowned []release.Unowned) {
 	applications, err := storedApplications.Load(l.store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the history of releases")
@@ -26,6 +38,8 @@ func (l *syncLoop) loadReleases(lastGood map[string]map[string][]objects.Object)
 		l.view.SetReleases(origin, app.Releases)
 	}
 	l.releases = release.NewStage(l.controllers, applications, lastGood)
+	l.releases.LoadUnowned(unowned)
+	l.keptFile.update(l.releases.Backup())
 	l.view.SetRemovedOrigins(l.releases.RemovedOrigins())
 }
 
@@ -86,6 +100,15 @@ func (l *syncLoop) applyReleases(sets ...objects.Set) {
 		if err != nil {
 			klog.ErrorS(err, "Cannot store the history of releases", "origin", origin)
 		}
+	}
+	unowned, unownedChanged := l.releases.TakeUnowned()
+	if unownedChanged {
+		if err := storedUnowned.Save(db, unowned); err != nil {
+			klog.ErrorS(err, "Cannot store the kept objects of deleted applications")
+		}
+	}
+	if len(sets)+len(unsaved) > 0 || unownedChanged {
+		l.keptFile.update(l.releases.Backup())
 	}
 	for _, set := range sets {
 		l.applySet(set)

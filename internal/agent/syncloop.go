@@ -114,6 +114,7 @@ type syncLoop struct {
 	health            *introspection.Health
 	objects           *checkpoint.Store
 	releases          *release.Stage
+	keptFile          *keptFile
 	claims            *volumes.ClaimStore
 	hasRetainedClaims bool // claims are retained for superseded revisions; any local source update may release them
 	claimsLane        *host.Lane

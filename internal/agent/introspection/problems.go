@@ -48,6 +48,9 @@ func (v *View) Problems() []agentapi.Problem {
 	if v.Storage != nil {
 		s.Storage = v.Storage.Faults()
 	}
+	if v.KeptFile != nil {
+		s.KeptFile = *v.KeptFile()
+	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})
 	}

@@ -58,9 +58,10 @@ type ViewOptions struct {
 type View struct {
 	*Health
 	ViewOptions
-	// FollowedTags and Notifications must be set before the first request.
+	// FollowedTags, Notifications and KeptFile must be set before the first request.
 	FollowedTags  func() []agentapi.FollowedTag
 	Notifications func() problems.Delivery
+	KeptFile      func() *problems.KeptFile
 	// Storage is set at the same time, except in a cluster.
 	Storage *storage.Checker
 

@@ -12,4 +12,6 @@ type DeleteKeptRequest struct {
 type DeletedKept struct {
 	// Kept are the requested objects that an application has kept without a manifest.
 	Kept []apps.Key `json:"kept,omitempty"`
+	// Survivors are the Secrets that are still in force although a requested file has been removed.
+	Survivors []apps.Key `json:"survivors,omitempty"`
 }

@@ -1,0 +1,288 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/release"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+const (
+	// keptFileName is the file in the root directory that has the [objects.Backup]. Unlike the state file, it can be copied at any time.
+	keptFileName = "kept-objects.json"
+	// unusedSuffix and a time follow the name of a file that the agent could not use, and must not overwrite.
+	unusedSuffix = ".unused-"
+	// keptFileRetryPeriod is how often a file with a fault is written or checked again.
+	keptFileRetryPeriod = 15 * time.Second
+	// keptFileFlushTimeout limits how long a command waits for the file.
+	keptFileFlushTimeout = 5 * time.Second
+)
+
+// storedStateID tells the state's own file, which may be stale, from a restored file. A missing state file cannot tell that, because
+// the installation on a new machine starts the agent before the backup is restored.
+const storedStateID store.Value[string] = "stateID"
+
+// keptFile keeps the file keptFileName equal to the objects that the sync loop reports, and restores a file of another state.
+type keptFile struct {
+	path    string
+	changed chan struct{}
+	flushes chan chan struct{}
+	latest  atomic.Pointer[objects.Backup]
+	faults  atomic.Pointer[problems.KeptFile]
+
+	// The other fields belong to run once that has started.
+	stateID string
+	written []byte // the content of the file; nil if it does not exist
+	// unusable is why the file must be renamed before it is written.
+	unusable error
+}
+
+func newKeptFile(rootDir string) *keptFile {
+	f := &keptFile{path: filepath.Join(rootDir, keptFileName), changed: make(chan struct{}, 1), flushes: make(chan chan struct{}, 1)}
+	f.faults.Store(&problems.KeptFile{})
+	return f
+}
+
+// read returns the objects of the file if another state has written it, with the ID of that state.
+func (f *keptFile) read() (foreign objects.Backup, stateID string) {
+	data, err := readlimit.File(f.path, checkpoint.BackupBytesMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return foreign, ""
+	}
+	if err == nil {
+		foreign, stateID, err = checkpoint.DecodeBackup(data)
+	}
+	if f.written, f.unusable = data, readlimit.Cause(err); stateID == f.stateID {
+		return objects.Backup{}, ""
+	}
+	return foreign, stateID
+}
+
+// restore reads the file when the agent starts, and adds the objects of a restored file to the state. It fails only if the state
+// cannot take them, because their applications must not start with other keys.
+func (f *keptFile) restore(db *store.Store, record func(kind, reason, message string)) (err error) {
+	if f.stateID, err = storedStateID.Load(db); f.stateID == "" {
+		f.stateID = rand.Text()
+		err = errors.Join(err, storedStateID.Save(db.Async(), f.stateID))
+	}
+	if err != nil {
+		klog.ErrorS(err, "Cannot load or store the ID of the state")
+	}
+	backup, stateID := f.read()
+	if len(backup.All()) > 0 {
+		var conflicts []objects.Object
+		if backup, conflicts = withoutKnown(backup, storedObjects(db)); len(conflicts) > 0 {
+			f.unusable = fmt.Errorf("%s already has the application of %s, with other objects", stateFile, objects.RefOf(conflicts[0]))
+			stateID = f.stateID // the file must not count as this state's own until it has been moved aside
+		}
+		if err := storeRestored(db, backup, stateID); err != nil {
+			return fmt.Errorf("cannot restore the objects of %s: %w", f.path, err)
+		}
+		f.stateID = stateID
+	}
+	if n := len(backup.All()); n > 0 {
+		record(corev1.EventTypeNormal, "KeptObjectsRestored", fmt.Sprintf("Restored %s from %s", printable.Count(n, "object"), f.path))
+	}
+	if f.unusable != nil {
+		record(corev1.EventTypeWarning, "KeptObjectsUnused", fmt.Sprintf("Cannot use %s: %v", f.path, f.unusable))
+	}
+	return nil
+}
+
+// withoutKnown removes from a backup the objects that the state has, and those of the manifests that the state has installed. The
+// conflicts are the removed objects of which the state has no equal copy.
+func withoutKnown(b objects.Backup, stored map[string]map[string][]objects.Object) (rest objects.Backup, conflicts []objects.Object) {
+	known := map[objects.Ref]objects.Object{}
+	for _, byOrigin := range stored {
+		for _, list := range byOrigin {
+			for _, o := range list {
+				known[objects.RefOf(o)] = o
+			}
+		}
+	}
+	isKnown := func(o objects.Object) bool {
+		own := known[objects.RefOf(o)]
+		if own == nil && len(stored[o.GetAnnotations()[pod.SourceAnnotation]][pod.Origin(o)]) == 0 {
+			return false
+		}
+		if !isSameJSON(own, o) {
+			conflicts = append(conflicts, o)
+		}
+		return true
+	}
+	rest.Installed, rest.Uninstalled = slices.DeleteFunc(b.Installed, isKnown), slices.DeleteFunc(b.Uninstalled, isKnown)
+	return rest, conflicts
+}
+
+func isSameJSON(a, b objects.Object) bool {
+	textA, errA := json.Marshal(a)
+	textB, errB := json.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(textA, textB)
+}
+
+// storeRestored stores the ID last and waits for that, so that an interrupted restore is repeated.
+func storeRestored(db *store.Store, b objects.Backup, stateID string) error {
+	unowned, err := storedUnowned.Load(db)
+	if err != nil {
+		return err
+	}
+	if err := storedUnowned.Save(db.Async(), append(unowned, release.Restored(b)...)); err != nil {
+		return err
+	}
+	if err := checkpoint.Restore(db.Async(), b.All()); err != nil {
+		return err
+	}
+	return storedStateID.Save(db, stateID)
+}
+
+// update passes the objects in force to run. It does no I/O, and has only one caller, the sync loop.
+func (f *keptFile) update(b objects.Backup) {
+	if latest := f.latest.Load(); latest == nil || !latest.Equal(b) {
+		f.latest.Store(&b)
+		host.Notify(f.changed)
+	}
+}
+
+// flush waits for run to write the latest update, so that the next command or a backup sees it.
+func (f *keptFile) flush(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, keptFileFlushTimeout)
+	defer cancel()
+	done := make(chan struct{})
+	select {
+	case f.flushes <- done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// run writes the file after each update. It wakes up by itself only while the file has a fault.
+func (f *keptFile) run(ctx context.Context) error {
+	f.removeStaged()
+	report := host.OnNewError(func(err error) { klog.ErrorS(err, "Cannot save the kept objects", "path", f.path) })
+	var retry <-chan time.Time
+	for {
+		done := make(chan struct{})
+		select {
+		case <-f.changed:
+		case done = <-f.flushes:
+		case <-retry:
+		case <-ctx.Done():
+			if len(f.changed) > 0 { // the machine may be backed up while the agent is stopped
+				report(f.write(*f.latest.Load()))
+			}
+			return nil
+		}
+		err := f.write(*f.latest.Load())
+		report(err)
+		close(done)
+		faults := &problems.KeptFile{Path: f.path, WriteErr: err, Unused: f.filesNamed(keptFileName + unusedSuffix + "*")}
+		if f.faults.Store(faults); err != nil || len(faults.Unused) > 0 {
+			retry = time.After(keptFileRetryPeriod)
+		}
+	}
+}
+
+// write replaces the file unless it has these objects. A machine without such objects has no file.
+func (f *keptFile) write(b objects.Backup) (err error) {
+	if f.unusable != nil {
+		err := os.Rename(f.path, f.path+unusedSuffix+time.Now().UTC().Format("20060102T150405Z"))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("cannot move the unusable file aside: %w", err)
+		}
+		f.unusable, f.written = nil, nil
+	}
+	var data []byte
+	if len(b.All()) > 0 {
+		if data, err = checkpoint.EncodeBackup(b, f.stateID); err != nil {
+			return err
+		}
+	}
+	switch exists := f.protect(); {
+	case exists == (data != nil) && bytes.Equal(data, f.written):
+	case data != nil:
+		err = atomicfile.Replace(f.path, data, 0o600)
+	case exists:
+		err = errors.Join(os.Remove(f.path), atomicfile.SyncDir(filepath.Dir(f.path)))
+	}
+	if err == nil {
+		f.written = data
+	}
+	return err
+}
+
+// protect corrects the mode of the file, which a backup tool may not have restored, and reports whether the file exists.
+func (f *keptFile) protect() (exists bool) {
+	info, err := os.Stat(f.path)
+	if err == nil && info.Mode().IsRegular() && info.Mode().Perm() != 0o600 {
+		if err := os.Chmod(f.path, 0o600); err != nil {
+			klog.ErrorS(err, "Cannot protect the kept objects from other users")
+		}
+	}
+	return err == nil
+}
+
+// removeStaged removes what an interrupted write has left, because it may have Secrets that were deleted since.
+func (f *keptFile) removeStaged() {
+	for _, path := range f.filesNamed(atomicfile.StagedPattern) {
+		if target, _ := atomicfile.TargetOf(path); target == f.path {
+			_ = os.Remove(path) // the next agent tries again
+		}
+	}
+}
+
+// filesNamed returns the paths in the root directory that match a pattern.
+func (f *keptFile) filesNamed(pattern string) []string {
+	dir := filepath.Dir(f.path)
+	paths, _ := fs.Glob(os.DirFS(dir), pattern) // only an invalid pattern is an error
+	for i, name := range paths {
+		paths[i] = filepath.Join(dir, name)
+	}
+	return paths
+}
+
+// updateStoredKeptFile writes the file for an agent that is not running. It leaves a file that the agent has yet to read.
+func updateStoredKeptFile(rootDir string, db *store.Store, b objects.Backup) (err error) {
+	f := newKeptFile(rootDir)
+	if f.stateID, err = storedStateID.Load(db); f.stateID == "" {
+		return err
+	}
+	_, otherState := f.read()
+	if awaitsAgent := otherState != "" || f.unusable != nil; awaitsAgent {
+		return nil
+	}
+	if err := f.write(b); err != nil {
+		return fmt.Errorf("cannot update %s: %w", f.path, err)
+	}
+	return nil
+}
+
+// UninstalledSecrets returns the Secrets that have survived the removal of their applications, whether or not an agent is running.
+func UninstalledSecrets(rootDir string) []*corev1.Secret {
+	b, _ := newKeptFile(rootDir).read() // the agent reports a damaged file
+	return objects.OfType[*corev1.Secret](b.Uninstalled)
+}

@@ -1,0 +1,188 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// sendVault delivers a chart that has generated a value for its install hook. Only the first version has the kept Secret db.
+func (s *testAgent) sendVault(value string) {
+	const secret = "{apiVersion: v1, kind: Secret, metadata: {name: %s, annotations: {%s}}, stringData: {k: %s}}\n---\n"
+	text := fmt.Sprintf(secret, "key", "helm.sh/hook: pre-install", value) + fmt.Sprintf(secret, "plain", "", value)
+	if value == "first" {
+		text += fmt.Sprintf(secret, "db", "helm.sh/resource-policy: keep", value)
+	}
+	s.sendSet(objects.Set{Source: objects.FileSource, Objects: source.Parse("/m/vault.yaml", []byte(text)).Objects})
+}
+
+func (s *testAgent) secretValue(name string) string {
+	if secret, found := s.a.components.Objects.Secret(pod.ObjectKey{NamespacedName: pod.ParseKey("default/" + name)}); found {
+		return string(secret.Data["k"])
+	}
+	return ""
+}
+
+func (s *testAgent) keptPath() string { return filepath.Join(s.cfg.RootDirectory, keptFileName) }
+
+func (s *testAgent) keptNames() (names []string) {
+	s.Helper()
+	data, err := os.ReadFile(s.keptPath())
+	require.NoError(s, err)
+	b, _, err := checkpoint.DecodeBackup(data)
+	require.NoError(s, err)
+	for _, o := range b.All() {
+		names = append(names, objects.RefOf(o).String())
+	}
+	return names
+}
+
+// restartWithFile restarts the agent with some content in the file, and optionally without its state.
+func (s *testAgent) restartWithFile(data []byte, losesState bool) {
+	s.Helper()
+	s.stop()
+	require.NoError(s, os.RemoveAll(s.keptPath()))
+	if data != nil {
+		require.NoError(s, os.WriteFile(s.keptPath(), data, 0o644)) // as a careless backup tool would
+	}
+	if losesState {
+		require.NoError(s, os.Remove(filepath.Join(s.cfg.RootDirectory, stateFile)))
+	}
+	s.start()
+}
+
+// withVault runs a test after an upgrade of the chart. backup is the content of the file.
+func withVault(t *testing.T, test func(s *testAgent, backup []byte)) {
+	t.Helper()
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		require.NoFileExists(s, s.keptPath())
+		s.sendVault("first")
+		s.sendVault("second")
+		require.Equal(s, []string{"secret/db", "secret/key"}, s.keptNames())
+		backup, err := os.ReadFile(s.keptPath())
+		require.NoError(s, err)
+		test(s, backup)
+	})
+}
+
+func TestKeptFileIsWrittenOnlyWhenItsObjectsChange(t *testing.T) {
+	withVault(t, func(s *testAgent, _ []byte) {
+		before, err := os.Stat(s.keptPath())
+		require.NoError(s, err)
+		require.Equal(s, os.FileMode(0o600), before.Mode())
+		require.NoError(s, os.Link(s.keptPath(), s.keptPath()+".link")) // so that a new file cannot get the same inode
+		s.restart()
+		s.sendVault("third")
+		s.advance(time.Minute)
+		after, err := os.Stat(s.keptPath())
+		require.NoError(s, err)
+		require.True(s, os.SameFile(before, after))
+
+		s.send(objects.FileSource)
+		require.NoFileExists(s, s.keptPath())
+	})
+}
+
+func TestKeptFileIsRestored(t *testing.T) {
+	for name, hasStartedBefore := range map[string]bool{"without a state": false, "after the installation has started the agent": true} {
+		t.Run(name, func(t *testing.T) {
+			withVault(t, func(s *testAgent, backup []byte) {
+				if hasStartedBefore {
+					s.restartWithFile(nil, true)
+					s.send(objects.FileSource)
+				}
+				s.restartWithFile(backup, !hasStartedBefore)
+				s.restart() // before the source has synced
+				s.sendVault("third")
+				require.Equal(s, []string{"first", "first", "third"}, []string{s.secretValue("key"), s.secretValue("db"), s.secretValue("plain")})
+				require.Equal(s, []string{"secret/db", "secret/key"}, s.keptNames())
+				require.Empty(s, s.a.Problems())
+				info, err := os.Stat(s.keptPath())
+				require.NoError(s, err)
+				require.Equal(s, os.FileMode(0o600), info.Mode())
+			})
+		})
+	}
+}
+
+func TestStaleKeptFileBringsNothingBack(t *testing.T) {
+	withVault(t, func(s *testAgent, backup []byte) {
+		s.stop()
+		db := apps.Key{Kind: objects.Secret, NamespacedName: pod.ParseKey("default/db")}
+		_, err := DeleteStoredKept(s.cfg.RootDirectory, agentapi.DeleteKeptRequest{Deletions: []apps.Deletion{{Object: db}}})
+		require.NoError(s, err)
+		require.Equal(s, []string{"secret/key"}, s.keptNames())
+		s.start()
+		s.send(objects.FileSource)
+
+		s.restartWithFile(backup, false)
+		s.send(objects.FileSource)
+		require.Empty(s, s.secretValue("db")+s.secretValue("key"))
+		require.NoFileExists(s, s.keptPath())
+		require.Empty(s, s.a.Problems())
+	})
+}
+
+func TestUnusableKeptFileIsMovedAsideAndReported(t *testing.T) {
+	for reason, isDamaged := range map[string]bool{"it is damaged": true, "state.db already has the application of secret/db": false} {
+		withVault(t, func(s *testAgent, backup []byte) {
+			s.restartWithFile(nil, true)
+			s.sendVault("other")
+			if isDamaged {
+				backup = backup[:len(backup)/2]
+			}
+			s.restartWithFile(backup, false)
+			require.Contains(s, fmt.Sprint(s.events("edge")), reason)
+			s.restart()
+			s.sendVault("other")
+			require.Equal(s, "other", s.secretValue("key"))
+			require.Equal(s, []string{"secret/key"}, s.keptNames())
+
+			unused := s.a.loop.keptFile.faults.Load().Unused
+			require.Len(s, unused, 1)
+			require.Contains(s, s.a.Problems()[0].Remedy, "delete "+unused[0])
+			data, err := os.ReadFile(unused[0])
+			require.NoError(s, err)
+			require.Equal(s, backup, data)
+			require.NoError(s, os.Remove(unused[0]))
+			s.advance(3 * time.Minute)
+			require.Empty(s, s.a.Problems())
+		})
+	}
+}
+
+func TestUnwritableKeptFileIsReportedAndWrittenLater(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		require.NoError(s, os.Mkdir(s.keptPath(), 0o700))
+		s.sendVault("first")
+		require.Equal(s, agentapi.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
+		require.Contains(s, s.a.Problems()[0].Cause, "it cannot be written")
+		require.NoError(s, os.Remove(s.keptPath()))
+		s.advance(3 * time.Minute)
+		require.Equal(s, []string{"secret/key"}, s.keptNames())
+		require.Empty(s, s.a.Problems())
+	})
+}
+
+func TestUpgradeWritesTheKeptFile(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.3.0", "applications", func(s *testAgent, _ objects.Set) {
+		s.settle()
+		require.Subset(s, s.keptNames(), []string{"shop/secret/kept-key", "shop/secret/kept-hook", "shop/secret/kept-dropped-hook"})
+		require.NotContains(s, s.keptNames(), "shop/secret/pruned")
+		require.NotContains(s, s.keptNames(), "shop/secret/database", "its manifest has it")
+	})
+}
