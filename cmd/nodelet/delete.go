@@ -22,6 +22,7 @@ func deleteCommand() *cobra.Command {
 		Long: `Remove objects from their files in the manifest directory. Their pods stop
 within their grace period. A pod of a workload is deleted and then recreated by the
 workload. A Job of a CronJob is ended. If any object is not found, nothing changes.
+If an application has a claim, --name leaves its Secrets with helm.sh/resource-policy: keep.
 --grace-period and --force also shorten a termination that has begun. See nodelet help applying.`,
 		Example: `  sudo nodelet delete -f shop.yaml
   sudo nodelet delete deployment web -n shop
@@ -114,6 +115,7 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 	if err := f.commitDeletion(cmd, plan); err != nil {
 		return err
 	}
+	printSurvivors(cmd, plan, f.dryRun)
 	if err := deleteOwned(cmd, ownedObjects, f.dryRun); err != nil || f.dryRun {
 		return err
 	}

@@ -47,6 +47,38 @@ func reportDeletions(cmd *cobra.Command, deletions []apps.Deletion) error {
 	return nil
 }
 
+// printSurvivors names the Secrets that stay in force although a deletion has removed their file.
+func printSurvivors(cmd *cobra.Command, plan *manifests.Plan, dryRun bool) {
+	survivors, suffix := plan.Survivors, " (dry run)"
+	if !dryRun {
+		survivors, suffix = confirmSurvivors(cmd, plan), ""
+	}
+	for _, ref := range survivors {
+		fmt.Fprintf(cmd.OutOrStdout(),
+			"kept %[1]s, which the data of a claim may need; a reinstall finds it, and nodelet delete %[1]s deletes it%[2]s\n", ref, suffix)
+	}
+}
+
+// confirmSurvivors returns the Secrets that the agent has kept, and warns if it lacks one that the removed file had.
+func confirmSurvivors(cmd *cobra.Command, plan *manifests.Plan) (survivors []manifests.Ref) {
+	if len(plan.Deletions) == 0 {
+		return nil
+	}
+	response, err := deleteKept(cmd, agentapi.DeleteKeptRequest{Deletions: plan.Deletions, DryRun: true})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the agent keeps them without being told
+		return plan.Survivors
+	}
+	for _, key := range response.Survivors {
+		survivors = append(survivors, manifests.Ref(key))
+	}
+	for _, ref := range plan.Survivors {
+		if !slices.Contains(survivors, ref) {
+			printWarnings(cmd, []string{fmt.Sprintf("%s is deleted despite its resource policy, because the agent has no copy of it", ref)})
+		}
+	}
+	return survivors
+}
+
 // deleteKept sends a request to the agent, or applies it to the state file if no agent is running.
 func deleteKept(cmd *cobra.Command, request agentapi.DeleteKeptRequest) (agentapi.DeletedKept, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), forgetTimeout)

@@ -32,6 +32,11 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	plan := &Plan{dir: d.path}
 	targets, missing := d.locate(s)
 	missing = d.addTerminating(plan, s, plan.addKept(s, missing))
+	for f := range targets {
+		if s.App != "" {
+			plan.Survivors = survivorsOf(f)
+		}
+	}
 	if s.App != "" && len(targets)+len(plan.Changes) == 0 && !s.IgnoreNotFound {
 		return nil, d.cannotDeleteError(s.App)
 	}
@@ -176,8 +181,9 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	rest := f
 	for len(refs) > 0 {
 		for _, ref := range refs {
-			gone[ref] = true
-			p.recordRemoval(f, ref)
+			if gone[ref] = true; !slices.Contains(p.Survivors, ref) {
+				p.recordRemoval(f, ref)
+			}
 		}
 		var err error
 		if rest, err = join(f.name, filter(f.documents, func(part apis.RawDocument) bool { return !gone[refOfDocument(&part)] })); err != nil {

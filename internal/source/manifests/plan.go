@@ -36,6 +36,8 @@ type Plan struct {
 	Warnings, Notes []string
 	// Deletions must be reported to the agent, which would otherwise keep those objects.
 	Deletions []apps.Deletion
+	// Survivors are the Secrets of a deleted application that the agent keeps in force.
+	Survivors []Ref
 	// For an apply, Installed are the objects of the directory before it, and Kept and Inputs those after it.
 	Installed, Kept, Inputs []objects.Object
 	// Unsupported is [Unsupported] for the inputs.
