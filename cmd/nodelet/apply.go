@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/restarts"
+	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -85,6 +86,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
+		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory))
 		printNotes(cmd, plan.Notes...)
 		if f.notesRestarts {
 			printNotes(cmd, restarts.Notes(plan.Installed, slices.Concat(plan.Inputs, plan.Kept), l.Config.NamespaceLabels)...)
