@@ -27,7 +27,7 @@ var guidesTestedElsewhere = map[string]string{
 	"installation":  "make test-vm",
 	"configuration": "make test-vm",
 	"recipes":       "TestRealRecipes",
-	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow and TestInteropMoveToNewMachine",
+	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup and TestInteropMoveToNewMachine",
 	"sidecars":      "TestRealCanaryGuide",
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
