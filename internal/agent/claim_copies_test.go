@@ -202,7 +202,8 @@ func TestStatefulSetGoesBackWithTheClaimOfItsTemplate(t *testing.T) {
 			d.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
 			d.applyFor(failureTime)
 		}
-		d.expectData(apps.ReasonScaledDown, "Bound=1, Bound=1, Displaced=half")
+		const claimOfWeb = "Bound=1, "
+		d.expectData(apps.ReasonScaledDown, claimOfWeb+"Bound=1, Displaced=half")
 	})
 }
 

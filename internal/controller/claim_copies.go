@@ -138,7 +138,9 @@ func (w *workloads) whyTaskFails(key apps.Key, now pod.Timestamp) string {
 	// release that is probably correct.
 	mayWait := c.Stage == revision.Restoring && !watch.deadline.Reached(now)
 	users := w.claimUsers(key, c.Claim)
-	prevents := func(i *podmanager.Instance) bool { return mayRun(i) && (!mayWait || !pod.RunsToCompletion(&i.Pod.Spec)) }
+	prevents := func(i *podmanager.Instance) bool {
+		return mayRun(i) && (!mayWait || !pod.RunsToCompletion(&i.Pod.Spec))
+	}
 	switch i := slices.IndexFunc(users, prevents); {
 	case i >= 0:
 		return "pod " + users[i].Key.Name + " mounts the claim"
