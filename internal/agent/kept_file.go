@@ -3,7 +3,7 @@ package agent
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,17 +34,25 @@ const (
 	keptFileName = "kept-objects.json"
 	// unusedSuffix and a time follow the name of a file that the agent could not use, and must not overwrite.
 	unusedSuffix = ".unused-"
-	// keptFileRetryPeriod is how often a file with a fault is written or checked again.
-	keptFileRetryPeriod = 15 * time.Second
+	// keptFileCheckPeriod is how often the agent looks whether somebody has replaced the file, and retries a failed write.
+	keptFileCheckPeriod = time.Minute
 	// keptFileFlushTimeout limits how long a command waits for the file.
 	keptFileFlushTimeout = 5 * time.Second
 )
 
-// storedStateID tells the state's own file, which may be stale, from a restored file. A missing state file cannot tell that, because
-// the installation on a new machine starts the agent before the backup is restored.
-const storedStateID store.Value[string] = "stateID"
+// storedKeptHash is the hash of the file that was last written for this state, or "" if there is no file. A file with another hash
+// comes from a backup. A missing state file cannot show that: the installation on a new machine starts the agent before the backup
+// is restored, and a backup may be restored on its own machine.
+const storedKeptHash store.Value[string] = "keptObjectsHash"
 
-// keptFile keeps the file keptFileName equal to the objects that the sync loop reports, and restores a file of another state.
+func hashOfKeptFile(data []byte) string {
+	if data == nil {
+		return ""
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(data))
+}
+
+// keptFile keeps the file keptFileName equal to the objects that the sync loop reports, and restores a file from a backup.
 type keptFile struct {
 	path    string
 	changed chan struct{}
@@ -53,60 +61,68 @@ type keptFile struct {
 	faults  atomic.Pointer[problems.KeptFile]
 
 	// The other fields belong to run once that has started.
-	stateID string
-	written []byte // the content of the file; nil if it does not exist
+	db      *store.Store
+	record  func(kind, reason, message string)
+	hash    string      // the value of storedKeptHash
+	content []byte      // the file as it was last read or written; nil if it did not exist
+	info    fs.FileInfo // from that moment
 	// unusable is why the file must be renamed before it is written.
 	unusable error
 }
 
 func newKeptFile(rootDir string) *keptFile {
 	f := &keptFile{path: filepath.Join(rootDir, keptFileName), changed: make(chan struct{}, 1), flushes: make(chan chan struct{}, 1)}
+	f.record = func(_, _, message string) { klog.InfoS(message) }
 	f.faults.Store(&problems.KeptFile{})
 	return f
 }
 
-// read returns the objects of the file if another state has written it, with the ID of that state.
-func (f *keptFile) read() (foreign objects.Backup, stateID string) {
+// read returns the objects of the file.
+func (f *keptFile) read() (b objects.Backup) {
+	f.info, _ = os.Stat(f.path) // reading reports the error
 	data, err := readlimit.File(f.path, checkpoint.BackupBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return foreign, ""
+		return b
 	}
 	if err == nil {
-		foreign, stateID, err = checkpoint.DecodeBackup(data)
+		b, err = checkpoint.DecodeBackup(data)
 	}
-	if f.written, f.unusable = data, readlimit.Cause(err); stateID == f.stateID {
-		return objects.Backup{}, ""
+	f.content, f.unusable = data, readlimit.Cause(err)
+	return b
+}
+
+// open reads the file, and returns its objects if it comes from a backup.
+func (f *keptFile) open(db *store.Store) (restored objects.Backup) {
+	var err error
+	if f.hash, err = storedKeptHash.Load(db); err != nil {
+		klog.ErrorS(err, "Cannot load the hash of the kept objects")
 	}
-	return foreign, stateID
+	f.db = db
+	if b := f.read(); hashOfKeptFile(f.content) != f.hash {
+		return b
+	}
+	return objects.Backup{} // the state has everything, and may have deleted some of these objects just before a crash
 }
 
 // restore reads the file when the agent starts, and adds the objects of a restored file to the state. It fails only if the state
 // cannot take them, because their applications must not start with other keys.
-func (f *keptFile) restore(db *store.Store, record func(kind, reason, message string)) (err error) {
-	if f.stateID, err = storedStateID.Load(db); f.stateID == "" {
-		f.stateID = rand.Text()
-		err = errors.Join(err, storedStateID.Save(db.Async(), f.stateID))
+func (f *keptFile) restore(db *store.Store, record func(kind, reason, message string)) error {
+	f.record = record
+	backup := f.open(db)
+	if len(backup.All()) == 0 {
+		return nil
 	}
-	if err != nil {
-		klog.ErrorS(err, "Cannot load or store the ID of the state")
+	backup, conflicts := withoutKnown(backup, storedObjects(db))
+	if len(conflicts) > 0 { // the file must not count as this state's own until it has been moved aside
+		f.unusable = fmt.Errorf("%s already has the application of %s, with other objects", stateFile, objects.RefOf(conflicts[0]))
+	} else {
+		f.hash = hashOfKeptFile(f.content)
 	}
-	backup, stateID := f.read()
-	if len(backup.All()) > 0 {
-		var conflicts []objects.Object
-		if backup, conflicts = withoutKnown(backup, storedObjects(db)); len(conflicts) > 0 {
-			f.unusable = fmt.Errorf("%s already has the application of %s, with other objects", stateFile, objects.RefOf(conflicts[0]))
-			stateID = f.stateID // the file must not count as this state's own until it has been moved aside
-		}
-		if err := storeRestored(db, backup, stateID); err != nil {
-			return fmt.Errorf("cannot restore the objects of %s: %w", f.path, err)
-		}
-		f.stateID = stateID
+	if err := storeRestored(db, backup, f.hash); err != nil {
+		return fmt.Errorf("cannot restore the objects of %s: %w", f.path, err)
 	}
 	if n := len(backup.All()); n > 0 {
 		record(corev1.EventTypeNormal, "KeptObjectsRestored", fmt.Sprintf("Restored %s from %s", printable.Count(n, "object"), f.path))
-	}
-	if f.unusable != nil {
-		record(corev1.EventTypeWarning, "KeptObjectsUnused", fmt.Sprintf("Cannot use %s: %v", f.path, f.unusable))
 	}
 	return nil
 }
@@ -142,8 +158,8 @@ func isSameJSON(a, b objects.Object) bool {
 	return errA == nil && errB == nil && bytes.Equal(textA, textB)
 }
 
-// storeRestored stores the ID last and waits for that, so that an interrupted restore is repeated.
-func storeRestored(db *store.Store, b objects.Backup, stateID string) error {
+// storeRestored stores the hash last and waits for that, so that an interrupted restore is repeated.
+func storeRestored(db *store.Store, b objects.Backup, hash string) error {
 	unowned, err := storedUnowned.Load(db)
 	if err != nil {
 		return err
@@ -154,7 +170,7 @@ func storeRestored(db *store.Store, b objects.Backup, stateID string) error {
 	if err := checkpoint.Restore(db.Async(), b.All()); err != nil {
 		return err
 	}
-	return storedStateID.Save(db, stateID)
+	return storedKeptHash.Save(db, hash)
 }
 
 // update passes the objects in force to run. It does no I/O, and has only one caller, the sync loop.
@@ -180,17 +196,21 @@ func (f *keptFile) flush(ctx context.Context) {
 	}
 }
 
-// run writes the file after each update. It wakes up by itself only while the file has a fault.
+// run writes the file after each update. On an idle node, it only looks at the file's metadata.
 func (f *keptFile) run(ctx context.Context) error {
 	f.removeStaged()
 	report := host.OnNewError(func(err error) { klog.ErrorS(err, "Cannot save the kept objects", "path", f.path) })
-	var retry <-chan time.Time
+	check := time.NewTicker(keptFileCheckPeriod)
+	defer check.Stop()
 	for {
 		done := make(chan struct{})
 		select {
 		case <-f.changed:
 		case done = <-f.flushes:
-		case <-retry:
+		case <-check.C:
+			if faults := f.faults.Load(); faults.WriteErr == nil && len(faults.Unused) == 0 && !f.wasTouched() {
+				continue
+			}
 		case <-ctx.Done():
 			if len(f.changed) > 0 { // the machine may be backed up while the agent is stopped
 				report(f.write(*f.latest.Load()))
@@ -200,39 +220,70 @@ func (f *keptFile) run(ctx context.Context) error {
 		err := f.write(*f.latest.Load())
 		report(err)
 		close(done)
-		faults := &problems.KeptFile{Path: f.path, WriteErr: err, Unused: f.filesNamed(keptFileName + unusedSuffix + "*")}
-		if f.faults.Store(faults); err != nil || len(faults.Unused) > 0 {
-			retry = time.After(keptFileRetryPeriod)
-		}
+		f.faults.Store(&problems.KeptFile{Path: f.path, WriteErr: err, Unused: f.filesNamed(keptFileName + unusedSuffix + "*")})
 	}
+}
+
+// wasTouched reports whether another program has created, changed or removed the file.
+func (f *keptFile) wasTouched() bool {
+	info, err := os.Stat(f.path)
+	if err != nil || f.info == nil {
+		return (err == nil) != (f.info != nil)
+	}
+	return !os.SameFile(info, f.info) || !info.ModTime().Equal(f.info.ModTime())
 }
 
 // write replaces the file unless it has these objects. A machine without such objects has no file.
 func (f *keptFile) write(b objects.Backup) (err error) {
-	if f.unusable != nil {
-		err := os.Rename(f.path, f.path+unusedSuffix+time.Now().UTC().Format("20060102T150405Z"))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("cannot move the unusable file aside: %w", err)
-		}
-		f.unusable, f.written = nil, nil
-	}
 	var data []byte
 	if len(b.All()) > 0 {
-		if data, err = checkpoint.EncodeBackup(b, f.stateID); err != nil {
+		if data, err = checkpoint.EncodeBackup(b); err != nil {
 			return err
 		}
 	}
+	if err := f.moveUnusableAside(data); err != nil {
+		return fmt.Errorf("cannot move the unusable file aside: %w", err)
+	}
 	switch exists := f.protect(); {
-	case exists == (data != nil) && bytes.Equal(data, f.written):
+	case exists == (data != nil) && bytes.Equal(data, f.content):
 	case data != nil:
 		err = atomicfile.Replace(f.path, data, 0o600)
 	case exists:
 		err = errors.Join(os.Remove(f.path), atomicfile.SyncDir(filepath.Dir(f.path)))
 	}
-	if err == nil {
-		f.written = data
+	if err != nil {
+		return err
 	}
-	return err
+	f.content = data
+	f.info, _ = os.Stat(f.path) // it is nil if there is no file
+	if hash := hashOfKeptFile(data); hash != f.hash {
+		if err := storedKeptHash.Save(f.db, hash); err != nil {
+			return err
+		}
+		f.hash = hash
+	}
+	return nil
+}
+
+// moveUnusableAside renames a file that may have the only copy of a key, before next takes its place.
+func (f *keptFile) moveUnusableAside(next []byte) error {
+	if f.unusable == nil && f.wasTouched() {
+		if data, err := readlimit.File(f.path, checkpoint.BackupBytesMax); err == nil && !bytes.Equal(data, f.content) {
+			if f.content = data; !bytes.Equal(data, next) {
+				f.unusable = errors.New("it was replaced while the agent was running; stop the agent before you restore a backup")
+			}
+		}
+	}
+	if f.unusable == nil {
+		return nil
+	}
+	err := os.Rename(f.path, f.path+unusedSuffix+time.Now().UTC().Format("20060102T150405Z"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f.record(corev1.EventTypeWarning, "KeptObjectsUnused", fmt.Sprintf("Cannot use %s: %v", f.path, f.unusable))
+	f.unusable, f.content = nil, nil
+	return nil
 }
 
 // protect corrects the mode of the file, which a backup tool may not have restored, and reports whether the file exists.
@@ -266,13 +317,9 @@ func (f *keptFile) filesNamed(pattern string) []string {
 }
 
 // updateStoredKeptFile writes the file for an agent that is not running. It leaves a file that the agent has yet to read.
-func updateStoredKeptFile(rootDir string, db *store.Store, b objects.Backup) (err error) {
+func updateStoredKeptFile(rootDir string, db *store.Store, b objects.Backup) error {
 	f := newKeptFile(rootDir)
-	if f.stateID, err = storedStateID.Load(db); f.stateID == "" {
-		return err
-	}
-	_, otherState := f.read()
-	if awaitsAgent := otherState != "" || f.unusable != nil; awaitsAgent {
+	if awaitsAgent := len(f.open(db).All()) > 0 || f.unusable != nil; awaitsAgent {
 		return nil
 	}
 	if err := f.write(b); err != nil {
@@ -283,6 +330,6 @@ func updateStoredKeptFile(rootDir string, db *store.Store, b objects.Backup) (er
 
 // UninstalledSecrets returns the Secrets that have survived the removal of their applications, whether or not an agent is running.
 func UninstalledSecrets(rootDir string) []*corev1.Secret {
-	b, _ := newKeptFile(rootDir).read() // the agent reports a damaged file
+	b := newKeptFile(rootDir).read() // the agent reports a damaged file
 	return objects.OfType[*corev1.Secret](b.Uninstalled)
 }

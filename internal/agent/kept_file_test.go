@@ -42,7 +42,7 @@ func (s *testAgent) keptNames() (names []string) {
 	s.Helper()
 	data, err := os.ReadFile(s.keptPath())
 	require.NoError(s, err)
-	b, _, err := checkpoint.DecodeBackup(data)
+	b, err := checkpoint.DecodeBackup(data)
 	require.NoError(s, err)
 	for _, o := range b.All() {
 		names = append(names, objects.RefOf(o).String())
@@ -121,19 +121,52 @@ func TestKeptFileIsRestored(t *testing.T) {
 func TestStaleKeptFileBringsNothingBack(t *testing.T) {
 	withVault(t, func(s *testAgent, backup []byte) {
 		s.stop()
-		db := apps.Key{Kind: objects.Secret, NamespacedName: pod.ParseKey("default/db")}
-		_, err := DeleteStoredKept(s.cfg.RootDirectory, agentapi.DeleteKeptRequest{Deletions: []apps.Deletion{{Object: db}}})
+		key := apps.Key{Kind: objects.Secret, NamespacedName: pod.ParseKey("default/db")}
+		_, err := DeleteStoredKept(s.cfg.RootDirectory, agentapi.DeleteKeptRequest{Deletions: []apps.Deletion{{Object: key}}})
 		require.NoError(s, err)
 		require.Equal(s, []string{"secret/key"}, s.keptNames())
 		s.start()
 		s.send(objects.FileSource)
 
+		// The agent has crashed after it stored these deletions, and before it wrote the file.
+		require.NoError(s, storedKeptHash.Save(s.a.store, hashOfKeptFile(backup)))
 		s.restartWithFile(backup, false)
 		s.send(objects.FileSource)
 		require.Empty(s, s.secretValue("db")+s.secretValue("key"))
 		require.NoFileExists(s, s.keptPath())
 		require.Empty(s, s.a.Problems())
 	})
+}
+
+func TestKeptFileIsRestoredOnItsOwnMachine(t *testing.T) {
+	withVault(t, func(s *testAgent, backup []byte) {
+		s.send(objects.FileSource) // the manifest is removed by accident
+		s.restartWithFile(backup, false)
+		s.sendVault("second")
+		require.Equal(s, []string{"first", "first"}, []string{s.secretValue("key"), s.secretValue("db")})
+		require.Empty(s, s.a.Problems())
+	})
+}
+
+func TestKeptFileThatIsRestoredUnderARunningAgentIsMovedAside(t *testing.T) {
+	for _, manifestComesFirst := range []bool{false, true} {
+		withVault(t, func(s *testAgent, backup []byte) {
+			s.restartWithFile(nil, true)
+			s.send(objects.FileSource)
+			if manifestComesFirst {
+				s.sendVault("other")
+				require.NoError(s, os.Remove(s.keptPath()))
+			}
+			require.NoError(s, os.WriteFile(s.keptPath(), backup, 0o600))
+			s.sendVault("other")
+			s.advance(2 * time.Minute)
+			require.Equal(s, agentapi.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
+			require.Contains(s, fmt.Sprint(s.events("edge")), "stop the agent before you restore")
+			data, err := os.ReadFile(s.a.loop.keptFile.faults.Load().Unused[0])
+			require.NoError(s, err)
+			require.Equal(s, backup, data)
+		})
+	}
 }
 
 func TestUnusableKeptFileIsMovedAsideAndReported(t *testing.T) {

@@ -27,8 +27,6 @@ const (
 // backupFile is the encoded form of an [objects.Backup].
 type backupFile struct {
 	Format int `json:"format"`
-	// StateID identifies the state file from which the objects were copied.
-	StateID string `json:"stateID"`
 	// SHA256 is the hash of Objects without white space. A damaged password would otherwise look valid.
 	SHA256  string          `json:"sha256"`
 	Objects json.RawMessage `json:"objects"`
@@ -42,7 +40,7 @@ type backupEntry struct {
 }
 
 // EncodeBackup returns the content of a backup file. Equal objects give equal bytes.
-func EncodeBackup(b objects.Backup, stateID string) ([]byte, error) {
+func EncodeBackup(b objects.Backup) ([]byte, error) {
 	var entries []backupEntry
 	for i, o := range b.All() {
 		raw, err := json.Marshal(o)
@@ -56,7 +54,7 @@ func EncodeBackup(b objects.Backup, stateID string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := json.Marshal(backupFile{Format: backupFormat, StateID: stateID, SHA256: checksum(list), Objects: list})
+	data, err := json.Marshal(backupFile{Format: backupFormat, SHA256: checksum(list), Objects: list})
 	if len(data) > BackupBytesMax {
 		return nil, &readlimit.TooLargeError{Limit: BackupBytesMax}
 	}
@@ -64,33 +62,33 @@ func EncodeBackup(b objects.Backup, stateID string) ([]byte, error) {
 }
 
 // DecodeBackup is the inverse of [EncodeBackup]. It returns all objects or none.
-func DecodeBackup(data []byte) (b objects.Backup, stateID string, err error) {
+func DecodeBackup(data []byte) (b objects.Backup, err error) {
 	var file backupFile
 	if err := json.Unmarshal(data, &file); err != nil {
-		return b, "", fmt.Errorf("it is damaged: %w", err)
+		return b, fmt.Errorf("it is damaged: %w", err)
 	}
 	if file.Format > backupFormat {
-		return b, "", fmt.Errorf("it has format %d, which needs a newer nodelet", file.Format)
+		return b, fmt.Errorf("it has format %d, which needs a newer nodelet", file.Format)
 	}
 	var compact bytes.Buffer
 	if json.Compact(&compact, file.Objects) != nil || checksum(compact.Bytes()) != file.SHA256 {
-		return b, "", errors.New("it is damaged: its checksum does not match its objects")
+		return b, errors.New("it is damaged: its checksum does not match its objects")
 	}
 	var entries []backupEntry
 	if err := json.Unmarshal(compact.Bytes(), &entries); err != nil {
-		return b, "", fmt.Errorf("it is damaged: %w", err)
+		return b, fmt.Errorf("it is damaged: %w", err)
 	}
 	for i, e := range entries {
 		switch o, err := e.decode(); {
 		case err != nil:
-			return objects.Backup{}, "", fmt.Errorf("cannot decode its object %d: %w", i+1, err)
+			return objects.Backup{}, fmt.Errorf("cannot decode its object %d: %w", i+1, err)
 		case e.IsUninstalled:
 			b.Uninstalled = append(b.Uninstalled, o)
 		default:
 			b.Installed = append(b.Installed, o)
 		}
 	}
-	return b, file.StateID, nil
+	return b, nil
 }
 
 func checksum(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }

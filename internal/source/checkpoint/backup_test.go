@@ -18,21 +18,20 @@ const formatOneObjects = `[{"kind":"Passive","object":{"apiVersion":"example.com
 	`"metadata":{"name":"db","namespace":"shop","annotations":{"nodelet.dev/config.origin":"/m"}},"stringData":{"k":"first"}}}]`
 
 func backupWith(list string) string {
-	return `{"format":1,"stateID":"id","later":true,"sha256":"` + checksum([]byte(list)) + `","objects":` + list + "}"
+	return `{"format":1,"later":true,"sha256":"` + checksum([]byte(list)) + `","objects":` + list + "}"
 }
 
 func TestBackupIsReadAndWrittenAgain(t *testing.T) {
 	var indented bytes.Buffer
 	require.NoError(t, json.Indent(&indented, []byte(backupWith(formatOneObjects)), "", "  "))
-	b, id, err := DecodeBackup(indented.Bytes())
+	b, err := DecodeBackup(indented.Bytes())
 	require.NoError(t, err)
-	require.Equal(t, "id", id)
 	require.Equal(t, "Issuer.example.com", objects.RefOf(b.Installed[0]).Kind)
 	require.Equal(t, "first", b.Uninstalled[0].(*corev1.Secret).StringData["k"])
 
-	data, err := EncodeBackup(b, id)
+	data, err := EncodeBackup(b)
 	require.NoError(t, err)
-	again, _, err := DecodeBackup(data)
+	again, err := DecodeBackup(data)
 	require.NoError(t, err)
 	require.Equal(t, b, again)
 }
@@ -48,7 +47,7 @@ func TestUnusableBackupIsRejectedWhole(t *testing.T) {
 		{backupWith(`[{"kind":"Gadget","object":{}}]`), `the kind "Gadget" needs a newer nodelet`},
 		{backupWith(strings.Replace(formatOneObjects, `"name":"db",`, "", 1)), "object 2: it lacks its name"},
 	} {
-		b, _, err := DecodeBackup([]byte(c.text))
+		b, err := DecodeBackup([]byte(c.text))
 		require.ErrorContains(t, err, c.want)
 		require.Empty(t, b.All())
 	}
@@ -56,6 +55,6 @@ func TestUnusableBackupIsRejectedWhole(t *testing.T) {
 
 func TestBackupThatCouldNotBeReadIsNotWritten(t *testing.T) {
 	large := &corev1.ConfigMap{BinaryData: map[string][]byte{"k": make([]byte, BackupBytesMax*3/4)}}
-	_, err := EncodeBackup(objects.Backup{Installed: []objects.Object{large}}, "id")
+	_, err := EncodeBackup(objects.Backup{Installed: []objects.Object{large}})
 	require.ErrorContains(t, err, "it is larger than 64")
 }
