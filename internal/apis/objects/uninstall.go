@@ -20,6 +20,11 @@ func SurvivorsOfUninstall(application []Object) []Object {
 	})
 }
 
+// ReinstallKeeps reports whether a survivor keeps its value when a new manifest declares it again, as it would in an upgrade.
+func ReinstallKeeps(survivor, declared Object) bool {
+	return apis.IsInstallHook(survivor.GetAnnotations()) && apis.IsInstallHook(declared.GetAnnotations())
+}
+
 // UsesClaims reports whether an object is a Pod or a workload that mounts a claim.
 func UsesClaims(o Object) bool {
 	if set, is := o.(*appsv1.StatefulSet); is && len(set.Spec.VolumeClaimTemplates) > 0 {

@@ -44,6 +44,9 @@ func Restored(b objects.Backup) (list []Unowned) {
 }
 
 // restoredFor returns the restored objects that belong to a manifest. Its file may have got another name since the backup.
+//
+// An install hook that has survived its application counts as restored if the manifest declares that hook again. A chart generates
+// another key for each install, and the data of the claim needs the first key.
 func (s *Stage) restoredFor(d *delivery, origin string) []objects.Object {
 	isCandidate := func(u Unowned) bool { return u.IsRestored && u.source() == d.set.Source }
 	origins := []string{origin}
@@ -53,6 +56,10 @@ func (s *Stage) restoredFor(d *delivery, origin string) []objects.Object {
 		}
 	}
 	return s.unownedInForce(func(u Unowned) bool {
-		return isCandidate(u) && (slices.Contains(origins, pod.Origin(u.Object)) || indexOf(d.manifests[origin], u.Object) >= 0)
+		i := indexOf(d.manifests[origin], u.Object)
+		if !u.IsRestored {
+			return i >= 0 && u.source() == d.set.Source && objects.ReinstallKeeps(u.Object, d.manifests[origin][i])
+		}
+		return isCandidate(u) && (slices.Contains(origins, pod.Origin(u.Object)) || i >= 0)
 	})
 }

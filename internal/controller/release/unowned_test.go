@@ -71,6 +71,21 @@ func TestReinstallIsAnInstallThatFindsTheSecret(t *testing.T) {
 	}
 }
 
+func TestReinstallKeepsTheValueOfAnInstallHook(t *testing.T) {
+	manifest := func(value string) string { return web("a") + claim + secret("key", preInstall+", "+keep, value) }
+	n := newNode()
+	n.deliver(map[string]string{"/m": manifest("a")})
+	n.deliver(nil)
+	n.delete(apps.Deletion{Origin: "/m"})
+	clear(n.released)
+	for _, value := range []string{"b", "c"} {
+		n.deliver(map[string]string{"/m": manifest(value)})
+		require.Equal(t, "/m:key=a", n.secrets())
+		require.Equal(t, []string{"secret/key"}, namesOf(refsOf(n.Backup().Installed)))
+		n.restart()
+	}
+}
+
 func TestSurvivorIsDeletedByName(t *testing.T) {
 	for _, isAgentDown := range []bool{false, true} {
 		n, deletion := uninstalled(), apps.Deletion{Object: secretKey("db")}

@@ -32,7 +32,12 @@ func (p *Plan) WarnReplacedSurvivors(survivors []*corev1.Secret) {
 		if changed != "" && dropped != "" {
 			changed += ", "
 		}
-		if keys := changed + dropped; keys != "" {
+		switch keys := changed + dropped; {
+		case keys == "":
+		case objects.ReinstallKeeps(old, inputs[i]):
+			p.Notes = append(p.Notes, fmt.Sprintf("%[1]s keeps its value from before the deletion of its application, which the data of a claim "+
+				"may need; to get the new value, run nodelet delete %[1]s before the install", refOf(old)))
+		default:
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s was kept when its application was deleted, and now loses its value for %.1000s, "+
 				"which the data of a claim may need; if a chart generated it, see nodelet help helm", refOf(old), keys))
 		}
