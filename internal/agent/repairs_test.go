@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -52,8 +54,8 @@ func withRepair(t *testing.T, prepare, test func(f *repairFixture)) {
 	})
 }
 
-func (f *repairFixture) probeWith(command string) {
-	f.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{command}}}}
+func (f *repairFixture) probeWith(command ...string) {
+	f.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: command}}}
 }
 
 func (f *repairFixture) replaceCommand() { f.mainContainer().Command = []string{"sleep", "86400"} }
@@ -79,6 +81,25 @@ func TestRepairKeepsRunningUntilTheUserEndsIt(t *testing.T) {
 		f.onFailure(apps.OnFailureRollback)
 		f.apply()
 		f.expect(apps.ReasonRolledBack, "web-0=1")
+	})
+}
+
+func TestRepairOutlastsAServerThatIsStartedByHand(t *testing.T) {
+	withRepair(t, func(f *repairFixture) { f.probeWith("true") }, func(f *repairFixture) {
+		f.replaceCommand()
+		f.probeWith("test", "-e", "/data/up")
+		f.applyFor(30 * time.Second)
+		up := filepath.Join(f.cfg.RootDirectory, "claims", f.web.Namespace, "data", "up")
+		f.otherPort.Store(80)
+		require.NoError(f, os.WriteFile(up, nil, 0o600))
+		f.advance(30 * time.Second)
+		require.Equal(f, apps.ReasonAvailable, f.rollout("web").Reason)
+
+		f.otherPort.Store(0)
+		require.NoError(f, os.Remove(up))
+		f.advance(3 * time.Minute)
+		require.Contains(f, f.cause(agentapi.ProblemReleaseFailed), "it may be a repair")
+		require.True(f, f.keepsRelease())
 	})
 }
 

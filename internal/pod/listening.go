@@ -41,7 +41,7 @@ const (
 	NoListenerCheck ListenerCheck = iota
 	// ReadListeners finds out whether the pods listen on a target port.
 	ReadListeners
-	// ReadAllListeners also reads the pods that have no target port.
+	// ReadAllListeners also reads the pods that have no target port, and the pods that have listened.
 	ReadAllListeners
 	// AwaitListeners also makes Services prefer the pods that listen.
 	AwaitListeners

@@ -165,7 +165,7 @@ func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 		w.mu.Lock()
 		last := w.readingOf(t)
 		w.mu.Unlock()
-		if isWanted := len(t.ports) > 0 || check >= pod.ReadAllListeners; !isWanted || len(t.containerIDs) == 0 || last.isFinal(t) {
+		if len(t.containerIDs) == 0 || !last.needsUpdate(t, check) {
 			continue
 		}
 		if !time.Now().Before(last.nextAt) {
@@ -249,7 +249,16 @@ func ownerOf(p *corev1.Pod) apps.Key {
 	return owner
 }
 
-func (r reading) isFinal(t target) bool { return t.isOpen(r.listening) || errors.Is(r.err, ErrHidden) }
+// needsUpdate reports whether a check can learn anything from another reading.
+func (r reading) needsUpdate(t target, check pod.ListenerCheck) bool {
+	switch {
+	case errors.Is(r.err, ErrHidden):
+		return false
+	case t.isOpen(r.listening):
+		return check == pod.ReadAllListeners
+	}
+	return len(t.ports) > 0 || check >= pod.ReadAllListeners
+}
 
 func (r reading) describe(t target) pod.Listening {
 	out := pod.Listening{State: pod.PortsClosed, Since: r.openedAt, WasOpen: r.wasOpen}

@@ -201,7 +201,7 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
-	failure.MayBeRepair = failure.Overdue && p.LooksLikeRepair && !j.Release.WasAvailable
+	failure.MayBeRepair = failure.Overdue && p.LooksLikeRepair
 	return failure
 }
 

@@ -157,7 +157,7 @@ type Failure struct {
 	At pod.Timestamp `json:"at"`
 	// Overdue means that the revision missed its deadline without crashing.
 	Overdue bool `json:"overdue,omitempty"`
-	// MayBeRepair means that an Overdue revision has never been available, and that its pod had [Pod.LooksLikeRepair] at the deadline.
+	// MayBeRepair means that the pod of an Overdue revision had [Pod.LooksLikeRepair] at the deadline.
 	// The flag stays if the pod opens a port later, because a repair may need a temporary server.
 	MayBeRepair bool `json:"mayBeRepair,omitempty"`
 	// Waiting means that the release has not failed, but is postponed: a pod was down while it waited for something, such as an

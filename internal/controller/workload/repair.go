@@ -27,9 +27,10 @@ func (r *reconciler) changesCommandOnData(rep *replica) bool {
 	})
 }
 
-// repairCheck returns what must be known about the sockets of the pods to tell a repair from a server that is not ready.
+// repairCheck returns what must be known about the sockets of the pods to tell a repair from a server that is not ready. The
+// check lasts for the whole trial, because the user may start the server by hand for a while.
 func (r *reconciler) repairCheck() pod.ListenerCheck {
-	if r.rollout.History.State != revision.Settled && !r.rollout.Complete && r.anyRegular(r.changesCommandOnData) {
+	if r.rollout.History.State != revision.Settled && r.anyRegular(r.changesCommandOnData) {
 		return pod.ReadAllListeners
 	}
 	return pod.NoListenerCheck
