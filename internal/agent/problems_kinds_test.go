@@ -193,6 +193,8 @@ func TestRunsDoNotPileUpWhileADiskIsMissing(t *testing.T) {
 		require.Equal(c, "JobFailed shop/cronjob/backup", c.problems())
 
 		c.stop()
+		c.cri.Reboot()
+		require.NoError(c, c.cri.Resume())
 		time.Sleep(2 * time.Minute)
 		c.start()
 		expectRuns(time.Minute, 1, 0)

@@ -38,7 +38,11 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 	if out.AwaitsAdmission && e.Desired != nil { // the pod may be waiting because of a new SidecarSet
 		out.Sets = pl.sidecars.setsForNewPod(e.Desired)
 	}
-	out.AwaitsVolume = live && instance.Report.Record.VolumesFailure != nil
+	if live && suspended == nil {
+		report := &instance.Report
+		out.AwaitsVolume = report.Record.VolumesFailure != nil
+		out.VolumesUntried = !out.AwaitsVolume && !report.Record.VolumesReady && len(report.Observed.Containers) == 0
+	}
 	if instance != nil && instance.Report.Status != nil {
 		pl.addStatus(instance, &out)
 	}

@@ -155,11 +155,12 @@ func (c *cronJob) startDueRun() {
 			return // starts when the active run has finished
 		}
 	}
-	if c.awaitsOldPods() {
+	if c.awaitsOldPods() || c.runWithPod(func(p *OwnedPod) bool { return p.VolumesUntried }) != "" {
 		return
 	}
-	if waiting := c.runAwaitingVolume(); waiting != "" {
-		// That run stands in for the due run. If the due run were only delayed, both would start at once when the volume returns.
+	if waiting := c.runWithPod(func(p *OwnedPod) bool { return p.AwaitsVolume }); waiting != "" {
+		// The due run would wait too, and hold its resources meanwhile. If it were only delayed, both runs would start at once when the
+		// volume returns.
 		c.out.State.Scheduled, c.out.State.Missed.Overlapped = at, true
 		c.out.recordEvent(corev1.EventTypeWarning, "MissSchedule", "Not starting a job, because job "+waiting+" still waits for a volume")
 		return
@@ -169,15 +170,15 @@ func (c *cronJob) startDueRun() {
 	c.out.recordEvent(corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+name)
 }
 
-// runAwaitingVolume names an active run of the present template that waits for a volume, or returns "". Each further run would wait
-// too, and hold its resources meanwhile. The policy Replace removes such a run instead.
-func (c *cronJob) runAwaitingVolume() string {
+// runWithPod names an active run of the present template that has an unfinished pod which matches, or returns "". With the policy
+// Replace there is no such run, because the next run removes it.
+func (c *cronJob) runWithPod(matches func(*OwnedPod) bool) string {
 	if c.object.Spec.ConcurrencyPolicy == batchv1.ReplaceConcurrent {
 		return ""
 	}
 	waiting := sets.New[string]()
 	for _, owned := range c.in.OwnedPods {
-		if owned.AwaitsVolume && !owned.finished() {
+		if matches(&owned) && !owned.finished() {
 			waiting.Insert(nameOfJob(owned.Pod))
 		}
 	}

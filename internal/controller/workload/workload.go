@@ -56,7 +56,8 @@ type OwnedPod struct {
 	// Interrupted means that a drain or a shutdown is the reason why the pod has failed.
 	Interrupted bool
 	// AwaitsVolume means that the last attempt to set up the pod's volumes has failed, as it does while a disk is missing.
-	AwaitsVolume bool
+	// VolumesUntried means that no such attempt has ended yet, as just after a boot.
+	AwaitsVolume, VolumesUntried bool
 	// Working means that a container other than a sidecar is running or has succeeded.
 	Working bool
 	// Restarts is the sum of the restart counts of the pod's containers.
