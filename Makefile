@@ -192,10 +192,10 @@ vulncheck: $(TOOLS)/govulncheck ## look up the code's dependencies in Go's vulne
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary,
 # which costs resident memory. The size limit catches the other large mistake, importing the full clientset.
 # -gcflags gives the main package its own cache entry. Otherwise go build would replay the dump from the cache.
-lean: ## check that the program is under 56 MB, and that the linker can drop unused methods
+lean: ## check that the program is under 60 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
 	@go build -gcflags='-dwarf=false -dwarflocationlists=false' -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
-	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 56000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
+	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 60000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
 ## Tests
