@@ -129,7 +129,7 @@ func requestAll(cmd *cobra.Command, t target.Target, send podRequest) (accepted 
 		case err == nil:
 			accepted = append(accepted, key)
 		case client.IsNotFound(err):
-			skipped = append(skipped, fmt.Errorf("cannot %s: pod %q is terminating or has been deleted", cmd.Name(), p.Name))
+			skipped = append(skipped, fmt.Errorf("skipped pod %s, which is terminating or has been deleted", key))
 		case client.IsConflict(err):
 			skipped = append(skipped, err)
 		case affectsAllPods(cmd, err):

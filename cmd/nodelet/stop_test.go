@@ -60,10 +60,10 @@ func TestStopAndStartSkipPodsThatAreBeingDeleted(t *testing.T) {
 		stdout, stderr, err := runOnPods(t, verb, "a-leaving", "b-vanishes", "c-works", "d-leaving")
 		require.NoError(t, err)
 		require.Equal(t, "pod default/c-works "+done+"\n", stdout)
-		require.Regexp(t, `(?s)"a-leaving" is terminating.*"d-leaving" is terminating.*b-vanishes has been deleted`, stderr)
+		require.Regexp(t, `(?s)a-leaving, which is terminating.*d-leaving, which is terminating.*b-vanishes has been deleted`, stderr)
 
 		_, _, err = runOnPods(t, verb, "a-leaving")
-		require.ErrorContains(t, err, `"a-leaving" is terminating`, "the command has done nothing")
+		require.ErrorContains(t, err, "a-leaving, which is terminating", "the command has done nothing")
 	}
 }
 

@@ -88,7 +88,7 @@ func updatesPods(o objects.Object) bool {
 func (c change) update(running, desired *corev1.Pod) (swapped []string, whyReplaced string) {
 	isWorkload := pod.FromWorkload(desired)
 	if specdiff.Classify(running, desired) == specdiff.Replace {
-		return nil, "the edit cannot be applied to a running pod"
+		return nil, "a field changes that only a new pod can get"
 	}
 	if isWorkload && running.Annotations[pod.InitFilesAnnotation] != desired.Annotations[pod.InitFilesAnnotation] {
 		return nil, "its init containers must read their ConfigMaps again"

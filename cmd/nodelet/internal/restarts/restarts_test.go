@@ -81,7 +81,7 @@ func TestNotes(t *testing.T) {
 		"image":            {deployment, nil, edits{newImage}, "container c for a new image"},
 		"image, init":      {deployment, edits{hasInit}, edits{newImage}, newPod + "init container i runs only in a new pod"},
 		"image, Recreate":  {deployment, edits{recreate}, edits{newImage}, newPod + "its template changes"},
-		"command":          {deployment, nil, edits{"CONTAINER=command: [x], "}, newPod + "the edit cannot be applied"},
+		"command":          {deployment, nil, edits{"CONTAINER=command: [x], "}, newPod + "a field changes"},
 		"checksum":         {deployment, nil, edits{"ANNOTATIONS=checksum/config: x"}, newPod + "an annotation"},
 		"own annotation":   {deployment, edits{readsEnv}, edits{onChange}, ""},
 		"restart request":  {deployment, nil, edits{`ANNOTATIONS=nodelet.dev/restart: "1 *"`}, "container c for the annotation"},
