@@ -39,7 +39,7 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		out.Sets = pl.sidecars.setsForNewPod(e.Desired)
 	}
 	if live && suspended == nil {
-		report := &instance.Report
+		report := instance.Report
 		out.AwaitsVolume = report.Record.VolumesFailure != nil
 		out.VolumesUntried = !out.AwaitsVolume && !report.Record.VolumesReady && len(report.Observed.Containers) == 0
 	}
