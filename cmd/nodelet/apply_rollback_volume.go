@@ -43,7 +43,7 @@ func whyClaimIsNeverCopied(owner objects.Object, claim string, all []objects.Obj
 		if c, isClaim := o.(*corev1.PersistentVolumeClaim); isClaim && c.Name == claim && asksForVolume(c, all) {
 			return "it uses a PersistentVolume"
 		}
-		if spec := specOfLastingPod(o); spec != nil && pod.MountsClaim(spec, claim) {
+		if p := manifests.LongRunningPod(o); p != nil && pod.MountsClaim(&p.Spec, claim) {
 			return objects.RefOf(o).String() + " mounts it too"
 		}
 	}
@@ -55,18 +55,4 @@ func asksForVolume(c *corev1.PersistentVolumeClaim, all []objects.Object) bool {
 	class := ptr.Deref(c.Spec.StorageClassName, "")
 	hasClass := func(v *corev1.PersistentVolume) bool { return v.Spec.StorageClassName == class }
 	return c.Spec.VolumeName != "" || class != "" && slices.ContainsFunc(objects.OfType[*corev1.PersistentVolume](all), hasClass)
-}
-
-// specOfLastingPod returns the spec of an object's pod if that pod runs all the time, and otherwise nil.
-func specOfLastingPod(o objects.Object) *corev1.PodSpec {
-	var spec *corev1.PodSpec
-	if p, isPod := o.(*corev1.Pod); isPod {
-		spec = &p.Spec
-	} else if template := apis.TemplateOf(o); template != nil && apps.WorkloadSizeOf(o).Pods > 0 {
-		spec = &template.Spec
-	}
-	if spec == nil || pod.RunsToCompletion(spec) {
-		return nil
-	}
-	return spec
 }

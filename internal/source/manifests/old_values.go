@@ -21,10 +21,10 @@ func (p *Plan) noteOldValues() {
 	before, after := ValuesIn(p.Installed), ValuesIn(declared)
 	installed := map[Ref]*corev1.Pod{}
 	for _, o := range p.Installed {
-		installed[refOf(o)] = longRunningPod(o)
+		installed[refOf(o)] = LongRunningPod(o)
 	}
 	for _, o := range declared {
-		old, next := installed[refOf(o)], longRunningPod(o)
+		old, next := installed[refOf(o)], LongRunningPod(o)
 		if old == nil || next == nil || !apiequality.Semantic.DeepEqual(old, next) {
 			continue // a new template brings the new values
 		}
@@ -57,8 +57,8 @@ func ValuesIn(all []objects.Object) *objects.Cache {
 	return cache
 }
 
-// longRunningPod returns a Pod or the template of a workload, unless that runs to completion or has no pods.
-func longRunningPod(o objects.Object) *corev1.Pod {
+// LongRunningPod returns a Pod or the template of a workload, unless that runs to completion or has no pods.
+func LongRunningPod(o objects.Object) *corev1.Pod {
 	t := apis.TemplateOf(o)
 	if p, isPod := o.(*corev1.Pod); isPod {
 		t = &corev1.PodTemplateSpec{Spec: p.Spec}
