@@ -3,27 +3,53 @@ package problems
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// inventory is a State whose pods are grouped by workload.
+// inventory is a State with indexes, so that a rule for one object does not visit the whole node. It belongs to one goroutine.
 type inventory struct {
 	*State
 	podsOf map[apps.Key][]*corev1.Pod
 	// barePods are the local pods that no workload owns.
 	barePods []*corev1.Pod
+	// measured has the results of readinessOfWorkload.
+	measured map[*workload.Progress]readiness
+
+	// The remaining indexes are built at their first use, because a node without problems needs none of them.
+	localServices     func() *serviceIndex
+	podsByRef         func() map[objects.Ref][]*corev1.Pod
+	workloadsByKey    func() map[apps.Key]*workload.Progress
+	workloadsByOrigin func() map[string][]*workload.Progress
 }
 
 func newInventory(s *State) *inventory {
-	in := &inventory{State: s, podsOf: map[apps.Key][]*corev1.Pod{}}
+	in := &inventory{
+		State: s, podsOf: make(map[apps.Key][]*corev1.Pod, len(s.Workloads)), measured: map[*workload.Progress]readiness{},
+		localServices: sync.OnceValue(func() *serviceIndex { return newServiceIndex(s) }),
+		podsByRef: sync.OnceValue(func() map[objects.Ref][]*corev1.Pod {
+			return groupBy(s.Pods, func(p *corev1.Pod) objects.Ref { return objects.RefOf(p) })
+		}),
+		workloadsByKey: sync.OnceValue(func() map[apps.Key]*workload.Progress {
+			byKey := make(map[apps.Key]*workload.Progress, len(s.Workloads))
+			for i := range s.Workloads {
+				byKey[s.Workloads[i].Key] = &s.Workloads[i]
+			}
+			return byKey
+		}),
+		workloadsByOrigin: sync.OnceValue(func() map[string][]*workload.Progress {
+			return groupBy(s.Workloads, func(w *workload.Progress) string { return pod.Origin(w.Object) })
+		}),
+	}
 	for i := range s.Pods {
 		p := &s.Pods[i]
 		if owner, owned := apps.OwnerOf(p); owned {
@@ -35,14 +61,19 @@ func newInventory(s *State) *inventory {
 	return in
 }
 
-// applicationOf returns all workloads that come from the same manifest file as w, including w.
-func (in *inventory) applicationOf(w *workload.Progress) (all []*workload.Progress) {
-	for i := range in.Workloads {
-		if other := &in.Workloads[i]; pod.Origin(other.Object) == pod.Origin(w.Object) {
-			all = append(all, other)
-		}
+// groupBy keeps the order of the items within each group.
+func groupBy[K comparable, T any](items []T, keyOf func(*T) K) map[K][]*T {
+	groups := make(map[K][]*T, len(items))
+	for i := range items {
+		key := keyOf(&items[i])
+		groups[key] = append(groups[key], &items[i])
 	}
-	return all
+	return groups
+}
+
+// applicationOf returns all workloads that come from the same manifest file as w, including w. The caller must not modify the list.
+func (in *inventory) applicationOf(w *workload.Progress) []*workload.Progress {
+	return in.workloadsByOrigin()[pod.Origin(w.Object)]
 }
 
 // releaseOf returns the number of the release that has brought the current revision of a workload, or the current run of a Job.
@@ -84,8 +115,10 @@ func (in *inventory) podsWith(matches func(*corev1.Pod) bool) (pods []*corev1.Po
 	return pods
 }
 
+func isReady(p *corev1.Pod) bool { return podutil.IsPodReady(p) && p.DeletionTimestamp == nil }
+
 func readyPods(pods []*corev1.Pod) []*corev1.Pod {
-	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !podutil.IsPodReady(p) || p.DeletionTimestamp != nil })
+	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !isReady(p) })
 }
 
 // isInitializing reports whether an init container runs, and the regular containers have not started.

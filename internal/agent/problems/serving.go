@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -13,7 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
-	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -54,14 +54,10 @@ func (in *inventory) readinessOf(pods []*corev1.Pod, desired int, declared ...*c
 	if !slices.ContainsFunc(ready, func(p *corev1.Pod) bool { return !blocksHostPorts(in.Network.Rules[p.UID]) }) {
 		r.obstacle = "its host ports do not answer"
 	}
-	for _, spec := range in.Services() {
-		service := &services.Service{Service: spec}
-		if !slices.ContainsFunc(ready, service.Selects) && !slices.ContainsFunc(declared, service.Selects) {
-			continue
-		}
-		if fault := in.faultOf(service); fault != "" {
-			r.obstacle = cmp.Or(r.obstacle, objects.RefOf(spec).String()+" "+fault)
-		} else if spec.Spec.ClusterIP != corev1.ClusterIPNone { // the ports of a headless Service are not checked
+	for _, service := range in.localServices().selecting(slices.Concat(ready, declared)) {
+		if fault := faultOf(service); fault != "" {
+			r.obstacle = cmp.Or(r.obstacle, objects.RefOf(service.Service).String()+" "+fault)
+		} else if service.Spec.ClusterIP != corev1.ClusterIPNone { // the ports of a headless Service are not checked
 			r.hasRoute = true
 		}
 	}
@@ -69,26 +65,27 @@ func (in *inventory) readinessOf(pods []*corev1.Pod, desired int, declared ...*c
 }
 
 // faultOf says why a Service answers no request, or returns "".
-func (in *inventory) faultOf(service *services.Service) string {
-	key, selected := pod.KeyOf(service.Service), readyPods(in.podsWith(service.Selects))
-	isClosed := func(c ClosedService) bool { return pod.KeyOf(c.Service) == key && c.isOutage() && c.covers(selected) }
-	isCutOff := func(s services.Service) bool { return pod.KeyOf(s.Service) == key && lacksAllPorts(&s) }
+func faultOf(service *localService) string {
 	ignored, _ := apps.IgnoredProblems(service.Annotations)
 	switch {
-	case len(selected) == 0:
+	case len(service.readyPods) == 0:
 		return "selects none of its ready pods"
-	case slices.ContainsFunc(in.ClosedServices, isClosed) && !slices.Contains(ignored, apps.ProblemNotListening):
+	case service.isClosed && !slices.Contains(ignored, apps.ProblemNotListening):
 		return "refuses every connection"
-	case slices.ContainsFunc(in.Network.Services, isCutOff) && !slices.Contains(ignored, apps.ProblemNetworkBroken):
+	case service.isCutOff && !slices.Contains(ignored, apps.ProblemNetworkBroken):
 		return "cannot be reached"
 	}
 	return ""
 }
 
 func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
+	if r, isKnown := in.measured[w]; isKnown {
+		return r
+	}
 	declared := &corev1.Pod{}
 	declared.Namespace, declared.Labels = w.Key.Namespace, apis.TemplateOf(w.Object).Labels
-	return in.readinessOf(in.podsOf[w.Key], w.Status.Replicas, declared)
+	in.measured[w] = in.readinessOf(in.podsOf[w.Key], w.Status.Replicas, declared)
+	return in.measured[w]
 }
 
 // readinessOfHook measures the other workloads in a hook's manifest file, because a hook serves no customer itself.
@@ -110,22 +107,24 @@ func (in *inventory) readinessOfHook(hook *workload.Progress) readiness {
 
 // podsOfSet returns the pods that a SidecarSet matches. If the set has failed in a group, it returns only that group's pods.
 func (in *inventory) podsOfSet(set controller.SidecarSetView) []*corev1.Pod {
+	isMatched := make(map[types.NamespacedName]bool, len(set.Pods))
+	for i := range set.Pods {
+		isMatched[set.Pods[i].Key] = true
+	}
 	return in.podsWith(func(p *corev1.Pod) bool {
-		isMatched := slices.ContainsFunc(set.Pods, func(s sidecarset.PodUpdateStatus) bool { return s.Key == pod.KeyOf(p) })
-		return isMatched && (set.Progress.FailedGroup == "" || set.Progress.FailedGroup == sidecarset.GroupOf(p))
+		return isMatched[pod.KeyOf(p)] && (set.Progress.FailedGroup == "" || set.Progress.FailedGroup == sidecarset.GroupOf(p))
 	})
 }
 
 // readinessOfObject measures a workload, a hook, a SidecarSet or a Pod. Any other object is neither down nor serving.
 func (in *inventory) readinessOfObject(key apps.Key) readiness {
-	for i := range in.Workloads {
-		if w := &in.Workloads[i]; w.Key == key && key.Kind == "Job" && apis.IsHook(w.Object.GetAnnotations()) {
+	if w := in.workloadsByKey()[key]; w != nil {
+		if key.Kind == "Job" && apis.IsHook(w.Object.GetAnnotations()) {
 			return in.readinessOfHook(w)
-		} else if w.Key == key {
-			return in.readinessOfWorkload(w)
 		}
+		return in.readinessOfWorkload(w)
 	}
-	pods := in.podsWith(func(p *corev1.Pod) bool { return objects.RefOf(p) == key })
+	pods := in.podsByRef()[key]
 	for _, set := range in.SidecarSets {
 		if objects.RefOf(set.Set) == key {
 			pods = in.podsOfSet(set)
