@@ -120,7 +120,7 @@ func TestInteropNtfy(t *testing.T) {
 	n.output("rollout", "status", "shop")
 	n.receive(deliveredRelease{1, "crash", "shop.yaml"})
 	n.eventually("the release has failed", func() bool { return regexp.MustCompile(`web:(RolledBack|Progress)`).MatchString(n.state()) })
-	require.Regexp(t, `^\S+: deployment/web has a problem\n- deployment/web: the previous version is serving .*; release 2 \(image \S+\) has failed: .* exited .*\. Next: .*\.$`,
+	require.Regexp(t, `^\S+: deployment/web has a problem\n- deployment/web: the previous version is serving .*; release 2 \(image \S+\) has failed: .* exited .*\. Next: .* shows the log$`,
 		next(2, 3*time.Minute).Message)
 	n.receive(deliveredRelease{2, "good", "shop.yaml"})
 	require.Regexp(t, `^\S+ has no problems$`, next(3, 7*time.Minute).Message)

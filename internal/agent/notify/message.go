@@ -1,7 +1,10 @@
 package notify
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -13,10 +16,12 @@ import (
 
 // The limits keep a message below the 32 KiB that ntfy's templates read, and its text below Discord's 2000 characters.
 const (
-	problemsMax   = 20
-	fieldBytesMax = 300
-	causeBytesMax = 780
-	textBytesMax  = 1900
+	problemsMax    = 20
+	fieldBytesMax  = 300
+	remedyBytesMax = 600
+	// problemBytesMax limits the object, the cause and the remedy together.
+	problemBytesMax = 1380
+	textBytesMax    = 1900
 )
 
 // Message is the body of a request.
@@ -89,7 +94,7 @@ func fullLine(p agentapi.Problem) string {
 	if p = withInertText(p); p.SeemsOver {
 		return fmt.Sprintf("- %s: %s seems to be over.", p.Object, p.Kind)
 	}
-	return fmt.Sprintf("- %s: %s. Next: %s.", p.Object, p.Cause, p.Remedy)
+	return fmt.Sprintf("- %s: %s. Next: %s", p.Object, p.Cause, p.Remedy) // a full stop would be pasted with a command
 }
 
 func shortLine(p agentapi.Problem, now time.Time) string {
@@ -122,17 +127,41 @@ func (t *text) addOrCount(line string) {
 	}
 }
 
+// withInertText returns a problem as a notification has it. Its commands still work when they are pasted.
 func withInertText(p agentapi.Problem) agentapi.Problem {
-	p.Object, p.Cause, p.Remedy = inert(p.Object, fieldBytesMax), inert(p.Cause, causeBytesMax), inert(p.Remedy, fieldBytesMax)
-	p.Detail = ""
+	if inert(p.Remedy, remedyBytesMax) != p.Remedy { // a command with an altered path could do something else
+		p.Remedy = "see nodelet status --problems"
+	}
+	p.Object, p.Detail = inert(p.Object, fieldBytesMax), ""
+	p.Cause = inertClauses(p.Cause, problemBytesMax-len(p.Object)-len(p.Remedy))
 	return p
+}
+
+// inertClauses is like inert, but shortens a line by whole clauses if it can, because a clause may end with a command.
+func inertClauses(line string, bytesMax int) string {
+	short := inert(line, bytesMax)
+	if end := strings.LastIndex(short, "; "); end > 0 && short != inert(line, math.MaxInt) {
+		return short[:end]
+	}
+	return short
 }
 
 // inert returns a short line that no chat reads as a mention or a link, such as @all or <!channel>. Anybody who can add a file
 // chooses its name. The line has no character that grows when it is encoded as JSON.
+//
+// Two sequences that advice needs stay as they are, because they mean nothing to a chat: the shell's && and the @ of a digest.
 func inert(line string, bytesMax int) string {
 	line = strings.NewReplacer(
+		" && ", " && ", "@sha256:", "@sha256:",
 		"@", "(at)", "<", "(", ">", ")", "[", "(", "]", ")", "&", "+", `"`, "'", `\`, "/",
 	).Replace(printable.Line(line))
 	return strings.ToValidUTF8(line[:min(len(line), bytesMax)], "")
+}
+
+// encode returns the body of a request. Unlike json.Marshal, it leaves an ampersand as it is.
+func (m *Message) encode() (*bytes.Buffer, error) {
+	var body bytes.Buffer
+	encoder := json.NewEncoder(&body)
+	encoder.SetEscapeHTML(false)
+	return &body, encoder.Encode(m)
 }

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -47,10 +46,10 @@ func (c *conversation) text(notices ...problems.Notice) string {
 
 func TestTextBeginsWithWhatHasChanged(t *testing.T) {
 	var c conversation
-	require.Equal(t, "edge has 1 problem\n- job/b: it has failed. Next: see its log.", c.text(confirmed(backup)...))
+	require.Equal(t, "edge has 1 problem\n- job/b: it has failed. Next: see its log", c.text(confirmed(backup)...))
 	require.Equal(t, `edge: pod/a is down
-- pod/a: it is down. Next: mend it.
-- node: it is full. Next: free it.
+- pod/a: it is down. Next: mend it
+- node: it is full. Next: free it
 Reported earlier:
 - job/b: JobFailed, for 3h.`, c.text(confirmed(backup, disk, outage)...))
 	require.Equal(t, `edge has 2 problems left, and pod/a is still down
@@ -84,7 +83,7 @@ func TestReturnOfAProblemThatSeemedOverIsSent(t *testing.T) {
 	c.text(confirmed(outage)...)
 	require.Empty(t, c.text(seemsOver(outage)))
 	require.Empty(t, c.text(confirmed(outage)...), "the receiver has heard no good news")
-	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log.\n- pod/a: ReleaseFailed seems to be over.",
+	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log\n- pod/a: ReleaseFailed seems to be over.",
 		c.text(seemsOver(outage), confirmed(backup)[0]))
 	require.Contains(t, c.text(confirmed(outage, backup)...), "edge: pod/a is down\n")
 }
@@ -109,14 +108,14 @@ func TestUnsteadyProblemIsNotCalledDownWhileItIsAbsent(t *testing.T) {
 	var c conversation
 	c.text(seemsOver(outage))
 	require.Contains(t, c.text(confirmed(outage)...), "edge: pod/a is down\n")
-	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log.\n"+
+	require.Equal(t, "edge: job/b has a problem\n- job/b: it has failed. Next: see its log\n"+
 		"Reported earlier:\n- pod/a: ReleaseFailed, for 3h.",
 		c.text(seemsOver(outage), confirmed(backup)[0]))
 	require.Empty(t, c.text(confirmed(outage, backup)...), "the receiver has not heard of an end")
 }
 
 func TestMessageIsShortAndMentionsNobody(t *testing.T) {
-	for _, long := range []string{strings.Repeat(`"é`, 1000), strings.Repeat(`\`, 1000)} {
+	for _, long := range []string{strings.Repeat(`"é`, 1000), strings.Repeat(`\`, 1000), strings.Repeat(" && ", 150)} {
 		list := make([]agentapi.Problem, 500)
 		for i := range list {
 			list[i] = agentapi.Problem{
@@ -125,11 +124,32 @@ func TestMessageIsShortAndMentionsNobody(t *testing.T) {
 			}
 		}
 		m := newMessage("edge", reported(nil).compare(confirmed(list...)), began)
-		body, err := json.Marshal(m)
+		body, err := m.encode()
 		require.NoError(t, err)
-		require.Less(t, len(body), 32<<10)
+		require.Less(t, body.Len(), 32<<10)
 		require.Less(t, len(m.Text), 2000)
-		require.NotRegexp(t, `@|u003c|u001b|password`, string(body))
+		require.NotRegexp(t, `@|u003c|u001b|password`, body.String())
 		require.Regexp(t, `^edge has 500 problems\n(- .*\n)+- and \d+ more`, m.Text)
 	}
+}
+
+func TestRemedyIsSentUnchangedOrNotAtAll(t *testing.T) {
+	const pointer = "see nodelet status --problems"
+	for remedy, isSent := range map[string]bool{
+		"run nodelet stop pod/a && nodelet start pod/a": true,
+		"pin web:1@sha256:0123":                         true,
+		"run chmod o-rwx '/srv/my apps'":                true,
+		"run chmod o-rwx /home/@all":                    false,
+		"run chmod o-rwx '/srv/R&D'":                    false,
+		"delete /" + strings.Repeat("a", 600):           false,
+	} {
+		p := withInertText(agentapi.Problem{Remedy: remedy})
+		require.Equal(t, map[bool]string{true: remedy, false: pointer}[isSent], p.Remedy)
+	}
+}
+
+func TestLongCauseEndsWithAWholeClause(t *testing.T) {
+	const clause = "run `nodelet restart deployment/web`"
+	p := withInertText(agentapi.Problem{Cause: strings.Repeat(clause+"; ", 100)})
+	require.True(t, strings.HasSuffix(p.Cause, clause), p.Cause)
 }

@@ -3,9 +3,7 @@
 package notify
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -138,11 +136,11 @@ func (code statusError) Error() string {
 
 // post sends one request. Its errors have neither the URL nor anything that the receiver has written.
 func (s *Sender) post(ctx context.Context, to Receiver, m Message) (retryAfter time.Duration, err error) {
-	body, err := json.Marshal(m)
+	body, err := m.encode()
 	if err != nil {
 		return 0, err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, body)
 	if err != nil {
 		return 0, printable.HTTPError(err)
 	}
