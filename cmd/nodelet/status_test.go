@@ -258,9 +258,9 @@ func TestFailedWorkloadIsExplainedOnceAndFitsTheTerminal(t *testing.T) {
 			Rollback: apps.RollbackStatus{State: c.state, Next: "retry"},
 		}}
 		got := onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &web, nil, nil, podTable{}) })
-		require.Contains(t, got, "\nstate    "+c.state+"\n")
+		require.Equal(t, !c.onlySurgePod, strings.Contains(got, "\nstate    "+c.state+"\n"), got)
 		require.Equal(t, 1, strings.Count(got, "retry"), got)
-		require.Equal(t, c.onlySurgePod, strings.Contains(got, "nothing to roll back"), got)
+		require.Equal(t, c.onlySurgePod, strings.Contains(got, "\nstate    failed in its surge pod\n"), got)
 		require.NotRegexp(t, ".{81}", got)
 	}
 }

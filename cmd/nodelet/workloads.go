@@ -62,12 +62,13 @@ func printRollback(w io.Writer, s *apps.Status, now time.Time) {
 	if !r.Since.IsZero() {
 		since = fmt.Sprintf(" since %s (%s ago)", r.Since.Format(time.RFC3339), age(r.Since, now))
 	}
-	printWrapped(w, "state", r.State+since)
-	switch {
-	case s.Failure == nil: // the message of a failure says what happens next
+	state := r.State
+	if s.Reason == apps.ReasonRolledBack && state == revision.NoRollback.String() { // the two words would contradict each other
+		state = "failed in its surge pod"
+	}
+	printWrapped(w, "state", state+since)
+	if s.Failure == nil { // the message of a failure says what happens next
 		printWrapped(w, "next", printable.Line(r.Next))
-	case s.Reason == apps.ReasonRolledBack && r.State == revision.NoRollback.String():
-		printWrapped(w, "", "the release has failed in an extra pod, the surge pod; no other pod runs it, so there is nothing to roll back")
 	}
 }
 
