@@ -94,7 +94,7 @@ func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
 				"- shop/deployment/web: the previous version is serving (1 of 1 pods are ready); " +
 				"release " + release + " (image " + image + ") has failed: container main of pod web-0 exited 3 times, last with code " + code +
 				" (Error); pods start from the last good revision instead of the manifests; the next try comes at TIME UTC. " +
-				"Next: correct or revert the release; nodelet status shop/deployment/web shows the log."
+				"Next: correct or revert the release; nodelet status shop/deployment/web shows the log"
 		}
 
 		r.mainContainer().Image = "app:bad"
@@ -231,7 +231,7 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 			"go back only if the previous version can read that data: revert the manifests, or set nodelet.dev/on-failure: Rollback; " +
 			"next time, the annotation nodelet.dev/rollback-volume can roll back a claim together with its pod"
 		require.Equal(r, []string{"edge: shop/deployment/web is down\n- shop/deployment/web: " + description +
-			". Next: correct the release; nodelet status shop/deployment/web shows the log."}, chat.take("chat"))
+			". Next: correct the release; nodelet status shop/deployment/web shows the log"}, chat.take("chat"))
 
 		require.Equal(r, description, r.a.Status(r.Context()).Workloads[0].Status.Message)
 		require.Equal(r, description, r.rollout("web").Message)
@@ -308,7 +308,7 @@ func TestMessagesOfARebootDuringACrashLoop(t *testing.T) {
 		chat := r.openInbox()
 		const outage = "edge: shop/deployment/web is down\n- shop/deployment/web: the application is down (0 of 1 pods are ready); " +
 			"pod web-0 is CrashLoopBackOff; container main last exited with code 1 (Error). " +
-			"Next: see nodelet status shop/deployment/web and nodelet logs shop/deployment/web."
+			"Next: see nodelet status shop/deployment/web and nodelet logs shop/deployment/web"
 		r.advance(time.Hour)
 		require.Equal(r, []string{outage}, chat.take("chat"))
 
@@ -347,7 +347,7 @@ func TestHeartbeatReportsRefusedNotifications(t *testing.T) {
 		require.Equal(r, "NotificationsFailing notificationURL", r.problems())
 		require.Contains(r, r.a.Status(r.Context()).Warnings[0], "404 Not Found")
 		require.Equal(r, []string{"edge has no problems", "edge has 1 problem\n- notificationURL: its receiver refuses every request, " +
-			"so no notification arrives. Next: check the receiver, the URL and its headers; nodelet status shows the error."}, receivers.take("monitor"))
+			"so no notification arrives. Next: check the receiver, the URL and its headers; nodelet status shows the error"}, receivers.take("monitor"))
 		require.NotContains(r, strings.Join(receivers.take("gone"), ""), "notificationURL")
 
 		r.reloadWith(func(c *config.Configuration) { c.NotificationURL = "http://chat/TOKEN" })

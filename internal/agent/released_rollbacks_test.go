@@ -69,7 +69,7 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 				assert.Equal(t, revision.Postponed, after.State, name)
 			case before.Failure != nil:
 				assert.Equal(t, revision.Restored, after.State, name)
-				assert.Contains(t, after.Report("").Message, "no retry is left", name)
+				assert.Contains(t, after.Report(revision.Manifest{}).Message, "no retry is left", name)
 			case after.Candidate != nil:
 				assert.Equal(t, revision.Trial, after.State, name)
 				assert.NotNil(t, before.Probation.Since, name)

@@ -243,7 +243,7 @@ func (pl *planner) currentProgress() []workload.Progress {
 		}
 		pl.progress = append(pl.progress, workload.Progress{
 			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
-			HookMayNeedWorkload: p.HookMayNeedWorkload,
+			HookMayNeedWorkload: p.HookMayNeedWorkload, AwaitsListeners: p.ListenerCheck == pod.AwaitListeners,
 		})
 	}
 	return pl.progress

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
@@ -215,7 +216,7 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 	case p.Reason == objects.ReasonSecretsExposed:
 		f.add(0, agentapi.Problem{
 			Kind: agentapi.ProblemSecretsExposed, Object: source.Origin, Cause: "every user of the machine can read Secrets in its manifests",
-			Remedy: "run chmod o-rwx " + source.Origin, Detail: p.Message,
+			Remedy: "run chmod o-rwx " + printable.ShellWord(source.Origin), Detail: p.Message,
 		})
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {

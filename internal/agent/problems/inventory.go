@@ -30,6 +30,7 @@ type inventory struct {
 	podsByRef         func() map[objects.Ref][]*corev1.Pod
 	workloadsByKey    func() map[apps.Key]*workload.Progress
 	workloadsByOrigin func() map[string][]*workload.Progress
+	lastEdits         func() map[string]lastEdit
 }
 
 func newInventory(s *State) *inventory {
@@ -49,6 +50,7 @@ func newInventory(s *State) *inventory {
 		workloadsByOrigin: sync.OnceValue(func() map[string][]*workload.Progress {
 			return groupBy(s.Workloads, func(w *workload.Progress) string { return pod.Origin(w.Object) })
 		}),
+		lastEdits: sync.OnceValue(func() map[string]lastEdit { return lastEditsOf(s.Releases) }),
 	}
 	for i := range s.Pods {
 		p := &s.Pods[i]

@@ -87,7 +87,7 @@ func (f *findings) addRuleFaults(s subject) {
 			causes = append(causes, "pod "+p.Name+" may not reach other machines, because another program removed its masquerade rules")
 		}
 		if fault.LostHostPorts || fault.LostMasquerade {
-			steps = append(steps, "run nodelet stop "+s.name+" && nodelet start "+s.name)
+			steps = append(steps, "run "+s.stopAndStartCommand())
 		}
 		f.add(rulesGrace, agentapi.Problem{
 			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: blocksHostPorts(fault),

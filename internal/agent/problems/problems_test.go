@@ -76,11 +76,13 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 		Brief:   "exited 3 times, last with code 128 (StartError)",
 		Changed: []apps.Change{revision.ImageChange("web:1", "web@sha256:"+strings.Repeat("a", 64))},
 	}
-	failed := newFailedRevision(apps.ParseKey("deployment/web"), failure, &revision.History{}, nil, readiness{desired: 1})
+	failed := newInventory(&State{}).describeRevision(failedRevision{
+		object: apps.ParseKey("deployment/web"), failure: failure, history: &revision.History{State: revision.Retry}, measured: readiness{desired: 1},
+	})
 	var f findings
 	f.addFailedRelease(failed)
 	require.Equal(t, "the application is down (0 of 1 pods are ready); its release (image web@sha256:aaaaaaaaaaaa) has failed: "+
-		"pod web-0 exited 3 times, last with code 128 (StartError)", f[0].Cause)
+		"pod web-0 exited 3 times, last with code 128 (StartError); retry 0 of 2 is running", f[0].Cause)
 	require.Contains(t, failed.description(), `command "hunter2": not found`)
 }
 

@@ -36,8 +36,8 @@ type failedRelease struct {
 	changes []apps.Change
 	// cause says why the release has failed, and may quote the runtime. brief says the same without quoted text, for notifications.
 	cause, brief string
-	// next says what happens next. retryAdvice stands in for the remedy in the status, which has no such field.
-	next, remedy, retryAdvice string
+	// next says what happens next. statusAdvice stands in for the remedy in the status, which has no such field.
+	next, remedy, statusAdvice string
 }
 
 // changesMax is how many changes a notification names.
@@ -87,7 +87,7 @@ func DescribeFailedReleases(s *State) Failures {
 
 // description returns the full text, including the runtime's message. This text is never sent in a notification.
 func (r *failedRelease) description() string {
-	return sentence(r.describeWith(r.cause, len(r.changes)), r.retryAdvice)
+	return sentence(r.describeWith(r.cause, len(r.changes)), r.statusAdvice)
 }
 
 func (r *failedRelease) describeWith(cause string, changesLimit int) string {
@@ -122,15 +122,15 @@ func (f *findings) addFailedRelease(r *failedRelease) {
 // failureOf returns the failure of a workload's revision or of a hook, or nil.
 func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	var out *failedRelease
-	switch failure := w.Status.Failure; {
-	case failure != nil:
-		history := &w.State.Rollout.History
-		out = newFailedRevision(w.Key, failure, history, in.podsOf[w.Key], in.readinessOfWorkload(w))
-		out.next = history.WhatHappensNext(workload.RestartCommand(w.Object))
-		out.addInputs(in.changedObjects(w.Object, history.Since.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
+	switch {
+	case w.Status.Failure != nil:
+		out = in.describeRevision(failedRevision{
+			object: w.Key, failure: w.Status.Failure, history: &w.State.Rollout.History, manifest: workload.ManifestOf(w.Object),
+			reader: readerOf(w), pods: in.podsOf[w.Key], serving: listeningPods(w, readyPods(in.podsOf[w.Key])),
+			measured: in.readinessOfWorkload(w),
+		})
 	case w.IsFailedHook():
 		out = in.newFailedHook(w)
-		out.addInputs(in.changedObjects(w.Object, w.State.Runs[w.Key.Name].Started.Wall), w.Key.Namespace, &apis.TemplateOf(w.Object).Spec)
 	default:
 		return nil
 	}
@@ -144,39 +144,62 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 	if progress.Failure == nil {
 		return nil
 	}
-	key := objects.RefOf(set.Set)
-	history := cmp.Or(progress.History, &revision.History{})
-	out := newFailedRevision(key, progress.Failure, history, in.podsOfSet(set), in.readinessOfObject(key))
+	key, pods := objects.RefOf(set.Set), in.podsOfSet(set)
+	out := in.describeRevision(failedRevision{
+		object: key, failure: progress.Failure, history: cmp.Or(progress.History, &revision.History{}), manifest: sidecarset.ManifestOf(set.Set),
+		reader: reader{namespace: progress.Pod.Namespace, spec: injection.AsPodSpec(set.Set)}, pods: pods, serving: readyPods(pods),
+		measured: in.readinessOfObject(key),
+	})
 	since := in.Now
-	if out.next = "the pod's workload runs without the set"; progress.History != nil {
-		since, out.next = progress.History.Since.Wall, progress.History.WhatHappensNext(sidecarset.RestartCommand(set.Set))
+	if progress.History == nil {
+		out.next = "the pod's workload runs without the set"
+	} else {
+		since = progress.History.Since.Wall
 	}
 	out.number = in.releaseAt(pod.Origin(set.Set), since).Number
-	out.addInputs(in.changedObjects(set.Set, since), progress.Pod.Namespace, injection.AsPodSpec(set.Set))
 	return out
 }
 
-func newFailedRevision(
-	object apps.Key, f *apps.RevisionFailure, h *revision.History, pods []*corev1.Pod, measured readiness,
-) *failedRelease {
+// failedRevision has the facts about the failed revision of a workload or a SidecarSet.
+type failedRevision struct {
+	object   apps.Key
+	failure  *apps.RevisionFailure
+	history  *revision.History
+	manifest revision.Manifest
+	reader   reader
+	// serving are those of the pods that can answer requests.
+	pods, serving []*corev1.Pod
+	measured      readiness
+}
+
+// previous returns those of some pods that run a revision which has worked.
+func (r *failedRevision) previous(pods []*corev1.Pod) []*corev1.Pod {
+	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return slices.Contains(r.history.Unproven, p.Name) })
+}
+
+func (in *inventory) describeRevision(r failedRevision) *failedRelease {
+	f, h, isDown := r.failure, r.history, r.measured.isDown()
 	serving := failedIsServing
-	if slices.ContainsFunc(readyPods(pods), func(p *corev1.Pod) bool { return !slices.Contains(h.Unproven, p.Name) }) {
+	if len(r.previous(r.serving)) > 0 {
 		serving = previousIsServing
 	}
-	// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
-	// failed revision are ready, they will soon either crash again or become available, which ends the failure.
-	isTransient := measured.isDown() && h.IsRetrying() || !measured.isDown() && serving == failedIsServing
-	advice := "correct or revert the release"
-	switch {
-	case h.KeepsRepair():
-		advice = "finish the repair, if this is one, and then " + advice
-	case h.KeepsFailedPods(): // the previous version may be unable to read the data
-		advice = "correct the release"
+	previousFails := ""
+	if isDown && h.SinceFailure.GoodHasCrashed {
+		previousFails = "the previous version fails too"
+	}
+	secrets := in.editedSecrets(r.reader, h.SecretsEditsOfFailure(), f.Changed)
+	special, general := sentence(adviceOnSecrets(secrets), h.SpecialAdvice(r.manifest)), h.GeneralAdvice(r.manifest)
+	if special != "" {
+		general = "otherwise " + general
 	}
 	return &failedRelease{
-		object: object, effect: measured.describe(serving), isDown: measured.isDown(), isTransient: isTransient,
-		cause: f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: f.Changed,
-		remedy: advice + "; nodelet status " + object.String() + " shows the log",
+		object: r.object, effect: r.measured.describe(serving), isDown: isDown,
+		// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
+		// failed revision are ready, they will soon either crash again or become available, which ends the failure.
+		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
+		cause:       f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: withInputs(f.Changed, secrets),
+		next:   sentence(previousFails, r.warnOfSecrets(secrets), h.WhatHappensNext(r.manifest)),
+		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), statusAdvice: h.SpecialAdvice(r.manifest),
 	}
 }
 
@@ -186,9 +209,9 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
 	retry := "nodelet restart " + name
 	out := &failedRelease{
-		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back",
-		retryAdvice: "correct the release, or retry with `" + retry + "`",
-		remedy:      jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
+		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back", changes: in.editedInputsOfHook(hook),
+		statusAdvice: "correct the release, or retry with `" + retry + "`",
+		remedy:       jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
 	serving := applicationIsServing
 	for _, w := range in.applicationOf(hook) {
@@ -209,36 +232,4 @@ func (in *inventory) releaseAt(origin string, at time.Time) apps.Release {
 		}
 	}
 	return apps.Release{}
-}
-
-// changedObjects names the objects that have changed between the release of an object's manifest and the beginning of the object's
-// rollout. It includes the other manifests, because Secrets often have their own file.
-func (in *inventory) changedObjects(o objects.Object, began time.Time) (names []string) {
-	own := in.releaseAt(pod.Origin(o), began)
-	for origin := range in.Releases {
-		if latest := in.releaseAt(origin, began); own.Number > 0 && !latest.Time.Before(own.Time) {
-			names = append(names, latest.Changed...)
-		}
-	}
-	return names
-}
-
-// addInputs adds the changed objects that a spec reads and that no revision records: the Secrets, and for a hook also the ConfigMaps.
-// They come first, as no rollback restores them.
-func (r *failedRelease) addInputs(changed []string, namespace string, spec *corev1.PodSpec) {
-	var inputs []apps.Change
-	isHook := r.object.Kind == "Job"
-	for _, ref := range objects.ReferencesOf(&corev1.Pod{Spec: *spec}) {
-		if ref.Namespace = namespace; (isHook || ref.Kind == objects.Secret) && slices.Contains(changed, ref.String()) {
-			inputs = append(inputs, apps.Change{What: ref.Kind, Name: ref.Name})
-		}
-	}
-	if len(inputs) == 0 {
-		return
-	}
-	slices.SortFunc(inputs, func(a, b apps.Change) int { return cmp.Compare(a.String(), b.String()) })
-	r.changes = slices.DeleteFunc(append(inputs, r.changes...), func(c apps.Change) bool { return c.What == apps.UnknownChange })
-	if !isHook {
-		r.next = sentence("no rollback restores a Secret", r.next)
-	}
 }

@@ -15,9 +15,10 @@ func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
 	const stored = `{"state": "Restored", "failure": {"pod": "web-0", "cause": "` + cause + `", "changes": ["ConfigMap env"]}}`
 	var history revision.History
 	require.NoError(t, json.Unmarshal([]byte(stored), &history))
-	failed := newFailedRevision(apps.ParseKey("deployment/web"), history.Published(), &history, nil, readiness{})
+	failed := newInventory(&State{}).describeRevision(failedRevision{object: apps.ParseKey("deployment/web"), failure: history.Published(), history: &history})
+	next := history.WhatHappensNext(revision.Manifest{})
 	var f findings
 	f.addFailedRelease(failed)
-	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 did not work", f[0].Cause)
-	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 "+cause, failed.description())
+	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 did not work; "+next, f[0].Cause)
+	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 "+cause+"; "+next, failed.description())
 }

@@ -43,7 +43,7 @@ func (r readiness) isDown() bool {
 
 func (r readiness) isServing() bool { return r.ready > 0 && r.obstacle == "" }
 
-// readinessOf is the only function that decides whether pods serve. It examines the Services that select a ready pod, or a pod
+// readinessOf decides whether pods serve. It examines the Services that select a ready pod, or a pod
 // that the manifests declare. A rollback does not restore a Service, so its selector may match only the pods of a failed release.
 func (in *inventory) readinessOf(pods []*corev1.Pod, desired int, declared ...*corev1.Pod) readiness {
 	ready := readyPods(pods)
@@ -84,8 +84,22 @@ func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
 	}
 	declared := &corev1.Pod{}
 	declared.Namespace, declared.Labels = w.Key.Namespace, apis.TemplateOf(w.Object).Labels
-	in.measured[w] = in.readinessOf(in.podsOf[w.Key], w.Status.Replicas, declared)
-	return in.measured[w]
+	r := in.readinessOf(in.podsOf[w.Key], w.Status.Replicas, declared)
+	if w.AwaitsListeners && r.ready > 0 && len(listeningPods(w, readyPods(in.podsOf[w.Key]))) == 0 {
+		r.obstacle, r.hasRoute = cmp.Or(r.obstacle, "no ready pod listens on the target port of its Service"), false
+	}
+	in.measured[w] = r
+	return r
+}
+
+// listeningPods returns the ready pods of a workload without those that are ready only for lack of a probe, and do not listen yet.
+func listeningPods(w *workload.Progress, ready []*corev1.Pod) []*corev1.Pod {
+	if !w.AwaitsListeners {
+		return ready
+	}
+	return slices.DeleteFunc(slices.Clone(ready), func(p *corev1.Pod) bool {
+		return !pod.ServersAreProbed(&p.Spec) && w.OwnedPods[p.Name].Listening.IsPending()
+	})
 }
 
 // readinessOfHook measures the other workloads in a hook's manifest file, because a hook serves no customer itself.

@@ -87,7 +87,7 @@ func (f *findings) addFormerDisk(s subject, m Mount) {
 		Kind: agentapi.ProblemHiddenVolume, Object: s.name,
 		Cause: fmt.Sprintf("a disk was mounted or unmounted after container %s had started, so what it writes to %s does not reach %s",
 			m.Container, m.Path, m.HostPath),
-		Remedy: "copy the new data out first, while the container runs; then mount the right disk, and run nodelet restart " + s.name,
+		Remedy: "copy the new data out first, while the container runs; then mount the right disk, and run " + s.restartCommand(),
 	})
 }
 

@@ -41,6 +41,20 @@ type subject struct {
 	release int
 	// isStarting means that the subject is in a step of a healthy start or update. See [Finding.IsOrdinary].
 	isStarting bool
+	// workload is nil for a bare Pod or a SidecarSet.
+	workload *workload.Progress
+}
+
+// restartCommand returns a command that restarts the containers. nodelet restart refuses some workloads, such as Jobs.
+func (s *subject) restartCommand() string {
+	if s.workload != nil && workload.CannotRestart(s.workload.Object) != "" {
+		return s.stopAndStartCommand()
+	}
+	return "nodelet restart " + s.name
+}
+
+func (s *subject) stopAndStartCommand() string {
+	return "nodelet stop " + s.name + " && nodelet start " + s.name
 }
 
 func (f *findings) addWorkloads(in *inventory) {
@@ -84,7 +98,7 @@ func (f *findings) addPodFaults(s subject) {
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	st, history := &w.Status, &w.State.Rollout.History
-	s := subject{inventory: in, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w)}
+	s := subject{inventory: in, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w), workload: w}
 	s.readiness = in.readinessOfWorkload(w)
 	switch failed := in.failureOf(w); {
 	case failed != nil:
@@ -151,10 +165,14 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if row.Status == volumes.ReasonFailedMount {
 		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
 	}
+	secrets, secretsCause := s.editedSecretsOfUnready(p), ""
+	if len(secrets) > 0 {
+		secretsCause, remedy = "it has not worked since it started with the edited "+listChanges(secrets), sentence(adviceOnSecrets(secrets), remedy)
+	}
 	isOrdinary := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback)
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p)),
+		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
 	}})
 }
@@ -179,7 +197,7 @@ func (f *findings) addOutdated(s subject) {
 			f.add(outdatedGrace, agentapi.Problem{
 				Kind: agentapi.ProblemOutdatedValues, Object: s.name,
 				Cause:  "a ConfigMap or Secret was edited, but the old variables or subPath files stay in container " + strings.Join(names, ", "),
-				Remedy: "run nodelet restart " + s.name + "; the annotation " + pod.RestartOnChangeAnnotation + " does that by itself",
+				Remedy: "run " + s.restartCommand() + "; the annotation " + pod.RestartOnChangeAnnotation + " does that by itself",
 			})
 		}
 	}

@@ -14,6 +14,12 @@ import (
 
 const withdrawnText = "the version before it was undone while the pods were stopped"
 
+// These values of [apps.Change.What] are stored, and read again to derive advice.
+const (
+	changedImage = "image"
+	changedBuild = "the build of image"
+)
+
 // recordChanges stores in the failure how the desired revision, as the failed pod ran it, differs from the good revision.
 func (j *judge) recordChanges(failure *Failure) {
 	out := slices.Clone(failure.Changed)
@@ -34,10 +40,10 @@ func (j *judge) recordChanges(failure *Failure) {
 			case c.TagLost:
 				out = append(out, apps.Change{What: "the tag of image", Name: c.Image})
 			case c.ImageDiffers(before.Inputs):
-				out = append(out, apps.Change{What: "the build of image", Name: c.Image})
+				out = append(out, apps.Change{What: changedBuild, Name: c.Image})
 			}
 			if p.Template != good.Template && c.Name == c.NameInPod && c.hashWithImage(before.Image) != before.SpecHash {
-				out = append(out, apps.Change{What: "the spec of container", Name: c.Name})
+				out = append(out, SpecChange(c.Name))
 			}
 			tried := c.Inputs
 			if !p.Reached { // a hot upgrade has gone back already
@@ -81,7 +87,12 @@ func (c Container) describeProbes() string {
 
 // ImageChange describes a change of an image's name.
 func ImageChange(before, after string) apps.Change {
-	return apps.Change{What: "image", Name: after, Note: "was " + before}
+	return apps.Change{What: changedImage, Name: after, Note: "was " + before}
+}
+
+// SpecChange describes a change of a container's spec, apart from its image.
+func SpecChange(container string) apps.Change {
+	return apps.Change{What: "the spec of container", Name: container}
 }
 
 // Published returns the failure that the status shows, or nil. A postponed release has not failed, and so has no such failure.
@@ -106,8 +117,8 @@ type Report struct {
 	Failure *apps.RevisionFailure
 }
 
-// Report describes the failure. restart is the command that retries the revision, or "".
-func (h *History) Report(restart string) Report {
+// Report describes the failure.
+func (h *History) Report(m Manifest) Report {
 	f := h.Failure
 	if f == nil {
 		return Report{}
@@ -122,56 +133,60 @@ func (h *History) Report(restart string) Report {
 	if len(f.Changes) > 0 {
 		r.Message += "; changed: " + strings.Join(f.Changes, ", ")
 	}
-	r.Message += "; " + h.WhatHappensNext(restart)
+	r.Message += "; " + h.WhatHappensNext(m)
 	return r
 }
 
 // WhatHappensNext says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet
-// does not go back. restart is the command that retries the revision, or "".
-func (h *History) WhatHappensNext(restart string) string {
-	return h.whatPodsDoNext(restart) + h.afterFailureNote()
+// does not go back.
+func (h *History) WhatHappensNext(m Manifest) string {
+	return h.whatPodsDoNext(m) + h.afterFailureNote()
 }
 
-func (h *History) whatPodsDoNext(restart string) string {
+func (h *History) whatPodsDoNext(m Manifest) string {
 	switch {
 	case h.State == Postponed:
 		return "pods start from the last good revision, and the update is retried automatically"
 	case h.State == Restored && h.lacksValues():
-		return "pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + h.nextTry(restart)
+		return "pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + h.nextTry(m)
 	case h.State == Restored:
-		return "pods start from the last good revision instead of the manifests; " + h.nextTry(restart)
+		return "pods start from the last good revision instead of the manifests; " + h.nextTry(m)
 	case h.State == Retry:
 		return fmt.Sprintf("retry %d of %d is running", h.Release.Retries, maxRetries)
 	case h.State == Trial:
 		return fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
 			max(h.Observed.MinDuration, time.Second).Round(time.Second))
+	case h.NoRollbackReason == onlySurgePod && h.SinceFailure.GoodHasCrashed:
+		return "the surge pod keeps trying, and no other pod has the release"
 	case h.NoRollbackReason == onlySurgePod:
-		return "the surge pod keeps trying, and the other pods keep the last good revision until it is available"
+		return "the release failed in its surge pod, and the previous version never stopped for it; the surge pod keeps trying"
 	case h.NoRollbackReason == userForbids:
 		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
 	case h.NoRollbackReason == goodWithdrawn:
 		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
 	case h.KeepsRepair():
 		return "not rolled back, because it may be a repair: the command of a container with data has changed, and the pod opened no port; " +
-			"to go back, revert the manifests, or set " + apps.OnFailureAnnotation + ": Rollback"
+			"to go back, " + h.wayBack(m) + ", or set " + apps.OnFailureAnnotation + ": Rollback"
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
 	}
 	return "not rolled back, because it may have migrated data; go back only if the previous version can read that data: " +
-		"revert the manifests, or set " + apps.OnFailureAnnotation + ": Rollback"
+		h.wayBack(m) + ", or set " + apps.OnFailureAnnotation + ": Rollback"
 }
 
 func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnly) + " UTC" }
 
-func (h *History) nextTry(restart string) string {
+func (h *History) nextTry(m Manifest) string {
 	delay, left := h.retryDelay()
 	switch {
-	case !left && restart == "":
+	case !left && m.Restart == "":
 		return "no retry is left, so edit the manifests"
 	case !left:
-		return "no retry is left, so edit the manifests or run `" + restart + "`"
+		return "no retry is left, so edit the manifests or run `" + m.Restart + "`"
 	case h.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
+	case !h.SinceFailure.GoodIsAvailable: // the time of the retry may pass meanwhile
+		return "the next try waits until that revision is available again"
 	}
 	return "the next try comes at " + clockTime(h.Observed.AvailableSince.Add(delay))
 }

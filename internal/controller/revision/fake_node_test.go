@@ -150,7 +150,7 @@ func (n *fakeNode) exit(times int, clean bool) {
 
 // outcome returns the event of the failure, if any, and the template that pod a starts from.
 func (n *fakeNode) outcome() string {
-	return strings.TrimSpace(n.history.Report("").EventReason + " " + n.nextTemplate())
+	return strings.TrimSpace(n.history.Report(revision.Manifest{}).EventReason + " " + n.nextTemplate())
 }
 
 func (n *fakeNode) nextTemplate() string {

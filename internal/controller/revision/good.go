@@ -17,6 +17,8 @@ type Revision struct {
 	// Sets names the SidecarSets of a workload's pods. It is nil in the revision of a SidecarSet. It is also nil in a revision that
 	// an earlier nodelet version stored, until all pods have been ready.
 	Sets *SidecarSets `json:"sidecarSets,omitempty"`
+	// Secrets identifies the Secret values with which each container has worked; see secrets.go.
+	Secrets map[string]provenSecrets `json:"secrets,omitempty"`
 	// Startup is how long the first available pod took to become ready, or zero if that is unknown.
 	Startup time.Duration `json:"startup,omitempty"`
 	// Listens means that a pod of the revision has been seen listening on a target port of a Service.
@@ -146,7 +148,9 @@ func (j *judge) promoteCandidate() {
 
 // revisionOf returns the revision that a pod runs.
 func (j *judge) revisionOf(p *Pod) Revision {
-	r := Revision{Template: p.Template, Containers: withStartsOf(p, nil), Startup: p.startup(), Listens: p.Listens}
+	r := Revision{
+		Template: p.Template, Containers: withStartsOf(p, nil), Secrets: withSecretsOf(p, nil), Startup: p.startup(), Listens: p.Listens,
+	}
 	if good := j.LastGood(); good.Template == p.Template {
 		r.Sets = good.Sets
 	}
@@ -235,6 +239,7 @@ func (j *judge) updateGood() {
 // stored only the template. The pod also shows that the revision can read its data.
 func (j *judge) confirm(p *Pod, good *Revision) {
 	good.Listens = good.Listens || p.Listens
+	j.confirmSecrets(p, good)
 	containers := withStartsOf(p, good.Containers)
 	dataIsInDoubt := good.LaterImageRan || slices.Contains(good.MigratedIn, p.name())
 	if maps.Equal(containers, good.Containers) && !dataIsInDoubt || !j.isAvailable(p) {

@@ -201,7 +201,7 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
-	failure.MayBeRepair = failure.Overdue && p.LooksLikeRepair
+	failure.MayBeRepair, failure.DidNotListen = failure.Overdue && p.LooksLikeRepair, failure.Overdue && p.AwaitsListener
 	return failure
 }
 

@@ -41,6 +41,8 @@ type History struct {
 	// Failure is why the release has failed or has been postponed. It stays set during a retry, until a pod is available with the
 	// desired revision or a new release begins.
 	Failure *Failure `json:"failure,omitempty"`
+	// SinceFailure is observed again in each call of Judge.
+	SinceFailure sinceFailure `json:"-"`
 	// CrashedLate has the revisions that have failed by crashing after a pod had been available with them. Such a pod may be
 	// available again just when its correction arrives, which must not make the revision good. The list has at most one revision for
 	// each template that is desired or that a pod has, and is cleared when a release settles.
@@ -160,6 +162,10 @@ type Failure struct {
 	// MayBeRepair means that the pod of an Overdue revision had [Pod.LooksLikeRepair] at the deadline.
 	// The flag stays if the pod opens a port later, because a repair may need a temporary server.
 	MayBeRepair bool `json:"mayBeRepair,omitempty"`
+	// DidNotListen means that the pod of an Overdue revision was ready, but did not listen on a target port of its Service.
+	DidNotListen bool `json:"didNotListen,omitempty"`
+	// SecretsHashes identifies the Secret values from which the failed containers have started, by their names in the template.
+	SecretsHashes map[string]string `json:"secretsHashes,omitempty"`
 	// Waiting means that the release has not failed, but is postponed: a pod was down while it waited for something, such as an
 	// image.
 	Waiting bool `json:"waiting,omitempty"`

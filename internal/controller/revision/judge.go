@@ -85,6 +85,7 @@ func (j *judge) run() {
 	j.Unproven = names(j.pods(j.isUnproven))
 	j.ReachedNoPod = len(j.pods(func(p *Pod) bool { return p.Reached })) == 0
 	j.findOutdated()
+	j.SinceFailure = j.observeSinceFailure()
 }
 
 // apply takes the transition for an event, and reports whether there is one.
@@ -157,6 +158,7 @@ func (j *judge) recordFailure(ended observation) {
 	}
 	j.recordChanges(failure)
 	j.recordChangedSets(failure)
+	j.recordSecretsHashes(failure)
 	inheritsData := len(j.pods(func(p *Pod) bool { return len(p.successors(&good)) > 0 })) > 0
 	if inheritsData || !good.Sets.Excludes(failure.Set) {
 		failure.Set = ""

@@ -57,4 +57,7 @@ const (
 	// reloadTime is how long edited files must have been mounted in running containers for the files to count as reloaded. They
 	// are then recorded in [Revision.Mounted].
 	reloadTime = 30 * time.Second
+	// unprobedSecretsTime is how long a pod without a readiness probe must run before its Secret values count as working. Such a pod is
+	// available before its program has tried a password.
+	unprobedSecretsTime = time.Minute
 )

@@ -37,9 +37,9 @@ func (n *fakeNode) expectAfter(d time.Duration, next revision.State) {
 func TestReleaseGetsTwoRetries(t *testing.T) {
 	n := restoredNode(t)
 	for _, delay := range []time.Duration{time.Minute, 10 * time.Minute} {
-		require.Contains(t, n.history.Report("").Message, "the next try comes when")
+		require.Contains(t, n.history.Report(revision.Manifest{}).Message, "the next try comes when")
 		n.serve(n.a)
-		require.Contains(t, n.history.Report("").Message, "the next try comes at "+n.Now.Wall.Add(delay).Format(time.TimeOnly))
+		require.Contains(t, n.history.Report(revision.Manifest{}).Message, "the next try comes at "+n.Now.Wall.Add(delay).Format(time.TimeOnly))
 		n.expectAfter(delay, revision.Retry)
 		n.release("v2")
 		require.Equal(t, "RolledBack v2", n.outcome())
@@ -50,7 +50,7 @@ func TestReleaseGetsTwoRetries(t *testing.T) {
 	n.serve(n.a)
 	n.wait(24 * time.Hour)
 	require.Equal(t, rolledBack, n.outcome())
-	require.Contains(t, n.history.Report("").Message, "no retry is left")
+	require.Contains(t, n.history.Report(revision.Manifest{}).Message, "no retry is left")
 
 	n.release("v3")
 	n.crash(3)
@@ -85,7 +85,7 @@ func TestMissedDeadlineLeavesOneShortRetry(t *testing.T) {
 		n.expectAfter(10*time.Minute, revision.Retry)
 		n.release("v2")
 		n.expectAfter(want[1], revision.Restored)
-		require.Contains(t, n.history.Report("").Message, "no retry is left")
+		require.Contains(t, n.history.Report(revision.Manifest{}).Message, "no retry is left")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestMissedDeadlineSaysWhetherTheReleaseHadServed(t *testing.T) {
 			n.judge()
 		}
 		n.expectAfter(deadline, revision.Restored)
-		require.Contains(t, n.history.Report("").Message, want)
+		require.Contains(t, n.history.Report(revision.Manifest{}).Message, want)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestStatusOfEachState(t *testing.T) {
 	n := firstInstall(t)
 	expect := func(state string, since time.Time, next string) {
 		t.Helper()
-		status := n.history.Status(n.OnFailure, "")
+		status := n.history.Status(n.OnFailure, revision.Manifest{})
 		require.Equal(t, state, status.State)
 		require.Equal(t, since, status.Since)
 		require.Contains(t, status.Next, next)

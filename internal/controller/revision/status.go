@@ -7,14 +7,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// Status returns the state for users, with its beginning and with what happens next. onFailure is [Input.OnFailure], and restart
-// is the command that retries the release, or "".
-func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
+// Status returns the state for users, with its beginning and with what happens next. onFailure is [Input.OnFailure].
+func (h *History) Status(onFailure string, m Manifest) apps.RollbackStatus {
 	since := h.StateSince
 	if since.IsZero() { // the beginning of the state, or a later boot
 		since = h.Observed.Since.Wall
 	}
-	next := h.next(onFailure, restart)
+	next := h.next(onFailure, m)
 	if h.Published() == nil && h.Copy.Stage != "" {
 		next += "; " + h.Copy.Describe()
 		if h.State == Settled { // the manifests were reverted, but the data was not
@@ -24,7 +23,7 @@ func (h *History) Status(onFailure, restart string) apps.RollbackStatus {
 	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next}
 }
 
-func (h *History) next(onFailure, restart string) string {
+func (h *History) next(onFailure string, m Manifest) string {
 	switch {
 	case h.State == Settled:
 		return "a trial begins with the next release, or when a container starts with a new build or an edited ConfigMap"
@@ -35,9 +34,9 @@ func (h *History) next(onFailure, restart string) string {
 	case h.State == Postponed:
 		return "pods start from the last good revision; the next try comes at " + clockTime(h.Observed.Since.Add(h.waitingTime()))
 	case h.Published() != nil:
-		return h.WhatHappensNext(restart)
+		return h.WhatHappensNext(m)
 	case h.Failure != nil:
-		return h.whatPodsDoNext(restart)
+		return h.whatPodsDoNext(m)
 	case h.AwaitsHook:
 		return "pods keep the last good revision until the Helm hooks of the release have succeeded"
 	}

@@ -240,8 +240,13 @@ func (d *decider) hotFailure(p *PodState) *revision.Failure {
 
 // ReportOf explains why the pods of a group do not run the latest revision of a set.
 func ReportOf(set *kruise.SidecarSet, group revision.History) revision.Report {
-	return group.Report(RestartCommand(set))
+	return group.Report(ManifestOf(set))
 }
 
-// RestartCommand returns the command that retries the failed revision of a set.
-func RestartCommand(set *kruise.SidecarSet) string { return "nodelet restart sidecarset/" + set.Name }
+// ManifestOf describes a set for the advice after a failure.
+func ManifestOf(set *kruise.SidecarSet) revision.Manifest {
+	return revision.Manifest{
+		Restart: "nodelet restart sidecarset/" + set.Name, Deadline: "the annotation " + kruise.AnnotationDeadline,
+		Containers: injection.AsPodSpec(set).Containers,
+	}
+}

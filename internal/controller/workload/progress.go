@@ -19,6 +19,9 @@ type Progress struct {
 	OwnedPods map[string]OwnedPod
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	HookMayNeedWorkload bool
+	// AwaitsListeners means that a release is under way, and that the good revision has listened on a target port. The sockets of the
+	// pods are then read from the moment when they start.
+	AwaitsListeners bool
 }
 
 // IsFailedJob reports whether the workload is a Job whose own run has failed.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/tags"
@@ -259,13 +261,26 @@ func (r *Rollout) ActionFor(p *corev1.Pod) revision.Action {
 
 // report explains why the pods do not run the desired revision.
 func (r *reconciler) report() revision.Report {
-	return r.rollout.History.Report(RestartCommand(r.in.Workload))
+	return r.rollout.History.Report(r.manifest())
 }
 
-// RestartCommand returns the command that retries the failed revision of a workload, or "" if the workload cannot be restarted.
-func RestartCommand(o apps.Object) string {
-	if CannotRestart(o) != "" {
-		return ""
+// manifest is zero while there is no failure, because only advice needs it.
+func (r *reconciler) manifest() revision.Manifest {
+	if r.rollout.History.Failure == nil {
+		return revision.Manifest{}
 	}
-	return "nodelet restart " + apps.KeyOf(o).String()
+	return ManifestOf(r.in.Workload)
+}
+
+// ManifestOf describes a workload for the advice after a failure.
+func ManifestOf(o apps.Object) revision.Manifest {
+	spec := &apis.TemplateOf(o).Spec
+	m := revision.Manifest{Containers: slices.Concat(spec.InitContainers, spec.Containers)}
+	if CannotRestart(o) == "" {
+		m.Restart = "nodelet restart " + apps.KeyOf(o).String()
+	}
+	if _, isDeployment := o.(*appsv1.Deployment); isDeployment {
+		m.Deadline = "progressDeadlineSeconds"
+	}
+	return m
 }

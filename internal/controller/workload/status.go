@@ -12,7 +12,7 @@ import (
 func (r *reconciler) status() apps.Status {
 	status := r.replicaCounts()
 	status.Revision = r.declared.hash
-	status.Rollback = r.rollout.History.Status(r.onFailure(), RestartCommand(r.in.Workload))
+	status.Rollback = r.rollout.History.Status(r.onFailure(), r.manifest())
 	progress := fmt.Sprintf("%d of %d pods updated", status.Updated, status.Replicas)
 	switch {
 	case status.Replicas == 0:

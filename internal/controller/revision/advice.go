@@ -1,0 +1,131 @@
+package revision
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// This file derives the advice after a failure from its cause.
+
+// Manifest is what advice needs to know about a workload or a SidecarSet, as the user has declared it.
+type Manifest struct {
+	// Restart is the command that retries the release, or "".
+	Restart string
+	// Deadline names the field or the annotation that sets the deadline, or is "" if the kind has none.
+	Deadline string
+	// Containers have the images as the manifest names them.
+	Containers []corev1.Container
+}
+
+// sinceFailure is what the pods show while a failure is reported. It only serves messages.
+type sinceFailure struct {
+	// GoodIsAvailable means that a pod which went back is available now.
+	GoodIsAvailable bool
+	// GoodHasCrashed means that a container of a good revision has crashed since the state began.
+	GoodHasCrashed bool
+	// StillRuns means that the pod which has missed the deadline keeps the release, and that it has not crashed.
+	StillRuns bool
+}
+
+func (j *judge) observeSinceFailure() (out sinceFailure) {
+	if j.Published() == nil {
+		return out
+	}
+	isRecent := func(crash Crash) bool { return !crash.Clean && !crash.At.Before(j.Observed.Since) }
+	hasCrashed := func(c Container) bool { return slices.ContainsFunc(c.Crashes, isRecent) }
+	isRunning := func(c Container) bool { return !c.RunningSince.IsZero() }
+	for _, p := range j.pods(func(p *Pod) bool { return !p.Suspended }) {
+		crashed := slices.ContainsFunc(p.Containers, hasCrashed)
+		switch {
+		case j.RunsGood(p):
+			out.GoodIsAvailable = out.GoodIsAvailable || j.State == Restored && j.isAvailable(p)
+			out.GoodHasCrashed = out.GoodHasCrashed || crashed
+		case j.State == NoRollback && j.Failure.Overdue && p.name() == j.Failure.Pod:
+			out.StillRuns = !crashed && slices.ContainsFunc(p.Containers, isRunning)
+		}
+	}
+	return out
+}
+
+// SpecialAdvice returns the steps that help if the release is correct after all, or "". They come before [History.GeneralAdvice].
+func (h *History) SpecialAdvice(m Manifest) string {
+	if h.Failure == nil || !h.Failure.Overdue {
+		return ""
+	}
+	if h.KeepsRepair() {
+		return "finish the repair, if this is one"
+	}
+	retry := ""
+	if h.State == Restored && m.Restart != "" {
+		retry = " and run " + m.Restart
+	}
+	var steps []string
+	switch {
+	case h.SinceFailure.StillRuns && m.Deadline != "":
+		steps = append(steps, "the program still runs, so wait if it is slow or migrates data, and raise "+m.Deadline+" for the next release")
+	case h.SinceFailure.StillRuns:
+		steps = append(steps, "the program still runs, so wait if it is slow or migrates data")
+	case h.State == Restored && m.Deadline != "":
+		steps = append(steps, "if the program only starts slowly, raise "+m.Deadline+retry)
+	}
+	if h.Failure.DidNotListen {
+		steps = append(steps, "if the program is not meant to listen any more, remove its Service"+retry)
+	}
+	return strings.Join(steps, "; ")
+}
+
+// GeneralAdvice returns what to do if the release is at fault.
+func (h *History) GeneralAdvice(m Manifest) string {
+	mayHaveMigrated := h.KeepsFailedPods() && !h.KeepsRepair() // the previous version may be unable to read the data
+	switch hasNewBuild := len(h.earlierBuilds(m)) > 0; {
+	case hasNewBuild && mayHaveMigrated:
+		return "push a corrected build"
+	case hasNewBuild:
+		return "push a corrected build, or " + h.wayBack(m)
+	case mayHaveMigrated:
+		return "correct the release"
+	}
+	return "correct or revert the release"
+}
+
+// wayBack says how the user makes the manifests declare the good revision. A revert does not move a tag back.
+func (h *History) wayBack(m Manifest) string {
+	builds := h.earlierBuilds(m)
+	if len(builds) == 0 {
+		return "revert the manifests"
+	}
+	pin := "pin the earlier build in the manifests as " + strings.Join(builds, " and ")
+	if len(builds) < len(h.Failure.Changed) {
+		return "revert the other changes and " + pin
+	}
+	return pin
+}
+
+// earlierBuilds names the good build of each tag that the manifests have kept, and that has moved to another build.
+func (h *History) earlierBuilds(m Manifest) (builds []string) {
+	if h.Failure == nil {
+		return nil
+	}
+	for i := range m.Containers {
+		tag, good := m.Containers[i].Image, h.LastGood().Containers[m.Containers[i].Name]
+		hasMoved := slices.ContainsFunc(h.Failure.Changed, func(c apps.Change) bool {
+			return (c.What == changedImage || c.What == changedBuild) && pod.TagOf(c.Name) == tag
+		})
+		switch {
+		case !hasMoved || pod.TagOf(good.Image) != tag:
+		case good.Image != tag:
+			builds = append(builds, good.Image)
+		case good.ImageDigest != "":
+			builds = append(builds, tag+"@"+good.ImageDigest)
+		default: // the build came from an archive
+			builds = append(builds, tag+" under a tag of its own")
+		}
+	}
+	slices.Sort(builds)
+	return slices.Compact(builds)
+}
