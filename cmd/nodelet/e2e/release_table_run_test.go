@@ -101,6 +101,14 @@ func (r *releaseRun) install() {
 	if r.row.rolloutResource() != "" {
 		r.await("the first version is rolled out", func() bool { return r.rolloutState(imageOne) == rolloutComplete })
 	}
+	if r.row.Deployment != nil {
+		// nodelet counts the pods of a first install as available at once, but has a good revision only when they have stayed ready.
+		// That takes longer on a busy machine, and an earlier edit would still be a first install.
+		r.await("the first version is complete", func() bool {
+			conditions := readObject[appsv1.Deployment](r, "/apis/apps/v1", r.row.rolloutResource()).Status.Conditions
+			return slices.ContainsFunc(conditions, func(c appsv1.DeploymentCondition) bool { return c.Reason == "NewReplicaSetAvailable" })
+		})
+	}
 	if r.row.TargetPort != 0 {
 		service := readObject[corev1.Service](r, "/api/v1", "services/"+r.row.Name)
 		require.NotNil(r.t, service)
