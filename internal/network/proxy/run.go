@@ -283,15 +283,15 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	if l.Rules == nil {
 		return nil
 	}
+	l.containerStops.beginApply(states)
 	err := l.nameserver.apply(ctx, states)
+	l.containerStops.endApply(err)
 	if ctx.Err() != nil {
 		return err
 	}
 	problem := ""
 	if err != nil {
 		problem = err.Error()
-	} else {
-		l.containerStops.recordEndpoints(states)
 	}
 	if l.APIPort != 0 && l.containerStops.recordStandby(states) {
 		l.Pods.Changed.Notify() // a container stop changes the EndpointSlices without a pod status update

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -11,14 +12,17 @@ import (
 )
 
 const (
-	// applyTimeout limits how long stopping a container waits for its pod's removal from the rules.
-	applyTimeout = time.Second
+	// applyTimeout limits how long stopping a container waits for its pod's removal from the rules. That takes the rest of the
+	// sync in progress, and the next sync.
+	applyTimeout = 2 * nftTimeout
+	// stalledApplyTimeout replaces applyTimeout after nft has timed out, so that an nft which hangs does not hold up every stop.
+	stalledApplyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
 	// lingerDelay is how long after the stop signal a pod gets no connections. A program that exits at once would break them.
 	lingerDelay = 250 * time.Millisecond
 	// The kill at the end of the grace period breaks the requests in flight, so a pod gets no connections for killMargin before it.
-	// A busy machine needs longer, so the margin grows by killMarginSyncs times the duration of a rule sync.
+	// A busy machine needs longer, so the margin grows by killMarginSyncs times the duration of a rule sync, up to applyTimeout.
 	killMargin      = 300 * time.Millisecond
 	killMarginSyncs = 4
 	// handoverTime is how long a pod keeps running after its Service's standby pods became endpoints. Ingress controllers
@@ -35,6 +39,10 @@ type stopTracker struct {
 	waiting []chan struct{} // closed after the next rule sync
 	// endpoints are the pods that are endpoints in the applied rules.
 	endpoints map[types.UID]bool
+	// applying are the endpoints in the rules that are being applied.
+	applying map[types.UID]bool
+	// stalled means that nft timed out in the last sync.
+	stalled bool
 	// removedAt records when pods were recently removed from the rules.
 	removedAt map[types.UID]time.Time
 	// withStandby are the endpoints of Services that have standby pods, and handedOverAt records when that recently ended.
@@ -75,7 +83,7 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.D
 	wasReady := p.containerStops.begin(uid, terminating, isReady(report.Status))
 	began := time.Now()
 	p.awaitRules(uid)
-	margin := killMargin + killMarginSyncs*time.Since(began)
+	margin := killMargin + min(killMarginSyncs*time.Since(began), applyTimeout)
 	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
 	mayLinger := terminating && wasReady
 	if mayLinger {
@@ -95,11 +103,11 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.D
 // awaitRules waits for the next sync if a pod is an endpoint. Even a sole endpoint waits, because another pod may have just become
 // ready.
 func (p *Proxy) awaitRules(uid types.UID) {
-	if applied := p.containerStops.nextSync(uid); applied != nil {
+	if applied, timeout := p.containerStops.nextSync(uid); applied != nil {
 		p.Wake()
 		select {
 		case <-applied:
-		case <-time.After(applyTimeout):
+		case <-time.After(timeout):
 		}
 	}
 }
@@ -116,15 +124,19 @@ func (s *stopTracker) begin(uid types.UID, terminating, ready bool) (wasReady bo
 	return entry.wasReady
 }
 
-// nextSync returns a channel that is closed after the next sync, or nil if the pod is not an endpoint.
-func (s *stopTracker) nextSync(uid types.UID) (applied chan struct{}) {
+// nextSync returns a channel that is closed after the next sync, and how long to wait for it. The channel is nil if the pod is not
+// an endpoint, and is not about to become one.
+func (s *stopTracker) nextSync(uid types.UID) (applied chan struct{}, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.endpoints[uid] && !s.closed {
+	if (s.endpoints[uid] || s.applying[uid]) && !s.closed {
 		applied = make(chan struct{})
 		s.waiting = append(s.waiting, applied)
 	}
-	return applied
+	if s.stalled {
+		return applied, stalledApplyTimeout
+	}
+	return applied, applyTimeout
 }
 
 // signal records that a serving container gets its stop signal now, and may get traffic for at most limit.
@@ -213,8 +225,8 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Time)
 	return waiting, recheck
 }
 
-// recordEndpoints records the endpoints of the applied rules.
-func (s *stopTracker) recordEndpoints(states []services.State) {
+// beginApply records the endpoints of the rules that are about to be applied.
+func (s *stopTracker) beginApply(states []services.State) {
 	endpoints := map[types.UID]bool{}
 	for i := range states {
 		if st := &states[i]; st.HasRules() {
@@ -225,12 +237,22 @@ func (s *stopTracker) recordEndpoints(states []services.State) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for uid := range s.endpoints {
-		if _, still := endpoints[uid]; !still {
-			s.removedAt[uid] = time.Now()
+	s.applying = endpoints
+}
+
+// endApply records the result of applying the rules. After an error, the previous endpoints remain.
+func (s *stopTracker) endApply(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		for uid := range s.endpoints {
+			if !s.applying[uid] {
+				s.removedAt[uid] = time.Now()
+			}
 		}
+		s.endpoints = s.applying
 	}
-	s.endpoints = endpoints
+	s.applying, s.stalled = nil, errors.Is(err, errNFTTimeout)
 }
 
 // recordStandby records which endpoints have standby pods behind them, and reports whether that has changed.
