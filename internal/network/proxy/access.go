@@ -27,6 +27,8 @@ type Access struct {
 	IsolatedPodNetworks []netip.Prefix
 	// APIPort, if set, is a TCP port that is reachable only from LocalNetworks and the node itself.
 	APIPort int32
+	// ProtectLoopback makes 127.0.0.0/8 unreachable from other hosts and from pods.
+	ProtectLoopback bool
 	// SkipReversePathCheck omits the reverse path check, for a kernel without nft_fib.
 	SkipReversePathCheck bool
 }
@@ -37,9 +39,15 @@ func (p *Proxy) isolatesPods() bool {
 	return c.RoutedAccess == config.RoutedNone && !c.JoinsCluster()
 }
 
+// restrictsAccess reports whether pods need rules even without Services and DNS, at least to protect the loopback addresses. That is
+// so on a standalone node, unless its configuration asks for no rules at all.
+func (p *Proxy) restrictsAccess() bool {
+	return p.isolatesPods() || p.DisabledReason == "" && !p.Config.Load().JoinsCluster()
+}
+
 // tracksPods reports whether the rules depend on the addresses of all pods.
 func (p *Proxy) tracksPods() bool {
-	return p.Rules != nil && (p.DNS.Serve || p.isolatesPods() || len(*p.services.Load()) > 0)
+	return p.Rules != nil && (p.DNS.Serve || p.restrictsAccess() || len(*p.services.Load()) > 0)
 }
 
 // access applies the routedAccess setting to the networks of the pods.
@@ -50,7 +58,11 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 			a.LocalNetworks = append(a.LocalNetworks, n.Masked())
 		}
 	}
-	if p.isolatesPods() && p.snapshot.Load().otherProxy == "" {
+	if len(pods) == 0 || !p.restrictsAccess() || p.snapshot.Load().otherProxy != "" {
+		return a
+	}
+	a.ProtectLoopback = true
+	if p.isolatesPods() {
 		a.IsolatedPodNetworks = pods
 	}
 	return a
@@ -78,6 +90,15 @@ func (a Access) writePodIsolation(tx *tableContents) {
 		rules = append(rules, fmt.Sprintf("ip daddr %s goto %s", p, chainPodClients))
 	}
 	tx.addBaseChain("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)
+}
+
+// writeLoopbackProtection drops packets for 127.0.0.0/8 that arrive on another interface. The kernel would do that only when it routes
+// a packet, which is after a host port on 127.0.0.1 has translated it, and not at all on the pods' bridge, where the portmap plug-in
+// sets route_localnet. The rule runs before NAT, so it passes the replies of a pod to a client on 127.0.0.1: they still have the
+// masqueraded address.
+func writeLoopbackProtection(tx *tableContents) {
+	tx.addBaseChain("loopback-prerouting", knftables.FilterType, knftables.PreroutingHook, knftables.RawPriority,
+		`ip daddr 127.0.0.0/8 iifname != "lo" drop`)
 }
 
 // clientNetworks returns the prefixes that cover the pod IPs. A bridge's whole subnet is included, and retained from

@@ -249,15 +249,15 @@ func TestMarkWaiting(t *testing.T) {
 	}
 }
 
-// TestWithoutServices checks that the proxy is idle without Services, and cleans up after the last one, even across a
-// restart.
+// TestWithoutServices checks that the proxy is idle without Services and pods, and cleans up after the last Service, even
+// across a restart.
 func TestWithoutServices(t *testing.T) {
 	b := newFixture(t)
 	stop := b.start()
-	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(nil)
 	time.Sleep(50 * time.Millisecond)
 	require.Zero(t, b.rules.applied)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	b.waitForEndpoints("a")
 	ip := (*b.services.Load())[0].Spec.ClusterIP

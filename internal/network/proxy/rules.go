@@ -83,7 +83,8 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 // contentsOf returns the table for the Services, or nothing if they need none.
 func contentsOf(states []services.State, n topology) tableContents {
 	isolatesPods := len(n.access.IsolatedPodNetworks) > 0
-	if !isolatesPods && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
+	restrictsAccess := isolatesPods || n.access.ProtectLoopback
+	if !restrictsAccess && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
 	tx := &tableContents{}
@@ -104,6 +105,9 @@ func contentsOf(states []services.State, n topology) tableContents {
 	}
 	if isolatesPods {
 		n.access.writePodIsolation(tx)
+	}
+	if n.access.ProtectLoopback {
+		writeLoopbackProtection(tx)
 	}
 	if n.access.APIPort != 0 {
 		n.access.writeAPIIsolation(tx)

@@ -156,7 +156,7 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	podIPs, unblockPods := l.nameserver.takePodIPs()
 	defer unblockPods()
 	hasServices := len(*l.services.Load()) > 0
-	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.isolatesPods()
+	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.restrictsAccess()
 	if !needed && !l.mayHaveRules {
 		return 0
 	}
