@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/network/reach"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/volumes"
 )
@@ -30,6 +31,7 @@ type hostChecker struct {
 	services       *proxy.Proxy
 	addresses      *hostnet.Monitor
 	rules          *network.RuleChecker // nil without netfilter
+	prober         *reach.Prober
 	disksCheckedAt time.Time
 
 	mu           sync.Mutex // guards listenErrors, which the servers set
@@ -47,6 +49,9 @@ func newHostChecker(view *introspection.View, c *components, overrides hostOverr
 		Devices: c.mountDevicesOf, VolumePath: c.Volumes.HostPath, IsOnOtherDevice: volumes.IsOnOtherDevice,
 	}
 	h := &hostChecker{view: view, services: c.Services, addresses: c.Network, listenErrors: map[string]string{}}
+	h.prober = &reach.Prober{
+		Server: c.Services.DNSServer, PID: c.routedContainerPID, Query: reach.Query(c.StartupConfig.ClusterDomain),
+	}
 	if !overrides.noNetfilter {
 		h.rules = &network.RuleChecker{
 			Generation: network.Generation,
@@ -66,6 +71,15 @@ func (c *components) mountDevicesOf(ctx context.Context, containerID string) (ma
 	}
 	devices, _ := volumes.MountDevices(pid) // the process may have exited
 	return devices, nil
+}
+
+// routedContainerPID is [reach.Prober.PID].
+func (c *components) routedContainerPID(ctx context.Context, containerID string) (int, error) {
+	status, err := c.Client.Status(ctx)
+	if err != nil || status.PodsBypassHost {
+		return 0, err
+	}
+	return c.Client.ContainerPID(ctx, containerID)
 }
 
 // setListenError records why the agent cannot serve one of its endpoints, or with nil that the failure is over. h may be nil.
@@ -88,10 +102,12 @@ func (h *hostChecker) check(ctx context.Context) {
 	}
 	faults := problems.Network{Conflicts: h.addresses.Addresses().Conflicts}
 	faults.Services, faults.ServicesError = h.services.Outages()
+	pods := h.view.Cache.Started()
+	faults.ProbeError = h.prober.Check(ctx, pods)
 	if h.rules != nil {
 		ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 		defer cancel()
-		faults.Rules = h.rules.Check(ctx, h.view.Cache.Started())
+		faults.Rules = h.rules.Check(ctx, pods)
 	}
 	h.mu.Lock()
 	faults.ListenErrors = slices.Sorted(maps.Values(h.listenErrors))

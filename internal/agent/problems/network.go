@@ -24,6 +24,8 @@ type Network struct {
 	ServicesError string
 	// Conflicts are the container networks that overlap another network of the machine.
 	Conflicts []netip.Prefix
+	// ProbeError is why pods have repeatedly failed to reach the node's DNS server, or "".
+	ProbeError string
 	// ListenErrors say why the agent cannot serve some of its own ports.
 	ListenErrors []string
 }
@@ -31,6 +33,7 @@ type Network struct {
 // addNodeNetwork adds the most serious fault of the node's network.
 func (f *findings) addNodeNetwork(s *State) {
 	p := agentapi.Problem{Kind: agentapi.ProblemNetworkBroken, Object: "node"}
+	grace := networkGrace
 	switch conflict := slices.IndexFunc(s.Network.Conflicts, s.hasPodIn); {
 	case s.Network.ServicesError != "":
 		p.Cause = "the rules of its Services cannot be applied, so connections may not reach their pods"
@@ -39,13 +42,17 @@ func (f *findings) addNodeNetwork(s *State) {
 		p.Cause = "its pod network " + s.Network.Conflicts[conflict].String() +
 			" overlaps another of its networks, so their addresses cannot reach each other"
 		p.Remedy = "choose another subnet in the CNI configuration, and reboot"
+	case s.Network.ProbeError != "":
+		p.Cause = "test queries from its pods do not reach its DNS server, so Services and published ports may not answer either"
+		p.Remedy, p.Detail = "run nodelet check", s.Network.ProbeError
+		grace = rulesGrace // the probe has already been repeated
 	case len(s.Network.ListenErrors) > 0:
 		p.Cause = "the agent cannot serve its metrics, its health endpoint or its Kubernetes API"
 		p.Remedy, p.Detail = "free the port or choose another; nodelet status shows the error", strings.Join(s.Network.ListenErrors, "; ")
 	default:
 		return
 	}
-	f.add(networkGrace, p)
+	f.add(grace, p)
 }
 
 // hasPodIn tells the pod network from the networks of other programs, such as Docker.

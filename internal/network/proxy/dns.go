@@ -104,6 +104,19 @@ func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) 
 	return ""
 }
 
+// DNSServer returns the address at which the server answers pods now, or the zero value.
+func (p *Proxy) DNSServer() netip.Addr {
+	address := p.snapshot.Load().dns.address
+	text := address.String()
+	takesPort := func(s services.Service) bool {
+		return s.Spec.ClusterIP == text && slices.ContainsFunc(s.Spec.Ports, func(p corev1.ServicePort) bool { return p.Port == dns.Port })
+	}
+	if slices.ContainsFunc(p.activeServices(), takesPort) {
+		return netip.Addr{}
+	}
+	return address
+}
+
 // DNSChanged returns a channel that is closed when the server next becomes available or unavailable.
 func (p *Proxy) DNSChanged() <-chan struct{} { return p.dnsChanged.Next() }
 

@@ -117,3 +117,12 @@ func TestClusterNodeDoesNotIsolatePods(t *testing.T) {
 	p.Config.Store(c)
 	require.Empty(t, p.access(pods).IsolatedPodNetworks)
 }
+
+func TestDNSServerYieldsToAServiceOnItsPort(t *testing.T) {
+	server, p := addr("10.96.0.10"), &Proxy{}
+	p.snapshot.Store(&snapshot{dns: dnsStatus{address: server}})
+	for port, want := range map[int32]netip.Addr{80: server, dns.Port: {}} {
+		p.services.Store(&[]services.Service{service(corev1.ServicePort{Protocol: corev1.ProtocolUDP, Port: port})})
+		require.Equal(t, want, p.DNSServer(), port)
+	}
+}

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	mdns "github.com/miekg/dns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -122,20 +121,9 @@ func succeeds(ctx context.Context, probe func(context.Context) error) bool {
 	return false
 }
 
-// dial connects from the client. Binding its address proves that the socket is in the right namespace.
-func (r *rig) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	from := netip.AddrPortFrom(r.options.Client.IP, 0)
-	d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(from)}
-	if network == "udp4" {
-		d.LocalAddr = net.UDPAddrFromAddrPort(from)
-	}
-	err = r.options.Client.do(func() (err error) { conn, err = d.DialContext(ctx, network, address); return err })
-	return conn, err
-}
-
 func (r *rig) connectTo(address string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		conn, err := r.dial(ctx, "tcp4", address)
+		conn, err := r.options.Client.dial(ctx, "tcp4", address)
 		if err != nil {
 			return err
 		}
@@ -152,20 +140,8 @@ func (r *rig) probe(ctx context.Context) error {
 	return conn.Close()
 }
 
-// query asks the DNS server over both protocols. Any answer counts.
 func (r *rig) query(ctx context.Context) error {
-	question := new(mdns.Msg).SetQuestion(mdns.Fqdn(r.options.Domain), mdns.TypeSOA)
-	for _, network := range []string{"udp4", "tcp4"} {
-		conn, err := r.dial(ctx, network, netip.AddrPortFrom(r.options.DNS, dns.Port).String())
-		if err != nil {
-			return err
-		}
-		_, _, err = new(mdns.Client).ExchangeWithConnContext(ctx, question, &mdns.Conn{Conn: conn})
-		if err := errors.Join(err, conn.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.options.Client.query(ctx, r.options.DNS, r.options.Domain)
 }
 
 // receive sends a datagram from the outside to the node port, and the server's reply back.
