@@ -14,7 +14,7 @@ import (
 )
 
 // withSlowRules runs a test in virtual time. Pod a is the only endpoint, and each later sync takes latency.
-func withSlowRules(t *testing.T, latency time.Duration, test func(t *testing.T, b *fixture)) {
+func withSlowRules(t *testing.T, latency time.Duration, test func(b *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
@@ -26,19 +26,19 @@ func withSlowRules(t *testing.T, latency time.Duration, test func(t *testing.T, 
 		b.rules.mu.Lock()
 		b.rules.latency = latency
 		b.rules.mu.Unlock()
-		test(t, b)
+		test(b)
 	})
 }
 
 func TestStopWaitsForSlowRules(t *testing.T) {
 	for _, latency := range []time.Duration{2 * time.Second, nftTimeout - time.Millisecond} {
 		for stopped, remaining := range map[string]string{"a": "b", "b": "a"} {
-			withSlowRules(t, latency, func(t *testing.T, b *fixture) {
+			withSlowRules(t, latency, func(b *fixture) {
 				b.setPodStatus("b", corev1.ConditionTrue, nil)
 				synctest.Wait() // the sync that adds b is in progress
 				defer b.BeginContainerStop(podAt(stopped, "10.1.0.1").UID, true, time.Second)()
 				for range 3 {
-					require.Equal(t, remaining, b.rules.currentEndpoints(), "stopping %s with a latency of %s", stopped, latency)
+					require.Equal(b.t, remaining, b.rules.currentEndpoints(), "stopping %s with a latency of %s", stopped, latency)
 					time.Sleep(latency)
 				}
 			})
@@ -48,12 +48,12 @@ func TestStopWaitsForSlowRules(t *testing.T) {
 
 func TestOnlyPodLosesItsTrafficInTimeWithSlowRules(t *testing.T) {
 	const grace = time.Minute
-	withSlowRules(t, nftTimeout-time.Second, func(t *testing.T, b *fixture) {
+	withSlowRules(t, nftTimeout-time.Second, func(b *fixture) {
 		defer b.BeginContainerStop("a", true, grace)()
 		time.Sleep(grace - applyTimeout - time.Second)
-		require.Equal(t, "a", b.rules.currentEndpoints(), "the margin is at most the longest wait for the rules")
+		require.Equal(b.t, "a", b.rules.currentEndpoints(), "the margin is at most the longest wait for the rules")
 		time.Sleep(applyTimeout + time.Second - drainTime)
-		require.Empty(t, b.rules.currentEndpoints())
+		require.Empty(b.t, b.rules.currentEndpoints())
 	})
 }
 
@@ -72,7 +72,7 @@ func (r *hangingRules) Apply(ctx context.Context, states []services.State) error
 }
 
 func TestHangingNFTDelaysOnlyTheFirstStop(t *testing.T) {
-	withSlowRules(t, 2*time.Second, func(t *testing.T, b *fixture) {
+	withSlowRules(t, 2*time.Second, func(b *fixture) {
 		synctest.Wait()
 		rules := &hangingRules{fakeRules: b.rules}
 		b.Rules = rules
@@ -83,10 +83,10 @@ func TestHangingNFTDelaysOnlyTheFirstStop(t *testing.T) {
 			return time.Since(began)
 		}
 		rules.hangs.Store(true)
-		require.Equal(t, applyTimeout, stopTakes())
-		require.Equal(t, stalledApplyTimeout, stopTakes())
+		require.Equal(b.t, applyTimeout, stopTakes())
+		require.Equal(b.t, stalledApplyTimeout, stopTakes())
 		rules.hangs.Store(false)
 		time.Sleep(time.Minute)
-		require.GreaterOrEqual(t, stopTakes(), 2*time.Second, "nft has recovered")
+		require.GreaterOrEqual(b.t, stopTakes(), 2*time.Second, "nft has recovered")
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,7 +49,7 @@ type fakeNode struct {
 	located int
 }
 
-func withNode(t *testing.T, name string, test func(t *testing.T, n *fakeNode)) {
+func withNode(t *testing.T, name string, test func(n *fakeNode)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -63,22 +64,23 @@ func withNode(t *testing.T, name string, test func(t *testing.T, n *fakeNode)) {
 				n.queries += strconv.Itoa(from.PID)
 				return n.errors[from.PID]
 			}
-			test(t, n)
+			test(n)
 		})
 	})
 }
 
 // run calls Check every ten seconds, and returns an X for each call that reports a failure, and otherwise a dot.
-func (n *fakeNode) run(calls int) (results string) {
+func (n *fakeNode) run(calls int) string {
+	var results strings.Builder
 	for range calls {
 		time.Sleep(10 * time.Second)
 		if n.Check(n.t.Context(), n.pods) != "" {
-			results += "X"
+			results.WriteByte('X')
 		} else {
-			results += "."
+			results.WriteByte('.')
 		}
 	}
-	return results
+	return results.String()
 }
 
 func allPodsFail(err error) map[int]error { return map[int]error{1: err, 2: err, 3: err} }
@@ -86,28 +88,28 @@ func allPodsFail(err error) map[int]error { return map[int]error{1: err, 2: err,
 func socketError(err error) error { return &net.OpError{Op: "read", Net: "udp4", Err: err} }
 
 func TestWorkingNetworkCostsOneQueryAMinute(t *testing.T) {
-	withNode(t, "", func(t *testing.T, n *fakeNode) {
-		require.NotContains(t, n.run(18), "X")
-		require.Equal(t, "111", n.queries)
-		require.Equal(t, 1, n.located)
+	withNode(t, "", func(n *fakeNode) {
+		require.NotContains(n.t, n.run(18), "X")
+		require.Equal(n.t, "111", n.queries)
+		require.Equal(n.t, 1, n.located)
 
 		n.pods = n.pods[:2]
-		require.NotContains(t, n.run(12), "X")
-		require.Equal(t, "11122", n.queries, "pod 1 is gone")
+		require.NotContains(n.t, n.run(12), "X")
+		require.Equal(n.t, "11122", n.queries, "pod 1 is gone")
 	})
 }
 
 func TestBrokenNetworkIsReportedUntilItIsRepaired(t *testing.T) {
 	for _, err := range []error{os.ErrDeadlineExceeded, unix.ECONNREFUSED, unix.EHOSTUNREACH, unix.ENETUNREACH} {
 		for pods := 1; pods <= 3; pods++ {
-			withNode(t, fmt.Sprint(err, pods), func(t *testing.T, n *fakeNode) {
+			withNode(t, fmt.Sprint(err, pods), func(n *fakeNode) {
 				n.pods = n.pods[:pods]
-				require.Equal(t, ".", n.run(1))
+				require.Equal(n.t, ".", n.run(1))
 				n.errors = allPodsFail(socketError(err))
-				require.Equal(t, ".......XXXXXXXXXXXXXXX", n.run(22))
-				require.Regexp(t, "^query from pod shop/web-.: read udp4: "+err.Error(), n.Check(t.Context(), n.pods))
+				require.Equal(n.t, ".......XXXXXXXXXXXXXXX", n.run(22))
+				require.Regexp(n.t, "^query from pod shop/web-.: read udp4: "+err.Error(), n.Check(n.t.Context(), n.pods))
 				n.errors = nil
-				require.Equal(t, "..", n.run(2))
+				require.Equal(n.t, "..", n.run(2))
 			})
 		}
 	}
@@ -127,40 +129,40 @@ func TestNoReportWithoutEvidenceAgainstTheNode(t *testing.T) {
 		"no file descriptors": func(n *fakeNode) { n.errors = allPodsFail(socketError(unix.EMFILE)) },
 		"hidden process":      func(n *fakeNode) { n.pods = n.pods[:1]; n.pods[0].Observed.Containers[0].ID = "hidden" },
 	} {
-		withNode(t, name, func(t *testing.T, n *fakeNode) {
+		withNode(t, name, func(n *fakeNode) {
 			n.errors = allPodsFail(timeout)
 			edit(n)
-			require.NotContains(t, n.run(60), "X")
-			require.LessOrEqual(t, n.located, 10, "at most one call a minute")
+			require.NotContains(n.t, n.run(60), "X")
+			require.LessOrEqual(n.t, n.located, 10, "at most one call a minute")
 		})
 	}
 }
 
 func TestShortOutagesDoNotAddUp(t *testing.T) {
-	withNode(t, "", func(t *testing.T, n *fakeNode) {
+	withNode(t, "", func(n *fakeNode) {
 		for range 5 {
 			n.errors = allPodsFail(unix.EHOSTUNREACH)
-			require.Equal(t, "..", n.run(2))
+			require.Equal(n.t, "..", n.run(2))
 			n.errors = nil
-			require.Equal(t, "......", n.run(6))
+			require.Equal(n.t, "......", n.run(6))
 		}
 	})
 }
 
 func TestFirewallThatAlsoBlocksTheHostIsReported(t *testing.T) {
-	withNode(t, "", func(t *testing.T, n *fakeNode) {
+	withNode(t, "", func(n *fakeNode) {
 		n.errors = allPodsFail(socketError(os.ErrDeadlineExceeded))
 		n.errors[0] = socketError(unix.EPERM)
-		require.Equal(t, "..X", n.run(3))
+		require.Equal(n.t, "..X", n.run(3))
 	})
 }
 
 func TestFailuresExpireWithoutATest(t *testing.T) {
-	withNode(t, "", func(t *testing.T, n *fakeNode) {
+	withNode(t, "", func(n *fakeNode) {
 		n.errors = allPodsFail(unix.EHOSTUNREACH)
-		require.Equal(t, "..X", n.run(3))
+		require.Equal(n.t, "..X", n.run(3))
 		n.pods = nil
-		require.Equal(t, "XXXXXXXXXXX..", n.run(13))
+		require.Equal(n.t, "XXXXXXXXXXX..", n.run(13))
 	})
 }
 
