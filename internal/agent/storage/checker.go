@@ -1,5 +1,5 @@
 // Package storage finds out where data cannot be kept: on a disk that has turned read-only, on a disk that is no longer mounted
-// at the volume's path, or in an anonymous volume that hides a part of a claim. It writes nothing.
+// at the volume's path, or in an anonymous volume that hides a part of a claim. It changes no file.
 package storage
 
 import (
@@ -37,7 +37,7 @@ type Checker struct {
 	ImagesDir  func(ctx context.Context) (string, error)
 	Pods       func() []*podsync.Report
 	Mounts     func(ctx context.Context, containerID string) (runtime.ContainerMounts, error)
-	IsReadOnly func(path string) bool
+	IsReadOnly func(path string, survived *SurvivedErrors) bool
 	// Devices returns the devices of a running container's mounts, by their paths in the container.
 	Devices func(ctx context.Context, containerID string) (map[string]uint64, error)
 	// VolumePath returns the path of a volume on the host, or "".
@@ -45,6 +45,7 @@ type Checker struct {
 	IsOnOtherDevice func(path string, device uint64) bool
 
 	imagesDir    string
+	survived     SurvivedErrors
 	probes       host.Calls[string, bool]
 	deviceProbes host.Calls[diskMount, bool]
 
@@ -174,7 +175,7 @@ func (c *Checker) CheckDisks(ctx context.Context) {
 	calls := map[string]*host.Call[bool]{}
 	start := func(hostPath string) {
 		if calls[hostPath] == nil {
-			calls[hostPath], _ = c.probes.Start(hostPath, func() bool { return c.IsReadOnly(hostPath) })
+			calls[hostPath], _ = c.probes.Start(hostPath, func() bool { return c.IsReadOnly(hostPath, &c.survived) })
 		}
 	}
 	for _, dir := range nodeDirs {

@@ -91,7 +91,7 @@ func TestHungShareKeepsItsAnswerAndDelaysOneCheck(t *testing.T) {
 		c, serverIsBack := newChecker(mounts{{Name: "host", MountPath: "/var/db"}}), make(chan struct{})
 		defer close(serverIsBack)
 		var probes atomic.Int32
-		c.IsReadOnly = func(path string) bool {
+		c.IsReadOnly = func(path string, _ *SurvivedErrors) bool {
 			if path == "/share" && probes.Add(1) > 1 {
 				<-serverIsBack
 			}
@@ -117,11 +117,11 @@ func TestOnlyDirectoriesOfAReadOnlyMountCount(t *testing.T) {
 	require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
 	defer func() { require.NoError(t, unix.Unmount(dir, 0)) }()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "localtime"), nil, 0o600))
-	require.False(t, IsReadOnly(dir))
+	require.False(t, IsReadOnly(dir, &SurvivedErrors{}))
 	require.NoError(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
-	require.True(t, IsReadOnly(dir))
+	require.True(t, IsReadOnly(dir, &SurvivedErrors{}))
 	for _, path := range []string{filepath.Join(dir, "localtime"), filepath.Join(dir, "missing"), "/sys/fs/cgroup"} {
-		require.False(t, IsReadOnly(path), path)
+		require.False(t, IsReadOnly(path, &SurvivedErrors{}), path)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestOnlyRunningContainerKeepsAFormerDisk(t *testing.T) {
 		{Name: "host", MountPath: "/follows", MountPropagation: new(corev1.MountPropagationHostToContainer)},
 		{Name: "scratch", MountPath: "/scratch"},
 	})
-	c.IsReadOnly = func(string) bool { return false }
+	c.IsReadOnly = func(string, *SurvivedErrors) bool { return false }
 	c.VolumePath = func(*corev1.Pod, string) string { return "/mnt" }
 	c.IsOnOtherDevice = func(_ string, device uint64) bool { return device != 2 }
 	c.Devices = func(context.Context, string) (map[string]uint64, error) {

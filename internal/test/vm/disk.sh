@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests that an application waits for a disk that is mounted late, on a Debian machine that is reserved for this test.
+# Tests that an application waits for a disk that is mounted late, and that a disk which stops writing is reported, on a Debian
+# machine that is reserved for this test.
 #
 #   VM='ssh root@192.0.2.7' VM_CUT=COMMAND internal/test/vm/disk.sh bin/package
 #
@@ -75,5 +76,25 @@ $VM_CUT
 boot
 until_shows '^old photos' "$get_state"
 on 'grep "was on a disk at /mnt/usb" /run/status-before-mount && test ! -s /run/files-before-mount'
+
+step a disk that keeps writing after an error is not reported, and the checks do not write to it
+device=$(on 'basename "$(findmnt -no SOURCE /mnt/usb)"')
+# fail_disk MODE makes ext4 handle an error as the mount option errors=MODE says.
+fail_disk() { on "mount -o remount,errors=$1 /mnt/usb && echo test > /sys/fs/ext4/$device/trigger_fs_error"; }
+count_writes() { on "sync -f /mnt/usb && awk '{print \$7}' /sys/block/$device/stat"; }
+fail_disk continue
+until_shows '^1$' "cat /sys/fs/ext4/$device/errors_count"
+on 'touch /mnt/usb/photos/new'
+sleep 40 # nodelet checks the disks every 30 seconds, and probes the journal once after an error
+writes=$(count_writes)
+sleep 40
+test "$writes" = "$(count_writes)"
+status=$(on 'nodelet status')
+if grep ReadOnlyDisk <<<"$status"; then exit 1; fi
+
+step a disk that stops writing after an error is reported
+fail_disk remount-ro
+on '! touch /mnt/usb/photos/newer && grep /mnt/usb /proc/mounts'
+until_shows 'album: ReadOnlyDisk' 'nodelet status --problems || true'
 
 step passed
