@@ -30,7 +30,8 @@ func mountsOfProcess(pid int, filter mountinfo.FilterFunc) ([]*mountinfo.Info, e
 }
 
 // IsOnOtherDevice reports whether a path of the host now leads to another file system than the device from [MountDevices]. A missing
-// path is judged by its nearest parent. The call may hang on a network share.
+// path is judged by its nearest parent. Any other error, as from a share whose server is down, says nothing about mounts. The call may
+// hang on a network share.
 func IsOnOtherDevice(path string, device uint64) bool {
 	var stat unix.Stat_t
 	if unix.Stat(path, &stat) == nil && stat.Dev == device {
@@ -40,7 +41,10 @@ func IsOnOtherDevice(path string, device uint64) bool {
 	if isVolatile(dir) {
 		return false
 	}
-	for !exists(dir) {
+	for err := unix.Lstat(dir, &stat); err != nil; err = unix.Lstat(dir, &stat) {
+		if !errors.Is(err, unix.ENOENT) {
+			return false
+		}
 		dir = filepath.Dir(dir)
 	}
 	tree, err := subtreeAt(dir) // on btrfs, stat and the mount table have different numbers for one file system
