@@ -19,7 +19,7 @@ func (p *Proxy) List() agentapi.ServiceList {
 		out.Problem = f.otherProxy + " serves the Services of this machine"
 	}
 	for _, s := range p.States() {
-		out.Items = append(out.Items, stateOf(&s, p.Host.NodeIPs()[0]))
+		out.Items = append(out.Items, stateOf(&s, p.Host.NodeIPs()))
 	}
 	return out
 }
@@ -33,14 +33,16 @@ func (p *Proxy) Outages() (list []services.Service, rulesError string) {
 	return f.outages, f.problem
 }
 
-func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
+func stateOf(s *services.State, nodeIPs []string) agentapi.ServiceState {
 	out := agentapi.ServiceState{
 		Namespace: s.Namespace, Name: s.Name, Type: string(s.Spec.Type), ClusterIP: s.Spec.ClusterIP, Ports: []string{}, Endpoints: []string{},
 		Message: s.NoEndpointsReason(), Problems: s.Problems,
 	}
 	switch s.Spec.Type {
 	case corev1.ServiceTypeLoadBalancer:
-		out.External = hostIP
+		if ip := firstIPv4(nodeIPs); ip.IsValid() { // Services are not served over IPv6
+			out.External = ip.String()
+		}
 	case corev1.ServiceTypeExternalName:
 		out.External = s.Spec.ExternalName
 	default:
