@@ -23,11 +23,16 @@ type cniPlugin struct {
 	Bridge           string `json:"bridge"`
 	IsGateway        bool   `json:"isGateway"`
 	IsDefaultGateway bool   `json:"isDefaultGateway"`
-	IPAM             struct {
-		Type string `json:"type"`
-	} `json:"ipam"`
+	IPAM             ipam   `json:"ipam"`
 	// MTU is not decoded, because each plugin chooses its type.
 	MTU json.RawMessage `json:"mtu"`
+}
+
+// ipam is a plugin's address management. Subnet and Ranges are not decoded, because each type chooses their form.
+type ipam struct {
+	Type   string          `json:"type"`
+	Subnet json.RawMessage `json:"subnet"`
+	Ranges json.RawMessage `json:"ranges"`
 }
 
 // cniNetwork is a network configuration: a list, or one plug-in by itself.

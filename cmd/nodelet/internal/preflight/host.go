@@ -49,6 +49,10 @@ func checkClock(m Machine) Result {
 	return ok(name, "%s, synchronized", now)
 }
 
+// The kernel forwards between all interfaces, and routedAccess protects only pods and Services.
+const routerNote = "forwarding makes this machine a router between its networks: unless a firewall prevents it, " +
+	"a neighbor on one network can reach the others; see nodelet help security"
+
 // checkForwarding checks IPv4 forwarding, which the bridge plugin and routed networks need.
 func checkForwarding(m Machine) Result {
 	const name, path = "forwarding", "/proc/sys/net/ipv4/ip_forward"
@@ -59,9 +63,11 @@ func checkForwarding(m Machine) Result {
 		return warn(name, "check that IPv4 forwarding is on: sysctl net.ipv4.ip_forward", "cannot read %s", path)
 	default:
 		const sysctlFile = "/etc/sysctl.d/99-nodelet.conf"
-		return fail(name, "sysctl -w net.ipv4.ip_forward=1, and the same setting in "+sysctlFile+" to keep it",
-			"net.ipv4.ip_forward is %s: pods cannot reach other hosts", value).
-			withChanges(Change{File: sysctlFile, Edit: replaceWith("net.ipv4.ip_forward = 1\n")}, Change{File: path, Edit: replaceWith("1\n")})
+		r := fail(name, "sysctl -w net.ipv4.ip_forward=1 # to keep this after a reboot, put the same setting into "+sysctlFile,
+			"net.ipv4.ip_forward is %s: pods cannot reach DNS or other hosts, and other hosts cannot reach published ports", value)
+		r.SideEffect = routerNote
+		return r.withChanges(
+			Change{File: sysctlFile, Edit: replaceWith("net.ipv4.ip_forward = 1\n")}, Change{File: path, Edit: replaceWith("1\n")})
 	}
 }
 

@@ -54,7 +54,11 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 	_, network := checkCNIConfig(p.machine, p.runtime.config.CNIConfDir())
 	p.bridge = network.bridge()
 	_, errBridge := netlink.LinkByName(p.bridge)
+	hadNoGateway := lacksGateway(p.bridge)
 	results := p.startPods(ctx, t)
+	if hadNoGateway && !lacksGateway(p.bridge) {
+		results = append(results, restoredGatewayResult(p.bridge))
+	}
 	errRemove := t.removeSandboxes(ctx)
 	if _, created := errors.AsType[netlink.LinkNotFoundError](errBridge); created && errRemove == nil {
 		removeUnusedBridge(p.bridge)
@@ -69,18 +73,6 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 func (p podTrial) prevents(r Result) bool {
 	unrelated := slices.Contains([]string{"clock", "kubeconfig", "API server", "cluster time"}, r.Name)
 	return r.Status == Fail && !unrelated && (r.Name != "cgroup driver" || p.runtime.systemdDriver)
-}
-
-// removeUnusedBridge removes a bridge without ports. The bridge plugin creates it again for the next pod.
-func removeUnusedBridge(name string) {
-	bridge, err := netlink.LinkByName(name)
-	if err != nil {
-		return
-	}
-	links, err := netlink.LinkList()
-	if err == nil && !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().MasterIndex == bridge.Attrs().Index }) {
-		_ = netlink.LinkDel(bridge) // the first pod would create it anyway
-	}
 }
 
 func (p podTrial) startPods(ctx context.Context, t *trial) []Result {
@@ -153,7 +145,8 @@ func (p podTrial) sendPackets(ctx context.Context, t *trial, client, server stri
 	}
 	results := []Result{ok(checkTraffic, "packets pass %s", describePaths(report.Open))}
 	if len(report.Blocked) > 0 {
-		results[0] = blockedResult(report, readFirewalls(ctx, p.machine, p.bridge))
+		results[0] = explainBlocked(report, readConnectionTable(p.machine),
+			func() firewalls { return readFirewalls(ctx, p.machine, p.bridge) })
 	}
 	if slices.Contains(report.Open, reach.Inbound) {
 		results = append(results, checkUFW(ctx, strings.TrimPrefix(table, "/"))...)

@@ -74,6 +74,7 @@ const callTimeout = 5 * time.Second
 // Run runs the checks sequentially. If c is nil, it skips those that need a configuration.
 func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list := []Result{checkRoot(m), checkKernel(m), checkClock(m), checkCgroups(m), checkForwarding(m)}
+	list = append(list, readConnectionTable(m).check()...)
 	if c == nil {
 		return list
 	}
@@ -84,6 +85,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
+	list = append(list, r.checkIPv6Only(m, c)...)
 	list = append(list, r.checkTuning(ctx, m)...)
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownGroups()), rootDirLock.pid > 0))
 	list = append(list, checkDisk(m, c, r.config.ContainerdRootDir))

@@ -128,7 +128,8 @@ func TestHostFileProblems(t *testing.T) {
 		},
 		"no forwarding": {
 			files{"/proc/sys/net/ipv4/ip_forward": "0\n"},
-			[]string{"fail forwarding: net.ipv4.ip_forward is 0: pods cannot reach other hosts | sysctl -w net.ipv4.ip_forward=1, and the same setting in /etc/sysctl.d/99-nodelet.conf to keep it"},
+			[]string{"fail forwarding: net.ipv4.ip_forward is 0: pods cannot reach DNS or other hosts, and other hosts cannot reach published ports | " +
+				"sysctl -w net.ipv4.ip_forward=1 # to keep this after a reboot, put the same setting into /etc/sysctl.d/99-nodelet.conf"},
 		},
 		"no nftables": {
 			files{"/usr/sbin/nft": ""},

@@ -20,7 +20,7 @@ func TestUFWBypassIsAnnounced(t *testing.T) {
 }
 
 func TestPublishedPorts(t *testing.T) {
-	require.Equal(t, []publishedPort{{"tcp", "5432", "80"}}, hostPorts(network.Rules{
+	require.Equal(t, []publishedPort{{"tcp", "5432", "80", ""}}, hostPorts(network.Rules{
 		"CNI-DN-1": {
 			"-s 10.88.0.0/24 -p tcp -m tcp --dport 5432 -j CNI-HOSTPORT-SETMARK",
 			"-p tcp -m tcp --dport 5432 -j DNAT --to-destination 10.88.0.2:80",
@@ -28,13 +28,15 @@ func TestPublishedPorts(t *testing.T) {
 		},
 		"DOCKER": {"-p tcp -m tcp --dport 82 -j DNAT --to-destination 172.17.0.2:82"},
 	}))
-	require.Equal(t, []publishedPort{{"tcp", "80", "8080"}, {"udp", "30053", "5353"}}, servicePorts(`table ip nodelet {
+	want := []publishedPort{{"tcp", "80", "8080", ""}, {"tcp", "31000", "8080", "shop/web"}, {"udp", "30053", "5353", ""}}
+	require.Equal(t, want, servicePorts(`table ip nodelet {
 	map service-ips {
 		elements = { 10.96.0.10 . tcp . 80 : goto service/shop/web/tcp/80 }
 	}
 	map machine-ports {
 		elements = { tcp . 80 : goto service/shop/web/tcp/80,
 			     tcp . 81 : drop,
+			     tcp . 31000 : goto service/shop/web/tcp/80,
 			     udp . 30053 : goto service/shop/dns/udp/53 }
 	}
 	chain service/shop/web/tcp/80 {
@@ -64,7 +66,7 @@ func TestPortsThatUFWAppearsToDeny(t *testing.T) {
 		"route rule, wrong port": {"DROP", "", port + "DROP", true},
 	} {
 		filter := network.Rules{"INPUT": {c.policy}, "ufw-user-input": strings.Split(c.input, "\n"), "ufw-user-forward": {c.forward}}
-		results := ufwResults(filter, []publishedPort{{"tcp", "5432", "80"}})
+		results := ufwResults(filter, []publishedPort{{"tcp", "5432", "80", ""}})
 		if !c.listed {
 			require.Empty(t, results, name)
 			continue
@@ -72,6 +74,20 @@ func TestPortsThatUFWAppearsToDeny(t *testing.T) {
 		require.Len(t, results, 1, name)
 		require.Contains(t, lines(results[0])[0], "warn ufw: published ports are open, although ufw appears to deny them: 5432/tcp (pod port 80)", name)
 	}
+}
+
+func TestUFWAdviceForANodePortKeepsTheSiteOpen(t *testing.T) {
+	site, spare, other := publishedPort{"tcp", "80", "8080", ""}, publishedPort{"tcp", "31000", "8080", "shop/web"}, publishedPort{"tcp", "5432", "5432", ""}
+	fix := func(ports ...publishedPort) string {
+		results := ufwResults(network.Rules{"INPUT": {"DROP"}, "ufw-user-input": {"-p tcp -m tcp --dport 80 -j ACCEPT"}}, ports)
+		require.Len(t, results, 1)
+		return results[0].Fix
+	}
+	const setting = "LoadBalancer shop/web, set allocateLoadBalancerNodePorts: false"
+	require.Contains(t, fix(site, spare), setting)
+	require.NotContains(t, fix(site, spare), "route deny")
+	require.Regexp(t, setting+".*ufw route deny", fix(site, spare, other))
+	require.NotContains(t, fix(site, other), "allocateLoadBalancerNodePorts")
 }
 
 // FuzzFirewallListings checks that the parsers invent no port, and that no later rule overrides a denial.
