@@ -86,6 +86,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
+		warnUnservedHostPorts(cmd.Context(), &l.Config, plan)
 		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory))
 		printNotes(cmd, plan.Notes...)
 		if f.notesRestarts {

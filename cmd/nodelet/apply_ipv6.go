@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// warnUnservedHostPorts warns of host ports on IPv6 addresses if the pod network has no IPv6. The portmap plugin skips those silently.
+// The runtime is contacted only if the inputs have such a port.
+func warnUnservedHostPorts(ctx context.Context, c *config.Configuration, plan *manifests.Plan) {
+	warnings := ipv6HostPortWarnings(plan.Inputs)
+	if len(warnings) == 0 {
+		return
+	}
+	if machine, err := preflight.LocalMachine(""); err == nil && preflight.PodsHaveOnlyIPv4(ctx, machine, c) {
+		plan.Warnings = append(plan.Warnings, warnings...)
+	}
+}
+
+// ipv6HostPortWarnings returns the warnings for a pod network that has only IPv4.
+func ipv6HostPortWarnings(inputs []objects.Object) (warnings []string) {
+	for _, o := range inputs {
+		var spec *corev1.PodSpec
+		if p, isPod := o.(*corev1.Pod); isPod {
+			spec = &p.Spec
+		} else if template := apis.TemplateOf(o); template != nil {
+			spec = &template.Spec
+		}
+		if spec == nil || spec.HostNetwork {
+			continue
+		}
+		for c := range pod.Containers(spec) {
+			for _, port := range c.Ports {
+				if ip, _ := netip.ParseAddr(port.HostIP); port.HostPort > 0 && ip.Unmap().Is6() {
+					warnings = append(warnings, fmt.Sprintf(
+						"%s %s: host port %d on %s answers no IPv6 client, because pods have only IPv4; use an IPv4 hostIP, or hostNetwork: true",
+						apis.KindOf(o), pod.KeyOf(o), port.HostPort, ip))
+				}
+			}
+		}
+	}
+	return warnings
+}
