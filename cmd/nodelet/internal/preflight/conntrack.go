@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	checkConnections = "connections"
+	checkConntrack = "conntrack"
 	// crowdedPercent is below 100, because entries expire all the time in a table that overflows.
 	crowdedPercent = 90
 )
@@ -43,9 +43,9 @@ func (t connectionTable) check() []Result {
 	case t.limit == 0:
 		return nil
 	case t.isCrowded():
-		return []Result{warn(checkConnections, t.fix(), "%s: the kernel drops new connections while it is full", t.usage())}
+		return []Result{warn(checkConntrack, t.fix(), "%s: the kernel drops new connections while it is full", t.usage())}
 	}
-	return []Result{ok(checkConnections, "%s", t.usage())}
+	return []Result{ok(checkConntrack, "%s", t.usage())}
 }
 
 // explainBlocked names the cause of lost packets. A full table drops packets on every path, so a firewall is blamed only if the table

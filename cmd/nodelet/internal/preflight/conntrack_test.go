@@ -26,7 +26,7 @@ func TestConnectionTableIsComparedWithItsLimit(t *testing.T) {
 			}).machine(t)
 			var got Result
 			for _, r := range Run(t.Context(), m, nil) {
-				if r.Name == checkConnections {
+				if r.Name == checkConntrack {
 					got = r
 					require.Contains(t, r.Message, "has "+c.count+" of "+c.limit+" entries")
 				}
