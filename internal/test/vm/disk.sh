@@ -77,7 +77,7 @@ boot
 until_shows '^old photos' "$get_state"
 on 'grep "was on a disk at /mnt/usb" /run/status-before-mount && test ! -s /run/files-before-mount'
 
-step a disk that keeps writing after an error is not reported, and the checks do not write to it
+step a disk that keeps writing after an error is not reported, and nodelet writes nothing to it
 device=$(on 'basename "$(findmnt -no SOURCE /mnt/usb)"')
 # fail_disk MODE makes ext4 handle an error as the mount option errors=MODE says.
 fail_disk() { on "mount -o remount,errors=$1 /mnt/usb && echo test > /sys/fs/ext4/$device/trigger_fs_error"; }
