@@ -25,11 +25,23 @@ image docker.io/library/busybox:1.37 >/var/lib/nodelet/images/busybox.tar
 truncate -s 64M /srv/usb.img
 mkfs.ext4 -q /srv/usb.img
 mount /srv/usb.img /mnt/usb
+# A slow machine may need more than a minute to get as far as the pod's volumes.
+cat >/usr/local/sbin/late-disk <<'SCRIPT'
+#!/bin/sh
+sleep 60
+for _ in \$(seq 60); do
+  nodelet status >/run/status-before-mount
+  grep -q 'was on a disk' /run/status-before-mount && break
+  sleep 2
+done
+ls -A /mnt/usb >/run/files-before-mount
+mount /srv/usb.img /mnt/usb
+SCRIPT
 cat >/etc/systemd/system/late-disk.service <<UNIT
 [Unit]
 After=nodelet.service
 [Service]
-ExecStart=sh -c 'sleep 60; nodelet status > /run/status-before-mount; ls -A /mnt/usb > /run/files-before-mount; mount /srv/usb.img /mnt/usb'
+ExecStart=sh /usr/local/sbin/late-disk
 [Install]
 WantedBy=multi-user.target
 UNIT
