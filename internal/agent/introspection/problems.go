@@ -65,7 +65,7 @@ func (v *View) Problems() []agentapi.Problem {
 	found := problems.Find(s)
 	v.problemsMu.Lock()
 	defer v.problemsMu.Unlock()
-	return v.tracker.Update(found, s.Undecided, time.Now())
+	return v.tracker.Update(found, problems.Undecided(s), time.Now())
 }
 
 // Notices returns the problems for notifications, as of the last call of Problems.

@@ -146,6 +146,9 @@ func Find(s *State) []Finding {
 		f.addClosedServices(s.ClosedServices)
 		f.addServiceOutages(s.Network.Services)
 	}
+	if len(f) == 0 {
+		return nil
+	}
 	ignored := ignoredKinds(s)
 	f = slices.DeleteFunc(f, func(found Finding) bool { return slices.Contains(ignored[found.Object], found.Kind) })
 	f.putHiddenDataFirst()

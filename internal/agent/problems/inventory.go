@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -22,6 +23,8 @@ type inventory struct {
 	podsOf map[apps.Key][]*corev1.Pod
 	// barePods are the local pods that no workload owns.
 	barePods []*corev1.Pod
+	// refusalsOf has the refused pulls by the name of their owner.
+	refusalsOf map[string][]*images.Refusal
 	// measured has the results of readinessOfWorkload.
 	measured map[*workload.Progress]readiness
 
@@ -36,6 +39,7 @@ type inventory struct {
 func newInventory(s *State) *inventory {
 	in := &inventory{
 		State: s, podsOf: make(map[apps.Key][]*corev1.Pod, len(s.Workloads)), measured: map[*workload.Progress]readiness{},
+		refusalsOf:    groupBy(s.RefusedPulls, func(r *images.Refusal) string { return r.Owner.String() }),
 		localServices: sync.OnceValue(func() *serviceIndex { return newServiceIndex(s) }),
 		podsByRef: sync.OnceValue(func() map[objects.Ref][]*corev1.Pod {
 			return groupBy(s.Pods, func(p *corev1.Pod) objects.Ref { return objects.RefOf(p) })
@@ -121,6 +125,16 @@ func isReady(p *corev1.Pod) bool { return podutil.IsPodReady(p) && p.DeletionTim
 
 func readyPods(pods []*corev1.Pod) []*corev1.Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return !isReady(p) })
+}
+
+// countReady returns the number of ready pods, without those beyond the desired number.
+func countReady(pods []*corev1.Pod, desired int) (n int) {
+	for _, p := range pods {
+		if isReady(p) {
+			n++
+		}
+	}
+	return min(n, desired)
 }
 
 // isInitializing reports whether an init container runs, and the regular containers have not started.

@@ -89,7 +89,7 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
 	s := State{Drained: isDrained}
 	s.Initialized = true
-	return s.Undecided
+	return Undecided(&s)
 }
 
 // A timeline has one character for every 30 seconds:

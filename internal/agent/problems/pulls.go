@@ -9,10 +9,8 @@ import (
 
 // addRefusedPulls adds the condition of pods that start only because their last image is still on the node.
 func (f *findings) addRefusedPulls(s subject) {
-	for _, r := range s.RefusedPulls {
-		if r.Owner.String() == s.name {
-			f.add(0, refusalProblem(r))
-		}
+	for _, r := range s.refusalsOf[s.name] {
+		f.add(0, refusalProblem(*r))
 	}
 }
 

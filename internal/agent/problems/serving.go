@@ -47,7 +47,7 @@ func (r readiness) isServing() bool { return r.ready > 0 && r.obstacle == "" }
 // that the manifests declare. A rollback does not restore a Service, so its selector may match only the pods of a failed release.
 func (in *inventory) readinessOf(pods []*corev1.Pod, desired int, declared ...*corev1.Pod) readiness {
 	ready := readyPods(pods)
-	r := readiness{ready: min(len(ready), desired), desired: desired}
+	r := readiness{ready: countReady(ready, desired), desired: desired}
 	if r.ready == 0 {
 		return r
 	}

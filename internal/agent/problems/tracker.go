@@ -62,7 +62,7 @@ type entry struct {
 	// isFailure means that the latest finding had no grace period.
 	isFailure bool
 	// undecided is the present state of a condition that is absent but may not be over. It is only set if the condition has been
-	// undecided ever since it was last found. See [State.Undecided].
+	// undecided ever since it was last found. See [Undecided].
 	undecided *agentapi.Problem
 	// lasted is the sum of the periods in which the condition was present. downFor is how much of that time the object has been down
 	// since it last served.
@@ -90,14 +90,14 @@ func NewTracker(confirmed []agentapi.Problem, now time.Time) *Tracker {
 	for _, p := range confirmed {
 		p.SeemsOver = false
 		t.entries[KeyOf(&p)] = &entry{
-			latest: p, undecided: new(State).Undecided(p), seenAt: now, holds: true, downAt: now, isListed: true, confirmed: &p,
+			latest: p, undecided: Undecided(new(State))(p), seenAt: now, holds: true, downAt: now, isListed: true, confirmed: &p,
 		}
 	}
 	return t
 }
 
 // Update takes the conditions that are present now, and returns the conditions that have lasted long enough to be problems. If
-// several conditions have the same kind and object, only the first counts. Callers pass [State.Undecided] as undecided.
+// several conditions have the same kind and object, only the first counts. Callers pass the result of [Undecided] as undecided.
 func (t *Tracker) Update(found []Finding, undecided func(agentapi.Problem) *agentapi.Problem, now time.Time) (current []agentapi.Problem) {
 	seen, ordinarySince := map[Key]bool{}, map[Key]time.Time{}
 	for _, f := range found {

@@ -2,6 +2,7 @@ package problems
 
 import (
 	"slices"
+	"sync"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -10,19 +11,33 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// Undecided is called for a problem that [Find] no longer returns. Usually that means that the problem is over, and the result is
-// nil. Otherwise the result is the problem as it stands now, with a cause that says why nodelet cannot tell yet.
-func (s *State) Undecided(p agentapi.Problem) *agentapi.Problem {
+// Undecided returns the function that judges a problem which [Find] no longer returns. Usually that means that the problem is over,
+// and the result is nil. Otherwise the result is the problem as it stands now, with a cause that says why nodelet cannot tell yet.
+func Undecided(s *State) func(agentapi.Problem) *agentapi.Problem {
+	a := &attempts{
+		State: s, byName: sync.OnceValue(s.newAttempts), inventory: sync.OnceValue(func() *inventory { return newInventory(s) }),
+	}
+	return a.undecided
+}
+
+// attempts is a State with the indexes that all absent problems share. Each index is built at its first use.
+type attempts struct {
+	*State
+	byName    func() map[string]apps.Key
+	inventory func() *inventory
+}
+
+func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
 	isFailure := p.Kind == agentapi.ProblemReleaseFailed || p.Kind == agentapi.ProblemJobFailed
-	switch key, isTried := s.newAttemptOf(p.Object); {
+	switch key, isTried := a.byName()[p.Object]; {
 	case p.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), p.Kind): // a problem of the node or of a file
 		return nil
-	case !s.Initialized:
+	case !a.Initialized:
 		p.Cause, p.Down = "the agent is starting, so it cannot tell yet whether the problem is over", false
-	case s.Drained: // no pod runs, so an outage continues
+	case a.Drained: // no pod runs, so an outage continues
 		p.Cause = "the node is drained, so nodelet cannot tell whether the problem is over"
 	case isFailure && isTried:
-		r := newInventory(s).readinessOfObject(key)
+		r := a.inventory().readinessOfObject(key)
 		p.Cause, p.Down = sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
 	default:
 		return nil
@@ -30,18 +45,20 @@ func (s *State) Undecided(p agentapi.Problem) *agentapi.Problem {
 	return &p
 }
 
-func (s *State) newAttemptOf(object string) (key apps.Key, isTried bool) {
+// newAttempts returns the workloads and SidecarSets that are being tried, by the names that their problems have.
+func (s *State) newAttempts() map[string]apps.Key {
+	byName := map[string]apps.Key{}
 	for i := range s.Workloads {
-		if w := &s.Workloads[i]; w.Key.String() == object {
-			return w.Key, isBeingTried(w)
+		if w := &s.Workloads[i]; isBeingTried(w) {
+			byName[w.Key.String()] = w.Key
 		}
 	}
 	for _, set := range s.SidecarSets {
-		if key = objects.RefOf(set.Set); key.String() == object {
-			return key, set.Progress.State == sidecarset.StateUpdating
+		if key := objects.RefOf(set.Set); set.Progress.State == sidecarset.StateUpdating {
+			byName[key.String()] = key
 		}
 	}
-	return apps.Key{}, false
+	return byName
 }
 
 // isBeingTried reports whether the run of a Job, or the revision of another workload, has yet to show that it works.

@@ -27,9 +27,11 @@ func describeWait(reason string, awaited pod.Awaited) string {
 }
 
 func (f *findings) addWaiting(s subject, grace time.Duration, what, detail string) {
+	measured := s.measure()
 	*f = append(*f, Finding{Grace: grace, IsOrdinary: s.isStarting, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemUpdateWaiting, Object: s.name, Cause: sentence(s.describe(applicationIsServing), "its update waits for "+what),
-		Remedy: "see nodelet status " + s.name, Detail: detail, Down: s.isDown(), Release: s.release,
+		Kind: agentapi.ProblemUpdateWaiting, Object: s.name, Down: measured.isDown(), Release: s.release,
+		Cause:  sentence(measured.describe(applicationIsServing), "its update waits for "+what),
+		Remedy: "see nodelet status " + s.name, Detail: detail,
 	}})
 }
 

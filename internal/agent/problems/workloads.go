@@ -13,6 +13,7 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"k8s.io/utils/ptr"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -34,9 +35,10 @@ const (
 // subject is a workload, a bare Pod or a SidecarSet, with its pods.
 type subject struct {
 	*inventory
-	readiness
 	name string
 	pods []*corev1.Pod
+	// ready and desired count the pods.
+	ready, desired int
 	// release is the number of the release that has brought the subject's current version, or 0.
 	release int
 	// isStarting means that the subject is in a step of a healthy start or update. See [Finding.IsOrdinary].
@@ -55,6 +57,14 @@ func (s *subject) restartCommand() string {
 
 func (s *subject) stopAndStartCommand() string {
 	return "nodelet stop " + s.name + " && nodelet start " + s.name
+}
+
+// measure returns whether the subject serves. Only the description of a problem needs that, so a healthy node's Services are not read.
+func (s *subject) measure() readiness {
+	if s.workload != nil {
+		return s.readinessOfWorkload(s.workload)
+	}
+	return s.readinessOf(s.pods, s.desired)
 }
 
 func (f *findings) addWorkloads(in *inventory) {
@@ -77,7 +87,7 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 		return
 	}
 	s := subject{inventory: in, name: objects.RefOf(p).String(), pods: []*corev1.Pod{p}, release: in.releaseAt(progress.Origin, in.Now).Number}
-	s.readiness = in.readinessOf(s.pods, 1)
+	s.ready, s.desired = countReady(s.pods, 1), 1
 	if s.ready == 0 && p.Status.Phase != corev1.PodSucceeded && !progress.Outdated {
 		s.isStarting = p.Status.Phase == corev1.PodPending
 		f.addUnavailable(s, false)
@@ -98,8 +108,8 @@ func (f *findings) addPodFaults(s subject) {
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	st, history := &w.Status, &w.State.Rollout.History
-	s := subject{inventory: in, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w), workload: w}
-	s.readiness = in.readinessOfWorkload(w)
+	s := subject{inventory: in, workload: w, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w)}
+	s.ready, s.desired = countReady(s.pods, w.Status.Replicas), w.Status.Replicas
 	switch failed := in.failureOf(w); {
 	case failed != nil:
 		f.addFailedRelease(failed)
@@ -141,8 +151,8 @@ func (f *findings) addSidecarSet(in *inventory, set controller.SidecarSetView) {
 	} else if waits && blocked >= 0 && !in.Downloading {
 		s := subject{inventory: in, name: objects.RefOf(set.Set).String()}
 		awaited := set.Pods[blocked].Awaited
-		if i := slices.IndexFunc(in.Pods, func(p corev1.Pod) bool { return pod.KeyOf(&p) == set.Pods[blocked].Key }); i >= 0 {
-			awaited = cmp.Or(awaited, status.FaultsOf(&in.Pods[i]).Awaited())
+		if pods := in.podsByRef()[objects.Ref{Kind: apis.KindPod, NamespacedName: set.Pods[blocked].Key}]; len(pods) > 0 {
+			awaited = cmp.Or(awaited, status.FaultsOf(pods[0]).Awaited())
 		}
 		f.addWaiting(s, waitingGrace, describeWait("", awaited), progress.Message)
 	}
@@ -169,10 +179,10 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if len(secrets) > 0 {
 		secretsCause, remedy = "it has not worked since it started with the edited "+listChanges(secrets), sentence(adviceOnSecrets(secrets), remedy)
 	}
-	isOrdinary := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback)
+	isOrdinary, measured := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback), s.measure()
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: s.isDown(), Release: s.release,
-		Cause:  sentence(s.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p), secretsCause),
+		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
+		Cause:  sentence(measured.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
 	}})
 }
@@ -206,6 +216,9 @@ func (f *findings) addOutdated(s subject) {
 func (f *findings) addMemoryKills(s subject) {
 	var leaking, recent []agentapi.Problem
 	for _, p := range s.pods {
+		if len(s.MemoryKills[p.UID]) == 0 { // sorting even no names allocates
+			continue
+		}
 		for _, name := range slices.Sorted(maps.Keys(s.MemoryKills[p.UID])) {
 			kills := slices.DeleteFunc(slices.Clone(s.MemoryKills[p.UID][name]), func(age time.Duration) bool { return age > memoryWindow })
 			if len(kills) == 0 || status.Terminal(p.Status.Phase) {
