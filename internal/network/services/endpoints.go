@@ -60,11 +60,17 @@ type Port struct {
 // and no Service gets it.
 func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	out := make([]State, 0, len(list))
-	local := localPorts{listening: listening, pods: pods}
-	for _, s := range list {
-		st := State{Service: s}
+	local := localPorts{listening: listening, owners: hostPortOwners(pods)}
+	selected, index := make([][]Pod, len(list)), NewSelectorIndex(list)
+	for _, p := range pods {
+		for position := range index.Selecting(p.Pod) {
+			selected[position] = append(selected[position], p)
+		}
+	}
+	for position, s := range list {
+		st := State{Service: s, SelectedPods: selected[position]}
 		st.Problems, st.Outages = slices.Clone(s.Problems), slices.Clone(s.Outages)
-		st.choosePods(pods)
+		st.chooseEndpoints()
 		for i := range s.Spec.Ports {
 			p := Port{ServicePort: s.Spec.Ports[i]}
 			for _, e := range st.Endpoints {
@@ -116,14 +122,12 @@ func (s *State) preferenceOf(p Pod) preference {
 	return proven
 }
 
-// choosePods sets SelectedPods, Endpoints and Standby.
-func (s *State) choosePods(pods []Pod) {
+// chooseEndpoints sets Endpoints and Standby.
+func (s *State) chooseEndpoints() {
 	var ranked [excluded + 1][]Pod
-	for _, p := range pods {
-		if s.Selects(p.Pod) {
-			rank := s.preferenceOf(p)
-			s.SelectedPods, ranked[rank] = append(s.SelectedPods, p), append(ranked[rank], p)
-		}
+	for _, p := range s.SelectedPods {
+		rank := s.preferenceOf(p)
+		ranked[rank] = append(ranked[rank], p)
 	}
 	for rank := range excluded {
 		if len(s.Endpoints) == 0 {
@@ -209,7 +213,18 @@ func protocolOf(p corev1.Protocol) corev1.Protocol {
 // localPorts knows which of the host's ports belong to pods and processes.
 type localPorts struct {
 	listening map[LocalPort]bool
-	pods      []Pod
+	owners    map[LocalPort]*corev1.Pod
+}
+
+// hostPortOwners returns the first pod that has each host port.
+func hostPortOwners(pods []Pod) map[LocalPort]*corev1.Pod {
+	owners := map[LocalPort]*corev1.Pod{}
+	for _, p := range slices.Backward(pods) {
+		for _, h := range pod.HostPorts(&p.Spec) {
+			owners[LocalPort{h.Protocol, h.Port}] = p.Pod
+		}
+	}
+	return owners
 }
 
 // assign returns the host's ports for a Service port: its node port and, for a LoadBalancer, the port itself.
@@ -231,12 +246,9 @@ func (l *localPorts) isFree(s *State, p *Port, number int32) bool {
 			return false // the pod itself listens there
 		}
 	}
-	for _, other := range l.pods {
-		if !slices.ContainsFunc(pod.HostPorts(&other.Spec), func(h pod.HostPort) bool { return h.Protocol == p.Protocol && h.Port == number }) {
-			continue
-		}
+	if other := l.owners[LocalPort{p.Protocol, number}]; other != nil {
 		if !slices.ContainsFunc(s.SelectedPods, func(m Pod) bool { return m.UID == other.UID }) {
-			s.addOutage(fmt.Sprintf("host port %d is used by pod %s", number, pod.KeyOf(other.Pod)), "use another port")
+			s.addOutage(fmt.Sprintf("host port %d is used by pod %s", number, pod.KeyOf(other)), "use another port")
 		}
 		return false // the host port mapping takes the traffic
 	}
