@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -38,8 +37,8 @@ func (v *View) DiagnosedPods(ctx context.Context) *corev1.PodList {
 func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	deadline := time.Now().Add(logWait)
 	runtimeProblem := sync.OnceValue(func() string { return v.runtimeProblem(ctx) })
-	list := v.PodList(s)
-	for i, report := range s.Pods.All() {
+	list, reports := v.podsWithReports(s)
+	for i, report := range reports {
 		p := &list.Items[i]
 		lastLine := func(path string) string { return v.lastLine(path, deadline) }
 		v.addDiagnoses(p, report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}, lastLine)
@@ -52,8 +51,9 @@ func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 
 // diagnosedPods returns the pods with what [status.FaultsOf] needs beyond their status. It reads only memory.
 func (v *View) diagnosedPods(s *Snapshot) []corev1.Pod {
-	pods := v.PodList(s).Items
-	for i, report := range s.Pods.All() {
+	list, reports := v.podsWithReports(s)
+	pods := list.Items
+	for i, report := range reports {
 		v.addDiagnoses(&pods[i], report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(report.Pod.UID)}, func(string) string { return "" })
 	}
 	return pods
@@ -63,15 +63,24 @@ func (v *View) diagnosedPods(s *Snapshot) []corev1.Pod {
 func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod status.Diagnosis, lastLine func(path string) string) {
 	waits := status.WaitsBehind(&p.Status, report.Waits)
 	ofPod.Wait = waits[""]
-	diagnoses := map[string]status.Diagnosis{"": ofPod}
+	var diagnoses map[string]status.Diagnosis // most pods have none
+	add := func(name string, d status.Diagnosis) {
+		if d == (status.Diagnosis{}) {
+			return
+		}
+		if diagnoses == nil {
+			diagnoses = map[string]status.Diagnosis{}
+		}
+		diagnoses[name] = d
+	}
+	add("", ofPod)
 	for _, s := range pod.Statuses(p) {
 		diagnosis, logPath := v.diagnose(report, s.Name)
 		if diagnosis.Wait = waits[s.Name]; logPath != "" {
 			diagnosis.LastLine = lastLine(logPath)
 		}
-		diagnoses[s.Name] = diagnosis
+		add(s.Name, diagnosis)
 	}
-	maps.DeleteFunc(diagnoses, func(_ string, d status.Diagnosis) bool { return d == status.Diagnosis{} })
 	status.SetDiagnoses(p, diagnoses)
 }
 

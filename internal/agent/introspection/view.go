@@ -29,6 +29,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -156,10 +157,12 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 		Sources: v.sourceStates(snapshot), Pressures: v.pressureStates(), ActiveProblems: v.Problems(),
 	}
 	failures := v.FailedReleases(snapshot)
-	for _, w := range snapshot.Workloads {
+	out.Workloads = slices.Grow(out.Workloads, len(snapshot.Workloads))
+	for i := range snapshot.Workloads {
+		w := &snapshot.Workloads[i]
 		ignored, _ := apps.IgnoredProblems(w.Object.GetAnnotations())
 		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
-			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: failures.StatusOf(&w), IgnoredProblems: ignored,
+			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: failures.StatusOf(w), IgnoredProblems: ignored,
 			Source: w.Source, Origin: pod.Origin(w.Object), Images: pod.Images(&apis.TemplateOf(w.Object).Spec),
 		})
 	}
@@ -263,7 +266,13 @@ func (v *View) uninspected() status.Uninspected {
 // PodList returns the pods of a snapshot, with messages about image pulls and slow runtime calls. These change every
 // few seconds, so they are not part of the workers' status, which is computed from durable state.
 func (v *View) PodList(s *Snapshot) *corev1.PodList {
-	list := s.Pods.PodList(v.uninspected())
+	list, _ := v.podsWithReports(s)
+	return list
+}
+
+// podsWithReports returns the result of PodList, and the report of each pod in the same order.
+func (v *View) podsWithReports(s *Snapshot) (*corev1.PodList, []*podsync.Report) {
+	list, reports := s.Pods.PodList(v.uninspected())
 	stall := v.checkLoop(stallThreshold)
 	for i := range list.Items {
 		p := &list.Items[i]
@@ -276,7 +285,7 @@ func (v *View) PodList(s *Snapshot) *corev1.PodList {
 		p.Status.ContainerStatuses = v.withProgress(p.Status.ContainerStatuses, slow)
 		p.Status.EphemeralContainerStatuses = v.withProgress(p.Status.EphemeralContainerStatuses, slow)
 	}
-	return list
+	return list, reports
 }
 
 // withProgress adds progress messages to waiting containers. It copies the shared statuses before changing them.

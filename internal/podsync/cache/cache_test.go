@@ -78,8 +78,8 @@ func TestPodListAddsTheDescriptionWithoutChangingTheReport(t *testing.T) {
 	r.Status = &corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady}}}
 	c.Put(r)
 	c.Describe("a", pod.StatusOverlay{Conditions: []corev1.PodCondition{{Type: pod.ConditionUpdatePending}}})
-	require.Equal(t, []corev1.PodCondition{{Type: corev1.PodReady}, {Type: pod.ConditionUpdatePending}},
-		c.List().PodList(status.Uninspected{}).Items[0].Status.Conditions)
+	list, _ := c.List().PodList(status.Uninspected{})
+	require.Equal(t, []corev1.PodCondition{{Type: corev1.PodReady}, {Type: pod.ConditionUpdatePending}}, list.Items[0].Status.Conditions)
 	require.Len(t, r.Status.Conditions, 1)
 }
 

@@ -43,15 +43,17 @@ func (ps Pods) All() []*podsync.Report {
 // UpdateCause returns why the update of a pod is pending, or the zero value.
 func (ps Pods) UpdateCause(uid types.UID) pod.Cause { return ps.descriptions[uid].UpdateCause }
 
-// PodList returns the pods as API objects, in the order of All. fallback provides the status of recovered pods that await their first
-// inspection.
-func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
-	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
-	for _, r := range ps.All() {
-		p := *r.Pod
+// PodList returns the pods as API objects, and the result of All, which has the same order. fallback provides the status of recovered
+// pods that await their first inspection.
+func (ps Pods) PodList(fallback status.Uninspected) (*corev1.PodList, []*podsync.Report) {
+	all := ps.All()
+	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: make([]corev1.Pod, len(all))}
+	for i, r := range all {
+		p := &list.Items[i]
+		*p = *r.Pod
 		d := ps.descriptions[p.UID]
 		if d.Resized != nil {
-			p.Spec = pod.WithResources(&p, d.Resized).Spec
+			p.Spec = pod.WithResources(p, d.Resized).Spec
 		}
 		p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 		switch {
@@ -67,9 +69,8 @@ func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
 			p.DeletionTimestamp = &metav1.Time{Time: stop.Deadline.Wall}
 			p.DeletionGracePeriodSeconds = &stop.GraceSeconds
 		}
-		list.Items = append(list.Items, p)
 	}
-	return list
+	return list, all
 }
 
 // withLastWorkingImages returns the pod's annotations, with the last working image of each container that was updated in place.
