@@ -3,7 +3,6 @@ package listeners
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -31,8 +30,8 @@ type Checker struct {
 
 // result is the outcome of the last check of a Service.
 type result struct {
-	// checked identifies the containers and the target ports that were checked.
-	checked string
+	// checked has the containers and the target ports that were checked.
+	checked []target
 	// isClosed means that no pod listens on a target port. listening then has the addresses on which the pods do listen.
 	isClosed  bool
 	listening []netip.AddrPort
@@ -41,17 +40,17 @@ type result struct {
 // Check returns the Services that refuse every connection. Once a Service has a listener, Check reads nothing for it until its
 // containers or its target ports change.
 func (c *Checker) Check(ctx context.Context) (closed []problems.ClosedService) {
-	results := map[types.NamespacedName]result{}
+	results := make(map[types.NamespacedName]result, len(c.results))
 	for _, s := range c.Services() {
 		key, targets := pod.KeyOf(s.Service.Service), c.targetsOf(&s)
 		if len(targets) == 0 {
 			continue
 		}
-		last, checked := c.results[key], fmt.Sprint(targets)
-		if last.checked != checked || last.isClosed {
+		last := c.results[key]
+		if !slices.EqualFunc(last.checked, targets, target.equal) || last.isClosed {
 			next, err := c.check(ctx, targets)
 			if err == nil {
-				last, last.checked = next, checked
+				last, last.checked = next, targets
 			} else { // the last result stands until the next check
 				klog.V(2).InfoS("Cannot list the sockets of a Service's pods", "service", key, "err", err)
 			}

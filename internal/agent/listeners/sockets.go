@@ -46,6 +46,11 @@ func newTarget(p *corev1.Pod, containerIDs []string, ports []uint16) target {
 	}
 }
 
+// equal ignores the fields that cannot change without a new container or other ports.
+func (t target) equal(other target) bool {
+	return t.uid == other.uid && slices.Equal(t.containerIDs, other.containerIDs) && slices.Equal(t.ports, other.ports)
+}
+
 // isOpen reports whether one of the pod's listening sockets accepts the connections of a Service.
 func (t target) isOpen(listening []netip.AddrPort) bool {
 	return slices.ContainsFunc(listening, func(a netip.AddrPort) bool { return slices.Contains(t.ports, a.Port()) && !a.Addr().IsLoopback() })
