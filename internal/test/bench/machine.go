@@ -21,15 +21,16 @@ const (
 	machineAddress = "198.51.100.1"
 )
 
-// machine simulates a host for one subject of the stage alternatives. Each boot runs a copy of the benchmark in new process, network
-// and mount namespaces. When that copy exits, the kernel kills every daemon, shim and container, and discards the interfaces, firewall
-// rules and mounts. Only the files in Dir remain for the next boot.
+// machine simulates a host for one subject of the stages alternatives and growth. Each boot runs a copy of the benchmark in new
+// process, network and mount namespaces. When that copy exits, the kernel kills every daemon, shim and container, and discards the
+// interfaces, firewall rules and mounts. Only the files in Dir remain for the next boot.
 type machine struct {
 	Dir          string
 	Cgroup       string // the parent of all containers' cgroups
 	Subject      string
 	HealthChecks bool
 	Rebooted     bool
+	Applications int // set only in the stage growth
 }
 
 // sample is a result that a machine reports on its standard output.
@@ -72,7 +73,7 @@ func runInMachine(ctx context.Context, o options, description string) error {
 		return fmt.Errorf("cannot mount the machine's file systems: %w", err)
 	}
 	r := newResults()
-	if err := newAlternative(o, m, r).measure(ctx); err != nil {
+	if err := m.measure(ctx, o, r); err != nil {
 		return err
 	}
 	var samples []sample
@@ -82,6 +83,13 @@ func runInMachine(ctx context.Context, o options, description string) error {
 		}
 	}
 	return json.NewEncoder(os.Stdout).Encode(samples)
+}
+
+func (m machine) measure(ctx context.Context, o options, r *results) error {
+	if m.Applications > 0 {
+		return measureApplications(ctx, o, m, r)
+	}
+	return newAlternative(o, m, r).measure(ctx)
 }
 
 // mount adds to the mounts of isolate.sh, which has already replaced /run.

@@ -36,6 +36,7 @@ type options struct {
 	burst            int // pods at once
 	idlePods         int // pods in the idle measurement
 	idle             int // seconds to watch an idle agent
+	applications     int // the base size of the stage growth
 	scale            string
 	probedPods       int
 	sim              int // simulation runs
@@ -59,7 +60,7 @@ func main() {
 	flag.StringVar(&o.compose, "compose", "", "a docker-compose for that Docker")
 	flag.StringVar(&o.podman, "podman", "", "a podman to compare it with, in the stages podman and stack")
 	flag.StringVar(&o.crun, "crun", "", "absolute path of a crun to compare with runc, in the stages single, swap, burst and podman")
-	flag.Func("baseline", "earlier versions to compare it with, separated by spaces, in the stages command, single and burst", o.setBaselines)
+	flag.Func("baseline", "earlier versions, separated by spaces, for the stages command, single, burst and growth", o.setBaselines)
 	flag.StringVar(&o.flavor, "flavor", string(testenv.V2), "containerd to measure on: debian or v2")
 	flag.Func("run", "regular expression for the stages to run", func(text string) (err error) {
 		o.stages, err = regexp.Compile(text)
@@ -73,6 +74,7 @@ func main() {
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
 	flag.IntVar(&o.idlePods, "many", 100, "pods for the idle figures")
 	flag.IntVar(&o.idle, "idle", 120, "seconds to watch an idle agent; Go collects garbage every 120")
+	flag.IntVar(&o.applications, "applications", 20, "applications in the stage growth, which also measures ten times as many")
 	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on an in-memory runtime")
 	flag.IntVar(&o.probedPods, "probed", 1000, "pods with three probes each on an in-memory runtime")
 	flag.IntVar(&o.sim, "sim", 40, "number of simulation runs")
@@ -126,6 +128,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"change-files", changeWithFiles},
 		{"change-watchers", changeWithWatchers},
 		{"change-services", changeWithServices},
+		{"growth", growth},
 		{"job", job},
 		{"scale", scale},
 		{"probes", probeCost},

@@ -111,9 +111,9 @@ func (r *results) writeAlternatives(w io.Writer) {
 	}
 }
 
-// writeScaling writes the cost of one change at two sizes.
+// writeScaling writes the costs that are measured at two sizes of a node.
 func (r *results) writeScaling(w io.Writer) {
-	fmt.Fprintln(w, "\n| CPU time of one label change with | base size | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
+	fmt.Fprintln(w, "\n| CPU time of the agent for | base size | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
 	for _, m := range r.order {
 		if baseSize, tenfold := r.values[m.key][subjectBaseSize], r.values[m.key][subjectTenfold]; len(baseSize) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %.3g |\n",
