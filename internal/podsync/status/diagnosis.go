@@ -35,6 +35,9 @@ type Diagnosis struct {
 
 // WaitsBehind returns the waits from which the messages of a status were written, by container.
 func WaitsBehind(st *corev1.PodStatus, waits []pod.Wait) map[string]pod.Wait {
+	if len(waits) == 0 { // as for every healthy pod in every check
+		return nil
+	}
 	messages, out := map[string]string{"": st.Message}, map[string]pod.Wait{}
 	for _, s := range slices.Concat(st.InitContainerStatuses, st.ContainerStatuses) {
 		if s.State.Waiting != nil {
