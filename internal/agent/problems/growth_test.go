@@ -47,6 +47,7 @@ func TestHealthyNodeNeedsNoServices(t *testing.T) {
 func TestWorkGrowsNoFasterThanTheNode(t *testing.T) {
 	for name, check := range map[string]func(t *testing.T, s *State){
 		"each lacks a pod and an image": func(t *testing.T, s *State) {
+			t.Helper()
 			s.RefusedPulls = nil
 			for i := range s.Workloads {
 				s.Workloads[i].Status.Replicas, s.RefusedPulls = 2, append(s.RefusedPulls, images.Refusal{Owner: s.Workloads[i].Key})
@@ -54,12 +55,14 @@ func TestWorkGrowsNoFasterThanTheNode(t *testing.T) {
 			require.Len(t, Find(s), 2*len(s.Workloads))
 		},
 		"each serves": func(t *testing.T, s *State) {
+			t.Helper()
 			isServing := Serving(s)
 			for i := range s.Workloads {
 				require.True(t, isServing(s.Workloads[i].Key))
 			}
 		},
 		"each has recovered": func(t *testing.T, s *State) {
+			t.Helper()
 			undecided := Undecided(s)
 			for i := range s.Workloads {
 				require.Nil(t, undecided(agentapi.Problem{Kind: agentapi.ProblemReleaseFailed, Object: s.Workloads[i].Key.String()}))

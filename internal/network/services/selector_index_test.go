@@ -1,8 +1,8 @@
 package services
 
 import (
-	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,7 +43,7 @@ func TestSelectorIndexAgreesWithSelects(t *testing.T) {
 func TestSharedLabelsAddNoCandidates(t *testing.T) {
 	var list []Service
 	for i := range 200 {
-		list = append(list, selecting("default", map[string]string{"component": "web", "instance": fmt.Sprint(i), "name": "shop"}))
+		list = append(list, selecting("default", map[string]string{"component": "web", "instance": strconv.Itoa(i), "name": "shop"}))
 	}
 	require.Len(t, NewSelectorIndex(list).byLabel, len(list), "each Service has its own label")
 }

@@ -58,7 +58,8 @@ type scalingTest struct {
 }
 
 func (s scalingTest) run(dir string, r *results, cost func(dir string, size int) ([]time.Duration, error)) error {
-	m := metric{key: "Change" + s.key, title: fmt.Sprintf("one label change with %d or %d %s", s.baseSize, 10*s.baseSize, s.what), unit: unitTime}
+	title := fmt.Sprintf("one label change with %d or %d %s", s.baseSize, 10*s.baseSize, s.what)
+	m := metric{key: "Change" + s.key, title: title, unit: unitTime}
 	for subject, size := range map[string]int{subjectBaseSize: s.baseSize, subjectTenfold: 10 * s.baseSize} {
 		fmt.Fprintf(os.Stderr, "one change with %d %s\n", size, s.what)
 		took, err := cost(filepath.Join(dir, fmt.Sprint(s.key, size)), size)
