@@ -177,12 +177,14 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	}
 	secrets, secretsCause := s.editedSecretsOfUnready(p), ""
 	if len(secrets) > 0 {
-		secretsCause, remedy = "it has not worked since it started with the edited "+listChanges(secrets), sentence(adviceOnSecrets(secrets), remedy)
+		secretsCause = "it has not worked since it started with the edited " + listChanges(secrets)
+		remedy = sentence(adviceOnSecrets(secrets), remedy)
 	}
+	state := fmt.Sprintf("pod %s is %s", p.Name, row.Status)
 	isOrdinary, measured := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback), s.measure()
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
-		Cause:  sentence(measured.describe(applicationIsServing), fmt.Sprintf("pod %s is %s", p.Name, row.Status), faults.Summary(p), secretsCause),
+		Cause:  sentence(measured.describe(applicationIsServing), state, faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
 	}})
 }
