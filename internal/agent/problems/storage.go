@@ -2,14 +2,14 @@ package problems
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -51,10 +51,13 @@ func (f *findings) addReadOnlyDirs(dirs []string) {
 func (f *findings) addVolumeFaults(s subject) {
 	var hiding []Mount
 	var locations []string
+	var newest time.Time
 	for _, p := range s.pods {
-		isNewer := func(other *corev1.Pod) bool { return p.CreationTimestamp.Before(&other.CreationTimestamp) }
+		newest = pod.Latest(newest, p.CreationTimestamp.Time)
+	}
+	for _, p := range s.pods {
 		hasEnded := status.Terminal(p.Status.Phase)
-		if hasEnded && slices.ContainsFunc(s.pods, isNewer) {
+		if hasEnded && p.CreationTimestamp.Time.Before(newest) {
 			continue // an earlier run of a CronJob may have a template that was corrected since
 		}
 		for _, m := range s.Storage.Hiding[p.UID] {
