@@ -43,8 +43,10 @@ func brokenNode() *problems.State {
 		ClosedServices: []problems.ClosedService{{Service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}}}},
 		RemovedOrigins: []string{"/my apps/db.yaml"},
 		Sources: []problems.Source{{Name: "file", Origin: "/my apps", Problems: []objects.Problem{
-			{Origin: "/my apps/a.yaml", Reason: "Invalid"}, {Origin: "/my apps", Reason: objects.ReasonUnreadable},
-			{Origin: "/my apps/old/db.yaml", Reason: objects.ReasonInSubdirectory}, {Origin: "/my apps/b.yaml", Reason: objects.ReasonSecretsExposed},
+			{Origin: "/my apps/a.yaml", Reason: "Invalid"},
+			{Origin: "/my apps", Reason: objects.ReasonUnreadable},
+			{Origin: "/my apps/old/db.yaml", Reason: objects.ReasonInSubdirectory},
+			{Origin: "/my apps/b.yaml", Reason: objects.ReasonSecretsExposed},
 		}}},
 	}
 	s.Initialized = true
