@@ -40,7 +40,7 @@ func stateOf(s *services.State, nodeIPs []string) agentapi.ServiceState {
 	}
 	switch s.Spec.Type {
 	case corev1.ServiceTypeLoadBalancer:
-		if ip := firstIPv4(nodeIPs); ip.IsValid() { // Services are not served over IPv6
+		if ip := firstIPv4(nodeIPs); ip.IsValid() && !ip.IsLoopback() { // Services are served on neither IPv6 nor loopback
 			out.External = ip.String()
 		}
 	case corev1.ServiceTypeExternalName:
