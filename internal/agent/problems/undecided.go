@@ -34,11 +34,13 @@ func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
 		return nil
 	case !a.Initialized:
 		p.Cause, p.Down = "the agent is starting, so it cannot tell yet whether the problem is over", false
+		p.Remedy = "see nodelet status --problems"
 	case a.Drained: // no pod runs, so an outage continues
 		p.Cause = "the node is drained, so nodelet cannot tell whether the problem is over"
 	case isFailure && isTried:
 		r := a.inventory().readinessOfObject(key)
 		p.Cause, p.Down = sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
+		p.Remedy = "wait for that attempt; nodelet status " + p.Object + " shows its progress" // the earlier remedy could interrupt it
 	default:
 		return nil
 	}
