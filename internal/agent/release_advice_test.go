@@ -93,7 +93,7 @@ func TestWrongSecretInTheSurgePodAnnouncesTheOutage(t *testing.T) {
 		text := strings.Join(chat.take("chat"), "\n")
 		require.Contains(r, text, "the serving pods get the edited Secret env at their next restart")
 		require.Contains(r, text, "the release failed in its surge pod, and the previous version never stopped")
-		require.Contains(r, text, "Next: correct Secret env if a value is wrong; otherwise correct or revert the release")
+		require.Contains(r, text, "Next: correct any wrong value in Secret env; otherwise correct or revert the release")
 
 		r.reboot()
 		r.advance(5 * time.Minute)
@@ -232,5 +232,59 @@ func TestMigrationThatCrashesAfterItsDeadlineIsNotSaidToRun(t *testing.T) {
 		require.Contains(r, r.rollout("web").Message, "the program still runs")
 		r.advance(2 * time.Minute)
 		require.Regexp(r, "^correct the release;", r.failedRelease().Remedy)
+	})
+}
+
+func TestAdviceForAMovedPortNamesThatPort(t *testing.T) {
+	withServer(t, 1, func(f *serverFixture) {
+		f.web.Spec.ProgressDeadlineSeconds = new(int32(60))
+		f.applyFor(time.Minute)
+		f.release("moved", 2*time.Minute)
+		for _, text := range []string{f.failedRelease().Remedy, f.rollout("web").Message} {
+			require.Contains(f, text, "the pod listened on 0.0.0.0:81, so make it listen on the target port of 0.0.0.0, or correct targetPort")
+			require.NotContains(f, text, "remove its Service")
+		}
+	})
+}
+
+func TestAdviceForAProgramThatAProbeStops(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.applyFor(time.Minute)
+		r.mainContainer().ReadinessProbe, r.mainContainer().LivenessProbe = readyAfter(600), execProbe("false")
+		r.applyFor(3 * time.Minute)
+		require.Contains(r, r.failedRelease().Remedy, "give it a startupProbe")
+	})
+}
+
+func TestAdviceInAnOutageOfADependencyDoesNotBlameTheRelease(t *testing.T) {
+	needs.Long(t)
+	var isDown atomic.Bool
+	needsDatabase := serveIf(func(*fakecri.Process) bool { return !isDown.Load() })
+	withRecreatedPod(t, map[string]fakecri.Program{"app:old": needsDatabase, "app:new": needsDatabase}, func(r *rolloutFixture) {
+		r.mainContainer().ReadinessProbe = readyAfter(5)
+		r.applyImage("old")
+		isDown.Store(true)
+		r.applyImage("new")
+		r.advance(10 * time.Minute)
+		require.Regexp(r, "^if both versions keep failing, check what they share", r.failedRelease().Remedy)
+	})
+}
+
+func TestMessageDuringANewAttemptDoesNotRepeatTheRemedy(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.web.Spec.ProgressDeadlineSeconds = new(int32(60))
+		r.applyFor(time.Minute)
+		r.mainContainer().ReadinessProbe = readyAfter(300)
+		r.applyFor(4 * time.Minute)
+		require.Contains(r, r.a.Notices()[0].Latest.Remedy, "run nodelet restart")
+
+		r.web.Spec.ProgressDeadlineSeconds = new(int32(900))
+		r.apply()
+		_, err := r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+		require.NoError(r, err)
+		r.advance(time.Minute)
+		require.Regexp(r, "^wait for that attempt;", r.a.Notices()[0].Latest.Remedy)
+		r.advance(5 * time.Minute)
+		r.expect(apps.ReasonAvailable, "web-0=1")
 	})
 }

@@ -28,6 +28,8 @@ type Listening struct {
 	WasOpen bool
 	// IsSilent means that the last reading has found no listening TCP socket on any port, or that there is no reading yet.
 	IsSilent bool
+	// Elsewhere lists the addresses on which a pod with PortsClosed does listen, for messages. It is text so that Listening is comparable.
+	Elsewhere string
 }
 
 // IsPending reports whether the pod has a target port, and has yet to be seen listening there.

@@ -100,11 +100,7 @@ func (c *Checker) check(ctx context.Context, targets []target) (result, error) {
 			}
 			return result{}, nil
 		}
-		for _, address := range addresses {
-			if t.owns(address) {
-				listening = append(listening, address)
-			}
-		}
+		listening = append(listening, t.ownSockets(addresses)...)
 	}
 	slices.SortFunc(listening, netip.AddrPort.Compare)
 	return result{isClosed: true, listening: slices.Compact(listening)}, nil

@@ -61,6 +61,13 @@ func (t target) owns(socket netip.AddrPort) bool {
 	return !t.hostNetwork || slices.Contains(t.ports, socket.Port())
 }
 
+// ownSockets returns the sockets that belong to the pod, sorted.
+func (t target) ownSockets(all []netip.AddrPort) []netip.AddrPort {
+	own := slices.DeleteFunc(slices.Clone(all), func(socket netip.AddrPort) bool { return !t.owns(socket) })
+	slices.SortFunc(own, netip.AddrPort.Compare)
+	return own
+}
+
 // RunningContainers returns the IDs of a pod's running containers, without ephemeral containers.
 func RunningContainers(observed pod.Observation) (ids []string) {
 	for _, container := range observed.Containers {

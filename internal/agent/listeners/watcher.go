@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
@@ -274,6 +275,8 @@ func (r reading) describe(t target) pod.Listening {
 		out.State = pod.PortsUnreadable
 	case t.isOpen(r.listening):
 		out.State = pod.PortOpen
+	default:
+		out.Elsewhere = problems.ListAddresses(t.ownSockets(r.listening))
 	}
 	return out
 }

@@ -118,10 +118,8 @@ func asChanges(refs []objects.Ref) (changes []apps.Change) {
 }
 
 // withInputs returns the changes of a revision together with edited Secrets. The Secrets come first, as no rollback restores them.
+// An unknown change is left out, because its text would blame a Secret.
 func withInputs(changes, secrets []apps.Change) []apps.Change {
-	if len(secrets) == 0 {
-		return changes
-	}
 	return slices.DeleteFunc(slices.Concat(secrets, changes), func(c apps.Change) bool { return c.What == apps.UnknownChange })
 }
 
@@ -137,7 +135,7 @@ func adviceOnSecrets(secrets []apps.Change) string {
 	if len(secrets) == 0 {
 		return ""
 	}
-	return "correct " + listChanges(secrets) + " if a value is wrong"
+	return "correct any wrong value in " + listChanges(secrets)
 }
 
 // warnOfSecrets says what the edited Secrets of a failed release mean for the pods of the previous version, or returns "".

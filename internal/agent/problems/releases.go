@@ -36,8 +36,11 @@ type failedRelease struct {
 	changes []apps.Change
 	// cause says why the release has failed, and may quote the runtime. brief says the same without quoted text, for notifications.
 	cause, brief string
-	// next says what happens next. statusAdvice stands in for the remedy in the status, which has no such field.
-	next, remedy, statusAdvice string
+	// next says what happens next.
+	next, remedy string
+	// firstAdvice and lastAdvice stand in for the remedy in the status, which has no such field. They come before and after next, which
+	// may offer a riskier step than firstAdvice.
+	firstAdvice, lastAdvice string
 }
 
 // changesMax is how many changes a notification names.
@@ -87,7 +90,7 @@ func DescribeFailedReleases(s *State) Failures {
 
 // description returns the full text, including the runtime's message. This text is never sent in a notification.
 func (r *failedRelease) description() string {
-	return sentence(r.describeWith(r.cause, len(r.changes)), r.statusAdvice)
+	return sentence(r.describeWith(r.cause, len(r.changes)), r.firstAdvice, r.next, r.lastAdvice)
 }
 
 func (r *failedRelease) describeWith(cause string, changesLimit int) string {
@@ -105,7 +108,7 @@ func (r *failedRelease) describeWith(cause string, changesLimit int) string {
 	if len(names) > 0 {
 		release += " (" + printable.List(slices.Compact(names), ", ", changesLimit) + ")"
 	}
-	return sentence(r.effect, release+" has failed: "+cause, r.next)
+	return sentence(r.effect, release+" has failed: "+cause)
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
@@ -114,8 +117,8 @@ func (f *findings) addFailedRelease(r *failedRelease) {
 		detail = r.cause
 	}
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: r.describeWith(r.brief, changesMax), Remedy: r.remedy,
-		Down: r.isDown, Release: r.number, Detail: detail,
+		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: sentence(r.describeWith(r.brief, changesMax), r.next),
+		Remedy: r.remedy, Down: r.isDown, Release: r.number, Detail: detail,
 	}})
 }
 
@@ -177,18 +180,31 @@ func (r *failedRevision) previous(pods []*corev1.Pod) []*corev1.Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return slices.Contains(r.history.Unproven, p.Name) })
 }
 
+// describePrevious returns a clause if the previous version is a cause of the outage, and otherwise "".
+func (r *failedRevision) describePrevious() string {
+	switch {
+	case !r.measured.isDown():
+		return ""
+	case r.history.SinceFailure.GoodHasCrashed:
+		return "the previous version fails too"
+	case r.history.FailedOnlyInSurgePod() && len(r.previous(readyPods(r.pods))) == 0:
+		return "the previous version is not ready either"
+	}
+	return ""
+}
+
 func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 	f, h, isDown := r.failure, r.history, r.measured.isDown()
 	serving := failedIsServing
 	if len(r.previous(r.serving)) > 0 {
 		serving = previousIsServing
 	}
-	previousFails := ""
-	if isDown && h.SinceFailure.GoodHasCrashed {
-		previousFails = "the previous version fails too"
+	previousFails, sharedAdvice := r.describePrevious(), ""
+	if isDown && (previousFails != "" || h.State == revision.Trial) { // a release with a failure is in Trial after both have failed
+		sharedAdvice = "if both versions keep failing, check what they share, such as a database or their data"
 	}
 	secrets := in.editedSecrets(r.reader, h.SecretsEditsOfFailure(), f.Changed)
-	special, general := sentence(adviceOnSecrets(secrets), h.SpecialAdvice(r.manifest)), h.GeneralAdvice(r.manifest)
+	special, general := sentence(adviceOnSecrets(secrets), sharedAdvice, h.SpecialAdvice(r.manifest)), h.GeneralAdvice(r.manifest)
 	if special != "" {
 		general = "otherwise " + general
 	}
@@ -199,7 +215,7 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
 		cause:       f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: withInputs(f.Changed, secrets),
 		next:   sentence(previousFails, r.warnOfSecrets(secrets), h.WhatHappensNext(r.manifest)),
-		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), statusAdvice: h.SpecialAdvice(r.manifest),
+		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), firstAdvice: h.SpecialAdvice(r.manifest),
 	}
 }
 
@@ -210,8 +226,8 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	retry := "nodelet restart " + name
 	out := &failedRelease{
 		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back", changes: in.editedInputsOfHook(hook),
-		statusAdvice: "correct the release, or retry with `" + retry + "`",
-		remedy:       jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
+		lastAdvice: "correct the release, or retry with `" + retry + "`",
+		remedy:     jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
 	serving := applicationIsServing
 	for _, w := range in.applicationOf(hook) {

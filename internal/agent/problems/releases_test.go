@@ -10,6 +10,12 @@ import (
 	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
+func TestUnknownChangeBlamesNoSecret(t *testing.T) {
+	failure := &apps.RevisionFailure{Cause: "exited", Changed: []apps.Change{{What: apps.UnknownChange}}}
+	failed := newInventory(&State{}).describeRevision(failedRevision{failure: failure, history: &revision.History{State: revision.Retry}})
+	require.Regexp(t, "^its release has failed: a pod exited", failed.description())
+}
+
 func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
 	const cause = "exited 3 times, last with code 128 (StartError: hunter2)"
 	const stored = `{"state": "Restored", "failure": {"pod": "web-0", "cause": "` + cause + `", "changes": ["ConfigMap env"]}}`

@@ -36,19 +36,25 @@ func (c ClosedService) covers(pods []*corev1.Pod) bool {
 	return !slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return slices.ContainsFunc(p.Status.ContainerStatuses, isNew) })
 }
 
+// ListAddresses names the first few of some sockets.
+func ListAddresses(sockets []netip.AddrPort) string {
+	var addresses []string
+	for _, address := range sockets {
+		addresses = append(addresses, address.String())
+	}
+	return printable.List(addresses, ", ", addressesMax)
+}
+
 func (f *findings) addClosedServices(list []ClosedService) {
 	for _, closed := range list {
-		var ports, addresses []string
+		var ports []string
 		for _, port := range closed.Service.Spec.Ports {
 			if port.Protocol == corev1.ProtocolTCP {
 				ports = append(ports, port.TargetPort.String())
 			}
 		}
-		for _, address := range closed.Listening {
-			addresses = append(addresses, address.String())
-		}
-		actual := "its pods listen on " + printable.List(addresses, ", ", addressesMax)
-		if len(addresses) == 0 {
+		actual := "its pods listen on " + ListAddresses(closed.Listening)
+		if len(closed.Listening) == 0 {
 			actual = "no other listening address is known"
 		}
 		targets := printable.List(ports, " or ", addressesMax)

@@ -231,6 +231,7 @@ func describeCrash(exit *pod.Exit, spec *corev1.Container) revision.Crash {
 	return revision.Crash{
 		ContainerID: exit.ContainerID, Attempt: exit.Attempt, At: exit.At, Clean: exit.ExitCode == 0 && !forced,
 		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), Quote: quote,
+		ByProbe: exit.Unhealthy && (spec.LivenessProbe != nil || spec.StartupProbe != nil),
 	}
 }
 

@@ -52,19 +52,28 @@ func (j *judge) observeSinceFailure() (out sinceFailure) {
 	return out
 }
 
-// SpecialAdvice returns the steps that help if the release is correct after all, or "". They come before [History.GeneralAdvice].
+// SpecialAdvice returns the steps that help if the program is correct after all, or "". They come before [History.GeneralAdvice].
 func (h *History) SpecialAdvice(m Manifest) string {
-	if h.Failure == nil || !h.Failure.Overdue {
+	f := h.Failure
+	switch {
+	case f == nil:
+		return ""
+	case h.KeepsRepair():
+		return "finish the repair, if this is one"
+	case f.StoppedByProbe && !h.Release.WasAvailable:
+		return "if the program only starts slowly or migrates data, give it a startupProbe that allows enough time"
+	case !f.Overdue:
 		return ""
 	}
-	if h.KeepsRepair() {
-		return "finish the repair, if this is one"
-	}
-	retry := ""
+	retry := "" // an edit of the deadline or of a Service begins no release
 	if h.State == Restored && m.Restart != "" {
 		retry = " and run " + m.Restart
 	}
 	var steps []string
+	if f.ListenedElsewhere != "" {
+		steps = append(steps, "the pod listened on "+f.ListenedElsewhere+
+			", so make it listen on the target port of 0.0.0.0, or correct targetPort"+retry)
+	}
 	switch {
 	case h.SinceFailure.StillRuns && m.Deadline != "":
 		steps = append(steps, "the program still runs, so wait if it is slow or migrates data, and raise "+m.Deadline+" for the next release")
@@ -73,7 +82,7 @@ func (h *History) SpecialAdvice(m Manifest) string {
 	case h.State == Restored && m.Deadline != "":
 		steps = append(steps, "if the program only starts slowly, raise "+m.Deadline+retry)
 	}
-	if h.Failure.DidNotListen {
+	if f.DidNotListen && f.ListenedElsewhere == "" {
 		steps = append(steps, "if the program is not meant to listen any more, remove its Service"+retry)
 	}
 	return strings.Join(steps, "; ")

@@ -209,6 +209,9 @@ func (h *History) KeepsFailedPods() bool {
 	return h.HasStopped() && h.State == NoRollback && h.NoRollbackReason != onlySurgePod
 }
 
+// FailedOnlyInSurgePod reports whether the release has failed before any regular pod got it.
+func (h *History) FailedOnlyInSurgePod() bool { return h.NoRollbackReason == onlySurgePod }
+
 // KeepsRepair reports whether the pods keep a failed release because the user may be repairing their data.
 func (h *History) KeepsRepair() bool { return h.NoRollbackReason == underRepair }
 

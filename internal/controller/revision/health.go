@@ -201,7 +201,10 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
-	failure.MayBeRepair, failure.DidNotListen = failure.Overdue && p.LooksLikeRepair, failure.Overdue && p.AwaitsListener
+	failure.MayBeRepair = failure.Overdue && p.LooksLikeRepair
+	if failure.Overdue && p.AwaitsListener {
+		failure.DidNotListen, failure.ListenedElsewhere = true, p.ListensElsewhere
+	}
 	return failure
 }
 

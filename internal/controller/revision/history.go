@@ -163,7 +163,11 @@ type Failure struct {
 	// The flag stays if the pod opens a port later, because a repair may need a temporary server.
 	MayBeRepair bool `json:"mayBeRepair,omitempty"`
 	// DidNotListen means that the pod of an Overdue revision was ready, but did not listen on a target port of its Service.
-	DidNotListen bool `json:"didNotListen,omitempty"`
+	// ListenedElsewhere lists the addresses on which it did listen.
+	DidNotListen      bool   `json:"didNotListen,omitempty"`
+	ListenedElsewhere string `json:"listenedElsewhere,omitempty"`
+	// StoppedByProbe means that a liveness or startup probe has caused the container's last crash.
+	StoppedByProbe bool `json:"stoppedByProbe,omitempty"`
 	// SecretsHashes identifies the Secret values from which the failed containers have started, by their names in the template.
 	SecretsHashes map[string]string `json:"secretsHashes,omitempty"`
 	// Waiting means that the release has not failed, but is postponed: a pod was down while it waited for something, such as an
@@ -188,6 +192,7 @@ func NewFailure(podName string, c Container, cause string) *Failure {
 	return &Failure{
 		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause, Brief: cause},
 		ImageID:         c.ImageID, Set: c.Set, LogPath: c.LogPath,
+		StoppedByProbe: len(c.Crashes) > 0 && c.Crashes[len(c.Crashes)-1].ByProbe,
 	}
 }
 

@@ -81,6 +81,8 @@ type Pod struct {
 	// Listens means that the pod has listened on a target port of a Service. AwaitsListener means that the pod is Down only because
 	// it does not listen there.
 	Listens, AwaitsListener bool
+	// ListensElsewhere is [pod.Listening.Elsewhere].
+	ListensElsewhere string
 	// LooksLikeRepair means that the pod listens on no port, and that a container with HasData has another command or other
 	// arguments than in the good revision.
 	LooksLikeRepair bool
@@ -171,6 +173,8 @@ type Crash struct {
 	// Clean means that the container exited with code 0 by itself. If a pod has been available with the revision, such an exit does
 	// not count as a crash, because some programs exit regularly by design.
 	Clean bool
+	// ByProbe means that the container was stopped after a failed liveness or startup probe.
+	ByProbe bool
 	// Reason is, for example, "code 1 (Error)". Quote is the runtime's message, if the command could not be started.
 	Reason, Quote string
 }

@@ -106,6 +106,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Stopping:         rep.Stopping,
 			Listens:          rep.Listening.WasOpen && rep.RunsCurrentSpec,
 			AwaitsListener:   rep.awaitsListener,
+			ListensElsewhere: rep.Listening.Elsewhere,
 			LooksLikeRepair:  rep.Listening.IsSilent && r.changesCommandOnData(rep),
 			StoppedByUser:    rep.StoppedByUser,
 			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
