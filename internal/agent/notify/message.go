@@ -159,9 +159,10 @@ func inert(line string, bytesMax int) string {
 }
 
 // encode returns the body of a request. Unlike json.Marshal, it leaves an ampersand as it is.
-func (m *Message) encode() (*bytes.Buffer, error) {
+func (m *Message) encode() ([]byte, error) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false)
-	return &body, encoder.Encode(m)
+	err := encoder.Encode(m)
+	return bytes.TrimSuffix(body.Bytes(), []byte("\n")), err
 }

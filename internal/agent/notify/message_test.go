@@ -126,9 +126,9 @@ func TestMessageIsShortAndMentionsNobody(t *testing.T) {
 		m := newMessage("edge", reported(nil).compare(confirmed(list...)), began)
 		body, err := m.encode()
 		require.NoError(t, err)
-		require.Less(t, body.Len(), 32<<10)
+		require.Less(t, len(body), 32<<10)
 		require.Less(t, len(m.Text), 2000)
-		require.NotRegexp(t, `@|u003c|u001b|password`, body.String())
+		require.NotRegexp(t, `@|u003c|u001b|password`, string(body))
 		require.Regexp(t, `^edge has 500 problems\n(- .*\n)+- and \d+ more`, m.Text)
 	}
 }
