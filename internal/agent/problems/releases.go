@@ -170,12 +170,12 @@ type failedRevision struct {
 	history  *revision.History
 	manifest revision.Manifest
 	reader   reader
-	// serving are those of the pods that can answer requests.
+	// serving has the pods that can answer requests.
 	pods, serving []*corev1.Pod
 	measured      readiness
 }
 
-// previous returns those of some pods that run a revision which has worked.
+// previous returns the given pods without the pods that run an unproven revision.
 func (r *failedRevision) previous(pods []*corev1.Pod) []*corev1.Pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return slices.Contains(r.history.Unproven, p.Name) })
 }

@@ -39,7 +39,8 @@
 //  3. takes the transition for the current state and that event (states.go).
 //
 // It repeats these steps until no event is left, and returns the new History, which the caller stores. no_rollback.go has the reasons
-// for which a failed release is not rolled back, and limits.go has every count and period.
+// for which a failed release is not rolled back, and limits.go has every count and period. advice.go and secrets.go
+// only serve messages.
 //
 // The caller then asks [History.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
 // gets the good template by an ordinary update, together with pins. A pin makes a container start from a stored image ID and stored
