@@ -204,7 +204,8 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		sharedAdvice = "if both versions keep failing, check what they share, such as a database or their data"
 	}
 	secrets := in.editedSecrets(r.reader, h.SecretsEditsOfFailure(), f.Changed)
-	special, general := sentence(adviceOnSecrets(secrets), sharedAdvice, h.SpecialAdvice(r.manifest)), h.GeneralAdvice(r.manifest)
+	causeAdvice := h.SpecialAdvice(r.manifest)
+	special, general := sentence(adviceOnSecrets(secrets), sharedAdvice, causeAdvice), h.GeneralAdvice(r.manifest)
 	if special != "" {
 		general = "otherwise " + general
 	}
@@ -215,7 +216,7 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
 		cause:       f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: withInputs(f.Changed, secrets),
 		next:   sentence(previousFails, r.warnOfSecrets(secrets), h.WhatHappensNext(r.manifest)),
-		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), firstAdvice: h.SpecialAdvice(r.manifest),
+		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), firstAdvice: causeAdvice,
 	}
 }
 

@@ -21,7 +21,9 @@ func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
 	const stored = `{"state": "Restored", "failure": {"pod": "web-0", "cause": "` + cause + `", "changes": ["ConfigMap env"]}}`
 	var history revision.History
 	require.NoError(t, json.Unmarshal([]byte(stored), &history))
-	failed := newInventory(&State{}).describeRevision(failedRevision{object: apps.ParseKey("deployment/web"), failure: history.Published(), history: &history})
+	failed := newInventory(&State{}).describeRevision(failedRevision{
+		object: apps.ParseKey("deployment/web"), failure: history.Published(), history: &history,
+	})
 	next := history.WhatHappensNext(revision.Manifest{})
 	var f findings
 	f.addFailedRelease(failed)

@@ -85,7 +85,7 @@ func (in *inventory) readinessOfWorkload(w *workload.Progress) readiness {
 	declared := &corev1.Pod{}
 	declared.Namespace, declared.Labels = w.Key.Namespace, apis.TemplateOf(w.Object).Labels
 	r := in.readinessOf(in.podsOf[w.Key], w.Status.Replicas, declared)
-	if w.AwaitsListeners && r.ready > 0 && len(listeningPods(w, readyPods(in.podsOf[w.Key]))) == 0 {
+	if r.ready > 0 && len(listeningPods(w, readyPods(in.podsOf[w.Key]))) == 0 {
 		r.obstacle, r.hasRoute = cmp.Or(r.obstacle, "no ready pod listens on the target port of its Service"), false
 	}
 	in.measured[w] = r
