@@ -142,6 +142,7 @@ func decisionsChanged(stored, rec Record) bool {
 		}
 	}
 	return stored.Phase != rec.Phase ||
+		stored.Sandbox.Abandoned != rec.Sandbox.Abandoned ||
 		!reflect.DeepEqual(stored.Stop, rec.Stop) ||
 		!reflect.DeepEqual(stored.Suspension, rec.Suspension) ||
 		!reflect.DeepEqual(stored.Outcome, rec.Outcome) ||

@@ -80,6 +80,9 @@ type SandboxRecord struct {
 	// failure to resize it.
 	Applied       *AppliedResources `json:"given,omitempty"`
 	ResizeFailure *Failure          `json:"-"`
+	// Abandoned is the latest sandbox that was given up because a container had failed to start in place. No container was running
+	// then, so the end of that sandbox has caused no exit.
+	Abandoned string `json:"abandoned,omitempty"`
 	// Announced is the sandbox for which the SandboxChanged event was recorded.
 	Announced string `json:"-"`
 }
@@ -137,14 +140,17 @@ type Exit struct {
 // HasExternalCause reports whether the exit had an external cause: the instance was stopped or killed, could not be started,
 // or was lost in a reboot.
 func (e *Exit) HasExternalCause() bool {
-	switch e.Reason {
-	case ReasonOOMKilled:
+	switch {
+	case e.Reason == ReasonOOMKilled:
 		return false
-	case ReasonStatusUnknown, ReasonStartError, "Unknown":
+	case e.Reason == ReasonStartError, e.IsLost():
 		return true
 	}
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated
 }
+
+// IsLost reports whether it is unknown how the instance ended, as after a reboot or a fault of the runtime.
+func (e *Exit) IsLost() bool { return e.Reason == ReasonStatusUnknown || e.Reason == "Unknown" }
 
 // IsCrash reports whether a container created from the spec c exited by itself in the given sandbox.
 func (e *Exit) IsCrash(c *corev1.Container, sandboxID string) bool {
@@ -182,6 +188,8 @@ type ContainerRecord struct {
 	UseImageEntrypoint bool `json:"imageCommand,omitempty"`
 	// Swap is the latest in-place image update, or nil.
 	Swap *Swap `json:"swap,omitempty"`
+	// StartInPlace is set from a start in place of a workload's container until that start is known to have succeeded.
+	StartInPlace StartInPlace `json:"startInPlace,omitzero"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`
 	// PostStart and PreStop are the hook states of the newest instance.

@@ -161,3 +161,10 @@ type Swap struct {
 	To     string `json:"to"`
 	Proven bool   `json:"proven,omitempty"`
 }
+
+// StartInPlace is a start of a container in the sandbox of its predecessor, after a swap or a requested restart.
+type StartInPlace struct {
+	SandboxID string `json:"sandboxID"`
+	// From is the attempt number of the instance that started.
+	From uint32 `json:"from"`
+}

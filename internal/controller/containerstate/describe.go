@@ -123,15 +123,17 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			continue
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
-		out.Started = r.inLiveSandbox(exit.SandboxID)
-		out.Ready = out.Started && out.Init && exit.ExitCode == 0
+		out.Started = r.inLiveSandbox(exit.SandboxID) || r.inAbandonedSandbox(exit) // the new sandbox does not restart the deadline
+		out.Ready = r.inLiveSandbox(exit.SandboxID) && out.Init && exit.ExitCode == 0
 		// After a reboot the exit code of an interrupted run is unknown, so the init container may have completed.
 		out.MayHaveCompleted = out.MayHaveCompleted || out.Init && (exit.ExitCode == 0 || exit.Reason == pod.ReasonStatusUnknown)
 		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}
 		if r.isCrash(exit, spec) {
-			out.Crashes = append(out.Crashes, describeCrash(exit, spec))
+			crash := describeCrash(exit, spec)
+			crash.GotNewSandbox = r.inAbandonedSandbox(exit)
+			out.Crashes = append(out.Crashes, crash)
 		}
 	}
 }
@@ -187,7 +189,7 @@ func (r *Report) Crashed(spec *corev1.Container) bool {
 // been available with the revision.
 func (r *Report) isCrash(exit *pod.Exit, spec *corev1.Container) bool {
 	stopping := r.Record.Suspension != nil || r.Record.Stop != nil
-	lost := !r.inLiveSandbox(exit.SandboxID) || exit.Reason == pod.ReasonStatusUnknown || exit.Reason == "Unknown"
+	lost := exit.IsLost() || !r.inLiveSandbox(exit.SandboxID) && !r.inAbandonedSandbox(exit)
 	byNode := stopping || lost || exit.Replaced
 	completed := exit.ExitCode == 0 && pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit
 	return r.hasSpec(exit.Hash, spec) && !byNode && !completed
@@ -217,6 +219,10 @@ func (r *Report) hasSpec(hash string, spec *corev1.Container) bool {
 func (r *Report) inLiveSandbox(id string) bool {
 	sandbox, _ := r.Observed.Newest()
 	return sandbox.Ready && sandbox.ID == id
+}
+
+func (r *Report) inAbandonedSandbox(exit *pod.Exit) bool {
+	return exit.SandboxID != "" && exit.SandboxID == r.Record.Sandbox.Abandoned
 }
 
 func describeCrash(exit *pod.Exit, spec *corev1.Container) revision.Crash {

@@ -47,11 +47,13 @@ func TestDescribeCrashes(t *testing.T) {
 		"killed":          {pod.Exit{ExitCode: 137}, []revision.Crash{{Reason: "code 137 (Error)"}}, time.Minute},
 		"replaced":        {pod.Exit{ExitCode: 1, Replaced: true}, nil, time.Minute},
 		"earlier sandbox": {pod.Exit{ExitCode: 1, SandboxID: "dead"}, nil, time.Minute},
+		"failed in place": {pod.Exit{ExitCode: 1, SandboxID: "abandoned"}, []revision.Crash{{GotNewSandbox: true, Reason: "code 1 (Error)"}}, time.Minute},
 		"reboot":          {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, nil, 0},
 		"earlier build":   {pod.Exit{ExitCode: 1, Inputs: pod.Inputs{ImageID: "old"}}, nil, 0},
 		"earlier spec":    {pod.Exit{ExitCode: 1, Hash: pod.ContainerHash(&corev1.Container{Name: "main", Image: "app:1"})}, nil, 0},
 	} {
 		r, exit := newReport(), tt.exit
+		r.Record.Sandbox.Abandoned = "abandoned"
 		exit.SandboxID, exit.StartedAt, exit.FinishedAt = cmp.Or(exit.SandboxID, "live"), startedAt, startedAt.Add(time.Minute)
 		r.Record.SetContainer("main", pod.ContainerRecord{Exit: &exit})
 		assert.Equal(t, tt.want, r.Describe("main").Crashes, name)

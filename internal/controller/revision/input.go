@@ -136,7 +136,7 @@ type Container struct {
 	// MayHaveCompleted means that this init container has completed in the current or an earlier sandbox, or that a reboot has hidden
 	// how it ended.
 	MayHaveCompleted bool
-	// Started means that an instance has run in the pod's current sandbox.
+	// Started means that an instance has run in the pod's current sandbox, or in a sandbox that a failed start in place has ended.
 	Started bool
 	// Pulling means that the first instance waits for its image.
 	Pulling bool
@@ -145,7 +145,7 @@ type Container struct {
 	RunningSince time.Time
 	// LongestRun is the longest time for which an instance ran before it exited.
 	LongestRun time.Duration
-	// Crashes has the last two crashes in the current sandbox, oldest first.
+	// Crashes has the last two crashes in those sandboxes, oldest first.
 	Crashes []Crash
 	// StartingSibling names another container of the pod that is running, and has neither been ready nor crashed.
 	StartingSibling string
@@ -175,6 +175,8 @@ type Crash struct {
 	Clean bool
 	// ByProbe means that the container was stopped after a failed liveness or startup probe.
 	ByProbe bool
+	// GotNewSandbox means that the container had started in place, and that its next start is in a new sandbox.
+	GotNewSandbox bool
 	// Reason is, for example, "code 1 (Error)". Quote is the runtime's message, if the command could not be started.
 	Reason, Quote string
 }

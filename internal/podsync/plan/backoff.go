@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -56,14 +57,20 @@ func (b *builder) backoffExpired(c *corev1.Container) bool {
 	if hasBackoff {
 		delay = cr.Backoff.Delay * 2
 	}
+	b.chargeBackoff(c, delay)
+	return true
+}
+
+// chargeBackoff counts the last exit of a container, and sets the delay after its next exit.
+func (b *builder) chargeBackoff(c *corev1.Container, delay time.Duration) {
+	cr := b.rec.Container(c.Name)
 	cr.Backoff = pod.Backoff{
 		Key:     b.backoffKey(c),
 		Delay:   min(delay, b.Limits.BackoffMax),
 		Updated: b.Now,
-		Charged: exit.ContainerID,
+		Charged: lastExit(cr).ContainerID,
 	}
 	b.rec.SetContainer(c.Name, cr)
-	return true
 }
 
 // endBackoffsOfEarlierBoots lets restarts and pulls begin afresh after a boot, as with the kubelet. Whoever has repaired a machine

@@ -7,6 +7,7 @@ import "nodelet.dev/nodelet/internal/pod"
 // holds back those that depend on it. Steps 2, 3 and 7 appear twice, for the pod and for its containers.
 func (b *builder) computePodActions() {
 	sandbox, _ := b.Observed.Newest()
+	b.judgeStartsInPlace(sandbox)
 	changeReason := b.sandboxChangeReason(sandbox)
 
 	// Step 2: Kill the pod if it must not run, or if its sandbox must be replaced.

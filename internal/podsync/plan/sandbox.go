@@ -25,6 +25,8 @@ func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 		return "it is no longer ready"
 	case b.restartReplaces(newest):
 		return reasonRestart
+	case b.rec.Sandbox.Abandoned == newest.ID:
+		return reasonLeftovers
 	case ready > 1:
 		return fmt.Sprintf("the pod has %d ready sandboxes", ready)
 	case !pod.SameHash(newest.Spec, b.RequiredSpec):
