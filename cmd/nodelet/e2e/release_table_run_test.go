@@ -147,10 +147,10 @@ func (r *releaseRun) release(edited *releaseRow) {
 		r.await("the next run starts", func() bool { return r.count("started") > 0 })
 	default:
 		r.await("the rollout ends", func() bool {
-			started, crashed := r.count("started") > 0, r.count("crashed") > 0
+			started, keepsCrashing := r.count("started") > 0, r.count("crashed") > 1
 			r.rollout = r.rolloutState(image)
 			succeeded := started && r.rollout == rolloutComplete
-			return succeeded || crashed || r.rollout == rolloutFailed
+			return succeeded || keepsCrashing || r.rollout == rolloutFailed
 		})
 	}
 }

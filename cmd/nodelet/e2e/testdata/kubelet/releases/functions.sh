@@ -12,6 +12,7 @@ idle() { trap 'on_stop; exit' TERM; report started; sleep 9999 & wait; }
 serve() { httpd -h "${1:-/tmp}" -p "${2:-80}"; idle; }
 migrate() { trap 'report interrupted; exit 1' TERM; sleep "$1" & wait; }
 add_route() { ip route add 203.0.113.0/24 dev lo || { report crashed; exit 1; }; }
+take_lock() { mkdir /dev/shm/lock || { report crashed; exit 1; }; }
 initialize() { cp /test/origin /site/index.html; report initialized; }
 # checkpoint waits while the test sends a request to the Service. The pause lets the Service's rules catch up with the pod's state.
 checkpoint() { pause 4; report checkpoint; until [ -e /test/continue ] || [ -e /test/done ]; do sleep 1; done; }

@@ -77,6 +77,23 @@
   differences:
     serves: {result: origin before the edit, reason: nodelet restart keeps the emptyDirs.}
 
+- name: leftover
+  statefulSet: {}
+  targetPort: 80
+  pod: &leavesLock
+    containers: [{name: app, args: ["take_lock; serve"], readinessProbe: *probe}]
+  facts: [rollout, serves, crashes]
+  differences: &oneCrash
+    crashes: {result: "1", reason: The crash after the start in place shows that the pod needs a new sandbox.}
+
+- name: leftover-restart
+  statefulSet: {}
+  targetPort: 80
+  edit: restart
+  pod: *leavesLock
+  facts: [rollout, serves, crashes]
+  differences: *oneCrash
+
 # Traffic during a release.
 - name: only-pod-stops-for-swap
   statefulSet: {}
