@@ -16,6 +16,9 @@ const (
 type Configuration struct {
 	metav1.TypeMeta `json:",inline"`
 
+	// asKubelet is not a setting: it follows from the name under which nodelet was invoked.
+	asKubelet bool
+
 	// RootDirectory holds the durable state and the directories of the pods.
 	RootDirectory string `json:"rootDirectory,omitempty"`
 	// ClaimsDirectory holds the data of local PersistentVolumeClaims; empty means rootDirectory/claims.

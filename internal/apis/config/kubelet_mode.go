@@ -38,6 +38,12 @@ func FindKubelet(flags map[string]string) Sources {
 	}
 }
 
+// RunsAsKubelet reports whether nodelet was invoked as kubelet. It is false for nodelet run, even if that joins a cluster.
+func (c *Configuration) RunsAsKubelet() bool { return c.asKubelet }
+
+// SetRunsAsKubelet records whether nodelet was invoked as kubelet.
+func (c *Configuration) SetRunsAsKubelet(asKubelet bool) { c.asKubelet = asKubelet }
+
 // kubeletDefault returns the defaults when nodelet is invoked as kubelet, which include the kubelet's paths and ports.
 func kubeletDefault() Configuration {
 	c := Default()

@@ -97,6 +97,16 @@ func TestKubeletFlagErrorsNameTheFlag(t *testing.T) {
 	}
 }
 
+func TestOnlyKubeletModeRunsAsKubelet(t *testing.T) {
+	l, err := asKubelet(nil)
+	require.NoError(t, err)
+	require.True(t, l.Config.RunsAsKubelet())
+	l, err = config.Load(config.Sources{Flags: map[string]string{"kubeconfig": "/etc/kubernetes/kubelet.conf"}})
+	require.NoError(t, err)
+	require.True(t, l.Config.JoinsCluster())
+	require.False(t, l.Config.RunsAsKubelet())
+}
+
 // Earlier nodelet versions accepted these settings, so they are rejected only when nodelet is invoked as kubelet.
 func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{

@@ -72,6 +72,7 @@ func Load(s Sources) (Loaded, error) {
 	if out.Config, err = out.tree.configuration(); err != nil {
 		return out, err
 	}
+	out.Config.SetRunsAsKubelet(s.Kubelet != nil)
 	for _, f := range out.Config.errs() {
 		errs = append(errs, &Error{Origin: out.tree.find(f.Field).origin, Reason: f.Error()})
 	}
