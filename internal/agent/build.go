@@ -206,6 +206,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 func (c *components) newPodManager(sources []podSource, securityChecker *admission.SecurityChecker) *podmanager.Manager {
 	return podmanager.New(podmanager.Settings{
 		NodeName: c.NodeInfo.Name, Sources: sourceNames(sources), NewUID: newUID, SecurityChecker: securityChecker,
+		AsKubelet:      c.StartupConfig.RunsAsKubelet(),
 		AccountSecrets: c.Images.AccountSecrets,
 		ConfigHash:     func(p *corev1.Pod, container string) string { return c.hashContainerConfig(p, container, "") },
 		Objects:        c.Objects,

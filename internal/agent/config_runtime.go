@@ -107,5 +107,6 @@ func memoryPolicy(cfg config.Configuration, nodeInfo node.Info) convert.MemoryPo
 		LimitedSwap: cfg.MemorySwap.SwapBehavior == config.SwapLimited,
 		SwapBytes:   nodeInfo.SwapBytes,
 		Reserves:    features.MemoryProtection, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
+		NoSwapForStaticPods: cfg.RunsAsKubelet(),
 	}
 }

@@ -19,6 +19,7 @@ func (m *clusterMembership) register(ctx context.Context, a api) error {
 	c := m.StartupConfig
 	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
 	network := podNetwork{runtime: a.client, events: m.Events}
+	labels := labelForwarder{loop: a.loop}
 	return registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.NodeInfo.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
@@ -27,6 +28,9 @@ func (m *clusterMembership) register(ctx context.Context, a api) error {
 		Observe: func(ctx context.Context, node *corev1.Node) {
 			m.reporter.SetNode(node)
 			m.CSI.storage.SetNode(node)
+			if c.RunsAsKubelet() {
+				labels.update(ctx, node.Labels)
+			}
 			network.update(ctx, node.Spec.PodCIDRs)
 		},
 	}).Run(ctx)

@@ -96,6 +96,7 @@ func (s *testAgent) releasedListeners(replayed map[string]*runtimeapi.ContainerC
 // connects to no API server.
 func (s *testAgent) joinCluster() {
 	s.cfg.Kubeconfig = filepath.Join(s.cfg.RootDirectory, "kubeconfig")
+	s.cfg.SetRunsAsKubelet(true)
 	s.sourceNames = []string{objects.FileSource, pod.ClusterSource}
 }
 

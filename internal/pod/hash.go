@@ -117,6 +117,12 @@ func SpecHash(user *corev1.Pod) string {
 	return hashOf(spec)
 }
 
+// SpecHashWithAnnotations extends [SpecHash] with annotations whose change requires a new pod. [SameHash] compares them only if
+// both hashes have them.
+func SpecHashWithAnnotations(user *corev1.Pod, annotations map[string]string) string {
+	return SpecHash(user) + partSeparator + hashOf(annotations)
+}
+
 // SameHash reports whether two hashes match. Each part must be equal, absent, or of different hash versions.
 func SameHash(a, b string) bool {
 	a, valuesA, _ := strings.Cut(a, partSeparator)

@@ -44,6 +44,10 @@ func FromCluster(p *corev1.Pod) bool { return Source(p) == ClusterSource }
 // FromManifest reports whether a pod comes from the agent's files or URL. The pods of a program that embeds the engine have no source.
 func FromManifest(p *corev1.Pod) bool { return Source(p) != "" && !FromCluster(p) }
 
+// IsBareManifest reports whether a pod is itself an object in the agent's files or URL, and not the pod of a workload. It is a
+// static pod if the agent runs as the kubelet.
+func IsBareManifest(p *corev1.Pod) bool { return FromManifest(p) && !FromWorkload(p) }
+
 // MirrorName returns the name of a local pod's mirror pod, which is unique in the cluster.
 func MirrorName(name, node string) string { return name + "-" + node }
 

@@ -29,5 +29,5 @@ func SystemPriority(class string) (n int32, ok bool) {
 	return 0, false
 }
 
-// Critical reports whether a pod has a system-critical priority.
+// Critical reports whether a pod has a system-critical priority. Static pods are critical without one; see [IsBareManifest].
 func Critical(p *corev1.Pod) bool { return Priority(p) >= CriticalPriority }

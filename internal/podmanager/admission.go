@@ -58,6 +58,7 @@ func (m *Manager) startActivePod(in pod.Instance, observed pod.Observation) *Ins
 
 // startWorker adds a pod to the table and starts its worker.
 func (m *Manager) startWorker(start Start, as role) *Instance {
+	start.SpecHash = m.Node.specHash(start.Submitted)
 	instance := m.Pods.add(start.Instance, as, m.now)
 	m.Emit(start, instance.statusUpdate())
 	m.suspensions.recoverPod(instance, start.Record)

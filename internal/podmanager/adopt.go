@@ -51,6 +51,10 @@ func (m *Manager) recoverPod(in pod.Instance) {
 	if !instance.Deleting {
 		m.Emit(m.queue.recoverResize(instance, in.Record)...)
 	}
+	evicted := instance.isSuspendedFor(ReasonEvicted) && !instance.Terminated()
+	if evicted && m.Node.isStatic(instance.Pod) { // an older agent evicted it, and it must not wait for the pressure to end
+		m.Emit(m.suspensions.resumeEvicted(instance.Key)...)
+	}
 }
 
 // compareDeletion sorts deleted pods last.
@@ -108,7 +112,7 @@ func (m *Manager) adopt(e *Entry) bool {
 	}
 	o := m.Pods.takeOrphan(uid)
 	identity, _ := o.Identity()
-	manifestChanged := e.Desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.Desired))
+	manifestChanged := e.Desired.UID == "" && !pod.SameHash(identity.Spec, m.Node.specHash(e.Desired))
 	if manifestChanged || m.queue.controllers.ClaimWait(e.Desired) != nil { // an adopted pod would start without waiting
 		p := reconstruct(uid, o)
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)

@@ -8,7 +8,7 @@ type Change int
 
 // The kinds of change.
 const (
-	NodeChanged             Change = iota // its configuration, devices, PriorityClasses or Namespace labels
+	NodeChanged             Change = iota // its configuration, labels, devices, PriorityClasses or Namespace labels
 	PressuresChanged                      // its pressure conditions
 	ImagesChanged                         // the states of the images that are pulled ahead of updates
 	DeclarationsChanged                   // a source delivered a snapshot

@@ -16,6 +16,8 @@
 //  5. An update that has to wait is repeated by [Manager.RetryPostponedUpdates], which a rollout step of the controllers calls.
 //     That step also requests the missing images with [PullImages].
 //
+// static.go has the rules for static pods, which exist only when the agent runs as the kubelet.
+//
 // # How changes propagate
 //
 // Pods, the node and suspensions change only through their edit methods, which a test enforces. These update the index of

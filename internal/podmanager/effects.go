@@ -17,6 +17,8 @@ type (
 	Start struct {
 		pod.Instance
 		Checkpointed bool
+		// SpecHash is recorded on the pod's sandboxes and containers.
+		SpecHash string
 		// Observed is the runtime's view of the pod. New means that the runtime cannot have it yet.
 		Observed pod.Observation
 		New      bool

@@ -85,6 +85,8 @@ type (
 	}
 	// PressureChanged carries the current pressure conditions of the node.
 	PressureChanged struct{ Pressures []eviction.Pressure }
+	// NodeLabelsChanged carries the labels of the cluster's Node object.
+	NodeLabelsChanged struct{ Labels map[string]string }
 	// ImagesPulled carries the states of the images that PullImages requested.
 	ImagesPulled struct{ States map[string]pod.ImageState }
 	// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
@@ -125,6 +127,10 @@ func (e ConfigChanged) apply(m *Manager) {
 }
 
 func (e PressureChanged) apply(m *Manager) { m.Node.setPressures(e.Pressures) }
+
+func (e NodeLabelsChanged) apply(m *Manager) {
+	m.Node.edit(func(s *nodeState) { s.objectLabels = e.Labels })
+}
 
 func (e ImagesPulled) apply(m *Manager) { m.Node.setImages(e.States) }
 

@@ -15,7 +15,7 @@ import (
 // The agent died after it stored the Job's result, and before the pod's worker stored the stop.
 func TestPodOfFailedJobIsRecoveredAsStopping(t *testing.T) {
 	for run, stops := range map[string]bool{`{"result":{"reason":"DeadlineExceeded"}}`: true, `{}`: false} {
-		w, p := newHarness(t, "file"), parsePod(t, "fill-0")
+		w, p := newHarness(t, podmanager.Settings{Sources: []string{"file"}}), parsePod(t, "fill-0")
 		p.UID, p.Labels = "uid", map[string]string{batchv1.JobNameLabel: "fill"}
 		p.Annotations[apps.Annotation] = "Job/fill"
 		var started []pod.Record

@@ -16,6 +16,8 @@ import (
 // Settings do not change while the agent runs.
 type Settings struct {
 	NodeName string
+	// AsKubelet means that the agent runs as the kubelet, which makes the bare Pods of its manifests static pods.
+	AsKubelet bool
 	// Sources are the names of all sources of pods.
 	Sources []string
 	// NewUID returns a UID for a pod whose manifest has none.

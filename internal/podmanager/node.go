@@ -49,6 +49,9 @@ type nodeState struct {
 	priorityClasses []*schedulingv1.PriorityClass
 	devices         map[corev1.ResourceName]pod.DeviceResource
 	declaredLabels  injection.Namespaces // from Namespace manifests
+	// objectLabels are the labels of the cluster's Node object, or nil until it has been read. Unlike clusterNode, they are
+	// refreshed even if no cluster pod arrives.
+	objectLabels map[string]string
 }
 
 // edit is the only way to modify the node's state.
@@ -100,14 +103,14 @@ func (n *Node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod)
 	if why := n.SecurityChecker.Forbids(p, n.policyFor(p)); why != nil {
 		return p, newRejection(why.Reason, why.Message)
 	}
-	if why := eviction.RejectionMessage(n.pressures, p); why != "" {
+	if why := eviction.RejectionMessage(n.pressures, p); why != "" && !n.isStatic(p) {
 		return p, newRejection(ReasonEvicted, why)
 	}
 	if name, known := n.runtimeClass(p); !known {
 		return p, newRejection(reasonNoRuntimeClass, fmt.Sprintf(
 			"spec.runtimeClassName %q is unknown; add it to runtimeClasses in the configuration", name))
 	}
-	if noClass != nil {
+	if noClass != nil && !n.isStatic(p) { // the class of a static pod may exist only in the cluster
 		return p, newRejection(noClass.Reason, noClass.Message).withCause(pod.Cause{Awaited: noClass.Awaited})
 	}
 	defaulted := apis.Default(p) // a limit without a request is also the request
@@ -148,11 +151,15 @@ func (n *Node) runtimeClass(p *corev1.Pod) (name string, known bool) {
 	return *p.Spec.RuntimeClassName, known
 }
 
-// forAdmission returns the node as it applies to p. Local pods do not depend on the cluster, which may be unreachable.
+// forAdmission returns the node as it applies to p. Local pods do not depend on the cluster, which may be unreachable. A static
+// pod therefore gets the configured labels until the Node object has been read, as with the kubelet.
 func (n *Node) forAdmission(p *corev1.Pod) admission.Node {
-	out := admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
-	if pod.FromCluster(p) {
+	out := admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods, AsKubelet: n.AsKubelet}
+	switch {
+	case pod.FromCluster(p):
 		out = out.InCluster(n.clusterNode, p)
+	case n.isStatic(p) && n.objectLabels != nil:
+		out.Labels, out.HasObjectLabels = n.objectLabels, true
 	}
 	return n.withDevices(out)
 }

@@ -67,14 +67,14 @@ func (m *Manager) SourceSnapshots() (snapshots []objects.Set, listed bool) {
 // Workload returns a declared workload, or nil.
 func (m *Manager) Workload(key apps.Key) apps.Object { return m.Sources.Workload(key) }
 
-// Evictable returns the pods that could be evicted.
+// Evictable returns the pods that could be evicted, which excludes static pods.
 func (m *Manager) Evictable() []*corev1.Pod {
 	if !m.Pods.RuntimeListed {
 		return nil
 	}
 	var out []*corev1.Pod
 	for _, instance := range m.Pods.Live() {
-		if instance.evictable() {
+		if instance.evictable() && !m.Node.isStatic(instance.Pod) {
 			out = append(out, instance.Pod)
 		}
 	}

@@ -69,6 +69,7 @@ const (
 type candidate struct {
 	key       pod.ObjectKey
 	suspended *Instance // nil for a new pod
+	critical  bool      // precedes any priority, or a preempted pod would take its resources back from a static pod
 	priority  int32
 	rank      rank
 	round     int
@@ -83,7 +84,8 @@ func (q *queue) nextRound() (out []candidate) {
 			delete(q.waiting, key)
 			continue
 		}
-		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.Desired)), rank: rankNew, round: waiting.round}
+		p := q.node.withClasses(e.Desired)
+		c := candidate{key: key, critical: q.node.isCritical(p), priority: pod.Priority(p), rank: rankNew, round: waiting.round}
 		if waiting.replacement {
 			c.rank = rankReplacement
 			waiting.replacement = false
@@ -92,12 +94,15 @@ func (q *queue) nextRound() (out []candidate) {
 	}
 	for _, instance := range q.pods.liveWithPendingWork() {
 		if instance.releasesResources && q.pods.Entries[instance.Key].Desired != nil {
-			out = append(out, candidate{key: instance.Key, suspended: instance, priority: pod.Priority(instance.Pod), rank: rankSuspended})
+			out = append(out, candidate{
+				key: instance.Key, suspended: instance, critical: q.node.isCritical(instance.Pod), priority: pod.Priority(instance.Pod),
+				rank: rankSuspended,
+			})
 		}
 	}
 	slices.SortFunc(out, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.rank, b.rank), cmp.Compare(a.round, b.round),
-			a.key.Compare(b.key))
+		return cmp.Or(pod.CompareBool(b.critical, a.critical), cmp.Compare(b.priority, a.priority), cmp.Compare(a.rank, b.rank),
+			cmp.Compare(a.round, b.round), a.key.Compare(b.key))
 	})
 	return out
 }

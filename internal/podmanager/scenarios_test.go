@@ -38,7 +38,7 @@ type harness struct {
 	object  *corev1.Node // delivered with the cluster's pods
 }
 
-func newHarness(t *testing.T, sources ...string) *harness {
+func newHarness(t *testing.T, settings podmanager.Settings) *harness {
 	t.Helper()
 	securityChecker, err := admission.NewSecurityChecker()
 	require.NoError(t, err)
@@ -46,11 +46,12 @@ func newHarness(t *testing.T, sources ...string) *harness {
 		now:     pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 		desired: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
 	}
-	pods := podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, SecurityChecker: securityChecker, NewUID: func() types.UID {
+	settings.NodeName, settings.SecurityChecker = "node", securityChecker
+	settings.NewUID = func() types.UID {
 		w.uids++
 		return types.UID("uid-" + strconv.Itoa(w.uids))
-	}})
-	w.m = controller.New(pods, nil, nil)
+	}
+	w.m = controller.New(podmanager.New(settings), nil, nil)
 	return w
 }
 
@@ -77,6 +78,8 @@ func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	case "node-object": // sets the Node object for later cluster updates
 		w.object = parseNode(d.CmdArgs)
 		return ""
+	case "node-labels": // the labels that the agent has read from the Node object
+		return w.handle(podmanager.NodeLabelsChanged{Labels: parseNode(d.CmdArgs).Labels})
 	case "initial-relist": // one running pod per line
 		return w.handle(podmanager.RuntimePodsListed{Pods: w.orphans(t, d.Input)})
 	case "observed": // an observation of a pod's sandbox, possibly stale
@@ -332,6 +335,10 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 			p.Spec.Priority = new(int32(n))
 		case "critical":
 			p.Spec.PriorityClassName = "system-node-critical"
+		case "class":
+			p.Spec.PriorityClassName = value
+		case "checksum":
+			p.Annotations["example.com/checksum"] = value
 		case "image":
 			main.Image = value
 		case "command":
@@ -409,10 +416,11 @@ func TestTranscripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			if d.Cmd == "begin" {
-				w = newHarness(t, objects.FileSource)
+				settings := podmanager.Settings{Sources: []string{objects.FileSource}, AsKubelet: d.HasArg("kubelet")}
 				if d.HasArg("cluster") { // the node belongs to a cluster
-					w = newHarness(t, pod.ClusterSource, objects.FileSource)
+					settings.Sources = []string{pod.ClusterSource, objects.FileSource}
 				}
+				w = newHarness(t, settings)
 				return ""
 			}
 			return w.command(t, d)

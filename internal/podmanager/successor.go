@@ -60,6 +60,8 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 	switch {
 	case update.replaces() && pod.FromCluster(instance.Pod):
 		update.class = specdiff.ImageUpdate // the API server allows only in-place changes
+	case changesInPlace && p.node.annotationsReplace(instance.Desired, desired):
+		update.class = specdiff.Replace
 	case owner == nil:
 		// The classification of a bare pod is final.
 	case apps.NeedsReplacement(owner, instance.Desired, desired):

@@ -18,6 +18,8 @@ type MemoryPolicy struct {
 	LimitsSwap  bool
 	LimitedSwap bool
 	SwapBytes   int64
+	// NoSwapForStaticPods treats the bare Pods of the agent's manifests as critical, as the kubelet does.
+	NoSwapForStaticPods bool
 	// ThrottlingFactor places memory.high between the request and the limit. Zero disables throttling.
 	ThrottlingFactor float64
 	// Reserves is set if the node supports memory.min and memory.low. Both values are zero unless TieredReservation is set.
@@ -61,8 +63,9 @@ func cgroupV2Settings(p *corev1.Pod, c *corev1.Container, node Node) map[string]
 func swapLimit(p *corev1.Pod, c *corev1.Container, node Node) int64 {
 	resources := pod.ResourcesOf(&c.Resources)
 	total := node.MemoryCapacityBytes
+	critical := pod.Critical(p) || node.Memory.NoSwapForStaticPods && pod.IsBareManifest(p)
 	if !node.Memory.LimitedSwap || total <= 0 || resources.MemoryRequest <= 0 || resources.MemoryRequest == resources.MemoryLimit ||
-		pod.Critical(p) || qos.ComputePodQOS(p) != corev1.PodQOSBurstable {
+		critical || qos.ComputePodQOS(p) != corev1.PodQOSBurstable {
 		return 0
 	}
 	share := float64(min(resources.MemoryRequest, total)) / float64(total)

@@ -16,6 +16,8 @@ func TestMemoryFiles(t *testing.T) {
 	noSwap, quarterOfSwap := map[string]string{"memory.swap.max": "0"}, map[string]string{"memory.swap.max": "536870912"}
 	limited := MemoryPolicy{LimitsSwap: true, LimitedSwap: true, SwapBytes: 2 << 30} // the node supports memory.swap.max
 	tiered := MemoryPolicy{Reserves: true, TieredReservation: true}                  // the node supports memory.min and memory.low
+	asKubelet := limited
+	asKubelet.NoSwapForStaticPods = true
 	reserved := func(minimum, low string) map[string]string {
 		return map[string]string{"memory.min": minimum, "memory.low": low}
 	}
@@ -45,6 +47,9 @@ func TestMemoryFiles(t *testing.T) {
 		"guaranteed reservation":         {`{spec: {containers: [{name: a, resources: {requests: {cpu: 1, memory: 1Mi}, limits: {cpu: 1, memory: 1Mi}}}]}}`, tiered, reserved("1048576", "0")},
 		"no memory request":              {`{spec: {containers: [{name: a, resources: {requests: {cpu: 1}}}]}}`, tiered, reserved("0", "0")},
 		"reservation unsupported":        {`{spec: {containers: [{name: a, resources: {requests: {memory: 1Mi}}}]}}`, MemoryPolicy{TieredReservation: true}, nil},
+		"static":                         {`{metadata: {annotations: {kubernetes.io/config.source: file}}, spec: {containers: [{name: a, resources: {requests: {memory: 256Mi}}}]}}`, asKubelet, noSwap},
+		"standalone manifest":            {`{metadata: {annotations: {kubernetes.io/config.source: file}}, spec: {containers: [{name: a, resources: {requests: {memory: 256Mi}}}]}}`, limited, quarterOfSwap},
+		"cluster pod":                    {`{metadata: {annotations: {kubernetes.io/config.source: api}}, spec: {containers: [{name: a, resources: {requests: {memory: 256Mi}}}]}}`, asKubelet, quarterOfSwap},
 		"critical":                       {`{spec: {priority: 2000001000, containers: [{name: a, resources: {requests: {memory: 256Mi}}}]}}`, limited, noSwap},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -184,5 +184,5 @@ func (x *Executor) start(e podmanager.Start) {
 	}
 	x.Pods.DropPending(pod.ScopedKey(e.Pod))
 	x.Pods.Put(podsync.ReportFromCheckpoint(e.Pod, workerState))
-	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.Submitted), workerState, e.Observed)
+	x.Workers.StartWorker(e.Pod, e.SpecHash, workerState, e.Observed)
 }

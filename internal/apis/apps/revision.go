@@ -25,7 +25,7 @@ const labelsSeparator = "."
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier nodelet version up to date.
 func RevisionOf(p *corev1.Pod) string {
 	shared := withoutOrdinalFields(p)
-	disruptive := []any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}
+	disruptive := []any{shared.Spec, UserAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}
 	return ShortHash(disruptive) + labelsSeparator + ShortHash(effectiveLabels(&shared))
 }
 
@@ -79,8 +79,8 @@ func TemplateChanged(before, after *corev1.Pod) bool {
 	return !apiequality.Semantic.DeepEqual(before.Spec, after.Spec) || !slices.Equal(effectiveLabels(before), effectiveLabels(after))
 }
 
-// userAnnotations omits nodelet's own annotations, which can change on a running pod. [pod.InitFilesAnnotation] cannot.
-func userAnnotations(p *corev1.Pod) map[string]string {
+// UserAnnotations omits nodelet's own annotations, which can change on a running pod. [pod.InitFilesAnnotation] cannot.
+func UserAnnotations(p *corev1.Pod) map[string]string {
 	out := Merge(p.Annotations, nil)
 	maps.DeleteFunc(out, func(key, _ string) bool {
 		isOwn := strings.HasPrefix(key, "nodelet.dev/") && key != pod.InitFilesAnnotation
@@ -92,7 +92,7 @@ func userAnnotations(p *corev1.Pod) map[string]string {
 // NeedsReplacement reports whether a workload needs a new pod for a change, even if the change is possible in place.
 func NeedsReplacement(o Object, before, after *corev1.Pod) bool {
 	// An annotation such as checksum/config stands for input that init containers may read, too.
-	if !maps.Equal(userAnnotations(before), userAnnotations(after)) {
+	if !maps.Equal(UserAnnotations(before), UserAnnotations(after)) {
 		return true
 	}
 	// With Recreate, all old pods stop before a new one starts, unless only labels change.

@@ -33,6 +33,10 @@ type Node struct {
 	Labels      map[string]string
 	Allocatable corev1.ResourceList
 	MaxPods     int
+	// HasObjectLabels means that Labels are those of the cluster's Node object, and not the configured ones.
+	HasObjectLabels bool
+	// AsKubelet makes the bare Pods of manifests static pods, which are critical.
+	AsKubelet bool
 }
 
 // AdmittedPod is a pod that holds node resources until it has terminated.
@@ -43,6 +47,8 @@ type AdmittedPod struct {
 	Priority int32
 	QoS      corev1.PodQOSClass
 	Ports    []pod.HostPort
+	// BareManifest is the result of [pod.IsBareManifest].
+	BareManifest bool
 	// Terminating means that the pod is about to release its resources.
 	Terminating bool
 }
@@ -51,7 +57,7 @@ type AdmittedPod struct {
 func NewAdmittedPod(p *corev1.Pod, terminating bool) AdmittedPod {
 	return AdmittedPod{
 		Key: pod.KeyOf(p), UID: p.UID, Requests: Requests(p), Priority: pod.Priority(p), QoS: qos.GetPodQOS(p), Terminating: terminating,
-		Ports: scheduledPorts(p),
+		Ports: scheduledPorts(p), BareManifest: pod.IsBareManifest(p),
 	}
 }
 
@@ -89,7 +95,7 @@ func checkAffinity(node Node, p *corev1.Pod) *Rejection {
 		return nil
 	}
 	reason := ReasonAffinity
-	labelsConfigurable := !pod.FromCluster(p) // in a cluster, they come from the Node object
+	labelsConfigurable := !pod.FromCluster(p) && !node.HasObjectLabels
 	var missing []string
 	for _, key := range slices.Sorted(maps.Keys(p.Spec.NodeSelector)) {
 		want := p.Spec.NodeSelector[key]

@@ -25,7 +25,7 @@ const (
 func (n Node) InCluster(object *corev1.Node, p *corev1.Pod) Node {
 	var advertised corev1.ResourceList
 	if object != nil {
-		n.Labels = object.Labels
+		n.Labels, n.HasObjectLabels = object.Labels, true
 		advertised = object.Status.Allocatable
 	}
 	allocatable := corev1.ResourceList{}

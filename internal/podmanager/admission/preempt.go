@@ -14,7 +14,7 @@ import (
 // if p may not preempt, if terminating pods will free enough resources, or if preempting all candidates would not
 // suffice.
 func PreemptionVictims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types.UID {
-	if !mayPreempt(p) {
+	if !mayPreempt(node, p) {
 		return nil
 	}
 	requests := Requests(p)
@@ -23,7 +23,7 @@ func PreemptionVictims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types
 		switch {
 		case other.Terminating:
 			// Its resources count as free, so that p does not preempt more pods while its victims terminate.
-		case other.Priority < pod.Priority(p) && other.Priority < pod.CriticalPriority:
+		case !node.isCritical(other):
 			candidates = append(candidates, other)
 		default:
 			kept = append(kept, other)
@@ -46,9 +46,14 @@ func PreemptionVictims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types
 }
 
 // mayPreempt reports whether a pod can preempt others. As in the kubelet, only a critical pod can.
-func mayPreempt(p *corev1.Pod) bool {
+func mayPreempt(node Node, p *corev1.Pod) bool {
 	optsOut := p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever
-	return pod.Critical(p) && !optsOut
+	return node.isCritical(NewAdmittedPod(p, false)) && !optsOut
+}
+
+// isCritical reports whether a pod is static or has a system-critical priority.
+func (n Node) isCritical(p AdmittedPod) bool {
+	return n.AsKubelet && p.BareManifest || p.Priority >= pod.CriticalPriority
 }
 
 func fits(node Node, admitted []AdmittedPod, requests corev1.ResourceList) bool {
