@@ -71,8 +71,11 @@ func TestKubeadm(t *testing.T) {
 		{"drain", s.drain, false},
 		{"helm", s.helm, false},
 		{"storage", s.storage, false},
+		{"static-checksum", s.staticChecksum, false},
+		{"static-admission", s.staticAdmission, false},
 		{"rotation", s.rotation, false},
 		{"upgrade", s.upgrade, false},
+		{"static-pressure", s.staticPressure, false}, // evicts the pods of earlier steps
 		{"reset", s.reset, false},
 	} {
 		if !step.required && !selected.MatchString(step.name) {
