@@ -2,6 +2,7 @@ package podworkers
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -91,13 +92,14 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	b := &w.background
 	b.running = slices.DeleteFunc(b.running, func(r *runningTask) bool { return r == t })
 	b.desired = slices.DeleteFunc(b.desired, t.sameTarget)
-	if t.Op == plan.OpStopContainer {
+	if t.invalidatesStatus(err) {
 		// The other tasks were computed from a status that is now stale (invariant INV-13).
 		w.cache.requireInspection(finishedAt)
+		w.cache.noteOutage(err)
 		b.desired = nil
-		if err == nil {
-			err = b.countStop(t.ID)
-		}
+	}
+	if t.Op == plan.OpStopContainer && err == nil {
+		err = b.countStop(t.ID)
 	}
 	interrupted := w.exiting && pod.ClassOf(err) == pod.ClassCancelled
 	if t.obsolete && (interrupted || t.Op == plan.OpPullImage) {
@@ -110,6 +112,9 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 		}
 		return
 	}
+	if w.exiting && t.Op == plan.OpPreStop && !t.obsolete { // only the next agent can deliver the stop signal
+		w.podState = plan.PostponeGracePeriod(w.podState, t.Container)
+	}
 	result := ActionResult{Action: t.Action, Err: err, Image: t.image.Ref}
 	w.podState = plan.ApplyResults(w.podState, []ActionResult{result}, w.config.Limits(), w.now)
 	if t.Op == plan.OpPullImage && err == nil {
@@ -117,6 +122,13 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	} else {
 		w.recordEvent(resultEvent(result))
 	}
+}
+
+// invalidatesStatus reports whether the pod must be inspected after a task has ended with err. After a preStop hook has met an
+// outage, the inspection holds back the next plan, and thus the new grace period, until the runtime is back.
+func (t *task) invalidatesStatus(err error) bool {
+	metOutage := errors.Is(err, plan.ErrNotDelivered) || errors.Is(err, plan.ErrInterrupted)
+	return t.Op == plan.OpStopContainer || t.Op == plan.OpPreStop && metOutage
 }
 
 // countStop counts a stop that the runtime reported as successful. If the same container needs more than maxRepeats stops,

@@ -146,37 +146,6 @@ func TestIneffectiveStop(t *testing.T) {
 	}
 }
 
-// Shutdown does not wait indefinitely for a hook, and the restarted agent does not repeat it.
-func TestShutdownDuringHook(t *testing.T) {
-	withWorkers(t, func(b *fixture) {
-		p := newPod("p", withHooks("main", pod.PreStop))
-		*p.Spec.TerminationGracePeriodSeconds = 600
-		queue := b.start(p)
-		b.settle()
-		b.delay["hook"] = time.Hour
-		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
-		b.settle()
-		timeoutCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		b.workers.Stop(timeoutCtx)
-		cancel()
-		require.Equal(b, pod.HookStarted, b.disk.flushedState(p.UID).Containers["main"].PreStop.Stage)
-		require.Empty(b, b.stopCalls())
-
-		// Only the stored record survives the restart.
-		rec := b.disk.latestState(p.UID)
-		main := rec.Containers["main"]
-		main.PreStop.Mine = false // the hook now belongs to a previous agent process
-		rec = rec.Clone()
-		rec.SetContainer("main", main)
-		b.restart()
-		b.resume(p, rec)
-		b.settle()
-		require.Equal(b, []string{"main 9m50s"}, b.stopCalls())
-		require.Equal(b, 1, b.callCount("hook"))
-		require.Contains(b, b.sink.takeEvents(), "Warning FailedPreStopHook main: PreStop hook was interrupted when nodelet exited, and is not run again")
-	})
-}
-
 // A container whose postStart hook was interrupted by shutdown does not count as started. It is replaced even if it
 // exits with 0.
 func TestShutdownDuringPostStart(t *testing.T) {
@@ -222,7 +191,7 @@ func TestHookTimesOutWithoutInspection(t *testing.T) {
 	})
 }
 
-// A runtime outage is not a hook failure. A hook that could not start is retried, and an interrupted one is not.
+// A runtime outage is not a hook failure. A hook that could not start is retried, and an interrupted postStart hook is not.
 func TestHookWithoutRuntime(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.fails["hook"] = []error{pod.Errorf(pod.ClassUnavailable, "", "the connection broke")}
@@ -242,7 +211,7 @@ func TestHookWithoutRuntime(t *testing.T) {
 		b.locked(func() { b.down = false })
 		time.Sleep(time.Minute)
 		require.Equal(b, 2, b.callCount("hook"))
-		require.Equal(b, []string{"main 24s"}, b.stopCalls())
+		require.Equal(b, []string{"main 30s"}, b.stopCalls())
 		require.Empty(b, warnings(b.sink.takeEvents()))
 	})
 }

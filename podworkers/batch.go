@@ -160,6 +160,7 @@ func (w *podWorker) applyInspection(startedAt Timestamp, observed PodStatus, err
 	klog.V(2).InfoS("Cannot inspect a pod", "pod", klog.KObj(w.pod), "err", err)
 	b.notBefore = w.now.Add(backoff.Delay(b.inspectFailures+1, inspectBackoff, maxBackoff))
 	b.inspectFailures++
+	w.cache.noteOutage(err)
 	// The nodelet agent reports a runtime outage once for the whole node, so its workers do not report the outage for each pod.
 	if b.inspectFailures == inspectFailureThreshold && (w.hasDefaults() || pod.ClassOf(err) != pod.ClassUnavailable) {
 		w.recordEvent(warningEvent("", "FailedSync", fmt.Sprintf("%v; the pod is not synced until a retry succeeds", err)))

@@ -33,7 +33,7 @@ type checkpointState struct {
 func (w *podWorker) savePodState() {
 	c := &w.checkpoint
 	switch {
-	case !w.hasUnpersistedDecisions() && !w.hasUnpersistedProbeResults():
+	case !w.hasUnpersistedDecisions() && !w.hasUnpersistedProbeResults() && !w.hasUnpersistedPreStopResults():
 		c.err = nil
 	case c.flushes == 0 && (c.err == nil || c.retryAt.Until(w.now) == 0):
 		flush := w.prepareFlush()
@@ -106,6 +106,17 @@ func (w *podWorker) hasUnpersistedProbeResults() bool {
 	return false
 }
 
+// hasUnpersistedPreStopResults reports whether a restarted agent would take a finished preStop hook as interrupted, and repeat it.
+// The stop signal does not wait for that flush, because a slow or full disk would use up the grace period.
+func (w *podWorker) hasUnpersistedPreStopResults() bool {
+	for name, c := range w.podState.Containers {
+		if c.PreStop.Stage == pod.HookDone && w.checkpoint.podState.Containers[name].PreStop.Stage != pod.HookDone {
+			return true
+		}
+	}
+	return false
+}
+
 // rollBackUnpersistedKillDecisions drops a decision to stop a container if the decision is not on disk and the worker has
 // not acted on it. The spec may have changed while the disk was full, so the planner decides again.
 func (w *podWorker) rollBackUnpersistedKillDecisions() {
@@ -163,9 +174,8 @@ func resizeBegins(stored, r *pod.AppliedResources) bool {
 	return r != nil && r.Intent != nil && !reflect.DeepEqual(stored, r)
 }
 
-// hookAdvanced reports whether a hook reached a stage that must be flushed. Completion needs no flush, because a restarted
-// agent treats the hook as interrupted and does not repeat it.
+// hookAdvanced reports whether a hook reached a stage that must be flushed before the worker acts. Completion is no such stage.
 func hookAdvanced(stored, h pod.HookRun) bool {
-	changed := stored.ContainerID != h.ContainerID || stored.Stage != h.Stage
+	changed := stored.ContainerID != h.ContainerID || stored.Stage != h.Stage || stored.Repeated != h.Repeated
 	return changed && h.Stage != pod.HookDone && h.Stage != pod.HookNone
 }

@@ -14,8 +14,12 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// stopTimeout is the time that the runtime gets to stop a container, beyond its grace period.
-const stopTimeout = 30 * time.Second
+const (
+	// stopTimeout is the time that the runtime gets to stop a container, beyond its grace period.
+	stopTimeout = 30 * time.Second
+	// connectionCheckTimeout limits how long a slow inspection delays a stop signal. A runtime that is down fails at once.
+	connectionCheckTimeout = time.Second
+)
 
 // startContainers advances each container by one stage: pull the image, create, start, run the postStart hook.
 func (s *podSync) startContainers(actions []Action) {
@@ -107,6 +111,13 @@ func (s *podSync) resetEmptyDirs(ctx context.Context, a Action) error {
 // stopContainer stops a container gracefully. It sends Action.Signal itself, because that field holds a custom stop signal
 // that the runtime would not send.
 func (s *podSync) stopContainer(ctx context.Context, a Action) error {
+	// The error of the stop itself does not tell whether the runtime had sent the signal before it became unavailable.
+	checkCtx, cancelCheck := s.config.Scheduler.WithTimeout(ctx, connectionCheckTimeout)
+	_, err := s.inspect(checkCtx)
+	cancelCheck()
+	if pod.ClassOf(err) == pod.ClassUnavailable {
+		return notDelivered(err)
+	}
 	grace := time.Duration(a.GraceSeconds) * time.Second
 	if a.Signal != "" {
 		if err := s.config.Runtime.SignalContainer(ctx, a.ID, a.Signal, grace); err != nil {
@@ -119,6 +130,10 @@ func (s *podSync) stopContainer(ctx context.Context, a Action) error {
 	ctx, cancel := s.config.Scheduler.WithTimeout(ctx, grace+stopTimeout)
 	defer cancel()
 	return s.config.Runtime.StopContainer(ctx, a.ID, grace)
+}
+
+func notDelivered(err error) error {
+	return pod.Errorf(pod.ClassUnavailable, "", "%w: %w", plan.ErrNotDelivered, err)
 }
 
 func (s *podSync) removeContainer(ctx context.Context, a Action) error {
@@ -147,15 +162,17 @@ func (s *podSync) runHook(ctx context.Context, a Action) error {
 	case r.Handler.Exec == nil:
 		return s.config.Hooks.Run(ctx, r)
 	}
-	// An exec hook runs at most once, and its outcome is unknown if the runtime disconnects. The planner retries after
+	// The outcome of an exec hook is unknown if the runtime disconnects. The planner retries without a limit after
 	// ClassUnavailable, so only this check of the connection, before the hook starts, may return that class.
 	if _, err := s.inspect(ctx); err != nil && ctx.Err() == nil {
-		return pod.Errorf(pod.ClassUnavailable, "", "cannot start the hook: %w", err)
+		return notDelivered(err)
 	}
 	err := s.config.Hooks.Run(ctx, r)
 	if pod.ClassOf(err) != pod.ClassUnavailable {
 		return err
 	}
-	s.config.Sink.Event(s.pod, hookWarning(a, "was interrupted because the container runtime became unavailable; it is not retried"))
-	return pod.Errorf(pod.ClassCancelled, "", "lost the connection during the hook: %w", err)
+	if a.Op == plan.OpPostStart { // the planner reports what happens to a preStop hook
+		s.config.Sink.Event(s.pod, hookWarning(a, "was interrupted because the container runtime became unavailable; it is not retried"))
+	}
+	return pod.Errorf(pod.ClassCancelled, "", "%w: %w", plan.ErrInterrupted, err)
 }

@@ -280,8 +280,12 @@ func (m *testRuntime) KillShim(ctx context.Context, sandboxID, _ string) error {
 	return m.do(ctx, "kill-shim", m.name(sandboxID), func() error { return m.client.StopSandbox(ctx, sandboxID) })
 }
 
-// Run implements podworkers.Hooks by recording a "hook" call.
+// Run implements podworkers.Hooks by recording a "hook" call. A sleep hook needs no runtime, so it has no faults.
 func (m *testRuntime) Run(ctx context.Context, r podworkers.HookRequest) error {
+	if h := r.Handler.Sleep; h != nil {
+		m.locked(func() { m.calls = append(m.calls, call{at: time.Now(), op: "hook", target: r.Container.Name}) })
+		return sleep(ctx, time.Duration(h.Seconds)*time.Second)
+	}
 	return m.do(ctx, "hook", r.Container.Name, func() error { return nil })
 }
 

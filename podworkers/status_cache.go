@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // statusCache holds the latest runtime status of a pod, as fetched by the worker or the PLEG. The planner
@@ -14,6 +16,8 @@ type statusCache struct {
 	staleBefore time.Time
 	// needsInspection forces an inspection, even if the status was taken at exactly staleBefore.
 	needsInspection bool
+	// afterOutage means that a call has found the runtime unavailable since the planner last accepted a status.
+	afterOutage bool
 }
 
 // get returns the status, or the zero value if the pod must be inspected first.
@@ -35,6 +39,11 @@ func (c *statusCache) invalidateBefore(times ...time.Time) {
 func (c *statusCache) requireInspection(after time.Time) {
 	c.invalidateBefore(after)
 	c.needsInspection = true
+}
+
+// noteOutage remembers whether the error of a runtime call shows an outage.
+func (c *statusCache) noteOutage(err error) {
+	c.afterOutage = c.afterOutage || pod.ClassOf(err) == pod.ClassUnavailable
 }
 
 func (c *statusCache) beginInspection() { c.needsInspection = false }

@@ -80,8 +80,8 @@ func TestShorterGraceInterruptsStop(t *testing.T) {
 	})
 }
 
-// Any delay before the stop counts against the pod's grace period (invariant INV-5).
-func TestGraceIsCountedFromTheRequest(t *testing.T) {
+// The wait for other containers counts against the pod's grace period (invariant INV-5).
+func TestGraceIsShared(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"], b.exitDelay["proxy"] = 25*time.Second, time.Hour
 		p := newPod("p")

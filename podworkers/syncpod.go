@@ -68,8 +68,9 @@ func (w *podWorker) computePodActions() podActions {
 	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
 		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.podState,
-		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(), RequiredSpec: w.requiredSpec,
+		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(), RequiredSpec: w.requiredSpec, AfterOutage: w.cache.afterOutage,
 	})}
+	w.cache.afterOutage = w.cache.afterOutage && actions.InspectFirst
 	w.podState = actions.Record
 	batch := actions.Wave // the short actions that run together now
 	for _, a := range slices.Concat(actions.Background, batch) {

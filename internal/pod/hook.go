@@ -69,16 +69,18 @@ func (s HookStage) String() string {
 	return "none"
 }
 
-// HookRun is the state of one hook of one container instance. It is stored so that the hook does not run again after an
-// agent restart.
+// HookRun is the state of one hook of one container instance. It is stored so that a restarted agent knows whether the
+// hook has to run.
 type HookRun struct {
 	ContainerID string    `json:"containerID"`
 	Stage       HookStage `json:"stage"`
-	// Until is the end of the grace period that a preStop hook shares with the stop signal.
+	// Until is the end of the grace period that a preStop hook shares with the stop signal. It is zero while that period is pending.
 	Until Timestamp `json:"until,omitzero"`
 	// Message is the error of a failed hook.
 	Message string `json:"message,omitempty"`
-	// Mine means that this agent process started the hook. A hook started by a previous one was interrupted.
+	// Repeated means that a preStop hook was interrupted, and has been granted its second and last run.
+	Repeated bool `json:"repeated,omitempty"`
+	// Mine means that this agent process started the hook and awaits its result. Any other started hook was interrupted.
 	Mine bool `json:"-"`
 	// Again is the time of the next attempt after the runtime was unavailable.
 	Again Timestamp `json:"-"`

@@ -267,8 +267,10 @@ type Failure struct {
 type Stop struct {
 	RequestedAt  Timestamp `json:"requestedAt"`
 	GraceSeconds int64     `json:"graceSeconds"`
-	// Deadline is the end of the grace period. It survives restarts and can only move earlier (INV-5).
+	// Deadline is the end of the grace period. It survives restarts, and moves later only while GracePending is set (INV-5).
 	Deadline Timestamp `json:"deadline"`
+	// GracePending means that the grace period begins when a hook or a signal can be delivered. Deadline is an estimate until then.
+	GracePending bool `json:"gracePending,omitempty"`
 	// Delete means that the pod is no longer desired and must be removed completely.
 	Delete bool `json:"delete,omitempty"`
 	// Disrupts means that the node terminated the pod, for example by eviction. The pod fails regardless of its exit

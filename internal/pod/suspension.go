@@ -14,8 +14,9 @@ func IsMaintenance(reason string) bool { return reason == ReasonDrained || reaso
 type Suspension struct {
 	RequestedAt  Timestamp `json:"requestedAt"`
 	GraceSeconds int64     `json:"graceSeconds"`
-	// Deadline is the end of the grace period. It can only move earlier.
-	Deadline Timestamp `json:"deadline"`
+	// Deadline is the end of the grace period. It and GracePending are as in [Stop].
+	Deadline     Timestamp `json:"deadline"`
+	GracePending bool      `json:"gracePending,omitempty"`
 	// Disrupts means that the node initiated the suspension.
 	Disrupts bool   `json:"disrupts,omitempty"`
 	Reason   string `json:"reason"`

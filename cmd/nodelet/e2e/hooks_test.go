@@ -62,7 +62,7 @@ func TestRealHooks(t *testing.T) {
 		require.NotContains(t, log(), "later-start", "the next container waits for the hook")
 		require.False(t, isReady(&p))
 
-		// An agent restart interrupts the hook, which does not run again.
+		// An agent restart interrupts the postStart hook, which does not run again.
 		n.kill()
 		n.start()
 		n.awaitReady("hooked")
@@ -79,20 +79,24 @@ func TestRealHooks(t *testing.T) {
 			p2 := n.pods()["hooked"]
 			require.Equal(t, containerID(&p, "web"), containerID(&p2, "web"))
 		})
-		t.Run("preStop is not repeated after an agent restart", func(t *testing.T) {
+		t.Run("an interrupted preStop hook runs again", func(t *testing.T) {
 			n.remove("hooked")
 			n.eventually("the preStop hook runs", func() bool { return strings.Contains(log(), "web-pre") })
 			n.eventually("the sidecar's preStop hook runs", func() bool { return strings.Contains(log(), "side-pre") })
 			require.NotContains(t, log(), "side-term", "the sidecar stops last")
 			n.kill()
 			n.start()
+			n.eventually("the preStop hook runs again", func() bool { return strings.Count(log(), "web-pre") == 2 })
+			require.NotContains(t, log(), "web-term", "the signal waits for the hook")
+			touch("drained")
 			n.awaitGone("hooked")
-			require.Equal(t, 1, strings.Count(log(), "web-pre"))
+			require.Equal(t, 2, strings.Count(log(), "web-pre"))
 			require.Contains(t, log(), "web-term")
 			require.Greater(t, strings.Index(log(), "side-term"), strings.Index(log(), "web-term"))
 		})
 		t.Run("a hook that exceeds the grace period is canceled", func(t *testing.T) {
 			require.NoError(t, os.Remove(filepath.Join(n.outDir, "log")))
+			require.NoError(t, os.Remove(filepath.Join(n.outDir, "drained")))
 			n.apply("hooked", strings.Replace(hooksPod, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
 			n.awaitReady("hooked")
 			began := time.Now()

@@ -215,7 +215,7 @@ func terminationDeadline(r *podsync.Report) (deadline pod.Timestamp, terminating
 		return stop.Deadline, true
 	}
 	if s := r.Record.Suspension; s != nil && s.Reason == pod.ReasonEvicted {
-		return s.RequestedAt.Add(time.Duration(s.GraceSeconds) * time.Second), true
+		return s.Deadline, true
 	}
 	return deadline, false
 }

@@ -48,6 +48,7 @@ func Compute(in Input) Plan {
 		return Plan{InspectFirst: true, Record: in.Record}
 	}
 	b := &builder{Input: in, rec: recordObservation(in)}
+	b.resumeStops()
 	switch b.rec.Phase {
 	case pod.PhaseSyncing:
 		b.computePodActions()

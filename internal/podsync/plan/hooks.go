@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"errors"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,7 +34,7 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	h := &cr.PostStart
-	if startedByPreviousAgent(h) {
+	if wasInterrupted(h) {
 		// A previous agent started the hook and its result is unknown. Assuming success is safer than running it twice.
 		h.Stage = pod.HookDone
 		b.rec.SetContainer(c.Name, cr)
@@ -49,7 +50,8 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 	}
 }
 
-func startedByPreviousAgent(h *pod.HookRun) bool { return h.Stage == pod.HookStarted && !h.Mine }
+// wasInterrupted reports whether a hook has started, and this agent process will not get its result.
+func wasInterrupted(h *pod.HookRun) bool { return h.Stage == pod.HookStarted && !h.Mine }
 
 // tryStartHook marks a hook as started by this agent process. After the runtime was unavailable, it returns
 // false until the retry time.
@@ -65,8 +67,8 @@ func (b *builder) tryStartHook(h *pod.HookRun) bool {
 // runPreStop plans the preStop hook of an instance. It returns whether the hook is in progress, the grace period that
 // remains for the stop signal, and the message for the Killing event unless the hook has recorded it.
 //
-// The hook and the signal share one grace period, which can only shrink (INV-5). The hook is cancelled when it expires.
-// A hook that a previous agent started is not run again.
+// The hook and the signal share one grace period (INV-5), and the hook is cancelled when it expires. resumePreStop has
+// already reset an interrupted hook if it may run again.
 func (b *builder) runPreStop(c pod.Container, grace time.Duration, message string) (pending bool, remaining time.Duration, event string) {
 	cr := b.rec.Container(c.Name)
 	if cr.PreStop.ContainerID != c.ID && !b.shouldRunPreStop(c, grace) {
@@ -80,10 +82,10 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	remaining = h.Until.Until(b.Now)
 	switch {
 	case h.Stage >= pod.HookDone:
-	case startedByPreviousAgent(h):
+	case wasInterrupted(h):
 		h.Stage = pod.HookDone
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
-			"PreStop hook was interrupted when nodelet exited, and is not run again")
+			"PreStop hook was interrupted, and is not run again")
 	case remaining <= 0:
 		h.Stage = pod.HookDone
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
@@ -121,7 +123,7 @@ func PreStopOf(spec *corev1.PodSpec, c pod.Container) *corev1.LifecycleHandler {
 }
 
 // applyHook records the result of a hook. A cancelled hook is not run again. If the runtime was unavailable, the hook
-// is retried and the container does not fail.
+// is retried and the container does not fail. A preStop hook that lost the runtime counts as interrupted, as after an agent restart.
 func applyHook(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
 	h := &cr.PreStop
 	if r.Action.Op == OpPostStart {
@@ -132,6 +134,8 @@ func applyHook(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Containe
 	}
 	h.Stage = pod.HookDone
 	switch class := pod.ClassOf(r.Err); {
+	case r.Action.Op == OpPreStop && errors.Is(r.Err, ErrInterrupted):
+		h.Stage, h.Mine = pod.HookStarted, false
 	case class == pod.ClassUnavailable:
 		h.Stage, h.Again = pod.HookPending, now.Add(retryInitial)
 	case class != pod.ClassNone && class != pod.ClassCancelled && r.Action.Op == OpPostStart:

@@ -26,6 +26,8 @@ type Input struct {
 	// RequiredSpec, if set, is the pod.SpecHash that a usable sandbox has. The pod manager compares it before it adopts a pod, but a
 	// program without one leaves that to the worker.
 	RequiredSpec string
+	// AfterOutage means that the runtime was unavailable at some time since the last plan that had a fresh status.
+	AfterOutage bool
 }
 
 // Limits are the configurable back-off parameters.

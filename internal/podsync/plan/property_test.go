@@ -276,8 +276,25 @@ func checkRecord(t *rapid.T, before, after pod.Record, now pod.Timestamp) {
 	}
 	if before.Stop != nil {
 		require.Equal(t, before.Stop.GraceSeconds, after.Stop.GraceSeconds)
-		require.LessOrEqual(t, after.Stop.Deadline.Until(now), before.Stop.Deadline.Until(now), "INV-5")
+		limit := before.Stop.Deadline.Until(now)
+		if graceMayBegin(before) {
+			limit = time.Duration(before.Stop.GraceSeconds) * time.Second
+		}
+		require.LessOrEqual(t, after.Stop.Deadline.Until(now), limit, "INV-5")
 		require.Equal(t, before.Stop.Delete, after.Stop.Delete)
 	}
 	require.True(t, before.Started.IsZero() || before.Started.Wall.Equal(after.Started.Wall), "INV-28")
+}
+
+// graceMayBegin reports whether the next plan may begin the grace period of a terminating pod: the period is pending, or a preStop
+// hook could not start or was interrupted for the first time.
+func graceMayBegin(rec pod.Record) bool {
+	for _, cr := range rec.Containers {
+		h := cr.PreStop
+		interrupted := h.Stage == pod.HookStarted && !h.Mine
+		if h.Stage == pod.HookPending || interrupted && !h.Repeated {
+			return true
+		}
+	}
+	return rec.Stop.GracePending
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,9 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	hook := r.Action.Op == OpPostStart || r.Action.Op == OpPreStop
 	if pod.ClassOf(r.Err) == pod.ClassCancelled && !hook {
 		return // cancelled on purpose; the next inspection shows the effect
+	}
+	if r.Action.Op == OpStopContainer && errors.Is(r.Err, ErrNotDelivered) {
+		*rec = PostponeGracePeriod(*rec, r.Action.Container)
 	}
 	switch r.Action.Op {
 	case OpSetUpVolumes, OpRefreshVolumes, OpTearDownVolumes:
@@ -128,10 +132,20 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 			// The kill counts as failed until an inspection shows the exit.
 			r.Err = pod.Errorf(pod.ClassDeadline, "", "container %s was killed and has not exited yet", r.Action.Container)
 		}
-		cr.StopFailure = nextFailure(cr.StopFailure, r, "KillContainerError", stopKey(r.Action.Op, cr.StopFailure), now)
+		cr.StopFailure = nextStopFailure(cr.StopFailure, r, now)
 	default:
 	}
 	return cr
+}
+
+// nextStopFailure is nextFailure for stopping a container. The time until a kill counts from the first failure that is no outage.
+func nextStopFailure(old *pod.Failure, r Result, now pod.Timestamp) *pod.Failure {
+	f := nextFailure(old, r, "KillContainerError", stopKey(r.Action.Op, old), now)
+	onlyOutages := old != nil && old.Key == "" && old.Class == pod.ClassUnavailable && old.Count == 1
+	if f != nil && onlyOutages {
+		f.Since = now
+	}
+	return f
 }
 
 func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {

@@ -27,8 +27,8 @@ func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
 
 func ceilSeconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
-// RequestStop returns the record with a termination request merged in. The grace period can only shrink and the
-// deadline can only move earlier (INV-5), so the call is idempotent.
+// RequestStop returns the record with a termination request merged in. A request can only shrink the grace period and
+// move the deadline earlier (INV-5), so the call is idempotent.
 func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Timestamp) pod.Record {
 	override := req.GraceSeconds
 	if d := p.DeletionGracePeriodSeconds; d != nil && (override == nil || *d < *override) {
@@ -39,7 +39,7 @@ func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Tim
 		grace = *override
 	}
 	grace = max(grace, 1)
-	stop := pod.Stop{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace))}
+	stop := pod.Stop{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace)), GracePending: true}
 	if old := rec.Stop; old != nil {
 		stop = *old
 		// Only an explicit, shorter grace period moves the deadline.

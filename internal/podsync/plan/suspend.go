@@ -19,7 +19,7 @@ func RequestSuspend(rec pod.Record, p *corev1.Pod, req *pod.SuspendRequest, now 
 		grace = *req.GraceSeconds
 	}
 	grace = max(grace, 1)
-	suspension := pod.Suspension{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace))}
+	suspension := pod.Suspension{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace)), GracePending: true}
 	if old := rec.Suspension; old != nil {
 		suspension = *old
 		if grace < old.GraceSeconds {
@@ -64,7 +64,7 @@ func (b *builder) suspend() {
 		b.rec.Outcome = &pod.Outcome{Phase: corev1.PodFailed, Reason: p.Reason, Message: p.Message}
 	}
 	b.markAllForReplacement()
-	if b.stopContainers(p.Deadline, "") || b.removeCreated() || b.stopSandboxes() {
+	if b.stopContainers(b.suspensionDeadline(), "") || b.removeCreated() || b.stopSandboxes() {
 		b.setWaiting("", p.Reason, p.Message)
 		return
 	}

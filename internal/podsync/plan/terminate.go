@@ -27,10 +27,11 @@ func (b *builder) syncTerminating() {
 
 // terminateContainers stops the containers of a terminating pod, and reports whether any is still live.
 func (b *builder) terminateContainers() bool {
-	if !b.stopContainers(b.rec.Stop.Deadline, "") {
+	deadline := b.terminationDeadline()
+	if !b.stopContainers(deadline, "") {
 		return false
 	}
-	b.setWaitingUntil(b.rec.Stop.Deadline, "", "Terminating", "stopping containers")
+	b.setWaitingUntil(deadline, "", "Terminating", "stopping containers")
 	return true
 }
 
