@@ -61,6 +61,31 @@ func (t *oracle) enforceGracePeriod(k *worker, grace int64, explicit bool) {
 	default:
 		return
 	}
+	t.expectStopDeadline(p)
+}
+
+// checkGraceBegins checks that the deadline of a termination moves later only with the first plan or after a fault, and by no more
+// than the grace period (INV-5). scriptedScenario.outageBeforeStop and interruptedPreStop check that it does move.
+func (t *oracle) checkGraceBegins(p *podOracle, stop *pod.Stop) {
+	if stop == nil || p.stop == nil || stop.GracePending {
+		return
+	}
+	left := stop.Deadline.Until(t.w.timestamp())
+	if deadline := t.w.now + left; left > 0 && deadline > p.stop.deadline {
+		if p.stop.begun && p.faultsUntil < p.stop.requestedAt {
+			t.w.violate("INV-5", "the deadline of %s moved by %v without any fault", p.uid, deadline-p.stop.deadline)
+		}
+		if left > time.Duration(stop.GraceSeconds)*time.Second {
+			t.w.violate("INV-5", "%s has %v left of a grace period of %d s", p.uid, left, stop.GraceSeconds)
+		}
+		p.stop.deadline = deadline
+		t.expectStopDeadline(p)
+	}
+	p.stop.begun = true
+}
+
+// expectStopDeadline checks that no container outlives the current deadline of a termination (INV-5).
+func (t *oracle) expectStopDeadline(p *podOracle) {
 	requestedAt := t.w.now
 	t.w.at(p.stop.deadline+terminationBound, func() {
 		if p.faultsUntil >= requestedAt || p.stop == nil || p.stop.deadline+terminationBound > t.w.now {
@@ -108,6 +133,7 @@ func (t *oracle) checkPlan(k *worker, in plan.Input, next plan.Plan) {
 		t.w.violate("INV-13", "a plan for %s used a status older than the last batch", k.uid)
 	}
 	t.checkTransitions(k, p, in.Record, next.Record)
+	t.checkGraceBegins(p, next.Record.Stop)
 	t.forgetRemovedContainers(k, p, in.Record, next.Record)
 	t.checkInitialized(k, p, in, next.Record)
 }

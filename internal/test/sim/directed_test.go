@@ -37,6 +37,8 @@ func TestDirected(t *testing.T) {
 		"LateStatus":         (*scriptedScenario).lateStatus,
 		"FailedInspection":   (*scriptedScenario).failedInspection,
 		"GraceChanges":       (*scriptedScenario).graceChanges,
+		"OutageBeforeStop":   (*scriptedScenario).outageBeforeStop,
+		"InterruptedPreStop": (*scriptedScenario).interruptedPreStop,
 		"StopAnnotation":     (*scriptedScenario).stopAnnotation,
 		"DuplicateContainer": (*scriptedScenario).duplicateContainer,
 		"SidecarOrder":       (*scriptedScenario).sidecarOrder,
@@ -318,6 +320,45 @@ func (d *scriptedScenario) graceChanges() {
 	d.await("INV-5", c.ID+" is killed", terminationBound, func() bool { return !c.alive })
 	d.sleep(time.Minute)
 	d.checkNoLeaks()
+}
+
+// startWithPreStop starts a container that has a preStop hook and a grace period of 30 s, and that exits 8 s after SIGTERM.
+func (d *scriptedScenario) startWithPreStop(script string) *container {
+	d.manifest.Spec.TerminationGracePeriodSeconds = new(int64(30))
+	first := &d.manifest.Spec.Containers[0]
+	first.Args = []string{"forever~8s"}
+	first.Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{script}}}}
+	return d.start("first")
+}
+
+// expectGracefulExit checks that the preStop hook of c runs that often, the last time to its end, and that c is not killed.
+func (d *scriptedScenario) expectGracefulExit(c *container, hookRuns int) {
+	r := c.run
+	d.await("INV-5", c.ID+" exits", 2*time.Minute, func() bool { return !c.alive })
+	if r.preStopRuns != hookRuns || r.hooks[pod.PreStop].aborted || r.code == 137 {
+		d.violate("INV-5", "%s exited with %d after %d runs of its preStop hook", c.ID, r.code, r.preStopRuns)
+	}
+}
+
+// A pod is deleted during an outage that is longer than its grace period.
+func (d *scriptedScenario) outageBeforeStop() {
+	c := d.startWithPreStop("2s:0")
+	d.node.down = true
+	d.node.failCalls()
+	d.oracle.recordNodeFault(2 * time.Minute)
+	d.user.remove(pod.KeyOf(d.manifest), nil)
+	d.sleep(time.Minute)
+	d.node.down = false
+	d.expectGracefulExit(c, 1)
+}
+
+// The agent crashes during a preStop hook, when the rest of the grace period is too short for another run.
+func (d *scriptedScenario) interruptedPreStop() {
+	c := d.startWithPreStop("20s:0")
+	d.user.remove(pod.KeyOf(d.manifest), nil)
+	d.sleep(15 * time.Second)
+	d.chaos.crashKeepingState()
+	d.expectGracefulExit(c, 2)
 }
 
 // The stop annotation stops a pod. In random runs, a fault usually voids the deadline of oracle.expectStopped.

@@ -44,11 +44,17 @@ func (m *nodeModel) runHook(s *callScope, uid types.UID, id string, kind pod.Hoo
 	m.w.after(time.Millisecond, poll)
 }
 
-// checkHookStart checks that a hook runs at most once per container instance, even across agent restarts.
+// checkHookStart checks that a hook runs once per container instance, even across agent restarts. Only a preStop hook that may have
+// been interrupted runs a second time (INV-5).
 func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) {
 	r := c.run
-	if r.hooks[kind] != nil && !r.hookUnsaved {
-		t.w.violate("hooks", "the %v hook of %s of %s begins a second time", kind, c.ID, c.uid)
+	mayRepeat := kind == pod.PreStop && r.preStopRuns == 1 && r.preStopInterrupted(t.w)
+	if r.hooks[kind] != nil && !r.hookUnsaved && !mayRepeat {
+		t.w.violate("hooks", "the %v hook of %s of %s begins once too often", kind, c.ID, c.uid)
+	}
+	if kind == pod.PreStop {
+		r.preStopRuns, r.preStopGeneration = r.preStopRuns+1, t.w.agentGeneration
+		t.checkHookDeadline(t.w.agent.workers[c.uid], c, running)
 	}
 	if r.hooks == nil {
 		r.hooks = map[pod.HookKind]*call{}
@@ -59,20 +65,27 @@ func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) 
 	r.stopping = r.stopping || kind == pod.PreStop
 }
 
-// checkHookDeadline checks that a preStop hook does not outlive the grace period, even across agent restarts (INV-26).
+// preStopInterrupted reports whether the agent cannot know the result of the last run of the preStop hook.
+func (r *run) preStopInterrupted(w *simulation) bool {
+	return !r.preStopDoneStored && (r.preStopGeneration != w.agentGeneration || r.hooks[pod.PreStop].aborted)
+}
+
+// checkHookDeadline checks that a run of a preStop hook does not outlive its grace period (INV-26).
 // The worker's own deadline applies only if it is the earlier one.
-func (t *oracle) checkHookDeadline(k *worker, name, id string) {
+func (t *oracle) checkHookDeadline(k *worker, c *container, hook *call) {
 	grace := time.Duration(pod.GracePeriod(k.pod())) * time.Second
 	if stop := t.pod(k.uid).stop; stop != nil {
 		grace = max(grace, stop.deadline-t.w.now) // a deletion can override the pod's grace period
 	}
-	recorded := k.rec().Containers[name].PreStop.Until.Until(t.w.timestamp())
+	if until := k.rec().Containers[c.Name].PreStop.Until; !until.IsZero() {
+		grace = min(grace, until.Until(t.w.timestamp()))
+	}
 	losses := t.stateLosses
-	t.w.after(min(grace, recorded)+2*time.Second, func() {
+	t.w.after(grace+2*time.Second, func() {
 		if losses != t.stateLosses {
 			return // the deadline was lost with the state file
 		}
-		if c := t.w.node.container(id); c != nil && c.run != nil && c.alive && c.run.hookRunning(pod.PreStop) {
+		if c.alive && !hook.replied && !hook.aborted {
 			t.w.violate("INV-26", "the preStop hook of %s of %s outlives the grace period", c.ID, c.uid)
 		}
 	})

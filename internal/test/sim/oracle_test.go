@@ -94,6 +94,9 @@ type run struct {
 	startupPassed       bool
 	hooks               map[pod.HookKind]*call
 	stopping            bool             // its preStop hook or its stop has begun
+	preStopRuns         int              // how often its preStop hook has begun
+	preStopGeneration   int              // of the agent process that began it last
+	preStopDoneStored   bool             // the end of its preStop hook is on disk
 	hookUnsaved         bool             // a hook started without a record on disk
 	updatedInPlace      bool             // it was stopped for a serial in-place update
 	restartToken        string           // token of the request that restarts it
@@ -105,6 +108,7 @@ type run struct {
 type stopRequest struct {
 	requestedAt simTime
 	deadline    simTime
+	begun       bool // a plan has begun the grace period
 }
 
 // backoffModel is the oracle's independent model of a container's restart back-off.
@@ -192,6 +196,7 @@ func (t *oracle) onCommit(uid types.UID, rec pod.Record) {
 			}
 		}
 		r.replaced.persisted = r.replaced.persisted || cr.Replacing == r.c.ID
+		r.preStopDoneStored = cr.PreStop.ContainerID == r.c.ID && cr.PreStop.Stage == pod.HookDone
 		if cr.Probed.ContainerID == r.c.ID {
 			r.storedProbeResults = cr.Probed
 		}

@@ -192,7 +192,6 @@ func (r modelRuntime) Run(ctx context.Context, req podworkers.HookRequest) error
 	kind := pod.PostStart
 	if req.Handler != pod.HookOf(req.Container, kind) {
 		kind = pod.PreStop
-		r.t.checkHookDeadline(r.current.call.k, req.Container.Name, req.ContainerID)
 	}
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.runHook(s, req.Pod.UID, req.ContainerID, kind, reply) })
 }

@@ -254,6 +254,24 @@
   new: 'true'
   test: TestDirected
 
+- name: planner/grace-begins-at-request
+  file: internal/podsync/plan/grace.go
+  old: 'if suspended || terminated {'
+  new: 'if true || suspended || terminated {'
+  test: TestDirected
+
+- name: planner/grace-never-begins
+  file: internal/podsync/plan/grace.go
+  old: 'stop := *b.rec.Stop; stop.GracePending'
+  new: 'stop := *b.rec.Stop; true'
+  test: TestDirected
+
+- name: planner/interrupted-pre-stop-is-skipped
+  file: internal/podsync/plan/grace.go
+  old: 'wasInterrupted(h) && !h.Repeated'
+  new: 'false && wasInterrupted(h) && !h.Repeated'
+  test: TestDirected
+
 - name: planner/sidecars-stop-early
   file: internal/podsync/plan/terminate.go
   old: '!b.mayStop(c)'
