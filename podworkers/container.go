@@ -17,8 +17,9 @@ import (
 const (
 	// stopTimeout is the time that the runtime gets to stop a container, beyond its grace period.
 	stopTimeout = 30 * time.Second
-	// connectionCheckTimeout limits how long a slow inspection delays a stop signal. A runtime that is down fails at once.
-	connectionCheckTimeout = time.Second
+	// signalDeliveryTime is how long a stop must have run before its signal counts as delivered. The error of a stop does not tell
+	// whether the runtime had sent the signal before it became unavailable, but a runtime that is down fails at once.
+	signalDeliveryTime = time.Second
 )
 
 // startContainers advances each container by one stage: pull the image, create, start, run the postStart hook.
@@ -111,13 +112,7 @@ func (s *podSync) resetEmptyDirs(ctx context.Context, a Action) error {
 // stopContainer stops a container gracefully. It sends Action.Signal itself, because that field holds a custom stop signal
 // that the runtime would not send.
 func (s *podSync) stopContainer(ctx context.Context, a Action) error {
-	// The error of the stop itself does not tell whether the runtime had sent the signal before it became unavailable.
-	checkCtx, cancelCheck := s.config.Scheduler.WithTimeout(ctx, connectionCheckTimeout)
-	_, err := s.inspect(checkCtx)
-	cancelCheck()
-	if pod.ClassOf(err) == pod.ClassUnavailable {
-		return notDelivered(err)
-	}
+	began := s.config.Scheduler.Now()
 	grace := time.Duration(a.GraceSeconds) * time.Second
 	if a.Signal != "" {
 		if err := s.config.Runtime.SignalContainer(ctx, a.ID, a.Signal, grace); err != nil {
@@ -129,7 +124,11 @@ func (s *podSync) stopContainer(ctx context.Context, a Action) error {
 	}
 	ctx, cancel := s.config.Scheduler.WithTimeout(ctx, grace+stopTimeout)
 	defer cancel()
-	return s.config.Runtime.StopContainer(ctx, a.ID, grace)
+	err := s.config.Runtime.StopContainer(ctx, a.ID, grace)
+	if pod.ClassOf(err) == pod.ClassUnavailable && s.config.Scheduler.Now().Sub(began) < signalDeliveryTime {
+		return notDelivered(err)
+	}
+	return err
 }
 
 func notDelivered(err error) error {

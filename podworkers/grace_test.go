@@ -104,6 +104,17 @@ func (s *stoppablePod) restartAgent(stored func() pod.Record) {
 	s.settle()
 }
 
+// deliveredStops is stopCalls without the calls that met an outage.
+func (s *stoppablePod) deliveredStops() (list []string) {
+	errs := s.errs("stop")
+	for i, stop := range s.stopCalls() {
+		if pod.ClassOf(errs[i]) != pod.ClassUnavailable {
+			list = append(list, stop)
+		}
+	}
+	return list
+}
+
 func (s *stoppablePod) flushed() pod.Record { return s.disk.flushedState(s.pod.UID) }
 
 func (s *stoppablePod) latest() pod.Record { return s.disk.latestState(s.pod.UID) }
@@ -127,7 +138,7 @@ func TestOutageBeforeStop(t *testing.T) {
 				s.endOutage()
 				time.Sleep(40 * time.Second) // a swap or a restart first waits for the back-off of its pull
 				require.Equal(s, c.hooks, s.callCount("hook"))
-				require.Equal(s, []string{c.want}, s.stopCalls())
+				require.Equal(s, []string{c.want}, s.deliveredStops())
 			})
 		})
 	}
@@ -143,7 +154,7 @@ func TestAgentRestartDuringOutage(t *testing.T) {
 			s.setDown(false)
 			return s.flushed()
 		})
-		require.Equal(s, []string{"main 30s"}, s.stopCalls())
+		require.Equal(s, []string{"main 30s"}, s.deliveredStops())
 	})
 }
 
@@ -166,7 +177,7 @@ func TestOutageAfterHook(t *testing.T) {
 				time.Sleep(2 * time.Minute)
 				s.endOutage()
 				require.Equal(s, 1, s.callCount("hook"))
-				require.Equal(s, []string{"main 30s"}, s.stopCalls())
+				require.Equal(s, []string{"main 30s"}, s.deliveredStops())
 			})
 		})
 	}
@@ -184,7 +195,7 @@ func TestOutageAfterSignal(t *testing.T) {
 		for _, kind := range []string{"deletion", "suspension", "new sandbox"} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				withStoppablePod(t, container("main"), []corev1.Container{container("proxy")}, func(s *stoppablePod) {
-					s.disconnectNext("stop", time.Second)
+					s.setDelay("stop", 5*time.Second) // the call ends during the outage
 					stopKinds[kind](s)
 					s.settle()
 					s.setDown(true)
@@ -192,8 +203,9 @@ func TestOutageAfterSignal(t *testing.T) {
 						s.exit(s.pod.UID, "main", 0)
 					}
 					time.Sleep(2 * time.Minute)
+					s.setDelay("stop", 0)
 					s.endOutage()
-					require.ElementsMatch(s, append(c.want, "main 30s"), s.stopCalls())
+					require.ElementsMatch(s, c.want, s.deliveredStops())
 				})
 			})
 		}
@@ -234,7 +246,7 @@ func TestMachineShutdownKeepsDeadline(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				s.endOutage()
 				require.Equal(s, 1, s.callCount("hook"))
-				require.Equal(s, []string{"main 10s"}, s.stopCalls())
+				require.Equal(s, []string{"main 10s"}, s.deliveredStops())
 			})
 		})
 	}
@@ -252,9 +264,9 @@ func TestInterruptedPreStop(t *testing.T) {
 			s.settle()
 			s.restartAgent(s.flushed)
 			require.Equal(s, 2, s.callCount("hook"))
-			require.Empty(s, s.stopCalls())
+			require.Empty(s, s.deliveredStops())
 			time.Sleep(21 * time.Second)
-			require.Equal(s, []string{"main 10s"}, s.stopCalls())
+			require.Equal(s, []string{"main 10s"}, s.deliveredStops())
 			require.Equal(s, []string{again}, warnings(s.sink.takeEvents()))
 		})
 	})
@@ -264,7 +276,7 @@ func TestInterruptedPreStop(t *testing.T) {
 			stop()
 			time.Sleep(41 * time.Second)
 			require.Equal(s, 2, s.callCount("hook"))
-			require.Equal(s, []string{"main 10s"}, s.stopCalls())
+			require.Equal(s, []string{"main 10s"}, s.deliveredStops())
 			require.Equal(s, []string{again}, warnings(s.sink.takeEvents()))
 		})
 	})
@@ -276,7 +288,7 @@ func TestInterruptedPreStop(t *testing.T) {
 			s.restartAgent(s.flushed)
 			s.restartAgent(s.flushed)
 			require.Equal(s, 2, s.callCount("hook"))
-			require.Equal(s, []string{"main 2s"}, s.stopCalls())
+			require.Equal(s, []string{"main 2s"}, s.deliveredStops())
 			require.Equal(s, []string{again, notAgain}, warnings(s.sink.takeEvents()))
 		})
 	})
@@ -290,7 +302,7 @@ func TestFinishedPreStopIsFlushed(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		s.restartAgent(s.flushed)
 		require.Equal(s, 1, s.callCount("hook"))
-		require.Equal(s, []string{"main 29s", "main 2s"}, s.stopCalls())
+		require.Equal(s, []string{"main 29s", "main 2s"}, s.deliveredStops())
 	})
 }
 
@@ -302,6 +314,6 @@ func TestPreStopEndsWhileAgentExits(t *testing.T) {
 		s.settle()
 		s.restartAgent(s.latest)
 		require.Equal(s, 1, s.callCount("hook"))
-		require.Equal(s, []string{"main 30s"}, s.stopCalls())
+		require.Equal(s, []string{"main 30s"}, s.deliveredStops())
 	})
 }

@@ -79,8 +79,8 @@ func TestOnBatch(t *testing.T) {
 		time.Sleep(time.Minute)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		require.Equal(b, []any{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, m.batches, "each batch has one inspection; the background stop begins with it")
-		require.Len(b, list(), len(m.batches))
+		require.Equal(b, []any{1, 2, 3, 4, 5, 7, 8, 9, 10}, m.batches, "each batch ends with one inspection, except the background stop")
+		require.Len(b, list(), len(m.batches)+1)
 	})
 	require.Equal(t, []string{
 		"1 p syncing",
