@@ -28,6 +28,9 @@ const maxNameConflicts = 8
 func ApplyResults(rec pod.Record, results []Result, limits Limits, now pod.Timestamp) pod.Record {
 	rec = rec.Clone()
 	for _, r := range results {
+		if r.Action.Op == OpStopContainer && errors.Is(r.Err, ErrNotDelivered) {
+			rec = PostponeGracePeriod(rec, r.Action.Container)
+		}
 		applyResult(&rec, r, limits, now)
 	}
 	return rec
@@ -37,9 +40,6 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	hook := r.Action.Op == OpPostStart || r.Action.Op == OpPreStop
 	if pod.ClassOf(r.Err) == pod.ClassCancelled && !hook {
 		return // cancelled on purpose; the next inspection shows the effect
-	}
-	if r.Action.Op == OpStopContainer && errors.Is(r.Err, ErrNotDelivered) {
-		*rec = PostponeGracePeriod(*rec, r.Action.Container)
 	}
 	switch r.Action.Op {
 	case OpSetUpVolumes, OpRefreshVolumes, OpTearDownVolumes:
