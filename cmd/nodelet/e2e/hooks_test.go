@@ -105,6 +105,18 @@ func TestRealHooks(t *testing.T) {
 			require.GreaterOrEqual(t, time.Since(began), 3*time.Second)
 			require.Contains(t, n.events(), "PreStop hook did not finish within the grace period and was canceled")
 		})
+		t.Run("an outage of the runtime does not use up the grace period", func(t *testing.T) {
+			require.NoError(t, os.Remove(filepath.Join(n.outDir, "log")))
+			touch("drained")
+			n.apply("hooked", strings.Replace(hooksPod, "PeriodSeconds: 20", "PeriodSeconds: 5", 1))
+			n.awaitReady("hooked")
+			require.NoError(t, c.Kill9(t.Context()))
+			n.remove("hooked")
+			time.Sleep(7 * time.Second)
+			require.NoError(t, c.Restart(t.Context()))
+			n.awaitGone("hooked")
+			require.Regexp(t, "web-pre.*web-term", log())
+		})
 		t.Run("a hook that fails restarts the container", func(t *testing.T) {
 			n.apply("failing", `
 apiVersion: v1
