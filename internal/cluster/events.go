@@ -24,12 +24,18 @@ type EventLog interface {
 	Since(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{})
 }
 
-// sendEvents sends pod and node events in order until ctx is done. They queue up while the API server is unreachable.
+// sendEvents sends pod and node events in order until ctx is done. They queue up while the API server is unreachable. An
+// event over its object's limit is skipped; if it repeats, a later write has the whole count.
 func (r *Reporter) sendEvents(ctx context.Context, log EventLog, from uint64, sent func(revision uint64)) {
+	limit := newEventLimit()
 	for {
 		changed, newest, next := log.Since(from)
 		for i := range changed {
-			if !r.sendEvent(ctx, &changed[i]) {
+			e := &changed[i]
+			if !r.toClusterEvent(e) || !limit.allow(e) {
+				continue
+			}
+			if !r.sendEvent(ctx, e) {
 				return
 			}
 		}
@@ -47,9 +53,6 @@ func (r *Reporter) sendEvents(ctx context.Context, log EventLog, from uint64, se
 
 // sendEvent retries until the API server accepts or rejects an event. It returns false if ctx is done first.
 func (r *Reporter) sendEvent(ctx context.Context, e *corev1.Event) bool {
-	if !r.toClusterEvent(e) {
-		return true
-	}
 	retry := wait.Backoff{Duration: initialRetryDelay, Cap: maxRetryDelay, Factor: 2, Steps: math.MaxInt}
 	var logged sync.Once
 	_ = retry.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) { // fails only with ctx

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -98,5 +99,34 @@ func TestUnauthorizedEventIsRetried(t *testing.T) {
 		s.events.Pod(s.pod("web"), "", corev1.EventTypeNormal, "Started", "The certificate has expired")
 		s.settle()
 		require.Equal(s, []string{"Started web"}, s.apiEvents())
+	})
+}
+
+// TestEventLimit checks the kubelet's limit: for each object and type, 25 writes and then one in five minutes.
+func TestEventLimit(t *testing.T) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")); s.api.Create(newPod("db")) }, func(s *fixture) {
+		web, before := s.pod("web"), len(s.api.Requests())
+		failProbe := func(times int) {
+			for range times {
+				s.events.Pod(web, "main", corev1.EventTypeWarning, "Unhealthy", "Readiness probe failed")
+				time.Sleep(time.Second)
+			}
+		}
+		writes := func() int { return len(s.requests(before, "", http.MethodPost, http.MethodPatch)) }
+		failProbe(290)
+		require.Equal(s, 25, writes())
+		failProbe(290)
+		require.Equal(s, 26, writes())
+		var list corev1.EventList
+		s.api.List(&list)
+		require.InDelta(s, 301, list.Items[0].Count, 1, "the count includes the skipped repeats")
+
+		s.events.Pod(web, "main", corev1.EventTypeWarning, "BackOff", "Over the limit")
+		s.events.Pod(web, "main", corev1.EventTypeNormal, "Killing", "Of another type")
+		s.events.Pod(s.pod("db"), "main", corev1.EventTypeWarning, "Unhealthy", "Of another pod")
+		s.settle()
+		require.ElementsMatch(s, []string{"Unhealthy web", "Killing web", "Unhealthy db"}, s.apiEvents())
+		_, newest, _ := s.events.Since(0)
+		require.Equal(s, newest, s.sent.Load(), "a restarted agent does not send the skipped events")
 	})
 }
