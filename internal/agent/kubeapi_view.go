@@ -116,7 +116,8 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 		if status, err := a.client.Status(callCtx); err == nil {
 			in.Runtime = status
 		}
-		if problems := nodeProblems(callCtx, a.api); ctx.Err() == nil { // a client disconnect is not a node problem
+		problems := nodeProblems(a.Checks(callCtx), a.SuspensionReason())
+		if ctx.Err() == nil { // a client disconnect is not a node problem
 			in.Problems, k.healthCheckedAt = problems, time.Now()
 		}
 	}

@@ -37,12 +37,13 @@ type clusterMembership struct {
 	client    *kubeclient.Client
 	// lastRuntime is the last known runtime status. Only describe uses it.
 	lastRuntime runtime.Status
+	readiness   nodeReadiness
 	version     *registration.Version // set before the Node is registered
 }
 
 // newMembership returns the configured membership. Nothing is sent before Run.
 func newMembership(deps commonDeps, statsSource *stats.Machine) *clusterMembership {
-	m := &clusterMembership{commonDeps: deps, statsSource: statsSource}
+	m := &clusterMembership{commonDeps: deps, statsSource: statsSource, readiness: nodeReadiness{recheck: deps.NodeChanged}}
 	if deps.StartupConfig.JoinsCluster() {
 		m.source, m.connected = cluster.NewSource(deps.NodeInfo.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return deps.Pods.Sources().Complete() })

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -102,31 +103,17 @@ func (m *clusterMembership) describe(ctx context.Context, a api) registration.De
 		NodeInfo: a.NodeInfoWithDevices(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
 		Pressures: a.Pressures(), DeclaredFeatures: declaredFeatures(),
 	}
+	began := time.Now()
 	now, err := m.statsSource.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now
 		in.Images, err = m.statsSource.Runtime.Images(ctx)
 	}
-	if err != nil { // the checks below mark the node not ready
+	if err != nil { // the checks below decide whether the node is ready
 		klog.V(3).InfoS("Cannot query the container runtime for the node status", "err", err)
 	}
 	in.Runtime = m.lastRuntime
-	in.Problems = nodeProblems(ctx, a)
+	in.Problems = m.readiness.problems(ctx, a, began)
 	in.VolumesInUse = m.CSI.manager.InUse()
 	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in), Drivers: m.CSI.manager.Drivers()}
-}
-
-// nodeProblems returns why the node is not ready.
-func nodeProblems(ctx context.Context, a api) (problems []string) {
-	for _, check := range a.Checks(ctx) {
-		// A source that has not synced yet, or a runtime failure that affects one pod, does not prevent other pods from
-		// running.
-		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
-			problems = append(problems, check.Err.Error())
-		}
-	}
-	if why := a.SuspensionReason(); why != "" && len(problems) == 0 { // so that no pods are scheduled here
-		problems = append(problems, why)
-	}
-	return problems
 }

@@ -123,13 +123,19 @@ func (h *Health) Checks(ctx context.Context) []server.Check {
 	return checks
 }
 
+// RuntimeUnreachableError is the result of a check that got no status from the container runtime.
+type RuntimeUnreachableError struct{ error }
+
+func (e RuntimeUnreachableError) Unwrap() error { return e.error }
+
 func (h *Health) checkRuntime(ctx context.Context) (runtimeErr, networkErr error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	st, err := h.Runtime.Status(ctx)
 	switch {
 	case err != nil:
-		return fmt.Errorf("waiting for the container runtime at %s: %w", h.Endpoint, err), errors.New("unknown while the runtime is unreachable")
+		return RuntimeUnreachableError{fmt.Errorf("waiting for the container runtime at %s: %w", h.Endpoint, err)},
+			RuntimeUnreachableError{errors.New("unknown while the runtime is unreachable")}
 	case !st.RuntimeReady:
 		runtimeErr = fmt.Errorf("the container runtime is not ready: %s", st.RuntimeMessage)
 	}

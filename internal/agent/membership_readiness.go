@@ -1,0 +1,62 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/server"
+)
+
+// runtimeGracePeriod is how long a ready node stays ready while its runtime is unreachable, as during an upgrade of containerd. It
+// covers the kubelet's 30 seconds, and the time that the client needs to reconnect.
+const runtimeGracePeriod = 30*time.Second + 4*time.Second
+
+// nodeReadiness decides the Ready condition of the Node. It belongs to the goroutine that maintains the Node.
+type nodeReadiness struct {
+	// recheck is signaled when the grace period ends.
+	recheck chan struct{}
+
+	wasReady         bool
+	unreachableSince time.Time // zero if the runtime answered the last check
+}
+
+// problems returns why the node is not ready. began is when this update of the Node first called the runtime.
+func (r *nodeReadiness) problems(ctx context.Context, a api, began time.Time) []string {
+	checks := a.Checks(ctx)
+	switch {
+	case !slices.ContainsFunc(checks, isRuntimeUnreachable):
+		r.unreachableSince = time.Time{}
+	case r.unreachableSince.IsZero():
+		r.unreachableSince = began
+		time.AfterFunc(time.Until(began.Add(runtimeGracePeriod)), func() { host.Notify(r.recheck) })
+	}
+	if r.wasReady && time.Since(r.unreachableSince) < runtimeGracePeriod {
+		checks = slices.DeleteFunc(checks, isRuntimeUnreachable)
+	}
+	problems := nodeProblems(checks, a.SuspensionReason())
+	r.wasReady = len(problems) == 0
+	return problems
+}
+
+// nodeProblems returns the failed checks that make a node not ready, or else why it is suspended.
+func nodeProblems(checks []server.Check, suspension string) (problems []string) {
+	for _, check := range checks {
+		// A source that has not synced yet, or a runtime failure that affects one pod, does not prevent other pods from
+		// running.
+		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
+			problems = append(problems, check.Err.Error())
+		}
+	}
+	if suspension != "" && len(problems) == 0 { // so that no pods are scheduled here
+		problems = append(problems, suspension)
+	}
+	return problems
+}
+
+func isRuntimeUnreachable(c server.Check) bool {
+	return errors.As(c.Err, new(introspection.RuntimeUnreachableError))
+}

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// withReadiness runs a test with a function that returns the node's problems as an update of the Node finds them.
+func withReadiness(t *testing.T, test func(s *testAgent, r *nodeReadiness, problems func() []string)) {
+	t.Helper()
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		r := &nodeReadiness{recheck: make(chan struct{}, 1)}
+		test(s, r, func() []string { return r.problems(s.Context(), s.a.api, time.Now()) })
+	})
+}
+
+func TestNodeStaysReadyDuringShortRuntimeOutages(t *testing.T) {
+	withReadiness(t, func(s *testAgent, _ *nodeReadiness, problems func() []string) {
+		require.Empty(s, problems())
+		for range 2 { // each outage has its own grace period
+			s.cri.Crash()
+			for range 30 {
+				require.Empty(s, problems())
+				s.advance(time.Second)
+			}
+			require.Error(s, s.check("runtime"), "/readyz reports the outage")
+			require.NoError(s, s.cri.Resume())
+			for range 10 {
+				require.Empty(s, problems())
+				s.advance(time.Second)
+			}
+		}
+	})
+}
+
+func TestNodeIsNotReadyAfterLongRuntimeOutage(t *testing.T) {
+	withReadiness(t, func(s *testAgent, r *nodeReadiness, problems func() []string) {
+		require.Empty(s, problems())
+		s.cri.Crash()
+		require.Empty(s, problems())
+		s.advance(runtimeGracePeriod)
+		require.Len(s, r.recheck, 1, "the Node is updated at once")
+		require.NotEmpty(s, problems())
+		require.Contains(s, problems()[0], "waiting for the container runtime")
+		require.NoError(s, s.cri.Resume())
+		s.advance(5 * time.Second)
+		require.Empty(s, problems())
+	})
+}
+
+func TestRuntimeGracePeriodHidesNothingElse(t *testing.T) {
+	t.Run("never ready", func(t *testing.T) {
+		withReadiness(t, func(s *testAgent, _ *nodeReadiness, problems func() []string) {
+			s.cri.Crash()
+			require.NotEmpty(s, problems())
+		})
+	})
+	t.Run("drained", func(t *testing.T) {
+		withReadiness(t, func(s *testAgent, _ *nodeReadiness, problems func() []string) {
+			require.Empty(s, problems())
+			s.cri.Crash()
+			require.NoError(s, s.a.Drain(s.Context()))
+			require.NotEmpty(s, problems())
+		})
+	})
+}
