@@ -80,6 +80,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		}
 		overrides.clock = &clock
 	}
+	nodeInfo.BootID = overrides.clock.Now().BootID // a test simulates a boot with another clock
 	securityChecker, err := admission.NewSecurityChecker()
 	if err != nil {
 		return nil, err

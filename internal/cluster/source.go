@@ -79,7 +79,10 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	start := func(q query) *watch { return startWatch(ctx, &wg, q, s.wakeUp) }
+	start := func(q query) *watch {
+		q.urgentUntil = time.Now().Add(pod.FirstListTimeout)
+		return startWatch(ctx, &wg, q, s.wakeUp)
+	}
 	b := setBuilder{
 		Source: s,
 		podWatch: start(query{

@@ -1,15 +1,20 @@
 package cluster
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
@@ -250,4 +255,27 @@ func TestHeadlessServicesAreNotDelivered(t *testing.T) {
 		require.Len(s, services, 1)
 		require.Equal(s, "web", services[0].Name)
 	})
+}
+
+// Stored pods wait a minute for the first list, so the back-off must not sleep through the end of that minute.
+func TestFirstListFollowsLateAPIServer(t *testing.T) {
+	for _, late := range []time.Duration{15 * time.Second, 35 * time.Second, 55 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			api := fakeapi.InMemory(t)
+			api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
+			client, err := kubeclient.New(api.Config(), "nodelet/test")
+			require.NoError(t, err)
+			api.Stop()
+			ctx, cancel := context.WithCancel(t.Context())
+			out, done := make(chan objects.Set, 1), make(chan error)
+			go func() { done <- NewSource("edge").Run(ctx, client, out) }()
+			time.Sleep(late)
+			api.Start()
+			time.Sleep(4 * time.Second)
+			assert.Len(t, out, 1, "the API server was %s late", late)
+			cancel()
+			require.NoError(t, <-done)
+			time.Sleep(3 * time.Minute) // for the client's timers
+		})
+	}
 }

@@ -31,6 +31,9 @@ const (
 	initialRetryDelay = 100 * time.Millisecond // short, because the Node authorizer may lag briefly
 	maxRetryDelay     = 30 * time.Second
 	retryReset        = 2 * time.Minute
+	// urgentRetryDelay caps the back-off while stored pods wait for the first list. Otherwise the next attempt could come after
+	// their wait has expired, although the API server has been reachable for half of it.
+	urgentRetryDelay = 2 * time.Second
 )
 
 type object interface {
@@ -45,6 +48,8 @@ type query struct {
 	namespace string // "" for all
 	selector  fields.Selector
 	example   object
+	// urgentUntil, if set, is the time until which stored pods wait for the first list.
+	urgentUntil time.Time
 }
 
 func (q query) String() string {
@@ -82,7 +87,11 @@ func (w *watch) run(ctx context.Context, q query) {
 	backoff := wait.Backoff{Duration: initialRetryDelay, Cap: maxRetryDelay, Steps: 10, Factor: 2, Jitter: 0.5}
 	delay := backoff.DelayWithReset(clock.RealClock{}, retryReset)
 	pause := func() {
-		host.Sleep(ctx, delay())
+		d := delay()
+		if time.Now().Before(q.urgentUntil) && !w.hasSynced() {
+			d = min(d, wait.Jitter(urgentRetryDelay, backoff.Jitter))
+		}
+		host.Sleep(ctx, d)
 	}
 	from := cache.NewListWatchFromClient(q.client, q.resource, q.namespace, q.selector)
 	open := from.WatchFuncWithContext
@@ -133,6 +142,12 @@ func (w *watch) get() (list []object, synced bool, failure error) {
 		list = append(list, w.objects[key])
 	}
 	return list, w.synced, w.failure
+}
+
+func (w *watch) hasSynced() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.synced
 }
 
 // failing reports whether so many attempts in a row have failed that the cause is not transient.

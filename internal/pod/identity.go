@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -36,6 +37,9 @@ const SharedOwnerLabel = "true"
 
 // ClusterSource is the name of the API server source.
 const ClusterSource = "api"
+
+// FirstListTimeout is how long stored cluster pods wait for the API server after a boot, counted from the start of the agent.
+const FirstListTimeout = time.Minute
 
 // FromCluster reports whether a pod comes from the API server. A cluster pod that cannot run on this node fails, so
 // that its controller replaces it. A local pod waits instead.

@@ -46,7 +46,7 @@ type Record struct {
 	TornDown bool `json:"tornDown,omitempty"`
 
 	// SandboxBlocked blocks sandbox creation and in-place updates of a pod restored from disk, until its record
-	// is known to be up to date.
+	// is known to be up to date, or its wait for the cluster has expired.
 	SandboxBlocked bool `json:"-"`
 	// VolumesReady means that this agent process has set up the volumes.
 	VolumesReady bool `json:"-"`

@@ -43,6 +43,9 @@ func (m *Manager) recoverPod(in pod.Instance) {
 	}
 	if in.Record.Deletion() == nil {
 		e.setDesired(in.Submitted)
+		if canMoveToOtherNode(in.Pod) {
+			m.Pods.clusterWait.until = m.now.Add(pod.FirstListTimeout)
+		}
 		in.Record.SandboxBlocked = true
 		m.Pods.sandboxBlocked[in.Pod.UID] = in
 		in = m.injector.restore(in, m.now)
@@ -78,6 +81,7 @@ func (e RuntimePodsListed) apply(m *Manager) {
 			m.Emit(ClaimPorts{instance.Pod}) // the agent may have crashed before it checkpointed the pod's start
 		}
 	}
+	m.Pods.clusterWait.selectPods(m.Pods.sandboxBlocked, e.Pods)
 	m.Pods.markRuntimeListed()
 	m.correctCheckpoints(e.Pods)
 }

@@ -15,7 +15,7 @@ import (
 // therefore creates no sandbox and updates no container in place until its checkpoint has been compared with the
 // runtime, and no other pod of its name can be writing to its claims (INV-4).
 
-// allowSandboxes lets the recovered pods start unless another instance of them is running.
+// allowSandboxes lets the recovered pods start unless another instance of them is running, or they wait for the cluster.
 func (t *Table) allowSandboxes(from *Sources) (out []Effect) {
 	if !t.RuntimeListed {
 		return nil
@@ -23,6 +23,9 @@ func (t *Table) allowSandboxes(from *Sources) (out []Effect) {
 	for _, uid := range slices.Sorted(maps.Keys(t.sandboxBlocked)) {
 		instance := t.Instances[uid]
 		if instance != nil && t.hasOtherInstance(instance, from.isSourceSynced(instance.Desired)) {
+			continue
+		}
+		if instance != nil && t.clusterWait.delays(instance.Pod, from) {
 			continue
 		}
 		delete(t.sandboxBlocked, uid)

@@ -139,12 +139,16 @@ const checkPeriod = 10 * time.Second
 
 // WakeAt returns the deadline for the next Tick.
 func (m *Manager) WakeAt() pod.Timestamp {
-	return pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.nextDeadline())
+	deadline := pod.Earliest(m.suspensions.nextDeadline(), m.Pods.clusterWait.until)
+	return pod.Earliest(m.lastCheck.Add(checkPeriod), deadline)
 }
 
 func (Tick) apply(m *Manager) {
 	if m.lastCheck.Add(checkPeriod).Reached(m.now) {
 		m.lastCheck = m.now
 		m.agenda.record(CheckPeriodElapsed)
+	}
+	if m.Pods.clusterWait.expire(m.now) {
+		m.Emit(m.Pods.allowSandboxes(m.Sources)...)
 	}
 }

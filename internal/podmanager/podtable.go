@@ -22,6 +22,7 @@ type Table struct {
 	Instances      map[types.UID]*Instance       // pods with a worker
 	orphans        map[types.UID]pod.Observation // pods in the runtime without a worker
 	sandboxBlocked map[types.UID]pod.Instance    // pods restored from the state file that may not create a sandbox yet
+	clusterWait    clusterWait                   // keeps some of those pods blocked after a boot
 	// lastRemoval is the time of the latest observation that found a pod removed. Only a later one is certain not to show that pod.
 	lastRemoval time.Time
 	// removedBeforeListing has the pods that were removed before the initial relist. Only they may be ignored as stale
