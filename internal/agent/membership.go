@@ -43,7 +43,7 @@ type clusterMembership struct {
 
 // newMembership returns the configured membership. Nothing is sent before Run.
 func newMembership(deps commonDeps, statsSource *stats.Machine) *clusterMembership {
-	m := &clusterMembership{commonDeps: deps, statsSource: statsSource, readiness: nodeReadiness{recheck: deps.NodeChanged}}
+	m := &clusterMembership{commonDeps: deps, statsSource: statsSource}
 	if deps.StartupConfig.JoinsCluster() {
 		m.source, m.connected = cluster.NewSource(deps.NodeInfo.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return deps.Pods.Sources().Complete() })

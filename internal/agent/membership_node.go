@@ -115,5 +115,7 @@ func (m *clusterMembership) describe(ctx context.Context, a api) registration.De
 	in.Runtime = m.lastRuntime
 	in.Problems = m.readiness.problems(ctx, a, began)
 	in.VolumesInUse = m.CSI.manager.InUse()
-	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in), Drivers: m.CSI.manager.Drivers()}
+	return registration.Description{
+		Labels: c.NodeLabels, Status: registration.Status(in), Drivers: m.CSI.manager.Drivers(), Expires: m.readiness.graceEnd(),
+	}
 }

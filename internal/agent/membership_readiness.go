@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -17,9 +16,6 @@ const runtimeGracePeriod = 30*time.Second + 4*time.Second
 
 // nodeReadiness decides the Ready condition of the Node. It belongs to the goroutine that maintains the Node.
 type nodeReadiness struct {
-	// recheck is signaled when the grace period ends.
-	recheck chan struct{}
-
 	wasReady         bool
 	unreachableSince time.Time // zero if the runtime answered the last check
 }
@@ -32,14 +28,21 @@ func (r *nodeReadiness) problems(ctx context.Context, a api, began time.Time) []
 		r.unreachableSince = time.Time{}
 	case r.unreachableSince.IsZero():
 		r.unreachableSince = began
-		time.AfterFunc(time.Until(began.Add(runtimeGracePeriod)), func() { host.Notify(r.recheck) })
 	}
-	if r.wasReady && time.Since(r.unreachableSince) < runtimeGracePeriod {
+	if time.Now().Before(r.graceEnd()) {
 		checks = slices.DeleteFunc(checks, isRuntimeUnreachable)
 	}
 	problems := nodeProblems(checks, a.SuspensionReason())
 	r.wasReady = len(problems) == 0
 	return problems
+}
+
+// graceEnd returns when the current grace period ends, or zero if there is none.
+func (r *nodeReadiness) graceEnd() time.Time {
+	if !r.wasReady || r.unreachableSince.IsZero() {
+		return time.Time{}
+	}
+	return r.unreachableSince.Add(runtimeGracePeriod)
 }
 
 // nodeProblems returns the failed checks that make a node not ready, or else why it is suspended.

@@ -13,7 +13,7 @@ import (
 func withReadiness(t *testing.T, test func(s *testAgent, r *nodeReadiness, problems func() []string)) {
 	t.Helper()
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		r := &nodeReadiness{recheck: make(chan struct{}, 1)}
+		r := &nodeReadiness{}
 		test(s, r, func() []string { return r.problems(s.Context(), s.a.api, time.Now()) })
 	})
 }
@@ -42,9 +42,10 @@ func TestNodeIsNotReadyAfterLongRuntimeOutage(t *testing.T) {
 		require.Empty(s, problems())
 		s.cri.Crash()
 		require.Empty(s, problems())
-		s.advance(runtimeGracePeriod)
-		require.Len(s, r.recheck, 1, "the Node is updated at once")
+		require.InDelta(s, 34, time.Until(r.graceEnd()).Seconds(), 1)
+		s.advance(time.Until(r.graceEnd()))
 		require.NotEmpty(s, problems())
+		require.Zero(s, r.graceEnd())
 		require.Contains(s, problems()[0], "waiting for the container runtime")
 		require.NoError(s, s.cri.Resume())
 		s.advance(5 * time.Second)

@@ -62,6 +62,16 @@ type Description struct {
 	Status corev1.NodeStatus
 	// Drivers are the registered CSI drivers.
 	Drivers []csi.DriverInfo
+	// Expires, if set, is when the status may change without an event. The next update comes no later, unless this one fails.
+	Expires time.Time
+}
+
+// nextUpdate returns the pause until the periodic update.
+func (d Description) nextUpdate() time.Duration {
+	if d.Expires.IsZero() {
+		return updatePeriod
+	}
+	return min(updatePeriod, time.Until(d.Expires))
 }
 
 // Controller maintains a Node and its Lease. It is safe for concurrent use; call Run once.
@@ -141,7 +151,7 @@ func (c *Controller) Run(ctx context.Context) error {
 			err = c.updateDrivers(ctx, desc.Drivers)
 		}
 		wasReady = wasReady || ready
-		pause := updatePeriod
+		pause := desc.nextUpdate()
 		switch {
 		case err != nil:
 			pause = errorBackoff.Step()

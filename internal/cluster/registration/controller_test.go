@@ -370,3 +370,11 @@ func TestForeignLabelValue(t *testing.T) {
 		metadataPatch(node, map[string]string{"rack": "4"}, map[string]string{"site": "west"}, nil, ""))
 	require.Equal(t, map[string]any{"spec": map[string]any{"providerID": "metal://7"}}, metadataPatch(node, nil, nil, nil, "metal://7"))
 }
+
+func TestUpdateComesWhenDescriptionExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		require.Equal(t, updatePeriod, Description{}.nextUpdate())
+		require.Equal(t, updatePeriod, Description{Expires: time.Now().Add(time.Minute)}.nextUpdate())
+		require.Equal(t, 4*time.Second, Description{Expires: time.Now().Add(4 * time.Second)}.nextUpdate())
+	})
+}
