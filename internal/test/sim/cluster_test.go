@@ -24,8 +24,8 @@ func TestCluster(t *testing.T) {
 	runSeeds(t, clusterSeeds, withCluster)
 }
 
-func withCluster(w *simulation, _ uint64) {
-	w.cluster = &cluster{w: w, pods: map[string]*apiPod{}, byUID: map[types.UID]*apiPod{}}
+func withCluster(w *simulation, seed uint64) {
+	w.cluster = &cluster{w: w, asKubelet: seed%2 == 0, pods: map[string]*apiPod{}, byUID: map[types.UID]*apiPod{}}
 }
 
 const readinessGate corev1.PodConditionType = "example.com/gate"
@@ -44,6 +44,7 @@ type cluster struct {
 	w           *simulation
 	pods        map[string]*apiPod
 	byUID       map[types.UID]*apiPod // includes removed pods
+	asKubelet   bool                  // makes the local pods static pods
 	unavailable bool
 	changed     bool // since the last delivery
 }
@@ -63,7 +64,7 @@ func (c *cluster) runScenario() {
 	w.startAgent()
 	steps := []func(){
 		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killRandomContainer, w.chaos.killSandbox,
-		c.evict, c.evict, func() { c.setUnavailable(!c.unavailable) },
+		c.evict, c.evict, c.relabelNode, func() { c.setUnavailable(!c.unavailable) },
 	}
 	for _, step := range []func(string){c.replace, c.replace, c.replace, c.delete, c.deleteAndShorten, c.toggleGate, c.setImage, c.toggleLocal} {
 		steps = append(steps, func() { step(pick(w, clusterNames)) })
@@ -127,6 +128,7 @@ func (c *cluster) agentStarts(a *agent, settings *podmanager.Settings) {
 		return
 	}
 	settings.Sources, c.changed = append(settings.Sources, pod.ClusterSource), true
+	settings.AsKubelet = c.asKubelet
 	for _, p := range c.pods {
 		p.reported, p.deletionConfirmed = nil, false
 	}
@@ -228,6 +230,13 @@ func (c *cluster) toggleLocal(name string) {
 		u.apply(plainPod(name))
 	} else {
 		u.remove(defaultKey(name), nil)
+	}
+}
+
+// relabelNode changes labels that no pod selects, and so must stop no container.
+func (c *cluster) relabelNode() {
+	if a := c.w.agent; a != nil && c.asKubelet && !c.unavailable {
+		a.handle(podmanager.NodeLabelsChanged{Labels: map[string]string{"zone": pick(c.w, []string{"a", "b"})}})
 	}
 }
 
