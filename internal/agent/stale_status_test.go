@@ -32,7 +32,13 @@ func TestStatusBeforeInspection(t *testing.T) {
 		require.Zero(s, time.Since(began), "requests wait only at startup")
 		require.NotContains(s, s.scrape(), "kubelet_running_pods")
 
+		require.NoError(s, s.cri.Resume())
+		s.advance(15 * time.Second)
+		require.True(s, equality.Semantic.DeepEqual(before, readyCondition(s.getPod("a"))), "the pod kept running, so nothing changed")
+		require.InDelta(s, 1, s.scrape()["kubelet_running_pods"], 0)
+
 		s.stop()
+		s.cri.Reboot()
 		next, err := node.NewClock("another boot")
 		require.NoError(s, err)
 		s.clock = &next
@@ -47,8 +53,7 @@ func TestStatusBeforeInspection(t *testing.T) {
 		s.start()
 		require.NoError(s, s.cri.Resume())
 		s.advance(15 * time.Second)
-		require.True(s, equality.Semantic.DeepEqual(before, readyCondition(s.getPod("a"))), "the pod kept running, so nothing changed")
-		require.InDelta(s, 1, s.scrape()["kubelet_running_pods"], 0)
+		require.True(s, s.ready("a"))
 	})
 }
 
