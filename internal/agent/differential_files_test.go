@@ -147,8 +147,10 @@ func lifespansFromCalls(calls []fakecri.Call, minReady time.Duration) []*lifespa
 			versions[c.ID] = tagOf(request.GetConfig().GetImage().GetUserSpecifiedImage())
 		case c.RPC == "StartContainer":
 			version := versions[c.ID]
-			if l != nil && l.version == version && l.stopping.IsZero() {
-				continue // a restart after a crash
+			if l != nil && l.version == version && (l.stopping.IsZero() || version == crashingVersion) {
+				// This is a restart after a crash. After a failed swap, the same pod has also got a new sandbox.
+				l.stopping, l.gone = time.Time{}, time.Time{}
+				continue
 			}
 			if l != nil {
 				l.end(c.Began)

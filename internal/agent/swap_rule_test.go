@@ -63,13 +63,13 @@ func TestRollbackAndRetryReplacePodIfSwapDiffers(t *testing.T) {
 		require.NoError(r, r.cri.ExitNamed(fakecri.ContainerKey{UID: string(r.uid("web-0")), Name: "main"}, 1, "Error"))
 		r.advance(40 * time.Second)
 		r.expect(apps.ReasonRolledBack, "web-0=1a")
-		require.Len(r, r.calls("RunPodSandbox", "web-0"), 2)
+		require.Len(r, r.calls("RunPodSandbox", "web-0"), 3, "the first crash with the bad value also gets a new sandbox")
 
 		r.advance(2 * time.Hour)
 		r.expect(apps.ReasonRolledBack, "web-0=1a")
 		retries := strings.Count(r.apply(), "+web-0=1a") - 1
 		require.Positive(r, retries)
-		require.Len(r, r.calls("RunPodSandbox", "web-0"), 2+2*retries)
+		require.Len(r, r.calls("RunPodSandbox", "web-0"), 3+2*retries)
 	})
 }
 
