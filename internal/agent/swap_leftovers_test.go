@@ -160,3 +160,23 @@ func TestSomePodsKeepTheirSandboxAfterFailedSwap(t *testing.T) {
 		})
 	}
 }
+
+// An init container that ran again on the emptyDir that it has filled could fail for good, or overwrite the program's data.
+func TestFailedRestartRunsNoInitContainerOnFilledEmptyDir(t *testing.T) {
+	for readOnly, sandboxes := range map[bool]int{false: 1, true: 2} {
+		withLeftovers(t, func(r *leftoverFixture) {
+			spec := &r.web.Spec.Template.Spec
+			spec.Volumes = []corev1.Volume{{Name: "repo", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+			spec.InitContainers = []corev1.Container{{
+				Name: "clone", Image: "tool:1", Command: succeedSoon(),
+				VolumeMounts: []corev1.VolumeMount{{Name: "repo", MountPath: "/repo", ReadOnly: readOnly}},
+			}}
+			r.apply()
+			_, err := r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+			require.NoError(r, err)
+			r.advance(30 * time.Second)
+			require.Positive(r, r.collisions.Load())
+			require.Equal(r, sandboxes, r.sandboxes())
+		})
+	}
+}

@@ -19,11 +19,22 @@ const startupWithoutProbe = 10 * time.Second
 // reasonLeftovers explains why a failed start in place replaces the sandbox.
 const reasonLeftovers = "a container has failed to start in place, and the cause may be something that its predecessor left there"
 
+// mayAbandonSandbox reports whether a failed start in place may give a pod a new sandbox. The cause of that failure may be a passing
+// outage, so the new sandbox must do no harm. An init container that ran again on a filled emptyDir could overwrite the program's
+// data, or fail for good, as git clone does.
+func mayAbandonSandbox(p *corev1.Pod) bool {
+	fillsEmptyDir := func(c corev1.Container) bool {
+		exclusive, shared := pod.EmptyDirsToReset(p, &c)
+		return !pod.IsSidecar(&c) && len(exclusive)+len(shared) > 0
+	}
+	return !pod.AlwaysSwaps(p) && !slices.ContainsFunc(p.Spec.InitContainers, fillsEmptyDir)
+}
+
 // recordStartInPlace notes that an instance is about to start after a swap or a requested restart.
 func (b *builder) recordStartInPlace(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
 	kind, last := pod.KindOf(&b.Pod.Spec, c.Name), cr.Exit
-	isCovered := !pod.AlwaysSwaps(b.Pod) && !pod.Injected(c) && (kind == pod.KindNormal || kind == pod.KindSidecar)
+	isCovered := mayAbandonSandbox(b.Pod) && !pod.Injected(c) && (kind == pod.KindNormal || kind == pod.KindSidecar)
 	if !isCovered || last == nil || last.SandboxID != inst.SandboxID {
 		return
 	}
@@ -49,7 +60,7 @@ func (b *builder) judgeStartsInPlace(sandbox pod.Sandbox) {
 			failed = append(failed, c)
 		}
 	}
-	if len(failed) == 0 || pod.AlwaysSwaps(b.Pod) || !b.isIdle(sandbox) {
+	if len(failed) == 0 || !mayAbandonSandbox(b.Pod) || !b.isIdle(sandbox) {
 		return
 	}
 	b.rec.Sandbox.Abandoned = sandbox.ID
@@ -69,13 +80,14 @@ func (b *builder) hasStartedInPlace(c *corev1.Container, cr pod.ContainerRecord)
 	return inst.State == pod.StateRunning && inst.Attempt >= cr.StartInPlace.From && b.isReady(c, inst)
 }
 
-// hasFailedInPlace reports whether a container has exited with an error since its start in place, and will be restarted.
+// hasFailedInPlace reports whether a container has exited with an error or after a failed probe since its start in place, and
+// will be restarted.
 func (b *builder) hasFailedInPlace(c *corev1.Container, cr pod.ContainerRecord) bool {
 	exit := exitSinceStartInPlace(cr)
 	if exit == nil || exit.Replaced || exit.IsLost() {
 		return false
 	}
-	return isFailedExit(exit) && b.shouldStart(c, cr)
+	return (isFailedExit(exit) || exit.Unhealthy) && b.shouldStart(c, cr)
 }
 
 func exitSinceStartInPlace(cr pod.ContainerRecord) *pod.Exit {
