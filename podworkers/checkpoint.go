@@ -35,12 +35,22 @@ func (w *podWorker) savePodState() {
 	switch {
 	case !w.hasUnpersistedDecisions() && !w.hasUnpersistedProbeResults() && !w.hasUnpersistedPreStopResults():
 		c.err = nil
+	case w.isInspectingForStop(): // one flush then covers the request and its plan
 	case c.flushes == 0 && (c.err == nil || c.retryAt.Until(w.now) == 0):
 		flush := w.prepareFlush()
 		w.goroutines.Go(func() { _ = flush() }) // applyFlush handles the error
 		return
 	}
 	w.bufferPodState()
+}
+
+// isInspectingForStop reports whether a grace period begins as soon as the pod has been inspected. It is false after a failed inspection
+// or flush, because that wait may be long.
+func (w *podWorker) isInspectingForStop() bool {
+	stop, suspension := w.podState.Stop, w.podState.Suspension
+	isPending := stop != nil && stop.GracePending || suspension != nil && suspension.GracePending
+	hasFailed := w.batch.inspectFailures > 0 || w.checkpoint.err != nil
+	return isPending && w.cache.needsInspection && !hasFailed
 }
 
 func (w *podWorker) bufferPodState() {

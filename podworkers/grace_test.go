@@ -317,3 +317,40 @@ func TestPreStopEndsWhileAgentExits(t *testing.T) {
 		require.Equal(s, []string{"main 30s"}, s.deliveredStops())
 	})
 }
+
+// A runtime that hangs refuses no call, and uses up no grace period either.
+func TestRuntimeHangsBeforeStop(t *testing.T) {
+	for _, kind := range []string{"deletion", "suspension"} {
+		t.Run(kind, func(t *testing.T) {
+			withStoppablePod(t, withHooks("main", pod.PreStop), nil, func(s *stoppablePod) {
+				s.setDelay("hook", 5*time.Second)
+				s.setDelay("inspect", time.Hour)
+				stopKinds[kind](s)
+				time.Sleep(2 * time.Minute)
+				s.setDelay("inspect", 0)
+				time.Sleep(3 * time.Minute)
+				require.Equal(s, 1, s.callCount("hook"))
+				require.Equal(s, []string{"main 25s"}, s.deliveredStops())
+			})
+		})
+	}
+}
+
+// A sidecar whose turn came while no agent ran gets a grace period. It gets no further period after its signal.
+func TestSidecarTurnComesWithoutAgent(t *testing.T) {
+	for _, kind := range []string{"deletion", "suspension", "new sandbox"} {
+		t.Run(kind, func(t *testing.T) {
+			withStoppablePod(t, container("main"), []corev1.Container{container("proxy")}, func(s *stoppablePod) {
+				s.locked(func() { s.exitDelay["proxy"] = time.Hour })
+				stopKinds[kind](s)
+				s.settle()
+				s.restartAgent(func() pod.Record {
+					s.exit(s.pod.UID, "main", 0)
+					return s.flushed()
+				})
+				s.restartAgent(s.flushed)
+				require.Equal(s, []string{"main 30s", "proxy 30s", "proxy 2s"}, s.deliveredStops())
+			})
+		})
+	}
+}

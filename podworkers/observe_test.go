@@ -79,7 +79,7 @@ func TestOnBatch(t *testing.T) {
 		time.Sleep(time.Minute)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		require.Equal(b, []any{1, 2, 3, 4, 5, 7, 8, 9, 10}, m.batches, "each batch ends with one inspection, except the background stop")
+		require.Equal(b, []any{1, 2, 3, 4, 5, 6, 8, 9, 10, 11}, m.batches, "each batch ends with one inspection, except the background stop")
 		require.Len(b, list(), len(m.batches)+1)
 	})
 	require.Equal(t, []string{
@@ -88,10 +88,11 @@ func TestOnBatch(t *testing.T) {
 		"3 p syncing create-container=<nil>",
 		"4 p syncing start-container=no",
 		"5 p syncing start-container=<nil>",
-		"6 p terminating stop-container=<nil>",
-		"7 p terminating",
-		"8 p terminating stop-sandbox=<nil>",
-		"9 p terminated remove-container=<nil> tear-down-volumes=<nil>",
-		"10 p terminated remove-sandbox=<nil>",
+		"6 p syncing", // the inspection with which the grace period begins
+		"7 p terminating stop-container=<nil>",
+		"8 p terminating",
+		"9 p terminating stop-sandbox=<nil>",
+		"10 p terminated remove-container=<nil> tear-down-volumes=<nil>",
+		"11 p terminated remove-sandbox=<nil>",
 	}, list())
 }

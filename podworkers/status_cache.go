@@ -18,6 +18,8 @@ type statusCache struct {
 	needsInspection bool
 	// afterOutage means that a call has found the runtime unavailable since the planner last accepted a status.
 	afterOutage bool
+	// hasPlanned means that the planner has accepted a status.
+	hasPlanned bool
 }
 
 // get returns the status, or the zero value if the pod must be inspected first.

@@ -68,9 +68,12 @@ func (w *podWorker) computePodActions() podActions {
 	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
 		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.podState,
-		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(), RequiredSpec: w.requiredSpec, AfterOutage: w.cache.afterOutage,
+		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(), RequiredSpec: w.requiredSpec,
+		AfterOutage: w.cache.afterOutage, FirstPlan: !w.cache.hasPlanned,
 	})}
-	w.cache.afterOutage = w.cache.afterOutage && actions.InspectFirst
+	if !actions.InspectFirst {
+		w.cache.afterOutage, w.cache.hasPlanned = false, true
+	}
 	w.podState = actions.Record
 	batch := actions.Wave // the short actions that run together now
 	for _, a := range slices.Concat(actions.Background, batch) {

@@ -141,6 +141,9 @@ func (w *podWorker) applyUpdate(u Update) {
 func (w *podWorker) requestStop(req StopRequest) {
 	old := w.podState.Stop
 	w.podState = plan.RequestStop(w.podState, w.pod, req, w.now)
+	if old == nil {
+		w.inspectBeforeStop()
+	}
 	if w.batch.inFlight() && (old == nil || w.podState.Stop.GraceSeconds < old.GraceSeconds) {
 		w.batch.cancel()
 	}
@@ -150,13 +153,17 @@ func (w *podWorker) requestStop(req StopRequest) {
 func (w *podWorker) requestSuspend(req *SuspendRequest) {
 	old := w.podState.Suspension
 	w.podState = plan.RequestSuspend(w.podState, w.pod, req, w.now)
-	if old == nil && req != nil && pod.FromJob(w.pod) {
-		w.cache.requireInspection(w.config.Scheduler.Now()) // work that has just finished must not count as interrupted
+	if old == nil && req != nil {
+		w.inspectBeforeStop()
 	}
 	if current := w.podState.Suspension; w.batch.inFlight() && req != nil && (old == nil || current.GraceSeconds < old.GraceSeconds) {
 		w.batch.cancel()
 	}
 }
+
+// inspectBeforeStop delays the next plan until the runtime has answered. The grace period begins with that plan, so a runtime that
+// hangs does not use it up. Also, the work of a Job that has just finished does not count as interrupted.
+func (w *podWorker) inspectBeforeStop() { w.cache.requireInspection(w.config.Scheduler.Now()) }
 
 // scheduleResync sets the timer for the planner's deadline or the end of a back-off, whichever is first.
 func (w *podWorker) scheduleResync(deadline Timestamp) {

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"errors"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -81,16 +82,24 @@ func (b *builder) resumePreStop(c pod.Container) pod.HookStage {
 	return h.Stage
 }
 
-// missedSignal reports whether the stop signal of an instance became due during an outage, when nothing was planned: its hook
-// ended, or the containers that stop before it exited. An instance whose stop the outage interrupted has had its signal.
+// missedSignal reports whether the stop signal of an instance became due while the runtime or the agent was away, and nothing
+// was planned: its hook ended, or the containers that stop before it exited. An instance whose stop was interrupted has had its signal.
 func (b *builder) missedSignal(c pod.Container, hook pod.HookStage) bool {
-	if !b.AfterOutage || hook == pod.HookStarted || b.rec.Container(c.Name).StopFailure != nil {
+	switch {
+	case hook == pod.HookStarted || b.rec.Container(c.Name).StopFailure != nil:
 		return false
+	case stopsWholePod(&b.rec):
+		return b.mayStop(c) && (b.AfterOutage || b.FirstPlan && b.waitedInStoredRecord(c))
+	default:
+		return b.AfterOutage && hook == pod.HookDone
 	}
-	if stopsWholePod(&b.rec) {
-		return b.mayStop(c)
-	}
-	return hook == pod.HookDone
+}
+
+// waitedInStoredRecord reports whether a sidecar was still waiting for its turn when the previous agent last planned.
+func (b *builder) waitedInStoredRecord(c pod.Container) bool {
+	return slices.ContainsFunc(b.Observed.Containers, func(other pod.Container) bool {
+		return b.Record.Container(other.Name).Running == other.ID && b.stopsBefore(other, c)
+	})
 }
 
 // terminationDeadline begins the grace period of a terminating pod if it is pending, and returns its end.

@@ -28,6 +28,8 @@ type Input struct {
 	RequiredSpec string
 	// AfterOutage means that the runtime was unavailable at some time since the last plan that had a fresh status.
 	AfterOutage bool
+	// FirstPlan means that this agent process has made no plan for the pod from a fresh status yet.
+	FirstPlan bool
 }
 
 // Limits are the configurable back-off parameters.

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -62,19 +63,17 @@ func (b *builder) stopContainers(deadline pod.Timestamp, reason string) bool {
 // mayStop reports whether the termination order allows a container to stop. It checks instances rather than names, so
 // sidecars also wait for duplicates.
 func (b *builder) mayStop(c pod.Container) bool {
-	rank := b.sidecarRank(c.Name)
-	if rank < 0 {
-		return true
+	return !slices.ContainsFunc(b.Observed.Containers, func(other pod.Container) bool { return other.Live() && b.stopsBefore(other, c) })
+}
+
+// stopsBefore reports whether the termination order lets the container later wait for the container earlier.
+func (b *builder) stopsBefore(earlier, later pod.Container) bool {
+	laterRank := b.sidecarRank(later.Name)
+	if laterRank < 0 || pod.KindOf(&b.Pod.Spec, earlier.Name) == pod.KindEphemeral {
+		return false
 	}
-	for _, other := range b.Observed.Containers {
-		if !other.Live() || pod.KindOf(&b.Pod.Spec, other.Name) == pod.KindEphemeral {
-			continue
-		}
-		if r := b.sidecarRank(other.Name); r < 0 || r > rank {
-			return false
-		}
-	}
-	return true
+	earlierRank := b.sidecarRank(earlier.Name)
+	return earlierRank < 0 || earlierRank > laterRank
 }
 
 // sidecarRank returns the position of a sidecar in the start order, or -1 for any other container. Injected normal
