@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -40,6 +41,7 @@ func TestClusterPodsStartOfflineAMinuteAfterBoot(t *testing.T) {
 		s.bootAgain()
 		s.advance(2 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
+		require.Contains(s, status.RowOf(s.getPod("db")).Why, "the API server has up to a minute")
 		s.advance(56 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
 		s.advance(3 * time.Second)

@@ -138,7 +138,7 @@ func (b *builder) createSandbox() {
 		return
 	}
 	if b.rec.SandboxBlocked {
-		b.setWaiting("", "ContainerCreating", "checking that no other instance of the pod is running")
+		b.reportSandboxBlocked()
 		return
 	}
 	b.prefetchImages()
@@ -154,6 +154,17 @@ func (b *builder) createSandbox() {
 		return
 	}
 	b.setWaiting("", "ContainerCreating", "")
+}
+
+// reportSandboxBlocked explains why a stored pod may not start yet. A cluster pod can wait for a minute, so it gets a reason that
+// the status shows instead of the last exit.
+func (b *builder) reportSandboxBlocked() {
+	const message = "checking that no other instance of the pod is running"
+	if pod.FromCluster(b.Pod) {
+		b.setWaiting("", "AwaitingConfirmation", message+"; after a boot, the API server has up to a minute to confirm the pod")
+		return
+	}
+	b.setWaiting("", "ContainerCreating", message)
 }
 
 // reportSandboxFailure sets the pod's waiting reason. Missing devices are also the reason of the containers that wait
