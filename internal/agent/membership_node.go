@@ -26,6 +26,7 @@ func (m *clusterMembership) register(ctx context.Context, a api) error {
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportPeriod: c.NodeStatusReportFrequency.Duration, Describe: describe,
 		Changed: m.NodeChanged, Flush: m.CSI.storage.Flush,
+		Inherit: func(node *corev1.Node) { m.readiness.inherit(node, m.NodeInfo.BootID) },
 		Observe: func(ctx context.Context, node *corev1.Node) {
 			m.reporter.SetNode(node)
 			m.CSI.storage.SetNode(node)

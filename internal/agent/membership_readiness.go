@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/server"
 )
@@ -18,6 +20,15 @@ const runtimeGracePeriod = 30*time.Second + 4*time.Second
 type nodeReadiness struct {
 	wasReady         bool
 	unreachableSince time.Time // zero if the runtime answered the last check
+}
+
+// inherit takes over the readiness that the previous agent has reported in this boot, so that a restart of the agent does not make
+// the node NotReady while the runtime's first answers are outstanding.
+func (r *nodeReadiness) inherit(node *corev1.Node, bootID string) {
+	isReady := func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	}
+	r.wasReady = node.Status.NodeInfo.BootID == bootID && slices.ContainsFunc(node.Status.Conditions, isReady)
 }
 
 // problems returns why the node is not ready. began is when this update of the Node first called the runtime.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -68,4 +69,33 @@ func TestRuntimeGracePeriodHidesNothingElse(t *testing.T) {
 			require.NotEmpty(s, problems())
 		})
 	})
+}
+
+// The packages of nodelet and containerd are often upgraded together.
+func TestNodeStaysReadyWhenAgentRestartsDuringOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		bootID     string
+		status     corev1.ConditionStatus
+		staysReady bool
+	}{
+		"ready":                    {"this", corev1.ConditionTrue, true},
+		"not ready":                {"this", corev1.ConditionFalse, false},
+		"ready in an earlier boot": {"earlier", corev1.ConditionTrue, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withReadiness(t, func(s *testAgent, r *nodeReadiness, problems func() []string) {
+				s.stop()
+				s.cri.Crash()
+				s.start()
+				r.inherit(&corev1.Node{Status: corev1.NodeStatus{
+					NodeInfo:   corev1.NodeSystemInfo{BootID: c.bootID},
+					Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: c.status}},
+				}}, "this")
+				require.Error(s, s.check("pleg"))
+				require.Equal(s, c.staysReady, len(problems()) == 0)
+				s.advance(runtimeGracePeriod)
+				require.NotEmpty(s, problems())
+			})
+		})
+	}
 }

@@ -112,7 +112,7 @@ func (h *Health) Checks(ctx context.Context) []server.Check {
 		{Name: "state", Err: h.Store.Check()},
 		{Name: "runtime", Err: runtimeErr},
 		{Name: "network", Err: networkErr},
-		{Name: "pleg", Err: h.PLEG.Check(time.Now())},
+		{Name: "pleg", Err: h.checkPLEG()},
 		{Name: "sources", Err: h.checkSources()},
 		{Name: "pods", Err: h.checkPods()},
 		{Name: "shutdown"},
@@ -123,10 +123,19 @@ func (h *Health) Checks(ctx context.Context) []server.Check {
 	return checks
 }
 
-// RuntimeUnreachableError is the result of a check that got no status from the container runtime.
+// RuntimeUnreachableError is the result of a check that lacks an answer from the container runtime.
 type RuntimeUnreachableError struct{ error }
 
 func (e RuntimeUnreachableError) Unwrap() error { return e.error }
+
+func (h *Health) checkPLEG() error {
+	hasListed := !h.PLEG.Health().Relisted.IsZero()
+	err := h.PLEG.Check(time.Now())
+	if err != nil && !hasListed {
+		return RuntimeUnreachableError{err}
+	}
+	return err
+}
 
 func (h *Health) checkRuntime(ctx context.Context) (runtimeErr, networkErr error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

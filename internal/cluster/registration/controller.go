@@ -44,6 +44,9 @@ type Options struct {
 	LeaseSeconds int32
 	// ReportPeriod is how often an unchanged status is written.
 	ReportPeriod time.Duration
+	// Inherit, if set, receives the Node as the previous agent has left it, before the first Describe. It is not called if the Node
+	// cannot be read then.
+	Inherit func(node *corev1.Node)
 	// Describe returns the node's current state. It may block, but must return when ctx is done.
 	Describe func(ctx context.Context) Description
 	// Observe receives the Node after each update. It must return when ctx is done.
@@ -126,6 +129,11 @@ func (c *Controller) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
+	if c.o.Inherit != nil {
+		if node, err := c.read(ctx); err == nil { // the first update reports an error
+			c.o.Inherit(node)
+		}
+	}
 	began, wasReady := time.Now(), false
 	errorBackoff, startupBackoff := newBackoff(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
 	var flushes []chan<- error
