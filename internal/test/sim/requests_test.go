@@ -157,6 +157,10 @@ func needsReplacement(got, want *corev1.Pod) bool {
 		old, _ := pod.Find(&got.Spec, c.Name)
 		differs = differs || !pod.IsSidecar(&c) && old.Image != c.Image
 	}
+	for _, c := range want.Spec.EphemeralContainers { // only adding one is an edit in place
+		old, _ := pod.Find(&got.Spec, c.Name)
+		differs = differs || old != nil && old.Image != c.Image
+	}
 	return differs
 }
 
