@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -25,10 +26,7 @@ type nodeReadiness struct {
 // inherit takes over the readiness that the previous agent has reported in this boot, so that a restart of the agent does not make
 // the node NotReady while the runtime's first answers are outstanding.
 func (r *nodeReadiness) inherit(node *corev1.Node, bootID string) {
-	isReady := func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	}
-	r.wasReady = node.Status.NodeInfo.BootID == bootID && slices.ContainsFunc(node.Status.Conditions, isReady)
+	r.wasReady = node.Status.NodeInfo.BootID == bootID && registration.Readiness(node) == corev1.ConditionTrue
 }
 
 // problems returns why the node is not ready. began is when this update of the Node first called the runtime.

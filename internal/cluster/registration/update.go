@@ -87,7 +87,7 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 	// An older API server drops the fields that it does not know, so they differ after every write.
 	changed = changed || len(fields) > 0 && !reflect.DeepEqual(fields, c.droppedStatusFields)
 	if !changed && time.Now().Before(c.reportAt) {
-		return readiness(before) == corev1.ConditionTrue, nil
+		return Readiness(before) == corev1.ConditionTrue, nil
 	}
 	patch, err := statusPatch(fields, conditions)
 	if err != nil {
@@ -106,7 +106,7 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 // afterWrite schedules the next report, and records an event if readiness has changed.
 func (c *Controller) afterWrite(before, after *corev1.Node) (ready bool) {
 	c.reportAt = time.Now().Add(wait.Jitter(c.o.ReportPeriod, reportJitter))
-	was, is := readiness(before), readiness(after)
+	was, is := Readiness(before), Readiness(after)
 	switch {
 	case was == is:
 	case is == corev1.ConditionTrue:
@@ -119,8 +119,8 @@ func (c *Controller) afterWrite(before, after *corev1.Node) (ready bool) {
 	return is == corev1.ConditionTrue
 }
 
-// readiness returns the status of the Ready condition, or "".
-func readiness(node *corev1.Node) corev1.ConditionStatus {
+// Readiness returns the status of a Node's Ready condition, or "".
+func Readiness(node *corev1.Node) corev1.ConditionStatus {
 	if i := slices.IndexFunc(node.Status.Conditions, ofType(corev1.NodeReady)); i >= 0 {
 		return node.Status.Conditions[i].Status
 	}

@@ -15,7 +15,7 @@ func (c *cluster) createNodeAsAdmin() {
 	c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
 	time.Sleep(25 * time.Second)
 	node, lease := c.snapshot()
-	require.Equal(c, corev1.ConditionTrue, readiness(node))
+	require.Equal(c, corev1.ConditionTrue, Readiness(node))
 	require.Equal(c, node.UID, c.observed.Load().UID)
 	require.Equal(c, node.UID, lease.OwnerReferences[0].UID)
 }
