@@ -41,10 +41,8 @@ HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 
 # Builds, checks, tools and full tests use the same flags, so that each package is compiled once, and once more for -race.
 # grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`. The linker discards debug information,
-# so the compiler need not generate it. Kubernetes' validation and conversion are large and run only when a manifest changes, so
-# they are compiled without inlining.
-export GOFLAGS     := $(shell GOTOOLCHAIN=local go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false \
-                      -gcflags=k8s.io/kubernetes/pkg/apis/...=-l
+# so the compiler need not generate it.
+export GOFLAGS     := $(shell GOTOOLCHAIN=local go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
 # The tests need root, and git refuses to read another user's checkout. Running this Makefile already trusts that checkout.
