@@ -204,5 +204,5 @@ func (m *Manager) workerExited(uid types.UID, k probeKey, h *workerHandle) {
 
 // jitter returns a random duration in [0, period).
 func jitter(period time.Duration) time.Duration {
-	return time.Duration(rand.Int64N(int64(period))) //nolint:gosec // jitter needs no secure randomness
+	return time.Duration(rand.Int64N(int64(period)))
 }

@@ -243,7 +243,7 @@ func TestTCP(t *testing.T) {
 func TestGRPC(t *testing.T) {
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	port := int32(listener.Addr().(*net.TCPAddr).Port) //nolint:gosec // a port
+	port := int32(listener.Addr().(*net.TCPAddr).Port)
 	server, checks := grpc.NewServer(), health.NewServer()
 	healthv1.RegisterHealthServer(server, checks)
 	go func() { _ = server.Serve(listener) }()
@@ -272,14 +272,14 @@ func TestGRPC(t *testing.T) {
 	noHealthServer := grpc.NewServer()
 	go func() { _ = noHealthServer.Serve(noHealthListener) }()
 	defer noHealthServer.Stop()
-	r, message := probeOnce(t, probe(int32(noHealthListener.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond) //nolint:gosec // a port
+	r, message := probeOnce(t, probe(int32(noHealthListener.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond)
 	require.Equal(t, Failure, r)
 	require.Contains(t, message, "does not implement")
 
 	unresponsive, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, unresponsive.Close()) }()
-	r, message = probeOnce(t, probe(int32(unresponsive.Addr().(*net.TCPAddr).Port), nil), oneSecond) //nolint:gosec // a port
+	r, message = probeOnce(t, probe(int32(unresponsive.Addr().(*net.TCPAddr).Port), nil), oneSecond)
 	require.Equal(t, Timeout, r)
 	require.Contains(t, message, "did not complete within 1s")
 	server.Stop()

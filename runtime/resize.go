@@ -72,7 +72,7 @@ func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit in
 		return pod.Errorf(pod.ClassUnknown, ReasonResize,
 			"cannot lower the memory limit of container %s of pod %s: the runtime does not report its usage", r.Name, pod.KeyOf(r.Pod))
 	}
-	if n := used.GetValue(); n >= uint64(limit) { //nolint:gosec // it is above zero
+	if n := used.GetValue(); n >= uint64(limit) {
 		return pod.Errorf(pod.ClassUnknown, ReasonResize, // tools match the kubelet's "below current usage" wording
 			"cannot lower the memory limit of container %s of pod %s to %s: memory limit (%d) below current usage (%d); will retry",
 			r.Name, pod.KeyOf(r.Pod), resource.NewQuantity(limit, resource.BinarySI), limit, n)

@@ -82,9 +82,9 @@ func (c *Client) usage(ctx context.Context, selector map[string]string) (map[typ
 			CPUNanoseconds:  cpu.GetUsageCoreNanoSeconds().GetValue(),
 			UsedMemoryBytes: memory.GetUsageBytes().GetValue(), RSSBytes: memory.GetRssBytes().GetValue(),
 			PageFaults: memory.GetPageFaults().GetValue(), MajorPageFaults: memory.GetMajorPageFaults().GetValue(),
-			MemoryBytes:   int64(memory.GetWorkingSetBytes().GetValue()),          //nolint:gosec // fits in int64
-			WrittenBytes:  int64(s.GetWritableLayer().GetUsedBytes().GetValue()),  //nolint:gosec // fits in int64
-			WrittenInodes: int64(s.GetWritableLayer().GetInodesUsed().GetValue()), //nolint:gosec // fits in int64
+			MemoryBytes:   int64(memory.GetWorkingSetBytes().GetValue()),
+			WrittenBytes:  int64(s.GetWritableLayer().GetUsedBytes().GetValue()),
+			WrittenInodes: int64(s.GetWritableLayer().GetInodesUsed().GetValue()),
 		}
 		if at := cpu.GetTimestamp(); at != 0 {
 			used.MeasuredAt = time.Unix(0, at)

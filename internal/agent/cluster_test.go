@@ -35,7 +35,7 @@ func newClusterNode(t *testing.T) *clusterNode {
 	m.cfg.Kubeconfig, m.cfg.Address = m.api.Kubeconfig(), "127.0.0.1"
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	m.cfg.Port = int32(free.Addr().(*net.TCPAddr).Port) //nolint:gosec // it is a port
+	m.cfg.Port = int32(free.Addr().(*net.TCPAddr).Port)
 	require.NoError(t, free.Close())
 	return m
 }

@@ -26,6 +26,6 @@ func TestMemoryVolumes(t *testing.T) {
 	require.NoError(t, v.SetUp(t.Context(), p))
 	var fs unix.Statfs_t
 	require.NoError(t, unix.Statfs(filepath.Join(v.PodDir("a"), "volumes/kubernetes.io~empty-dir/m"), &fs))
-	require.Equal(t, uint64(64<<20), fs.Blocks*uint64(fs.Bsize)) //nolint:gosec // not negative
+	require.Equal(t, uint64(64<<20), fs.Blocks*uint64(fs.Bsize))
 	require.NoError(t, v.TearDown(t.Context(), "a"))
 }

@@ -162,7 +162,7 @@ func TestUpdateUse(t *testing.T) {
 
 // TestNeededImagesAreNeverRemovable checks random snapshots.
 func TestNeededImagesAreNeverRemovable(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a test
+	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		var c gcSnapshot
 		c.Now, c.Uptime = at(100), time.Duration(r.IntN(200))*time.Minute

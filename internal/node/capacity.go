@@ -45,7 +45,7 @@ func (i Info) WithStorage(rootDirectory string) (Info, error) {
 		return i, err
 	}
 	i.Capacity = i.Capacity.DeepCopy()
-	i.Capacity[corev1.ResourceEphemeralStorage] = *resource.NewQuantity(int64(disk.Total), resource.BinarySI) //nolint:gosec // a disk's size fits
+	i.Capacity[corev1.ResourceEphemeralStorage] = *resource.NewQuantity(int64(disk.Total), resource.BinarySI)
 	i.Allocatable = i.Capacity
 	return i, nil
 }

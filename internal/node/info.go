@@ -53,8 +53,8 @@ func ReadInfo(name string) (Info, error) {
 	if err := unix.Sysinfo(&info); err != nil {
 		return i, fmt.Errorf("cannot read the memory size: %w", err)
 	}
-	i.MemoryBytes = int64(info.Totalram) * int64(info.Unit) //nolint:gosec // a machine's memory fits
-	i.SwapBytes = int64(info.Totalswap) * int64(info.Unit)  //nolint:gosec // and so does its swap
+	i.MemoryBytes = int64(info.Totalram) * int64(info.Unit)
+	i.SwapBytes = int64(info.Totalswap) * int64(info.Unit)
 	i.Capacity = corev1.ResourceList{
 		corev1.ResourceCPU:    *resource.NewQuantity(int64(goruntime.NumCPU()), resource.DecimalSI),
 		corev1.ResourceMemory: *resource.NewQuantity(i.MemoryBytes, resource.BinarySI),

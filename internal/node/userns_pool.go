@@ -64,14 +64,14 @@ func rangeOf(e user.SubID) (pod.IDRange, bool) {
 	if e.SubID < 0 || e.Count <= 0 || e.SubID > math.MaxUint32 {
 		return pod.IDRange{}, false
 	}
-	return pod.IDRange{First: uint32(e.SubID), Length: uint32(min(e.Count, math.MaxUint32-e.SubID+1, math.MaxUint32))}, true //nolint:gosec // bounded above
+	return pod.IDRange{First: uint32(e.SubID), Length: uint32(min(e.Count, math.MaxUint32-e.SubID+1, math.MaxUint32))}, true
 }
 
 // firstFree returns the lowest unallocated range.
 func (p idPool) firstFree(isAllocated func(pod.IDRange) bool) (pod.IDRange, bool) {
 	end := uint64(p.bounds.First) + uint64(p.bounds.Length)
 	for first := uint64(p.bounds.First); first+idsPerPod <= end; first += idsPerPod {
-		r := pod.IDRange{First: uint32(first), Length: idsPerPod} //nolint:gosec // below the end of a range
+		r := pod.IDRange{First: uint32(first), Length: idsPerPod}
 		if !slices.ContainsFunc(p.delegated, r.Overlaps) && !isAllocated(r) {
 			return r, true
 		}

@@ -138,7 +138,7 @@ func parsePorts(texts []string) ([]int32, error) {
 		if err != nil || n == 0 {
 			return nil, agentapi.NewStatusError(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
 		}
-		out = append(out, int32(n)) //nolint:gosec // parsed as 16 bits
+		out = append(out, int32(n))
 	}
 	return out, nil
 }

@@ -87,7 +87,7 @@ func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runti
 	set := func(from corev1.ResourceList) {
 		for name, q := range from {
 			if size, ok := pod.HugePageSize(name); ok {
-				limits[PageSize(size)] = uint64(max(q.Value(), 0)) //nolint:gosec // not negative
+				limits[PageSize(size)] = uint64(max(q.Value(), 0))
 			}
 		}
 	}

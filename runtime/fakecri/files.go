@@ -182,7 +182,7 @@ func writeHost(host, content string, readonly, appending bool) error {
 	if appending {
 		flags = os.O_CREATE | os.O_WRONLY | os.O_APPEND
 	}
-	file, err := os.OpenFile(host, flags, 0o644) //nolint:gosec // the usual mode with umask 022
+	file, err := os.OpenFile(host, flags, 0o644) // the usual mode with umask 022
 	if err != nil {
 		return err
 	}

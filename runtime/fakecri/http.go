@@ -29,7 +29,7 @@ func (sh *shell) httpd(args []string) int {
 		sh.stderr("httpd: invalid port\n")
 		return 1
 	}
-	l, err := sh.process.Listen(int32(port)) //nolint:gosec // parsed as 16 bits
+	l, err := sh.process.Listen(int32(port))
 	if err != nil {
 		sh.stderr("httpd: " + err.Error() + "\n")
 		return 1

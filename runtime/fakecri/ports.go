@@ -90,7 +90,7 @@ func (sh *shell) runEchoServer(args []string) int {
 		sh.stderr("nc: invalid port\n")
 		return 1
 	}
-	l, err := sh.process.Listen(int32(port)) //nolint:gosec // parsed as 16 bits
+	l, err := sh.process.Listen(int32(port))
 	if err != nil {
 		sh.stderr("nc: " + err.Error() + "\n")
 		return 1

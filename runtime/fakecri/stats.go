@@ -60,7 +60,8 @@ func (c *container) stats() *runtimeapi.ContainerStats {
 			UsageCoreNanoSeconds: &runtimeapi.UInt64Value{Value: ran},
 			UsageNanoCores:       &runtimeapi.UInt64Value{Value: nanoCoresUsed},
 		}
-		stats.Memory = &runtimeapi.MemoryUsage{Timestamp: now, WorkingSetBytes: &runtimeapi.UInt64Value{Value: uint64(max(c.process.memoryBytes.Load(), workingSetBytes))}} //nolint:gosec // above zero
+		workingSet := uint64(max(c.process.memoryBytes.Load(), workingSetBytes))
+		stats.Memory = &runtimeapi.MemoryUsage{Timestamp: now, WorkingSetBytes: &runtimeapi.UInt64Value{Value: workingSet}}
 	}
 	return stats
 }

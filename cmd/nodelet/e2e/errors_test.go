@@ -189,7 +189,7 @@ func TestRealAgentErrors(t *testing.T) {
 		program, err := os.Open(bin)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, program.Close()) }()
-		require.NoError(t, os.Chmod(n.dir, 0o711)) //nolint:gosec // the same access as /run
+		require.NoError(t, os.Chmod(n.dir, 0o711)) // the same access as /run
 		runAsNobody := func(args ...string) (string, int) {
 			cmd := exec.CommandContext(t.Context(), "/proc/self/fd/3", args...)
 			cmd.ExtraFiles = []*os.File{program}

@@ -157,7 +157,7 @@ func TestRealKillAtAnyTime(t *testing.T) {
 		t.Helper()
 		for run := range *killRuns {
 			t.Run(strconv.Itoa(run), func(t *testing.T) {
-				random := rand.New(rand.NewPCG(uint64(run), 0)) //nolint:gosec // a seed that can be replayed
+				random := rand.New(rand.NewPCG(uint64(run), 0))
 				n := newNode(t, bin, c.Endpoint())
 				n.start()
 				ended := make(chan struct{})

@@ -134,7 +134,7 @@ func TestRealSecurity(t *testing.T) {
 		t.Helper()
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/busybox:groups": withGroups(t)}))
 		n := newNode(t, bin, c.Endpoint())
-		require.NoError(t, os.Chmod(n.outDir, 0o777)) //nolint:gosec // containers of other users write to it
+		require.NoError(t, os.Chmod(n.outDir, 0o777)) // containers of other users write to it
 		config := n.config()
 		text, err := os.ReadFile(config)
 		require.NoError(t, err)

@@ -20,7 +20,7 @@ func IsReadOnly(path string, survived *SurvivedErrors) bool {
 		return errors.Is(err, unix.EIO) // XFS has shut down
 	}
 	hasReadOnlyFlag := fs.Flags&unix.ST_RDONLY != 0
-	switch uint32(fs.Type) { //nolint:gosec // the field's type depends on the architecture
+	switch uint32(fs.Type) { // the field's type depends on the architecture
 	case unix.SQUASHFS_MAGIC, unix.EROFS_SUPER_MAGIC_V1, unix.ISOFS_SUPER_MAGIC: // never writable
 		return false
 	case unix.EXT4_SUPER_MAGIC:

@@ -104,7 +104,7 @@ func (c *Certificate) activate(data []byte) error {
 	}
 	// Jitter keeps nodes that joined together from renewing together.
 	life := loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)
-	part := time.Duration((0.7 + 0.2*rand.Float64()) * float64(life)) //nolint:gosec // jitter needs no secure source
+	part := time.Duration((0.7 + 0.2*rand.Float64()) * float64(life))
 	c.current.Store(&keyPair{Certificate: loaded, renewAt: loaded.Leaf.NotBefore.Add(part)})
 	return nil
 }

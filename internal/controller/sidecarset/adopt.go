@@ -60,7 +60,7 @@ func (lookup ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, 
 func (lookup ContainerLookup) slotContainers(sidecarName string) (out [2]hotupgrade.ContainerState) {
 	for i, name := range kruise.SlotNames(sidecarName) {
 		observed, _ := lookup(name)
-		out[i] = hotupgrade.ContainerState{RunsCurrentSpec: true, Restarts: int32(observed.Attempt)} //nolint:gosec // attempts stay far below 2^31
+		out[i] = hotupgrade.ContainerState{RunsCurrentSpec: true, Restarts: int32(observed.Attempt)}
 	}
 	return out
 }

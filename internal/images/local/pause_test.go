@@ -23,7 +23,7 @@ func TestPause(t *testing.T) {
 	program, err := pauseProgram(goruntime.GOARCH)
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "pause")
-	require.NoError(t, os.WriteFile(path, program, 0o700)) //nolint:gosec // it is a program
+	require.NoError(t, os.WriteFile(path, program, 0o700))
 	// The program inherits the shell's child through exec.
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `sleep 0.1 & echo $!; exec "$0" >&-`, path)
 	out, err := cmd.StdoutPipe()

@@ -136,7 +136,7 @@ func shuffle(records []dns.RR) {
 		case h.Rrtype != set.Rrtype || h.Name != set.Name:
 			first = i
 		case h.Rrtype == dns.TypeA || h.Rrtype == dns.TypeAAAA || h.Rrtype == dns.TypeMX:
-			j := first + rand.IntN(i-first+1) //nolint:gosec // load balancing needs no secrecy
+			j := first + rand.IntN(i-first+1)
 			records[i], records[j] = records[j], records[i]
 		}
 	}

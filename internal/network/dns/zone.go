@@ -95,7 +95,7 @@ func (z *Zone) addService(s *services.State, hasHostname map[netip.Addr]bool) {
 		z.add(addressRecord(name, clusterIP))
 		z.addPTR(clusterIP, name)
 		for i := range s.Ports {
-			z.addPort(name, &s.Ports[i], name, uint16(s.Ports[i].Port)) //nolint:gosec // it was validated
+			z.addPort(name, &s.Ports[i], name, uint16(s.Ports[i].Port))
 		}
 	} else if s.Spec.ClusterIP != corev1.ClusterIPNone {
 		return // no address could be allocated

@@ -49,9 +49,9 @@ func udpEndpointsOf(states []services.State) udpEndpoints {
 			for _, t := range p.Endpoints {
 				endpoints[t] = true
 			}
-			next[udpPort{ip, uint16(p.Port)}] = endpoints //nolint:gosec // it was validated
+			next[udpPort{ip, uint16(p.Port)}] = endpoints
 			for _, port := range p.NodePorts {
-				next[udpPort{port: uint16(port)}] = endpoints //nolint:gosec // it was validated
+				next[udpPort{port: uint16(port)}] = endpoints
 			}
 		}
 	}

@@ -283,7 +283,7 @@ func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 		begin := hash(s.Namespace, s.Name, portKey(p)) % size
 		found := false
 		for n := uint32(0); n < size && !found; n++ {
-			found = a.takePort(s, i, int32(firstNodePort+(begin+n)%size)) //nolint:gosec // below 32768
+			found = a.takePort(s, i, int32(firstNodePort+(begin+n)%size))
 		}
 		if !found {
 			s.addOutage(fmt.Sprintf("no node port is free for port %d", p.Port), "delete a Service that has node ports")

@@ -37,7 +37,7 @@ func (e Endpoint) Label() string {
 func (e Endpoint) Port(p *corev1.ServicePort) uint16 {
 	for _, port := range e.Ports {
 		if port.Port != nil && *port.Name == p.Name && *port.Protocol == p.Protocol {
-			return uint16(*port.Port) //nolint:gosec // it was validated
+			return uint16(*port.Port)
 		}
 	}
 	return 0

@@ -189,13 +189,13 @@ func (s *Service) SendsTo(p *corev1.Pod) bool { return s.hasIP() && s.Selects(p)
 // TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.
 func TargetPort(p *corev1.Pod, port *corev1.ServicePort) uint16 {
 	if port.TargetPort.Type == intstr.Int {
-		return uint16(port.TargetPort.IntVal) //nolint:gosec // it was validated
+		return uint16(port.TargetPort.IntVal)
 	}
 	for _, list := range [][]corev1.Container{p.Spec.Containers, p.Spec.InitContainers} {
 		for i := range list {
 			for _, c := range list[i].Ports {
 				if c.Name == port.TargetPort.StrVal && protocolOf(c.Protocol) == port.Protocol {
-					return uint16(c.ContainerPort) //nolint:gosec // it was validated
+					return uint16(c.ContainerPort)
 				}
 			}
 		}

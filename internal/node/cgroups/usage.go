@@ -91,6 +91,6 @@ func (f usageFiles) read() (Usage, error) {
 	if limit > unlimited {
 		limit = 0
 	}
-	working := max(0, used-int64(inactiveFile)) //nolint:gosec // at most used
+	working := max(0, used-int64(inactiveFile))
 	return Usage{WorkingSetBytes: working, LimitBytes: limit, Processes: count}, nil
 }

@@ -127,16 +127,16 @@ func (v Values) resources(m Machine) *cgroups.Resources {
 		r.Memory = -1
 	}
 	if m.V2 {
-		r.CpuWeight = cgroups.ConvertCPUSharesToCgroupV2Value(uint64(max(v.Shares, 0))) //nolint:gosec // not negative
+		r.CpuWeight = cgroups.ConvertCPUSharesToCgroupV2Value(uint64(max(v.Shares, 0)))
 	} else {
-		r.CpuShares = uint64(max(v.Shares, 0)) //nolint:gosec // not negative
+		r.CpuShares = uint64(max(v.Shares, 0))
 	}
 	r.Unified = v.unified(m.Features)
 	if v.Pids > 0 {
 		r.PidsLimit = &v.Pids
 	}
 	for _, size := range slices.Sorted(maps.Keys(v.Hugepages)) {
-		r.HugetlbLimit = append(r.HugetlbLimit, &cgroups.HugepageLimit{Pagesize: size, Limit: uint64(max(v.Hugepages[size], 0))}) //nolint:gosec // not negative
+		r.HugetlbLimit = append(r.HugetlbLimit, &cgroups.HugepageLimit{Pagesize: size, Limit: uint64(max(v.Hugepages[size], 0))})
 	}
 	return r
 }

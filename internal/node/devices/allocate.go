@@ -163,7 +163,7 @@ func (m *Manager) preferredDevices(ctx context.Context, p *plugin, r ledger.Requ
 	reply, err := p.client.GetPreferredAllocation(callCtx, &pluginapi.PreferredAllocationRequest{
 		ContainerRequests: []*pluginapi.ContainerPreferredAllocationRequest{{
 			AvailableDeviceIDs: slices.Concat(mustInclude, free), MustIncludeDeviceIDs: mustInclude,
-			AllocationSize: int32(r.Count), //nolint:gosec // BeginAllocation limits it
+			AllocationSize: int32(r.Count),
 		}},
 	})
 	if err != nil {

@@ -83,10 +83,10 @@ func (m *Machine) Readings(ctx context.Context) eviction.Readings {
 		}
 		fs, err := host.FileSystemOf(dir)
 		if err != nil || fs.Total > 0 {
-			out.add(bytes, node.Availability{Available: int64(fs.Free), Capacity: int64(fs.Total)}, err) //nolint:gosec // a disk's size fits
+			out.add(bytes, node.Availability{Available: int64(fs.Free), Capacity: int64(fs.Total)}, err)
 		}
 		if err == nil && fs.Inodes > 0 { // some file systems do not count them
-			out.add(inodes, node.Availability{Available: int64(fs.InodesFree), Capacity: int64(fs.Inodes)}, nil) //nolint:gosec // so does this
+			out.add(inodes, node.Availability{Available: int64(fs.InodesFree), Capacity: int64(fs.Inodes)}, nil)
 		}
 	}
 	disk(m.Root, eviction.NodeFS, eviction.NodeFSInodes)

@@ -43,7 +43,7 @@ func (m *fakeNode) Usage(context.Context, []types.UID) (map[types.UID][]runtime.
 	return map[types.UID][]runtime.ContainerUsage{"1": {
 		{ID: "old", Name: "app", WrittenBytes: 5},
 		{
-			ID: "new", Name: "app", Attempt: 1, CPUNanoseconds: uint64(now.Sub(m.began) / 2), MeasuredAt: now, //nolint:gosec // not negative
+			ID: "new", Name: "app", Attempt: 1, CPUNanoseconds: uint64(now.Sub(m.began) / 2), MeasuredAt: now,
 			MemoryBytes: 60, UsedMemoryBytes: 70, RSSBytes: 50, WrittenBytes: 7, WrittenInodes: 1,
 		},
 	}}, m.failure
@@ -53,7 +53,7 @@ func (m *fakeNode) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (c
 	if p.UID != "1" {
 		return cgroups.PodStats{}, false, nil
 	}
-	used := uint64(time.Since(m.began)) //nolint:gosec // not negative
+	used := uint64(time.Since(m.began))
 	return cgroups.PodStats{
 		Stats: cgroups.Stats{CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, SwapBytes: 9, Processes: 2},
 		Containers: map[string]cgroups.Stats{ids[0]: {

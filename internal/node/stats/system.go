@@ -45,7 +45,7 @@ func (p *Provider) measureAgent(m *measurement) error {
 	n, at := &m.summary.Node, metav1.NewTime(m.at)
 	n.SystemContainers = append(n.SystemContainers, statsapi.ContainerStats{
 		Name:      statsapi.SystemContainerKubelet,
-		StartTime: metav1.NewTime(n.StartTime.Add(time.Duration(stat.Starttime) * tick)), //nolint:gosec // ticks since the boot
+		StartTime: metav1.NewTime(n.StartTime.Add(time.Duration(stat.Starttime) * tick)),
 		CPU:       p.cpu(m, statsapi.SystemContainerKubelet, cpuSample{m.at, uint64(stat.CPUTime() * float64(time.Second))}),
 		Memory: &statsapi.MemoryStats{
 			Time: at, UsageBytes: &status.VmRSS, WorkingSetBytes: &status.VmRSS, RSSBytes: &status.RssAnon,

@@ -28,7 +28,7 @@ func (p *Provider) measureNode(m *measurement) error {
 	if err != nil {
 		return fmt.Errorf("cannot measure CPU usage: %w", err)
 	}
-	n.StartTime = metav1.Unix(int64(stat.BootTime), 0) //nolint:gosec // seconds since 1970
+	n.StartTime = metav1.Unix(int64(stat.BootTime), 0)
 	c := stat.CPUTotal
 	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal
 	n.CPU = p.cpu(m, "", cpuSample{m.at, uint64(busy * float64(time.Second))})

@@ -14,7 +14,7 @@ import (
 func shuffleHosts(text string, uid types.UID) string {
 	seed := fnv.New64a()
 	_, _ = seed.Write([]byte(uid))
-	random := rand.New(rand.NewPCG(seed.Sum64(), 0)) //nolint:gosec // load balancing needs no secrecy
+	random := rand.New(rand.NewPCG(seed.Sum64(), 0))
 	lines := slices.Collect(strings.Lines(text))
 	first, current := 0, ""
 	for i, line := range lines {

@@ -151,7 +151,7 @@ func (w *fixture) drawFaults(t *rapid.T) map[string]fault {
 		if !oneIn(t, 3, "fault") {
 			continue
 		}
-		f := fault{class: pod.Class(rapid.IntRange(1, int(pod.ClassMissing)).Draw(t, "class"))} //nolint:gosec // a small number
+		f := fault{class: pod.Class(rapid.IntRange(1, int(pod.ClassMissing)).Draw(t, "class"))}
 		f.takesEffect = oneIn(t, 3, "takes effect")
 		if oneIn(t, 4, "succeeds without effect") {
 			f = fault{noEffect: true}
@@ -205,7 +205,7 @@ func (w *fixture) injectExternalChange(t *rapid.T) {
 // addUnrequested adds an unrequested sandbox or container: the result of a previous agent's in-flight call, or a container
 // that was removed from the spec.
 func (w *fixture) addUnrequested(t *rapid.T) {
-	attempt := uint32(rapid.IntRange(0, 5).Draw(t, "attempt")) //nolint:gosec // a small number
+	attempt := uint32(rapid.IntRange(0, 5).Draw(t, "attempt"))
 	if len(w.runtime.Sandboxes) == 0 || oneIn(t, 3, "sandbox") {
 		if s := w.sandbox(attempt); !slices.ContainsFunc(w.runtime.Sandboxes, func(o pod.Sandbox) bool { return o.ID == s.ID }) {
 			s.HostNetwork = oneIn(t, 5, "host network")

@@ -93,7 +93,7 @@ func (w *fixture) drawProbeResult(t *rapid.T) {
 		return
 	}
 	c := rapid.SampledFrom(w.runtime.Containers).Draw(t, "probed")
-	draw := func() pod.ProbeResult { return pod.ProbeResult(rapid.IntRange(0, 2).Draw(t, "probe result")) } //nolint:gosec // a small number
+	draw := func() pod.ProbeResult { return pod.ProbeResult(rapid.IntRange(0, 2).Draw(t, "probe result")) }
 	w.rec = plan.ApplyProbeResults(w.rec, w.snapshot(), pod.ProbeResults{ContainerID: c.ID, Startup: draw(), Liveness: draw(), Readiness: draw()})
 }
 

@@ -32,7 +32,7 @@ func (w *fixture) change(t *testing.T, text string) {
 			continue
 		}
 		if attempt, err := strconv.Atoi(strings.TrimPrefix(f[0], "s")); err == nil {
-			w.changeSandbox(t, f[0], uint32(attempt), f[1:]) //nolint:gosec // a small number
+			w.changeSandbox(t, f[0], uint32(attempt), f[1:])
 			continue
 		}
 		w.changeContainer(t, f[0], f[1:])
@@ -92,7 +92,7 @@ func (w *fixture) changeContainer(t *testing.T, id string, words []string) {
 		require.NoError(t, err, "container %s", id)
 		newest, _ := w.snapshot().Newest()
 		i = len(w.runtime.Containers)
-		w.runtime.Containers = append(w.runtime.Containers, w.container(id[:cut], id, newest.ID, uint32(attempt))) //nolint:gosec // a small number
+		w.runtime.Containers = append(w.runtime.Containers, w.container(id[:cut], id, newest.ID, uint32(attempt)))
 	}
 	c := &w.runtime.Containers[i]
 	for _, word := range words {

@@ -69,7 +69,7 @@ func (g *generator) restartCount(name string, cr pod.ContainerRecord, newest pod
 	if n > 0 && newest.State == pod.StateCreated && newest.Attempt >= n {
 		n--
 	}
-	count := int32(n) //nolint:gosec // attempts stay far below 2^31
+	count := int32(n)
 	if g.Record.Status != nil {
 		for _, list := range [][]corev1.ContainerStatus{g.Record.Status.InitContainerStatuses, g.Record.Status.ContainerStatuses} {
 			if previous := findStatus(list, name); previous != nil {

@@ -200,7 +200,7 @@ func TestRun(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ca.crt"), text, 0o600))
 	_, client := newFakeAPIServer(t)
 	o := options(&fakeAgent{runtime: echo(t)}, client, config.Configuration{
-		RootDirectory: dir, Address: "127.0.0.1", Port: int32(at.Port), //nolint:gosec // a port fits
+		RootDirectory: dir, Address: "127.0.0.1", Port: int32(at.Port),
 		Authentication: config.Authentication{X509: config.X509{ClientCAFile: filepath.Join(dir, "ca.crt")}},
 	})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -217,7 +217,7 @@ func TestRun(t *testing.T) {
 	require.Eventually(t, lastEventIs("KubeletAPIAvailable"), time.Minute, 10*time.Millisecond)
 
 	admin := ca.client("admin", "system:masters")
-	trust := &tls.Config{Certificates: []tls.Certificate{admin}, InsecureSkipVerify: true} //nolint:gosec // the certificate is self-signed
+	trust := &tls.Config{Certificates: []tls.Certificate{admin}, InsecureSkipVerify: true} // the certificate is self-signed
 	conn, err := (&tls.Dialer{Config: trust}).DialContext(ctx, "tcp", at.String())
 	require.NoError(t, err)
 	in := bufio.NewReader(conn)

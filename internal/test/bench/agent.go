@@ -197,7 +197,7 @@ func (a *agent) write(name, text string) error {
 
 // command runs a nodelet command against the agent.
 func (a *agent) command(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, a.args[0], append(args, "--run-dir", a.path("run"))...) //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(ctx, a.args[0], append(args, "--run-dir", a.path("run"))...)
 	cmd.Stderr = os.Stderr
 	return cmd.Output()
 }

@@ -29,7 +29,7 @@ func mountDisk(ctx context.Context, dir string, inMemory ...string) (disk, error
 		// Without noatime, the first read of each new directory would count as a write.
 		{"mount", "-o", "loop,noatime", image, dir},
 	} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil { //nolint:gosec // fixed programs
+		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 			return disk{}, fmt.Errorf("cannot run %s: %w: %s", args[0], err, out)
 		}
 	}

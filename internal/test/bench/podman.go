@@ -70,7 +70,7 @@ func (p *podman) command(ctx context.Context, stdin string, args ...string) (str
 	defer cancel()
 	var stderr strings.Builder
 	args = append([]string{"--runtime", p.ociRuntime}, args...)
-	cmd := exec.CommandContext(ctx, p.o.podman, args...) //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(ctx, p.o.podman, args...)
 	cmd.Env = append(os.Environ(), "CONTAINERS_CONF="+p.path("containers.conf"), "CONTAINERS_STORAGE_CONF="+p.path("storage.conf"))
 	// As in a systemd service, conmon stays out of the pod's cgroup. Otherwise podman's cgroupfs driver waits 3 s for it
 	// in most removals, which would be unfair to podman.
@@ -249,7 +249,7 @@ func (p *podman) replace(ctx context.Context, image string) error {
 	exited := make(chan time.Time, 1)
 	go func() {
 		defer func() { _ = unix.Close(fd) }()
-		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}} //nolint:gosec // a file descriptor fits
+		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		for err := error(unix.EINTR); errors.Is(err, unix.EINTR); {
 			_, err = unix.Poll(fds, int(readyWait.Milliseconds()))
 		}

@@ -15,7 +15,7 @@ import (
 // /proc are too coarse for an idle agent.
 func cpu(pid int) (time.Duration, error) {
 	var used unix.Timespec
-	err := unix.ClockGettime(int32(^pid<<3|2), &used) //nolint:gosec // a pid has at most 22 bits
+	err := unix.ClockGettime(int32(^pid<<3|2), &used)
 	return time.Duration(used.Nano()), err
 }
 

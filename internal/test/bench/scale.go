@@ -147,7 +147,6 @@ func (n *largeNode) measureIdle(context.Context) error {
 
 // simulate runs the simulator's benchmark and records its rate.
 func simulate(ctx context.Context, o options, _ string, r *results) error {
-	//nolint:gosec // the number comes from a flag
 	out, err := exec.CommandContext(ctx, "go", "test", "./internal/test/sim", "-run", "^$", "-bench", "^BenchmarkSimulator$", "-benchtime",
 		fmt.Sprintf("%dx", o.sim)).CombinedOutput()
 	if err != nil {

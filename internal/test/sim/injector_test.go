@@ -33,7 +33,7 @@ func TestInjections(t *testing.T) {
 
 func newInjector(w *simulation, seed uint64) *injector {
 	return &injector{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x5e75)), //nolint:gosec // a simulation must be reproducible
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x5e75)),
 		desired: map[types.NamespacedName][]corev1.Container{}, generation: map[types.NamespacedName]int{}, applied: map[types.UID][]corev1.Container{}, appliedGeneration: map[types.UID]int{},
 	}
 }

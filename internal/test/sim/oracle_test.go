@@ -326,7 +326,7 @@ func (t *oracle) agentDied() {
 		p.restartCounts = map[string]int32{}
 		for name, cr := range p.record.Containers {
 			if cr.Attempts > 1 {
-				p.restartCounts[name] = int32(cr.Attempts) - 2 //nolint:gosec // small; the newest may not have started
+				p.restartCounts[name] = int32(cr.Attempts) - 2 // the newest may not have started
 			}
 		}
 	}

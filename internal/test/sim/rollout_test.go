@@ -63,7 +63,7 @@ func TestRollouts(t *testing.T) {
 
 func newRollouts(w *simulation, seed uint64) *rollouts {
 	r := &rollouts{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)),
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 		byHash: map[string]*desiredSet{}, unpullableUntil: map[string]simTime{}, unreadyUntil: map[string]simTime{},
 		postponed: map[string]bool{}, hasRetry: map[string]bool{}, hasGoodRevision: map[string]bool{},

@@ -53,7 +53,7 @@ type killed struct{}
 
 // startLogs enables logs in one of five simulation runs.
 func (w *simulation) startLogs(seed uint64) {
-	rng := rand.New(rand.NewPCG(seed, 0x1065)) //nolint:gosec // a simulation must be reproducible
+	rng := rand.New(rand.NewPCG(seed, 0x1065))
 	if rng.IntN(5) != 0 {
 		return
 	}

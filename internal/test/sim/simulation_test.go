@@ -67,7 +67,7 @@ type simulation struct {
 type violation struct{ text string }
 
 func newSimulation(seed uint64) *simulation {
-	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a simulation must be reproducible
+	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}}
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
 	w.sockets = socketModeOf(seed)
 	w.node.tags = map[string]string{}

@@ -67,7 +67,7 @@ func withWorkloads(w *simulation, seed uint64) { w.workloads = newWorkloads(w, s
 
 func newWorkloads(w *simulation, seed uint64) *workloads {
 	u := &workloads{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a simulation must be reproducible
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)),
 		down: map[string]bool{}, runsBadVersion: map[string]bool{}, complete: map[string]bool{},
 	}
 	unavailable := intstr.FromInt32(u.rng.Int32N(3))

@@ -30,7 +30,7 @@ func ForTestWith(tb testing.TB, o Options) *Containerd {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if err := os.Chmod(dir, 0o711); err != nil { //nolint:gosec // root of a user namespace looks up its rootfs here
+	if err := os.Chmod(dir, 0o711); err != nil { // root of a user namespace looks up its rootfs here
 		tb.Fatal(err)
 	}
 	o.Dir, o.Owned = dir, true

@@ -65,7 +65,7 @@ func LocalMachine(root string) (Machine, error) {
 func dumpConfig(ctx context.Context, pid int, file string) string {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	text, err := exec.CommandContext(ctx, fmt.Sprintf("/proc/%d/exe", pid), "--config", file, "config", "dump").Output() //nolint:gosec // the runtime itself
+	text, err := exec.CommandContext(ctx, fmt.Sprintf("/proc/%d/exe", pid), "--config", file, "config", "dump").Output()
 	if err != nil {
 		return ""
 	}

@@ -92,7 +92,7 @@ func (f files) machine(t *testing.T) Machine {
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, l.Close()) })
 		case text == "program":
-			require.NoError(t, os.WriteFile(at, nil, 0o755)) //nolint:gosec // it is a program
+			require.NoError(t, os.WriteFile(at, nil, 0o755))
 		default:
 			require.NoError(t, os.WriteFile(at, []byte(text), 0o600))
 		}

@@ -163,7 +163,7 @@ func (t *trial) removeSandboxes(ctx context.Context) error {
 // removeCgroup ignores errors: the cgroup may never have been created, and the next trial reuses one that stays.
 func (t *trial) removeCgroup(ctx context.Context) {
 	if strings.HasSuffix(t.cgroup, ".slice") && t.machine.Root == "" {
-		_ = exec.CommandContext(ctx, "systemctl", "stop", t.cgroup).Run() //nolint:gosec // the name has only our own characters
+		_ = exec.CommandContext(ctx, "systemctl", "stop", t.cgroup).Run()
 	}
 	for _, mount := range cgroupMounts(t.machine) {
 		dir := t.machine.path(filepath.Join(mount.Mountpoint, t.cgroup))

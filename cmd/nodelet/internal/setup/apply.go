@@ -72,7 +72,7 @@ func (m Machine) writeFile(path string, text *string) error {
 			err = nil
 		}
 	case strings.HasPrefix(path, "/proc/"), strings.HasPrefix(path, "/sys/"):
-		err = os.WriteFile(full, []byte(*text), 0o644) //nolint:gosec // the kernel has its own modes
+		err = os.WriteFile(full, []byte(*text), 0o644)
 	default:
 		if target, errLink := filepath.EvalSymlinks(full); errLink == nil {
 			full = target // preserve the symlink

@@ -48,7 +48,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil { //nolint:gosec // the plan has shown it
+	if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot run %s: %w: %s", preflight.ShellLine(args), err, strings.TrimSpace(string(out)))
 	}
 	return nil

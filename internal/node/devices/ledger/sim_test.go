@@ -281,7 +281,7 @@ func (w *simNode) recover() {
 func TestNoDeviceIsAssignedTwice(t *testing.T) {
 	exhausted := 0
 	for seed := range uint64(100) {
-		w := &simNode{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, seed: seed} //nolint:gosec // reproducible on purpose
+		w := &simNode{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, seed: seed}
 		for i := range 8 {
 			w.devices = append(w.devices, Device{ID: strconv.Itoa(i), Healthy: true})
 		}

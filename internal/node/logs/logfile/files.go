@@ -34,7 +34,7 @@ func openDir(dir string) (*os.File, error) {
 func makeDir(dir string) error {
 	podDir := filepath.Dir(dir)
 	rootDir := filepath.Dir(podDir)
-	if err := os.MkdirAll(rootDir, 0o755); err != nil { //nolint:gosec // see above
+	if err := os.MkdirAll(rootDir, 0o755); err != nil {
 		return err
 	}
 	root, err := os.OpenRoot(rootDir)

@@ -58,7 +58,7 @@ func referenceOutput(total int, tail int64, o Options) string {
 func TestReadMatchesReference(t *testing.T) {
 	needs.Long(t)
 	for seed := range uint64(300) {
-		random := rand.New(rand.NewPCG(seed, 7)) //nolint:gosec // a seed that can be replayed
+		random := rand.New(rand.NewPCG(seed, 7))
 		c := newContainer(t)
 		for i := range random.IntN(5) {
 			c.write(random.IntN(40))
