@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// hotUpgradeFixtures returns the state file of d3eb601 for each state of a hot upgrade that it could store.
+// hotUpgradeFixtures returns the state file of v0.0.0-4 for each state of a hot upgrade that it could store.
 func hotUpgradeFixtures() map[pod.HotState]string {
 	files := map[pod.HotState]string{}
 	for _, state := range pod.HotStates() {
@@ -27,7 +27,7 @@ func hotUpgradeFixtures() map[pod.HotState]string {
 func TestReleasedHotUpgradeKeepsItsContainers(t *testing.T) {
 	for state, name := range hotUpgradeFixtures() {
 		t.Run(name, func(t *testing.T) {
-			db, _, _ := openReleaseFixture(t, "d3eb601", name)
+			db, _, _ := openReleaseFixture(t, "v0.0.0-4", name)
 			entries, err := db.LoadEntries("SidecarSetRevision")
 			require.NoError(t, err)
 			revisions := injection.RevisionIndex{}

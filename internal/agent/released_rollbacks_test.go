@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// storedHistory has the fields of 60de628e's history that decide its state.
+// storedHistory has the fields of v0.1.0-1's history that decide its state.
 type storedHistory struct {
 	Good      []struct{ Template string }
 	Held      []string
@@ -54,8 +54,8 @@ func storedHistories(t *testing.T, db *store.Store) map[string]json.RawMessage {
 
 func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 	seen := map[revision.State]bool{}
-	for file := range releasedSituations() {
-		db, _, _ := openReleaseFixture(t, "60de628e", file)
+	for file := range situationsOfV010Build1() {
+		db, _, _ := openReleaseFixture(t, "v0.1.0-1", file)
 		for name, raw := range storedHistories(t, db) {
 			var before storedHistory
 			var after revision.History
@@ -87,13 +87,13 @@ func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 	needs.Long(t)
 	unshare.Require(t)
 	for file, changing := range map[string][]string{
-		"60de628e/good":      {"probation-unready-0"},
-		"60de628e/failed":    {"rolling-back-0", "retrying-0"},
-		"60de628e/held":      nil,
-		"60de628e/sidecars":  {"trial-0"},
-		"dc70f841/revisions": {"retry-due-0", "unready-0"},
-		"dc70f841/hooks":     nil,
-		"dc70f841/workloads": nil,
+		"v0.1.0-1/good":      {"probation-unready-0"},
+		"v0.1.0-1/failed":    {"rolling-back-0", "retrying-0"},
+		"v0.1.0-1/held":      nil,
+		"v0.1.0-1/sidecars":  {"trial-0"},
+		"v0.1.0-2/revisions": {"retry-due-0", "unready-0"},
+		"v0.1.0-2/hooks":     nil,
+		"v0.1.0-2/workloads": nil,
 	} {
 		t.Run(file, func(t *testing.T) {
 			release, name, _ := strings.Cut(file, "/")

@@ -14,9 +14,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-// releasedSituations returns, for each state file of 60de628e, a line with the stored facts of each object. A fact is a part of a
+// situationsOfV010Build1 returns, for each state file of v0.1.0-1, a line with the stored facts of each object. A fact is a part of a
 // JSON path, optionally with its value, and "!" negates it. pod-N=IMAGES describes the pod NAME-N.
-func releasedSituations() map[string]string {
+func situationsOfV010Build1() map[string]string {
 	return map[string]string{
 		"good": `
 			deployment/settled                good.0 !good.1 !evidence !failure pod-1=app:1
@@ -139,8 +139,8 @@ func releasedSituations() map[string]string {
 	}
 }
 
-// situationsOfDc70f841 is releasedSituations for dc70f841. BUCKET:KEY names the entries of a bucket whose keys end with KEY.
-func situationsOfDc70f841() map[string]string {
+// situationsOfV010Build2 is situationsOfV010Build1 for v0.1.0-2. BUCKET:KEY names the entries of a bucket whose keys end with KEY.
+func situationsOfV010Build2() map[string]string {
 	return map[string]string{
 		"revisions": `
 			deployment/settled             !history.state good.0 !candidate pod-0=app:2
@@ -219,8 +219,8 @@ func situationsOfDc70f841() map[string]string {
 	}
 }
 
-// situationsOfVersion030 is situationsOfDc70f841 for nodelet 0.3.0. pod/NAME names the specs and the record of a pod.
-func situationsOfVersion030() map[string]string {
+// situationsOfV030 is situationsOfV010Build2 for nodelet 0.3.0. pod/NAME names the specs and the record of a pod.
+func situationsOfV030() map[string]string {
 	return map[string]string{
 		"revisions": `
 			deployment/settled              !history.state good.0 !candidate replaced claimName=settled pod-0=app:2
@@ -308,9 +308,9 @@ func situationsOfVersion030() map[string]string {
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	needs.Long(t)
-	requireSituations(t, "60de628e", releasedSituations())
-	requireSituations(t, "dc70f841", situationsOfDc70f841())
-	requireSituations(t, "v0.3.0", situationsOfVersion030())
+	requireSituations(t, "v0.1.0-1", situationsOfV010Build1())
+	requireSituations(t, "v0.1.0-2", situationsOfV010Build2())
+	requireSituations(t, "v0.3.0", situationsOfV030())
 }
 
 func requireSituations(t *testing.T, release string, files map[string]string) {

@@ -49,39 +49,39 @@ type nodeletRelease struct {
 
 func releases() []nodeletRelease {
 	return []nodeletRelease{
-		{"81484f7", "1", []string{"standalone", "cluster"}, `instances records
+		{"v0.0.0-2", "1", []string{"standalone", "cluster"}, `instances records
 			ConfigMap Secret Service PersistentVolumeClaim PriorityClass SidecarSet Deployment ReplicaSet StatefulSet DaemonSet Job CronJob
 			cluster/ConfigMap cluster/Secret cluster/Service cluster/PersistentVolumeClaim
 			Event Stopped Evicted WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImageMarks ImagePullIntent ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.drained user.pressure
 			user.shutdown user.userns user.clusterEvents`, true},
-		{"1873f70", "2", []string{"standalone"}, `instances records
+		{"v0.0.0-3", "2", []string{"standalone"}, `instances records
 			ConfigMap Secret Service PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress`, true},
-		{"d3eb601", "2", append(slices.Collect(maps.Values(hotUpgradeFixtures())), "standalone"), `instances records
+		{"v0.0.0-4", "2", append(slices.Collect(maps.Values(hotUpgradeFixtures())), "standalone"), `instances records
 			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`, true},
-		{"60de628e", "2", slices.Collect(maps.Keys(releasedSituations())), `instances records
+		{"v0.1.0-1", "2", slices.Collect(maps.Keys(situationsOfV010Build1())), `instances records
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Passive Deployment StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
 			ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts`, true},
-		{"dc70f841", "2", slices.Collect(maps.Keys(situationsOfDc70f841())), `instances records
+		{"v0.1.0-2", "2", slices.Collect(maps.Keys(situationsOfV010Build2())), `instances records
 			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
 			ImageUse ImagePullIntent ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts user.problems
 			user.drained user.pressure user.shutdown user.userns user.devices user.imagesDir user.networksReleased`, false},
-		{"6e8e548a", "2", []string{"standalone"}, `instances records
+		{"v0.2.0", "2", []string{"standalone"}, `instances records
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Deployment Job CronJob
 			Application Event ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems`, false},
-		{"v0.3.0", "2", slices.Collect(maps.Keys(situationsOfVersion030())), `instances records
+		{"v0.3.0", "2", slices.Collect(maps.Keys(situationsOfV030())), `instances records
 			ConfigMap Secret Service PersistentVolumeClaim Deployment StatefulSet Job CronJob
 			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState ServiceAllocation
 			ImageUse ImagePullRecord ImageLastRun
@@ -153,7 +153,7 @@ func (rel nodeletRelease) requireLosslessDecode(t *testing.T) {
 }
 
 func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
-	db, _, _ := openReleaseFixture(t, "1873f70", "standalone")
+	db, _, _ := openReleaseFixture(t, "v0.0.0-3", "standalone")
 	objectCache := objects.NewCache()
 	checkpoint.Open(db, objectCache)
 	settings, found := objectCache.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
@@ -176,7 +176,7 @@ func storedType(kind string) any {
 	}[kind]
 }
 
-// withCandidatesAsGood moves the candidate of each history back to the end of its good revisions, where 60de628e had it.
+// withCandidatesAsGood moves the candidate of each history back to the end of its good revisions, where v0.1.0-1 had it.
 func (rel nodeletRelease) withCandidatesAsGood(t *testing.T, value json.RawMessage) json.RawMessage {
 	t.Helper()
 	var fields map[string]json.RawMessage

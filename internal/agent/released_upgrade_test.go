@@ -35,13 +35,13 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 		// invalid names the files that already had an invalid object before the upgrade.
 		invalid []string
 	}{
-		"dc70f841/revisions":  {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
-		"dc70f841/hooks":      {},
-		"dc70f841/workloads":  {},
-		"dc70f841/problems":   {unstable: []string{"failed-surge"}},
-		"dc70f841/drained":    {unstable: []string{"stopping-0"}},
-		"6e8e548a/standalone": {unstable: []string{"held-0"}},
-		"v0.3.0/revisions":    {unstable: []string{"crashed-twice-0", "held-0", "held-annotated-0"}},
+		"v0.1.0-2/revisions": {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
+		"v0.1.0-2/hooks":     {},
+		"v0.1.0-2/workloads": {},
+		"v0.1.0-2/problems":  {unstable: []string{"failed-surge"}},
+		"v0.1.0-2/drained":   {unstable: []string{"stopping-0"}},
+		"v0.2.0/standalone":  {unstable: []string{"held-0"}},
+		"v0.3.0/revisions":   {unstable: []string{"crashed-twice-0", "held-0", "held-annotated-0"}},
 		"v0.3.0/applications": {
 			unstable: []string{"edited-0", "edited-1", "pre-stop-0", "vpn-restarting-0"},
 			invalid:  []string{"half-applied.yaml", "partly-installed.yaml"},
@@ -68,7 +68,7 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 
 func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
 	needs.Long(t)
-	withUpgradedMachine(t, "dc70f841", "hooks", func(s *testAgent, manifests objects.Set) {
+	withUpgradedMachine(t, "v0.1.0-2", "hooks", func(s *testAgent, manifests objects.Set) {
 		startedPods := func(skip int) (names []string) {
 			for _, c := range s.calls("StartContainer", "")[skip:] {
 				names = append(names, c.Pod)
@@ -97,10 +97,10 @@ func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {
 
 // A receiver gets a message when the announced list changes, so an upgrade must not drop a problem that persists.
 func TestUpgradeKeepsAnnouncedProblems(t *testing.T) {
-	withUpgradedMachine(t, "dc70f841", "problems", func(s *testAgent, _ objects.Set) {
+	withUpgradedMachine(t, "v0.1.0-2", "problems", func(s *testAgent, _ objects.Set) {
 		require.Equal(s, []string{
 			"ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, Unavailable shop/deployment/down, JobFailed shop/job/job",
-			// dc70f841 did not store which problems are outages. They come first once they are measured.
+			// v0.1.0-2 did not store which problems are outages. They come first once they are measured.
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, ReleaseFailed shop/deployment/fixed, JobFailed shop/job/job",
 			"Unavailable shop/deployment/down, ReleaseFailed shop/deployment/failed, JobFailed shop/job/job",
 		}, s.announcements(15*time.Minute))

@@ -176,7 +176,7 @@ volumes: [{name: conf, configMap: {name: conf}}]`)}
 
 func TestFirstEditAfterAnUpgradeRestartsTheReleasedContainer(t *testing.T) {
 	needs.Long(t)
-	withUpgradedMachine(t, "dc70f841", "workloads", func(s *testAgent, manifests objects.Set) {
+	withUpgradedMachine(t, "v0.1.0-2", "workloads", func(s *testAgent, manifests objects.Set) {
 		s.advance(time.Minute)
 		s.restart()
 		s.sendSet(manifests)

@@ -75,7 +75,7 @@ func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 }
 
-// An earlier nodelet version (d3eb601) stored no groups. It recorded a failure only by naming another revision for new pods.
+// An earlier nodelet version (v0.0.0-4) stored no groups. It recorded a failure only by naming another revision for new pods.
 func TestUpgradeKeepsFailure(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.neverReady["v2"] = true

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
 
-// downgradeState rewrites the state into the form that nodelet stored at commit d3eb601. In the format string fields, %[2]q
+// downgradeState rewrites the state into the form that nodelet stored in v0.0.0-4. In the format string fields, %[2]q
 // stands for the ID of the desired revision.
 func (n *fakeNode) downgradeState(fields string) {
 	current, err := json.Marshal(n.state.Rollout.Current)

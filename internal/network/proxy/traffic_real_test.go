@@ -172,7 +172,7 @@ func TestRealAffinity(t *testing.T) {
 func TestRealUpgradeKeepsClients(t *testing.T) {
 	needs.Isolation(t)
 	l, pods, backendsFor := newAffinityNetwork(t)
-	l.nft(`include "./testdata/81484f7.nft"`)
+	l.nft(`include "./testdata/v0.0.0-2.nft"`)
 	before := backendsFor(10)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
 	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
