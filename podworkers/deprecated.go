@@ -43,10 +43,10 @@ type Deps struct {
 	Store         Store
 	Sink          Sink
 	Prober        Prober
-	Now           func() pod.Timestamp
+	Now           func() Timestamp
 	CallTimeout   time.Duration
-	Begin         func(ctx context.Context, w Wave) (in context.Context, end func([]plan.Result))
-	Acting        func(p *corev1.Pod, a plan.Action) (done func())
+	Begin         func(ctx context.Context, w Wave) (in context.Context, end func([]ActionResult))
+	Acting        func(p *corev1.Pod, a Action) (done func())
 	HostIPs       []string
 	RuntimeName   string
 }
@@ -72,7 +72,7 @@ func (d *Deps) config() *Config {
 type Wave struct {
 	Pod                *corev1.Pod
 	Phase              Phase
-	Actions            []plan.Action
+	Actions            []Action
 	Background, Beside bool
 }
 
@@ -92,7 +92,7 @@ type Runtime interface {
 	KillContainer(ctx context.Context, id string) error
 	KillShim(ctx context.Context, sandboxID, containerID string) error
 	RemoveContainer(ctx context.Context, id string) error
-	ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, resources pod.Resources) error
+	ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, resources Resources) error
 	ResizeContainer(ctx context.Context, req ResizeRequest) error
 }
 
@@ -159,7 +159,7 @@ func (a legacyProberAdapter) Set(p *corev1.Pod, targets []ProbeTarget, results p
 // Start starts the worker of a pod.
 //
 // Deprecated: Use [Workers.StartWorker] or [Workers.UpdatePod].
-func (w *Workers) Start(p *corev1.Pod, specHash string, rec pod.Record, seen ...pod.Observation) *Mailbox {
+func (w *Workers) Start(p *corev1.Pod, specHash string, rec Record, seen ...PodStatus) *Mailbox {
 	var latest PodStatus
 	for _, s := range seen {
 		if s.TakenAt.After(latest.TakenAt) {
@@ -224,7 +224,7 @@ func (m *Mailbox) PutStop(req StopRequest) { m.add(Update{Stop: &req}) }
 func (m *Mailbox) PutSuspend(req *SuspendRequest) { m.add(Update{Suspend: req, Resume: req == nil}) }
 
 // PutPause is PutSuspend.
-func (m *Mailbox) PutPause(req *pod.SuspendRequest) { m.PutSuspend(req) }
+func (m *Mailbox) PutPause(req *SuspendRequest) { m.PutSuspend(req) }
 
 // PutRestart queues [Update.Restart].
 func (m *Mailbox) PutRestart(req RestartRequest) { m.add(Update{Restart: &req}) }
@@ -242,7 +242,7 @@ func (m *Mailbox) PutObservation(s PodStatus) { m.add(Update{Status: &s}) }
 func (m *Mailbox) PutListed(s PodStatus) { (*updateQueue)(m).addRelisted(s) }
 
 // PutProbeResults queues probe results.
-func (m *Mailbox) PutProbeResults(r pod.ProbeResults) { (*updateQueue)(m).PutProbeResults(r) }
+func (m *Mailbox) PutProbeResults(r probes.ProbeResults) { (*updateQueue)(m).PutProbeResults(r) }
 
 // PutVerdicts is PutProbeResults.
-func (m *Mailbox) PutVerdicts(r pod.ProbeResults) { m.PutProbeResults(r) }
+func (m *Mailbox) PutVerdicts(r probes.ProbeResults) { m.PutProbeResults(r) }

@@ -7,7 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/probes"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -96,7 +95,7 @@ type Store interface {
 // Sink receives the output of the workers, on their goroutines. Its methods must not block.
 type Sink interface {
 	Publish(r Report)
-	Event(p *corev1.Pod, e plan.Event)
+	Event(p *corev1.Pod, e Event)
 	// Finished reports that a deleted pod is cleaned up and its worker has exited.
 	Finished(p *corev1.Pod)
 }

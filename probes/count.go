@@ -3,7 +3,6 @@ package probes
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/probetiming"
 )
 
@@ -59,7 +58,7 @@ type Counter struct {
 
 // Count adds r to the counter. It returns the new counter and the probe's result, which equals current until the success or
 // failure threshold is reached.
-func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (Counter, pod.ProbeResult) {
+func Count(c Counter, r Result, probe *corev1.Probe, current ProbeResult) (Counter, ProbeResult) {
 	if r == None {
 		return c, current
 	}
@@ -67,9 +66,9 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 	if c.resultRun == 0 || c.passing != passing {
 		c = Counter{passing: passing}
 	}
-	result, threshold := pod.Failed, probe.FailureThreshold
+	result, threshold := Failed, probe.FailureThreshold
 	if passing {
-		result, threshold = pod.Passed, probe.SuccessThreshold
+		result, threshold = Passed, probe.SuccessThreshold
 	}
 	// Saturate at the threshold, so that the count cannot overflow.
 	c.resultRun = min(c.resultRun+1, max(threshold, 1))
@@ -80,13 +79,13 @@ func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (C
 }
 
 // Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.
-func Decided(kind pod.ProbeKind, result pod.ProbeResult) bool {
+func Decided(kind ProbeKind, result ProbeResult) bool {
 	switch kind {
-	case pod.Startup:
-		return result != pod.NoResult
-	case pod.Liveness:
-		return result == pod.Failed
-	case pod.Readiness, pod.Handover:
+	case Startup:
+		return result != NoResult
+	case Liveness:
+		return result == Failed
+	case Readiness, Handover:
 		return false
 	}
 	return false

@@ -83,7 +83,7 @@ func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit in
 // ResizeSandbox reports a pod's new resources to the runtime. It does nothing if the runtime lacks the call, as containerd
 // before 2.2 does. It also does nothing if the runtime has no record of the sandbox, as when containerd 2 runs a sandbox
 // that 1.6 created. The call only informs the runtime's plug-ins: nodelet sets the pod's cgroup itself.
-func (c *Client) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, desired pod.Resources) error {
+func (c *Client) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, desired Resources) error {
 	resources, overhead := convert.PodResources(p, desired, c.options.Node.CPU)
 	_, err := c.cri.UpdatePodSandboxResources(ctx, &runtimeapi.UpdatePodSandboxResourcesRequest{
 		PodSandboxId: id, Resources: resources, Overhead: overhead,

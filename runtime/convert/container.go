@@ -42,8 +42,8 @@ type ContainerInput struct {
 
 // Objects returns the objects that pods refer to.
 type Objects interface {
-	ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool)
-	Secret(key pod.ObjectKey) (*corev1.Secret, bool)
+	ConfigMap(key ObjectKey) (*corev1.ConfigMap, bool)
+	Secret(key ObjectKey) (*corev1.Secret, bool)
 }
 
 // Files reads files in volumes.

@@ -41,7 +41,7 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 
 // Sandbox decodes a listed sandbox. The optional argument is the node's boot ID. Without the boot ID, EarlierBoot is false.
 // [SandboxDetails] adds the IPs and the network mode.
-func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
+func Sandbox(s *runtimeapi.PodSandbox, boot ...string) SandboxStatus {
 	bootID := cmp.Or(boot...)
 	createdIn := s.GetAnnotations()[AnnotationBootID]
 	var mirrorName string

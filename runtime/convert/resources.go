@@ -105,7 +105,7 @@ func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runti
 // PageSize converts a size such as "2Mi" to the kernel's notation, "2MB".
 func PageSize(size string) string { return strings.TrimSuffix(size, "i") + "B" }
 
-func linuxResources(s pod.Resources, cpu CPUPolicy) *runtimeapi.LinuxContainerResources {
+func linuxResources(s Resources, cpu CPUPolicy) *runtimeapi.LinuxContainerResources {
 	return &runtimeapi.LinuxContainerResources{
 		CpuShares:          Shares(s.CPURequest),
 		CpuQuota:           cpu.Quota(s.CPULimit),
@@ -175,7 +175,7 @@ func shareOfPod(p *corev1.Pod) float64 {
 
 // PodResources returns a sandbox's resources and its RuntimeClass overhead, which is nil if the pod has no overhead. Unlike the pod's
 // cgroup, the sandbox gets the sum of the limits even if a container has no limit, because runtimes size a VM from that sum.
-func PodResources(p *corev1.Pod, desired pod.Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
+func PodResources(p *corev1.Pod, desired Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
 	if len(p.Spec.Overhead) > 0 {
 		overhead = linuxResources(pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead, Limits: p.Spec.Overhead}), cpu)
 	}

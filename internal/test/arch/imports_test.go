@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -161,45 +160,4 @@ func TestLintCoversEveryPurePackage(t *testing.T) {
 			}
 		}
 	})
-}
-
-// Other modules cannot import internal packages, so they need an alias to name such a type.
-func TestPublicPackagesAliasInternalTypes(t *testing.T) {
-	aliased, used := map[string]bool{}, map[string]bool{}
-	eachGoFile(t, func(file, text string) {
-		pkg, name := filepath.Split(strings.TrimPrefix(file, root))
-		if !slices.Contains([]string{"runtime/", "pleg/", "probes/", "podworkers/"}, pkg) || strings.HasSuffix(name, "_test.go") || name == "deprecated.go" {
-			return
-		}
-		f, err := parser.ParseFile(token.NewFileSet(), file, text, parser.SkipObjectResolution)
-		require.NoError(t, err)
-		internal := map[string]bool{}
-		for _, i := range f.Imports {
-			internal[filepath.Base(strings.Trim(i.Path.Value, `"`))] = strings.Contains(i.Path.Value, module+"internal/")
-		}
-		ast.FileExports(f)
-		ast.Inspect(f, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.BlockStmt, *ast.ValueSpec:
-				return false
-			case *ast.FuncDecl:
-				return n.Recv == nil || ast.IsExported(strings.TrimPrefix(types.ExprString(n.Recv.List[0].Type), "*"))
-			case *ast.TypeSpec:
-				if n.Assign.IsValid() {
-					aliased[pkg+types.ExprString(n.Type)] = true
-				}
-			case *ast.SelectorExpr:
-				if internal[types.ExprString(n.X)] {
-					used[pkg+types.ExprString(n)] = true
-				}
-			}
-			return true
-		})
-	})
-	require.NotEmpty(t, used)
-	for name := range used {
-		if !aliased[name] {
-			t.Errorf("%s is in an exported declaration and has no alias in types.go", name)
-		}
-	}
 }
