@@ -33,7 +33,7 @@ func (v *View) DiagnosedPods(ctx context.Context) *corev1.PodList {
 	return v.podsWithLogs(ctx, v.Snapshot())
 }
 
-// podsWithLogs is diagnosedPods with the facts that need a file or the runtime. It omits the logs if they do not answer.
+// podsWithLogs is podsWithoutLogs with the facts that need a file or the runtime. It omits the logs if they do not answer.
 func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	deadline := time.Now().Add(logWait)
 	runtimeProblem := sync.OnceValue(func() string { return v.runtimeProblem(ctx) })
@@ -49,8 +49,8 @@ func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	return list
 }
 
-// diagnosedPods returns the pods with what [status.FaultsOf] needs beyond their status. It reads only memory.
-func (v *View) diagnosedPods(s *Snapshot) []corev1.Pod {
+// podsWithoutLogs returns the pods with what [status.FaultsOf] needs beyond their status. It reads only memory.
+func (v *View) podsWithoutLogs(s *Snapshot) []corev1.Pod {
 	list, reports := v.podsWithReports(s)
 	pods := list.Items
 	for i, report := range reports {

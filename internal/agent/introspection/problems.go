@@ -39,7 +39,7 @@ func (v *View) servingState(s *Snapshot, pods []corev1.Pod) *problems.State {
 // Problems returns the things that need a person. It calls neither the runtime nor the sync loop.
 func (v *View) Problems() []agentapi.Problem {
 	snapshot := v.Snapshot()
-	s := v.servingState(snapshot, v.diagnosedPods(snapshot))
+	s := v.servingState(snapshot, v.podsWithoutLogs(snapshot))
 	s.MemoryKills, s.Outdated = map[types.UID]map[string][]time.Duration{}, map[types.UID][]string{}
 	s.Downloading, s.RefusedPulls, s.FollowedTags = len(v.Images.Progress()) > 0, v.Images.Refusals(), v.FollowedTags()
 	s.Pressures, s.LowDisks = v.pressureStates(), v.LowDisks()
