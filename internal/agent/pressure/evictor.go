@@ -126,7 +126,7 @@ func thresholdsOf(c *config.Configuration) []eviction.Threshold {
 	var out []eviction.Threshold
 	for _, t := range c.EvictionThresholds() {
 		out = append(out, eviction.Threshold{
-			Signal: eviction.Signal(t.Signal), Hard: t.Hard, Below: eviction.Amount(t.Below), Grace: t.Grace, Reclaim: eviction.Amount(t.Reclaim),
+			Signal: eviction.Signal(t.Signal), Hard: t.Hard, Below: t.Below, Grace: t.Grace, Reclaim: t.Reclaim,
 		})
 	}
 	return eviction.WithAllocatable(out)

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,25 +10,19 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-)
 
-// EvictionAmount is a percentage of capacity if Percent is positive, and otherwise an absolute Quantity.
-type EvictionAmount struct {
-	Quantity int64
-	Percent  float64
-	// Max limits the result of Percent, unless it is zero.
-	Max int64
-}
+	"nodelet.dev/nodelet/internal/pod"
+)
 
 // EvictionThreshold is the value of a signal below which pods are evicted.
 type EvictionThreshold struct {
 	Signal string
 	Hard   bool
-	Below  EvictionAmount
+	Below  pod.EvictionAmount
 	// Grace is the grace period of a soft threshold.
 	Grace time.Duration
 	// Reclaim is the signal's evictionMinimumReclaim.
-	Reclaim EvictionAmount
+	Reclaim pod.EvictionAmount
 }
 
 // The eviction signals that are measured in bytes.
@@ -45,21 +38,21 @@ func evictionSignals() []string {
 
 // defaultEvictionHard returns the kubelet's defaults in a cluster. No other node takes over the pods of a standalone node, so they
 // keep running until the disk is nearly full.
-func (c *Configuration) defaultEvictionHard() map[string]EvictionAmount {
-	out := map[string]EvictionAmount{
+func (c *Configuration) defaultEvictionHard() map[string]pod.EvictionAmount {
+	out := map[string]pod.EvictionAmount{
 		signalMemory: {Quantity: 100 << 20},
 		SignalNodeFS: {Percent: 10}, "nodefs.inodesFree": {Percent: 5},
 		SignalImageFS: {Percent: 15}, "imagefs.inodesFree": {Percent: 5},
 	}
 	if !c.JoinsCluster() {
-		nearlyFull := EvictionAmount{Percent: 5, Max: 5 << 30}
+		nearlyFull := pod.EvictionAmount{Percent: 5, Max: 5 << 30}
 		out[SignalNodeFS], out[SignalImageFS] = nearlyFull, nearlyFull
 	}
 	return out
 }
 
 // hardThreshold returns the effective hard threshold of a signal, or zero.
-func (c *Configuration) hardThreshold(signal string) EvictionAmount {
+func (c *Configuration) hardThreshold(signal string) pod.EvictionAmount {
 	text, isSet := c.EvictionHard[signal]
 	if !isSet && (c.EvictionHard == nil || c.MergeDefaultEvictionSettings) {
 		return c.defaultEvictionHard()[signal]
@@ -74,11 +67,11 @@ func (c *Configuration) EvictionThresholds() []EvictionThreshold {
 	var out []EvictionThreshold
 	for _, signal := range evictionSignals() {
 		reclaim, _ := parseEvictionAmount(c.EvictionMinimumReclaim[signal])
-		if below := c.hardThreshold(signal); below.enabled() {
+		if below := c.hardThreshold(signal); enablesEviction(below) {
 			out = append(out, EvictionThreshold{Signal: signal, Hard: true, Below: below, Reclaim: reclaim})
 		}
 		grace, graceErr := time.ParseDuration(c.EvictionSoftGracePeriod[signal])
-		if below, err := parseEvictionAmount(c.EvictionSoft[signal]); err == nil && graceErr == nil && below.enabled() {
+		if below, err := parseEvictionAmount(c.EvictionSoft[signal]); err == nil && graceErr == nil && enablesEviction(below) {
 			out = append(out, EvictionThreshold{Signal: signal, Below: below, Grace: grace, Reclaim: reclaim})
 		}
 	}
@@ -102,7 +95,7 @@ func (c *Configuration) LowDiskBytes(capacity int64, signals ...string) int64 {
 		return 0
 	}
 	evictAt := c.EvictionBytes(capacity, signals...)
-	collectAt := EvictionAmount{Percent: 100 - defaultImageGCHighPercent}.Of(capacity)
+	collectAt := pod.EvictionAmount{Percent: 100 - defaultImageGCHighPercent}.Of(capacity)
 	return max(evictAt, min(2*evictAt, collectAt))
 }
 
@@ -126,31 +119,24 @@ func (c *Configuration) EvictionReserve(capacity corev1.ResourceList) corev1.Res
 	return out
 }
 
-// Of returns the absolute amount for a capacity.
-func (a EvictionAmount) Of(capacity int64) int64 {
-	const all = 100
-	if a.Percent > 0 {
-		return min(int64(float64(capacity)*a.Percent/all), cmp.Or(a.Max, capacity))
-	}
-	return a.Quantity
+func enablesEviction(a pod.EvictionAmount) bool {
+	return a.Quantity > 0 || (a.Percent > 0 && a.Percent < 100)
 }
 
-func (a EvictionAmount) enabled() bool { return a.Quantity > 0 || (a.Percent > 0 && a.Percent < 100) }
-
 // parseEvictionAmount reads a quantity such as 1Gi, or a percentage such as 10%.
-func parseEvictionAmount(text string) (EvictionAmount, error) {
+func parseEvictionAmount(text string) (pod.EvictionAmount, error) {
 	if number, percent := strings.CutSuffix(text, "%"); percent {
 		p, err := strconv.ParseFloat(number, 64)
 		if err != nil || !(p >= 0 && p <= 100) { // also rejects NaN
-			return EvictionAmount{}, fmt.Errorf("%q is not a percentage between 0%% and 100%%", text)
+			return pod.EvictionAmount{}, fmt.Errorf("%q is not a percentage between 0%% and 100%%", text)
 		}
-		return EvictionAmount{Percent: p}, nil
+		return pod.EvictionAmount{Percent: p}, nil
 	}
 	q, err := resource.ParseQuantity(text)
 	if err != nil || q.Sign() < 0 {
-		return EvictionAmount{}, fmt.Errorf("%q is neither a quantity, such as 500Mi, nor a percentage, such as 10%%", text)
+		return pod.EvictionAmount{}, fmt.Errorf("%q is neither a quantity, such as 500Mi, nor a percentage, such as 10%%", text)
 	}
-	return EvictionAmount{Quantity: q.Value()}, nil
+	return pod.EvictionAmount{Quantity: q.Value()}, nil
 }
 
 func (c *Configuration) checkEviction(l *errorList) {

@@ -10,16 +10,17 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
-func quantity(n int64) config.EvictionAmount  { return config.EvictionAmount{Quantity: n} }
-func percent(p float64) config.EvictionAmount { return config.EvictionAmount{Percent: p} }
-func hard(signal string, below config.EvictionAmount) config.EvictionThreshold {
+func quantity(n int64) pod.EvictionAmount  { return pod.EvictionAmount{Quantity: n} }
+func percent(p float64) pod.EvictionAmount { return pod.EvictionAmount{Percent: p} }
+func hard(signal string, below pod.EvictionAmount) config.EvictionThreshold {
 	return config.EvictionThreshold{Signal: signal, Hard: true, Below: below}
 }
 
 func TestEvictionThresholds(t *testing.T) {
-	nearlyFull := config.EvictionAmount{Percent: 5, Max: 5 << 30}
+	nearlyFull := pod.EvictionAmount{Percent: 5, Max: 5 << 30}
 	standard := []config.EvictionThreshold{
 		hard("memory.available", quantity(100<<20)), hard("nodefs.available", nearlyFull), hard("nodefs.inodesFree", percent(5)),
 		hard("imagefs.available", nearlyFull), hard("imagefs.inodesFree", percent(5)),

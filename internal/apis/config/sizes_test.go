@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func loadWithDropIn(t *testing.T, main, dropIn string) config.Loaded {
@@ -49,7 +50,7 @@ func TestTinySizeWarnsAndDefaultApplies(t *testing.T) {
 func TestTinyHardThresholdRestoresOnlyItsOwnDefault(t *testing.T) {
 	l := loadWithDropIn(t, "evictionHard: {memory.available: 500m, nodefs.available: 900m, pid.available: 5%}", "")
 	require.Equal(t, []config.EvictionThreshold{
-		hard("memory.available", quantity(100<<20)), hard("nodefs.available", config.EvictionAmount{Percent: 5, Max: 5 << 30}),
+		hard("memory.available", quantity(100<<20)), hard("nodefs.available", pod.EvictionAmount{Percent: 5, Max: 5 << 30}),
 		hard("pid.available", percent(5)),
 	}, l.Config.EvictionThresholds())
 }

@@ -98,7 +98,7 @@ func MemoryCritical(before History, thresholds []Threshold, readings Readings) b
 	return slices.ContainsFunc(thresholds, func(t Threshold) bool {
 		r, measured := readings[t.Signal]
 		return t.Hard && measured && t.Signal.Condition() == corev1.NodeMemoryPressure && !before[t.id()].Met &&
-			r.Available < t.Below.resolve(r.Capacity)
+			r.Available < t.Below.Of(r.Capacity)
 	})
 }
 
@@ -126,9 +126,9 @@ func pressures(messages map[corev1.NodeConditionType]string) []Pressure {
 
 // nextState returns the threshold's state after a reading.
 func (t Threshold) nextState(old ThresholdState, r Reading, now pod.Timestamp) ThresholdState {
-	goal := t.Below.resolve(r.Capacity)
+	goal := t.Below.Of(r.Capacity)
 	if old.Met {
-		goal += t.Reclaim.resolve(r.Capacity)
+		goal += t.Reclaim.Of(r.Capacity)
 	}
 	if r.Available >= goal {
 		if old.Met {

@@ -22,8 +22,8 @@ func at(d time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: d, BootID: "boot"}
 }
 
-func bytes(n int64) eviction.Amount     { return eviction.Amount{Quantity: n} }
-func percent(p float64) eviction.Amount { return eviction.Amount{Percent: p} }
+func bytes(n int64) pod.EvictionAmount     { return pod.EvictionAmount{Quantity: n} }
+func percent(p float64) pod.EvictionAmount { return pod.EvictionAmount{Percent: p} }
 func reading(n, capacity int64) eviction.Reading {
 	return eviction.Reading{Available: n, Capacity: capacity}
 }

@@ -25,7 +25,7 @@ func Message(t Threshold, r Reading, p Pod) string {
 	s, starved := t.Signal, t.Signal.Resource()
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s.",
-		starved, s.formatQuantity(t.Below.resolve(r.Capacity)), s.formatQuantity(r.Available))
+		starved, s.formatQuantity(t.Below.Of(r.Capacity)), s.formatQuantity(r.Available))
 	if o, is := p.podOverRequest(starved); is {
 		fmt.Fprintf(&b, " Pod %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.requested, starved)
 	}

@@ -8,11 +8,12 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestMessage(t *testing.T) {
 	p := withUsage(newPod("a", 0, "1Gi", ""), 2*gi, 7, 3*mi, mi, 0)
-	soft := func(s eviction.Signal, below eviction.Amount) eviction.Threshold {
+	soft := func(s eviction.Signal, below pod.EvictionAmount) eviction.Threshold {
 		return eviction.Threshold{Signal: s, Below: below}
 	}
 	require.Equal(t, "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. Container c was using 2Gi, request is 1Gi, has larger consumption of memory.",

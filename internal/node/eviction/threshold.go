@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Signal is an eviction signal.
@@ -87,30 +88,13 @@ func (s Signal) formatQuantity(n int64) string {
 	return resource.NewQuantity(n, resource.BinarySI).String()
 }
 
-// Amount is Percent of a capacity if that is positive, and otherwise Quantity.
-type Amount struct {
-	Quantity int64
-	Percent  float64
-	// Max limits the result of Percent, unless it is zero.
-	Max int64
-}
-
-// resolve resolves the amount for a capacity.
-func (a Amount) resolve(capacity int64) int64 {
-	const all = 100
-	if a.Percent > 0 {
-		return min(int64(float64(capacity)*a.Percent/all), cmp.Or(a.Max, capacity))
-	}
-	return a.Quantity
-}
-
 // Threshold is an eviction threshold. A soft one takes effect after Grace.
 type Threshold struct {
 	Signal  Signal
 	Hard    bool
-	Below   Amount
+	Below   pod.EvictionAmount
 	Grace   time.Duration
-	Reclaim Amount
+	Reclaim pod.EvictionAmount
 }
 
 // id returns the threshold's key in History.
