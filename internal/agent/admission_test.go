@@ -6,42 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// podWithCPU returns a pod with the given CPU request.
-func podWithCPU(name, cpu string, edits ...func(*corev1.Pod)) *corev1.Pod {
-	p := newPod(name)
-	p.Spec.TerminationGracePeriodSeconds = new(int64(1))
-	p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
-	for _, edit := range edits {
-		edit(p)
-	}
-	return p
-}
-
-// limitToThreeCPUs leaves three CPUs allocatable.
-func (s *testAgent) limitToThreeCPUs() {
-	cpu := resource.MustParse("3")
-	s.a.components.NodeInfo.Allocatable = s.a.components.NodeInfo.Allocatable.DeepCopy()
-	s.a.components.NodeInfo.Allocatable[corev1.ResourceCPU] = cpu
-	s.reconfigure()
-}
-
-// reconfigure makes the pod manager reread the node's configuration.
-func (s *testAgent) reconfigure() {
-	s.Helper()
-	nodeInfo := s.a.components.NodeInfo
-	require.NoError(s, s.a.loop.call(s.Context(), func() error {
-		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), nodeInfo) }
-		s.a.loop.Handle(podmanager.ConfigChanged{Config: s.a.loop.config()})
-		return nil
-	}))
-}
 
 // A pod that does not fit reports the missing resource and starts when it is free. Pods are admitted by priority, then
 // by waiting time.

@@ -1,13 +1,11 @@
 package agent
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,12 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// loseState deletes the agent's stored state.
-func (s *testAgent) loseState() {
-	s.Helper()
-	require.NoError(s, os.RemoveAll(s.cfg.RootDirectory))
-}
 
 // A restarted agent adopts running pods without stopping or starting anything, or counting a restart (INV-10).
 func TestRestart(t *testing.T) {
@@ -46,14 +38,6 @@ func TestRestart(t *testing.T) {
 		require.Equal(s, before.UID, after.UID)
 		require.True(s, equality.Semantic.DeepEqual(before.Status, after.Status))
 	})
-}
-
-func countMutatingCalls(s *testAgent) int {
-	n := 0
-	for _, rpc := range []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemovePodSandbox", "PullImage"} {
-		n += len(s.calls(rpc, ""))
-	}
-	return n
 }
 
 // Losing the state file loses the pods' status history, but the pods keep running.
@@ -245,16 +229,6 @@ func TestInitialRelistWithHungPod(t *testing.T) {
 		require.Len(s, s.calls("RunPodSandbox", "stuck"), 1)
 		require.Equal(s, corev1.PodRunning, s.getPod("stuck").Status.Phase)
 	})
-}
-
-// duplicateSandbox creates a second sandbox for a pod, with a different UID.
-func (s *testAgent) duplicateSandbox(name, uid string) {
-	s.Helper()
-	request := proto.CloneOf(s.calls("RunPodSandbox", name)[0].Request.(*runtimeapi.RunPodSandboxRequest))
-	request.Config.Metadata.Uid = uid
-	request.Config.Labels["io.kubernetes.pod.uid"] = uid
-	_, err := s.cri.RunPodSandbox(s.Context(), request)
-	require.NoError(s, err)
 }
 
 // A sandbox requested just before a crash may appear after the restarted agent has created another. The sandbox with

@@ -11,19 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// bootAgain is powerCycle with another boot ID.
-func (s *testAgent) bootAgain() {
-	clock, err := node.NewClock(s.clock.Now().BootID + "+")
-	require.NoError(s, err)
-	s.clock = &clock
-	s.powerCycle()
-}
 
 func TestBootEndsBackoff(t *testing.T) {
 	withAgent(t, fakecri.Options{Programs: releasedPrograms()}, fileSource, func(s *testAgent) {

@@ -8,25 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
-
-// podAndClaimManifests returns a set with pod a and its claim.
-func podAndClaimManifests(name string) objects.Set {
-	consumer := newPod("a")
-	consumer.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
-	}}}
-	consumer.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
-	return objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
-}
 
 func claimStates(s *testAgent) map[string]string {
 	s.Helper()
@@ -37,15 +24,6 @@ func claimStates(s *testAgent) map[string]string {
 		states[c.Name] = c.State
 	}
 	return states
-}
-
-// writeClaimFile creates a file below the claims of namespace shop.
-func writeClaimFile(s *testAgent, name string) string {
-	s.Helper()
-	path := filepath.Join(s.cfg.RootDirectory, "claims", "shop", name)
-	require.NoError(s, os.MkdirAll(filepath.Dir(path), 0o700))
-	require.NoError(s, os.WriteFile(path, nil, 0o600))
-	return path
 }
 
 // Housekeeping must not delete a claim's data after any of these user mistakes (INV-25, INV-31).

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -14,19 +13,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/test/needs"
 )
-
-// waitForNode waits until the Node object satisfies a condition, and returns it.
-func (m *clusterNode) waitForNode(what string, condition func(*corev1.Node) bool) *corev1.Node {
-	m.Helper()
-	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}}
-	m.eventually(what, func() string {
-		if m.api.Get(n) && condition(n) {
-			return ""
-		}
-		return fmt.Sprint(n.Status.Conditions)
-	})
-	return n
-}
 
 func nodeReady(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {

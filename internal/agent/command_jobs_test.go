@@ -10,18 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// runCommand starts a command Job of the fixture's Deployment. The fixture's images ignore the command, and run until they are stopped.
-func (r *rolloutFixture) runCommand(job string) error {
-	_, err := r.a.RunCommand(r.Context(), apps.KeyOf(r.web), agentapi.CommandRequest{Job: job, Command: []string{"repair"}})
-	r.advance(5 * time.Second)
-	return err
-}
 
 func (r *rolloutFixture) failCommand(job string) {
 	require.NoError(r, r.cri.ExitNamed(fakecri.ContainerKey{UID: string(r.uid(job + "-0")), Name: "main"}, 3, "Error"))

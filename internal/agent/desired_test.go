@@ -10,14 +10,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
-)
-
-var (
-	fileSource         = []string{objects.FileSource}
-	fileAndHTTPSources = []string{objects.FileSource, source.HTTPName}
 )
 
 // A pod starts when its source declares it, and is removed when the source drops it.

@@ -2,19 +2,14 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/test/bufconn"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -28,32 +23,10 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/test/fakedevice"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-const gpu = "example.com/gpu"
-
-// connectPlugin starts an in-memory device plug-in and registers it with an agent. An ID that ends in "!" is an
-// unhealthy device.
-func connectPlugin(tb testing.TB, a *Agent, name string, options *pluginapi.DevicePluginOptions, ids ...string) *fakedevice.Plugin {
-	tb.Helper()
-	l := bufconn.Listen(1 << 16)
-	p := fakedevice.Serve(l, options, ids...)
-	tb.Cleanup(p.Stop)
-	a.components.Devices.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }
-	_, err := a.components.Devices.Connect(tb.Context(), name, "memory", []string{pluginapi.Version})
-	require.NoError(tb, err)
-	return p
-}
-
-func (s *testAgent) plugin(ids ...string) *fakedevice.Plugin {
-	s.Helper()
-	defer s.settle()
-	return connectPlugin(s, s.a, gpu, nil, ids...)
-}
 
 func gpus(n int64) corev1.ResourceRequirements {
 	return corev1.ResourceRequirements{Limits: corev1.ResourceList{gpu: *resource.NewQuantity(n, resource.DecimalSI)}}
@@ -61,39 +34,6 @@ func gpus(n int64) corev1.ResourceRequirements {
 
 func gpuPod(name string) *corev1.Pod {
 	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(1) })
-}
-
-// devicesInUse returns "pod container IDs" for each running container with devices.
-func (s *testAgent) devicesInUse() (out []string) {
-	s.Helper()
-	for _, c := range s.cri.Snapshot().Containers {
-		if text := c.Annotations[convert.AnnotationDevices]; text != "" && c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
-			var ids pod.DeviceIDs
-			require.NoError(s, json.Unmarshal([]byte(text), &ids))
-			out = append(out, c.Labels[convert.LabelPodName]+" "+c.Name+" "+strings.Join(ids[gpu], ","))
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-func (s *testAgent) waitingReason(name string) string {
-	s.Helper()
-	waiting := s.getPod(name).Status.ContainerStatuses[0].State.Waiting
-	require.NotNil(s, waiting)
-	return waiting.Reason
-}
-
-func (s *testAgent) crash(name string) {
-	s.Helper()
-	require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid(name)), Name: "main"}, 1, "Error"))
-	s.advance(time.Minute)
-}
-
-func (s *testAgent) handle(e podmanager.Event) {
-	s.Helper()
-	require.NoError(s, s.a.loop.Do(s.Context(), func(*podmanager.Manager) (podmanager.Event, error) { return e, nil }))
-	s.advance(time.Minute)
 }
 
 func TestAllocateResponseIsAppliedToContainer(t *testing.T) {

@@ -12,18 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func execProbe(command ...string) *corev1.Probe {
-	return &corev1.Probe{PeriodSeconds: 1, FailureThreshold: 1, ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: command}}}
-}
-
-// why returns the reason of the only pod, as the commands show it.
-func (s *testAgent) why() string {
-	return status.RowOf(&socketAgent{s.a}.Pods(s.Context()).Items[0]).Why
-}
 
 func TestReasonNamesTheCause(t *testing.T) {
 	failing := execProbe("sh", "-c", "echo no database; exit 1")

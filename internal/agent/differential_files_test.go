@@ -15,7 +15,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	batchv1 "k8s.io/api/batch/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -166,15 +165,4 @@ func lifespansFromCalls(calls []fakecri.Call, minReady time.Duration) []*lifespa
 		}
 	}
 	return history
-}
-
-func (s *testAgent) workloadResult(set objects.Set) string {
-	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.IsInformational() }) {
-		return "Rejected"
-	}
-	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {
-	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, apps.ReasonProgressDeadlineExceeded, apps.ReasonRolledBack:
-		return reason
-	}
-	return ""
 }

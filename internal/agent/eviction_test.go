@@ -1,12 +1,9 @@
 package agent
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,84 +18,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-const gibi = 1 << 30
-
-// fakeStats is a pressure.StatsSource whose readings the test sets.
-type fakeStats struct {
-	mu           sync.Mutex // guards the fields below
-	readings     func() eviction.Readings
-	memory       eviction.Readings
-	pods         map[string]eviction.Pod // by name; the pod itself is filled in
-	measureHangs atomic.Bool             // simulates volumes with so many files that measuring them never finishes
-}
-
-func (g *fakeStats) Readings(context.Context) eviction.Readings {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.readings()
-}
-
-func (g *fakeStats) Memory(context.Context) eviction.Readings {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.memory
-}
-
-func (g *fakeStats) HasSeparateImageFS(context.Context) bool { return false }
-
-func (g *fakeStats) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
-	if g.measureHangs.Load() && (s == "" || s.IsDiskPressure()) {
-		<-ctx.Done()
-		return nil
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	var out []eviction.Pod
-	for _, p := range pods {
-		m := g.pods[p.Name]
-		m.Pod = p
-		out = append(out, m)
-	}
-	return out
-}
-
-// setAvailable sets the available amount of a signal, out of a capacity of 10Gi.
-func (g *fakeStats) setAvailable(s eviction.Signal, n int64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.readings = func() eviction.Readings {
-		return eviction.Readings{s: {Available: n, Capacity: 10 * gibi}}
-	}
-	g.memory = g.readings()
-}
-
-func (g *fakeStats) setUsage(name string, m eviction.Pod) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.pods[name] = m
-}
-
-// withPressure is withAgent with a fake stats source for node pressure.
-func withPressure(t *testing.T, test func(s *testAgent, g *fakeStats)) {
-	t.Helper()
-	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		g := &fakeStats{readings: func() eviction.Readings { return nil }, pods: map[string]eviction.Pod{}}
-		s.statsSource = g
-		s.restart()
-		test(s, g)
-	})
-}
-
-func withPriority(p *corev1.Pod, n int32) *corev1.Pod {
-	p.Spec.Priority = &n
-	return p
-}
-
-func withMemoryRequest(p *corev1.Pod, memory string) *corev1.Pod {
-	p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse(memory)}
-	return p
-}
 
 // Pods are evicted one at a time, starting with those that exceed their requests, and evictions survive an agent
 // restart. After the pressure transition period, pods resume one at a time, highest priority first.
@@ -234,14 +153,6 @@ func withVolume(p *corev1.Pod, limit string) *corev1.Pod {
 	p.Spec.Volumes = append(p.Spec.Volumes, v)
 	p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "scratch", MountPath: "/scratch"})
 	return p
-}
-
-// writeToVolume writes a file to a pod's volume and returns its path.
-func (s *testAgent) writeToVolume(name string) string {
-	s.Helper()
-	path := filepath.Join(s.a.components.Volumes.PodDir(s.uid(name)), "volumes/kubernetes.io~empty-dir/scratch/file")
-	require.NoError(s, os.WriteFile(path, []byte("x"), 0o600))
-	return path
 }
 
 // Under disk pressure, garbage is collected first, then a pod is evicted. Its emptyDirs are cleared only if that is not
@@ -387,17 +298,6 @@ func TestDeletingEvictedPod(t *testing.T) {
 		s.send("file", newPod("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 	})
-}
-
-// annotations returns the annotations of an object's newest event with the given reason.
-func (s *testAgent) annotations(name, reason string) map[string]string {
-	var out map[string]string
-	for _, e := range s.a.events.List() {
-		if e.InvolvedObject.Name == name && e.Reason == reason {
-			out = e.Annotations
-		}
-	}
-	return out
 }
 
 // A volume measurement that never finishes does not block memory eviction.

@@ -10,10 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -98,18 +94,4 @@ func TestNextRunWaitsUntilOldPodsHaveStopped(t *testing.T) {
 			})
 		})
 	}
-}
-
-func (s *testAgent) powerCycle() {
-	s.stop()
-	s.cri.Reboot()
-	require.NoError(s, s.cri.Resume())
-	s.start()
-}
-
-func jobSet(t *testing.T, kind, spec string) objects.Set {
-	t.Helper()
-	m := source.Parse("/file/job", fmt.Appendf(nil, "apiVersion: batch/v1\nkind: %s\nmetadata: {name: job, namespace: shop}\nspec: %s", kind, spec))
-	require.Empty(t, m.Errors())
-	return objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(m.Objects[0])}}
 }

@@ -17,38 +17,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/controller"
-	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// rarely is a schedule whose time no test reaches. The tests report the builds themselves.
-const rarely = "0 0 1 7 *"
-
-var newBuild = "app:1@sha256:" + strings.Repeat("2", 64)
-
-// findBuild reports a new build of app:1, as a check does.
-func (r *rolloutFixture) findBuild(key apps.Key) {
-	r.cri.SetImage(fakecri.Image{Ref: newBuild, ID: "sha256:new", Present: true})
-	checked := controller.TagsChecked{Key: key, Builds: map[string]tags.Build{"app:1": {ID: "sha256:new", Name: newBuild}}}
-	require.NoError(r, r.a.loop.call(r.Context(), func() error { r.a.loop.handleTagsChecked(checked); return nil }))
-	r.advance(time.Minute)
-}
-
-// withFollower runs web as a follower whose new build has a version.
-func withFollower(t *testing.T, version string, test func(r *rolloutFixture)) {
-	t.Helper()
-	programs := map[string]fakecri.Program{}
-	var fixture *rolloutFixture
-	programs[newBuild] = func(ctx context.Context, p *fakecri.Process) int { return fixture.program(version)(ctx, p) }
-	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
-		fixture = r
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.FollowTagsAnnotation, rarely)
-		r.setConfig("env", "a")
-		r.setEnvFrom("env")
-		test(r)
-	})
-}
 
 func TestEditDoesNotRetryFailedBuild(t *testing.T) {
 	for name, edit := range map[string]func(r *rolloutFixture){

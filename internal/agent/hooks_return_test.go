@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -11,28 +10,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
-
-// setVersion declares a version of web with a backup, a migration and a post-upgrade hook. Only the backup's template never changes.
-func (c chartFixture) setVersion(tag string) {
-	task := strings.ReplaceAll(tag, "bad", "X") // only web crashes
-	c.setHook("backup", "pre-upgrade", -1, "backup")
-	c.setHook("migrate", "pre-install,pre-upgrade", 0, "migrate"+task)
-	c.setHook("post", "post-upgrade", 0, "post"+task)
-	c.mainContainer().Image = "app:" + tag
-}
-
-// deliver applies a version of setVersion, and returns the process events of the next five minutes.
-func (c chartFixture) deliver(tag string) string {
-	c.setVersion(tag)
-	return c.applyFor(5 * time.Minute)
-}
-
-func (c chartFixture) latestRelease() apps.Release {
-	list, err := c.a.Releases(c.Context())
-	require.NoError(c, err)
-	releases := list.Items[0].Releases
-	return releases[len(releases)-1]
-}
 
 func TestReturnRunsNoHookAndForwardAgainWaitsForThem(t *testing.T) {
 	needs.Long(t)

@@ -144,11 +144,6 @@ func TestHousekeeping(t *testing.T) {
 	}
 }
 
-// podIgnoringTerm returns a pod that ignores SIGTERM.
-func podIgnoringTerm(name string) *corev1.Pod {
-	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
-}
-
 // Nothing is cleaned up before all sources have synced.
 func TestHousekeepingWaits(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {

@@ -2,8 +2,6 @@ package agent
 
 import (
 	"errors"
-	"maps"
-	"slices"
 	"testing"
 	"time"
 
@@ -14,36 +12,12 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 const expiredToken, withdrawnTag = "401 Unauthorized", "manifest unknown"
-
-func (s *testAgent) enablePullFallback() {
-	s.cfg.ImagePullFallback = config.PullFallbackLocal
-	s.restart()
-}
-
-func (s *testAgent) refusePulls(image, answer string) {
-	s.cri.SetImage(fakecri.Image{Ref: image, Present: true, PullError: errors.New(answer)})
-}
-
-func (s *testAgent) refusedPulls() (list []string) {
-	for _, r := range s.a.components.Images.Refusals() {
-		list = append(list, r.Owner.String()+" "+r.Container+" "+r.Image+" "+r.Class.String())
-	}
-	return list
-}
-
-func (s *testAgent) lastRunKeys() []string {
-	s.Helper()
-	entries, err := s.a.store.LoadEntries("ImageLastRun")
-	require.NoError(s, err)
-	return slices.Collect(maps.Keys(entries))
-}
 
 func alwaysPullingPod(name string) *corev1.Pod {
 	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].ImagePullPolicy = corev1.PullAlways })

@@ -8,21 +8,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// pulledImages counts the pulls by image.
-func (s *testAgent) pulledImages() map[string]int {
-	out := map[string]int{}
-	for _, call := range s.cri.Calls() {
-		if r, ok := call.Request.(*runtimeapi.PullImageRequest); ok {
-			out[r.GetImage().GetImage()]++
-		}
-	}
-	return out
-}
 
 // The images of a container's volumes are pulled in parallel.
 func TestImageVolumesPullInParallel(t *testing.T) {

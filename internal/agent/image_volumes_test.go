@@ -8,21 +8,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// mountsImage returns a pod edit that mounts an image volume in a container.
-func mountsImage(container int, reference string, policy corev1.PullPolicy) func(*corev1.Pod) {
-	return func(p *corev1.Pod) {
-		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
-			Name: "files", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: reference, PullPolicy: policy}},
-		})
-		c := &p.Spec.Containers[container]
-		c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: "files", MountPath: "/files"})
-	}
-}
 
 // A volume's image is pulled before the containers that mount it are created, and a failure affects only those
 // containers.
@@ -64,19 +52,4 @@ func TestImageVolumes(t *testing.T) {
 		require.Equal(s, "ImageVolumesNotSupported", s.getPod("web").Status.Reason)
 		require.Empty(s, s.calls("RunPodSandbox", "web"))
 	})
-}
-
-// imageMounts returns the image mounts of all created containers.
-func (s *testAgent) imageMounts() []string {
-	var paths []string
-	for _, call := range s.cri.Calls() {
-		if r, ok := call.Request.(*runtimeapi.CreateContainerRequest); ok {
-			for _, m := range r.GetConfig().GetMounts() {
-				if m.GetImage().GetImage() != "" && m.GetImage().GetUserSpecifiedImage() != "" {
-					paths = append(paths, m.GetContainerPath())
-				}
-			}
-		}
-	}
-	return paths
 }

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"encoding/json"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +13,6 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
-	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -61,20 +58,6 @@ func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
 			requireAction(t, newWebApp("StatefulSet").edit(c.setup), func(*webFixture) {}, c.edit, c.action, c.reason)
 		})
 	}
-}
-
-func requireAction(t *testing.T, app *webApp, prepare func(r *webFixture), edit, action, reason string) {
-	t.Helper()
-	var state map[string]string
-	withWebApp(t, app, func(r *webFixture) {
-		prepare(r)
-		require.Equal(r, action, r.actions(edit)["web-0"])
-		if action == "replace" {
-			require.Contains(r, strings.Join(r.eventsWithReason("web-0", "Replacing"), "\n"), reason)
-		}
-		state = r.observedState()
-	})
-	requireEqualToNew(t, app, state, edit)
 }
 
 // Changing a referenced object restarts no pod, but the next template edit must apply that change too.
@@ -195,24 +178,6 @@ func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
 			})
 		})
 	}
-}
-
-// restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier nodelet versions did not write.
-func (r *webFixture) restartFromEarlierRelease() {
-	require.NoError(r, r.a.stop())
-	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
-		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
-	}
-	entries, err := r.a.store.LoadEntries("WorkloadState")
-	require.NoError(r, err)
-	require.Len(r, entries, 1)
-	ids := regexp.MustCompile(`("declared":"\w+|"unproven":\["\w+)\.\w+`)
-	for name, entry := range entries {
-		require.Regexp(r, ids, string(entry))
-		require.NoError(r, r.a.store.PutEntry("WorkloadState", name, json.RawMessage(ids.ReplaceAll(entry, []byte("$1")))))
-	}
-	require.NoError(r, r.a.store.Close())
-	r.start()
 }
 
 // Upgrading nodelet restarts no workload (INV-21).

@@ -5,23 +5,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// listCalls counts the ListContainers calls that are filtered to one pod, and the unfiltered ones.
-func (s *testAgent) listCalls() (single, full int) {
-	for _, c := range s.calls("ListContainers", "") {
-		if r, _ := c.Request.(*runtimeapi.ListContainersRequest); r.GetFilter().GetLabelSelector()[convert.LabelPodUID] != "" {
-			single++
-		} else {
-			full++
-		}
-	}
-	return single, full
-}
 
 func TestAdoptionInspectsOnce(t *testing.T) {
 	// The latency makes the workers start before the initial relist.

@@ -3,7 +3,6 @@ package agent
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -13,56 +12,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// sendVault delivers a chart that has generated a value for its install hook. Only the first version has the kept Secret db.
-func (s *testAgent) sendVault(value string) {
-	const secret = "{apiVersion: v1, kind: Secret, metadata: {name: %s, annotations: {%s}}, stringData: {k: %s}}\n---\n"
-	text := fmt.Sprintf(secret, "key", "helm.sh/hook: pre-install", value) + fmt.Sprintf(secret, "plain", "", value)
-	if value == "first" {
-		text += fmt.Sprintf(secret, "db", "helm.sh/resource-policy: keep", value)
-	}
-	s.sendSet(objects.Set{Source: objects.FileSource, Objects: source.Parse("/m/vault.yaml", []byte(text)).Objects})
-}
-
-func (s *testAgent) secretValue(name string) string {
-	if secret, found := s.a.components.Objects.Secret(pod.ObjectKey{NamespacedName: pod.ParseKey("default/" + name)}); found {
-		return string(secret.Data["k"])
-	}
-	return ""
-}
-
-func (s *testAgent) keptPath() string { return filepath.Join(s.cfg.RootDirectory, keptFileName) }
-
-func (s *testAgent) keptNames() (names []string) {
-	s.Helper()
-	data, err := os.ReadFile(s.keptPath())
-	require.NoError(s, err)
-	b, err := checkpoint.DecodeBackup(data)
-	require.NoError(s, err)
-	for _, o := range b.All() {
-		names = append(names, objects.RefOf(o).String())
-	}
-	return names
-}
-
-// restartWithFile restarts the agent with some content in the file, and optionally without its state.
-func (s *testAgent) restartWithFile(data []byte, losesState bool) {
-	s.Helper()
-	s.stop()
-	require.NoError(s, os.RemoveAll(s.keptPath()))
-	if data != nil {
-		require.NoError(s, os.WriteFile(s.keptPath(), data, 0o644)) // as a careless backup tool would
-	}
-	if losesState {
-		require.NoError(s, os.Remove(filepath.Join(s.cfg.RootDirectory, stateFile)))
-	}
-	s.start()
-}
 
 // withVault runs a test after an upgrade of the chart. backup is the content of the file.
 func withVault(t *testing.T, test func(s *testAgent, backup []byte)) {

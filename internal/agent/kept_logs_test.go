@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -20,23 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-var headingTimes = regexp.MustCompile(`, (started|ended) [^ ,]+`)
-
-// logHistory returns the history of the logs of a pod, without the times of its headings, or else the error.
-func (s *testAgent) logHistory(name string, edit ...func(*corev1.PodLogOptions)) string {
-	q := agentapi.LogHistoryRequest{Namespace: "shop", Name: name}
-	for _, f := range edit {
-		f(&q.Options)
-	}
-	stream, err := s.a.LogHistory(q)
-	if err != nil {
-		return err.Error()
-	}
-	var b strings.Builder
-	require.NoError(s, stream(context.Background(), &b, nil))
-	return headingTimes.ReplaceAllString(b.String(), "")
-}
 
 func scriptPod(name, image, script string) *corev1.Pod {
 	return editedPod(newPod(name), func(p *corev1.Pod) {

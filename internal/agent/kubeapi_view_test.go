@@ -1,10 +1,8 @@
 package agent
 
 import (
-	"encoding/json"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -22,15 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func apiGet[T any](s *testAgent, api http.Handler, path string) (out T) {
-	s.Helper()
-	w := httptest.NewRecorder()
-	api.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-	require.Equal(s, http.StatusOK, w.Code, w.Body.String())
-	require.NoError(s, json.Unmarshal(w.Body.Bytes(), &out))
-	return out
-}
 
 func TestKubeAPIDoesNotReportRolloutCompleteEarly(t *testing.T) {
 	needs.Long(t)

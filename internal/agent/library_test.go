@@ -2,22 +2,16 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/podworkers"
@@ -112,26 +106,4 @@ func TestLibraryConfiguresContainersAsTheAgentDoes(t *testing.T) {
 		require.Equal(s, want, s.configsOf("library", dir))
 		require.Empty(s, s.calls("StopContainer", "web"), "neither touches the other's pod")
 	})
-}
-
-// configsOf returns the requests that created a pod's sandbox and containers, without what identifies the pod and its owner.
-func (s *testAgent) configsOf(uid, dir string) (out []string) {
-	identifies := regexp.MustCompile(`(?m)^.*(nodelet.dev/(owned|source|origin|boot-id|spec-hash|uses|inputs|config.origin)|` +
-		regexp.QuoteMeta(pod.SourceAnnotation) + `|updateTimestamp).*\n`)
-	for _, call := range s.cri.Calls() {
-		var text []byte
-		var err error
-		switch r := call.Request.(type) {
-		case *runtimeapi.RunPodSandboxRequest:
-			text, err = json.MarshalIndent(r.GetConfig(), "", " ")
-		case *runtimeapi.CreateContainerRequest:
-			text, err = json.MarshalIndent(r.GetConfig(), "", " ")
-		}
-		require.NoError(s, err)
-		if text != nil && call.UID == uid {
-			out = append(out, identifies.ReplaceAllString(strings.NewReplacer(uid, "UID", dir, "DIR", ",\n", "\n").Replace(string(text)), ""))
-		}
-	}
-	slices.Sort(out)
-	return out
 }

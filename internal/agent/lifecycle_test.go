@@ -1,11 +1,6 @@
 package agent
 
 import (
-	"io"
-	"log/slog"
-	"os"
-	"runtime/debug"
-	"slices"
 	"testing"
 	"time"
 
@@ -13,29 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/test/needs"
-	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func TestMain(m *testing.M) {
-	unshare.Enter() // agents mount volumes, and those from New write nftables rules
-	if !slices.ContainsFunc(os.Args, func(a string) bool { return a == "-test.v=true" }) {
-		klog.LogToStderr(false)
-		klog.SetOutput(io.Discard)
-		slog.SetDefault(slog.New(slog.DiscardHandler))
-	}
-	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
-	defer unshare.TempDirInMemory()()
-	m.Run()
-}
-
-func containerKey(s *testAgent, name, container string) fakecri.ContainerKey {
-	s.Helper()
-	return fakecri.ContainerKey{UID: string(s.uid(name)), Name: container}
-}
 
 // A crash loop has exact back-off delays, with no runtime calls in between.
 func TestCrashLoop(t *testing.T) {

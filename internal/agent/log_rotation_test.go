@@ -36,36 +36,6 @@ func loggingPrograms() map[string]fakecri.Program {
 	}}
 }
 
-// logDir returns the log directory of a pod's container.
-func (s *testAgent) logDir(name string) string {
-	s.Helper()
-	p := s.getPod(name)
-	return filepath.Join(s.cfg.PodLogsDir, fmt.Sprintf("%s_%s_%s", p.Namespace, p.Name, p.UID), "main")
-}
-
-// countLogLines counts the log lines of a container attempt, and requires consecutive numbers.
-func (s *testAgent) countLogLines(name string, attempt uint32) (lines int) {
-	s.Helper()
-	var b strings.Builder
-	require.NoError(s, logfile.Read(logfile.NewOutput(&b, nil, logfile.Options{LimitBytes: -1}), logfile.Path(s.logDir(name), attempt), -1))
-	for line := range strings.Lines(b.String()) {
-		require.Equal(s, fmt.Sprintf("%05d", lines), line[:5])
-		lines++
-	}
-	return lines
-}
-
-func (s *testAgent) logFiles(name string) []string {
-	s.Helper()
-	entries, err := os.ReadDir(s.logDir(name))
-	require.NoError(s, err)
-	var out []string
-	for _, e := range entries {
-		out = append(out, e.Name())
-	}
-	return out
-}
-
 func TestLogsAreRotated(t *testing.T) {
 	withAgent(t, fakecri.Options{LogFiles: true, Programs: loggingPrograms()}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize, c.ContainerLogMaxFiles = "5k", 100 })

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,42 +17,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// logRequest returns a log request for the container "main".
-func logRequest(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest {
-	q := agentapi.LogRequest{Namespace: "shop", Pod: name, Container: "main"}
-	for _, c := range change {
-		c(&q)
-	}
-	return q
-}
-
-func previous(q *agentapi.LogRequest)       { q.Options.Previous = true }
 func following(q *agentapi.LogRequest)      { q.Options.Follow = true }
 func followRestarts(q *agentapi.LogRequest) { q.Options.Follow, q.FollowRestarts = true, true }
-
-// log returns the response to a log request.
-func (s *testAgent) log(q agentapi.LogRequest) (string, error) {
-	stream, err := s.a.Logs(q)
-	if err != nil {
-		return "", err
-	}
-	var b strings.Builder
-	err = stream(context.Background(), &b, func() error { return nil })
-	return b.String(), err
-}
-
-func (s *testAgent) requireLogError(code int, text string, q agentapi.LogRequest) {
-	s.Helper()
-	_, err := s.log(q)
-	statusErr, ok := errors.AsType[*agentapi.StatusError](err)
-	require.True(s, ok, err)
-	require.Equal(s, text, statusErr.Message)
-	require.Equal(s, code, statusErr.Code)
-}
-
-func withScript(script string) func(*corev1.Pod) {
-	return func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", script} }
-}
 
 func TestLogRequestErrors(t *testing.T) {
 	withAgent(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"PullImage": time.Hour}}, fileSource, func(s *testAgent) {

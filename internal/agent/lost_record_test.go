@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -28,10 +27,6 @@ func TestUnknownExitStatus(t *testing.T) {
 		require.Contains(s, s.events("a"), "ContainerStatusUnknown "+why)
 		require.Equal(s, 1, s.eventCounts("a")["ContainerStatusUnknown"])
 	})
-}
-
-func withPort(p *corev1.Pod) {
-	p.Spec.Containers[0].Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 9}}
 }
 
 // A pod keeps its host port even if the agent crashed before it stored the pod's start.

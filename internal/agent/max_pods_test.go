@@ -9,20 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// reloadWith reloads the agent with a changed configuration.
-func (s *testAgent) reloadWith(change func(c *config.Configuration)) {
-	change(&s.cfg)
-	s.a.Reload(config.Loaded{Config: s.cfg}, nil)
-	s.settle()
-}
-
-func maxPods(n int32) func(*config.Configuration) {
-	return func(c *config.Configuration) { c.MaxPods = n }
-}
 
 // Pods beyond maxPods stay pending with one event, and start in name order as others terminate.
 func TestMaxPods(t *testing.T) {

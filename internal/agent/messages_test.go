@@ -1,12 +1,7 @@
 package agent
 
 import (
-	"context"
-	"encoding/json"
-	"net/http"
-	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
-	"nodelet.dev/nodelet/internal/agent/notify"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -28,61 +22,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// inbox receives notifications and heartbeats. It refuses every request to the host "gone".
-type inbox struct {
-	mu    sync.Mutex
-	texts map[string][]string // by host
-}
-
-func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
-	var m notify.Message
-	if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
-		return nil, err
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.texts[r.Host] = append(b.texts[r.Host], m.Text)
-	if r.Host == "gone" {
-		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
-	}
-	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
-}
-
-var clockTime = regexp.MustCompile(`\d\d:\d\d:\d\d`)
-
-// take returns the texts that a host has received since the last call, without clock times. The first retry is due at about the time of
-// the first message, so a crash in a retry is worded like the crashes before it.
-func (b *inbox) take(host string) (texts []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, text := range b.texts[host] {
-		text = strings.Replace(text, "exited in a retry, with", "exited 3 times, last with", 1)
-		texts = append(texts, clockTime.ReplaceAllString(text, "TIME"))
-	}
-	delete(b.texts, host)
-	return texts
-}
-
-// openInbox restarts the agent with notifications to the host "chat", and installs web.
-func (r *rolloutFixture) openInbox() *inbox {
-	b := &inbox{texts: map[string][]string{}}
-	r.httpTransport, r.cfg.NotificationURL = b, "http://chat/TOKEN"
-	r.restart()
-	r.applyFor(time.Minute)
-	require.Equal(r, []string{"edge has no problems"}, b.take("chat"))
-	return b
-}
-
-// crashAfter returns a program that runs for some time, and then exits with a code.
-func crashAfter(d time.Duration, code int) fakecri.Program {
-	return func(_ context.Context, p *fakecri.Process) int { p.Sleep(d); return code }
-}
-
-// readyAfter returns a probe that passes, but is first run after some seconds.
-func readyAfter(seconds int32) *corev1.Probe {
-	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: seconds}
-}
 
 func TestMessagesOfABadReleaseABadFixAndAGoodFix(t *testing.T) {
 	needs.Long(t)
@@ -271,15 +210,6 @@ func TestFailedSidecarSetSaysWhatIsServing(t *testing.T) {
 		require.Regexp(r, `^the previous version is serving \(1 of 1 pods are ready\); release 2 \(image app:bad\) has failed: .*no retry is left`, cause)
 		require.True(r, strings.HasPrefix(r.sidecarSetState("logs").Rollout.Message, cause))
 	})
-}
-
-// headlines returns the first line of each text.
-func headlines(texts []string) (lines []string) {
-	for _, text := range texts {
-		line, _, _ := strings.Cut(text, "\n")
-		lines = append(lines, line)
-	}
-	return lines
 }
 
 func TestMessagesWhenARolledBackApplicationGoesDownAndReturns(t *testing.T) {

@@ -1,11 +1,6 @@
 package agent
 
 import (
-	"bufio"
-	"net/http"
-	"net/http/httptest"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,31 +9,6 @@ import (
 
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// scrape returns the samples of a scrape, by series.
-func (s *testAgent) scrape() map[string]float64 {
-	s.Helper()
-	return s.scrapeHandler(s.a.Metrics())
-}
-
-func (s *testAgent) scrapeHandler(h http.Handler) map[string]float64 {
-	s.Helper()
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequestWithContext(s.Context(), http.MethodGet, "/metrics", http.NoBody))
-	require.Equal(s, http.StatusOK, w.Code)
-	out := map[string]float64{}
-	for lines := bufio.NewScanner(w.Body); lines.Scan(); {
-		if series, value, ok := strings.Cut(lines.Text(), " "); ok && series != "#" {
-			if i := strings.LastIndex(lines.Text(), " "); i > len(series) {
-				series, value = lines.Text()[:i], lines.Text()[i+1:]
-			}
-			n, err := strconv.ParseFloat(value, 64)
-			require.NoError(s, err, lines.Text())
-			out[series] = n
-		}
-	}
-	return out
-}
 
 // samples returns the named subset of all.
 func samples(all map[string]float64, names ...string) map[string]float64 {

@@ -1,70 +1,17 @@
 package agent
 
 import (
-	"context"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// fakeLogind is a shutdownWatcher that the test controls.
-type fakeLogind struct {
-	current  systemd.ShutdownSignal // returned by Open
-	changes  chan systemd.ShutdownSignal
-	released atomic.Int32
-}
-
-func newFakeLogind() *fakeLogind { return &fakeLogind{changes: make(chan systemd.ShutdownSignal, 1)} }
-
-func (f *fakeLogind) Open(context.Context) systemd.ShutdownSignal { return f.current }
-func (f *fakeLogind) Changes() <-chan systemd.ShutdownSignal      { return f.changes }
-func (f *fakeLogind) Release()                                    { f.released.Add(1) }
-func (f *fakeLogind) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
-
-// beginShutdown signals a node shutdown.
-func (f *fakeLogind) beginShutdown(maxDelay time.Duration) {
-	f.current = systemd.ShutdownSignal{Active: true, MaxDelay: maxDelay}
-	f.changes <- f.current
-}
-
-func (f *fakeLogind) cancelShutdown() {
-	f.current = systemd.ShutdownSignal{}
-	f.changes <- f.current
-}
-
-// slowStoppingPod returns a pod with the given priority that is slow to terminate.
-func slowStoppingPod(name string, priority int32) *corev1.Pod {
-	return editedPod(newPod(name), func(p *corev1.Pod) {
-		p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"}
-		p.Spec.Priority = &priority
-		p.Spec.TerminationGracePeriodSeconds = new(int64(60))
-	})
-}
-
-func withShutdown(t *testing.T, prepare func(c *config.Configuration), test func(s *testAgent, logind *fakeLogind)) {
-	t.Helper()
-	withShutdownAndSource(t, "file", prepare, test)
-}
-
-func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.Configuration), test func(s *testAgent, logind *fakeLogind)) {
-	t.Helper()
-	withAgent(t, fakecri.Options{}, []string{source}, func(s *testAgent) {
-		s.stop()
-		s.logind = newFakeLogind()
-		prepare(&s.cfg)
-		s.start()
-		test(s, s.logind)
-	})
-}
 
 // Cluster pods resume after a node shutdown, even if the API server is unavailable.
 func TestShutdownOfClusterNode(t *testing.T) {
@@ -83,23 +30,6 @@ func TestShutdownOfClusterNode(t *testing.T) {
 		s.advance(time.Minute)
 		require.Equal(t, []string{"web main"}, s.running())
 	})
-}
-
-func shutdownGracePeriods(total, critical time.Duration) func(*config.Configuration) {
-	return func(c *config.Configuration) {
-		c.ShutdownGracePeriod, c.ShutdownGracePeriodCriticalPods = &metav1.Duration{Duration: total}, &metav1.Duration{Duration: critical}
-	}
-}
-
-// notReady returns the failing readiness checks.
-func (s *testAgent) notReady() []string {
-	var list []string
-	for _, c := range s.a.Checks(context.Background()) {
-		if c.Err != nil {
-			list = append(list, c.Name+": "+c.Err.Error())
-		}
-	}
-	return list
 }
 
 // Regular pods stop before critical ones, each priority group within its own grace period. No pod starts during the
@@ -287,12 +217,6 @@ func TestShutdownWithStoppedPods(t *testing.T) {
 		s.settle()
 		require.Equal(t, []string{"web main"}, s.running())
 	})
-}
-
-// shutdownTimes returns the start and end time of the last shutdown from the metrics.
-func (s *testAgent) shutdownTimes() (began, ended float64) {
-	all := s.scrape()
-	return all["kubelet_graceful_shutdown_start_time_seconds"], all["kubelet_graceful_shutdown_end_time_seconds"]
 }
 
 func condition(p *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {

@@ -17,14 +17,6 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func (s *testAgent) pulled() []string {
-	var out []string
-	for _, c := range s.calls("PullImage", "") {
-		out = append(out, c.Image)
-	}
-	return out
-}
-
 // Configured images are pre-pulled once the pods are known. Pre-pulls follow a reload and never delay a pod.
 func TestPrepull(t *testing.T) {
 	images := []fakecri.Image{{Ref: "docker.io/library/gone:1", PullError: status.Error(codes.NotFound, "no such tag")}, {Ref: "gone:1", PullError: status.Error(codes.NotFound, "no such tag")}}

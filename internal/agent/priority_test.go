@@ -7,25 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func newPriorityClass(name string, value int32) *schedulingv1.PriorityClass {
-	return &schedulingv1.PriorityClass{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/file/" + name}},
-		Value:      value,
-	}
-}
-
-func defaultClass(name string, value int32) *schedulingv1.PriorityClass {
-	c := newPriorityClass(name, value)
-	c.GlobalDefault = true
-	return c
-}
 
 func podWithClass(name, class string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	p := newPod(name)
@@ -34,33 +19,6 @@ func podWithClass(name, class string, edits ...func(*corev1.Pod)) *corev1.Pod {
 		edit(p)
 	}
 	return p
-}
-
-// sendWithClasses delivers pods and PriorityClasses of the manifest directory.
-func (s *testAgent) sendWithClasses(classes []*schedulingv1.PriorityClass, pods ...*corev1.Pod) {
-	s.sendSet(objects.Set{Source: "file", Pods: pods, Objects: objects.Append(nil, classes...)})
-}
-
-// priorityOf returns a pod's priority fields. The value is -1 if unset.
-func (s *testAgent) priorityOf(name string) (class string, value int32, policy corev1.PreemptionPolicy) {
-	s.Helper()
-	spec := s.getPod(name).Spec
-	if spec.Priority == nil {
-		return spec.PriorityClassName, -1, ""
-	}
-	if spec.PreemptionPolicy == nil {
-		return spec.PriorityClassName, *spec.Priority, ""
-	}
-	return spec.PriorityClassName, *spec.Priority, *spec.PreemptionPolicy
-}
-
-// requirePriority asserts a pod's priority class and value.
-func (s *testAgent) requirePriority(name, class string, value int32) {
-	s.Helper()
-	gotClass, gotValue, policy := s.priorityOf(name)
-	require.Equal(s, class, gotClass, name)
-	require.Equal(s, value, gotValue, name)
-	require.Equal(s, corev1.PreemptLowerPriority, policy, name)
 }
 
 type priorityClasses = []*schedulingv1.PriorityClass

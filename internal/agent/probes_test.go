@@ -8,73 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// fileProbe returns a probe that succeeds while a file exists.
-func fileProbe(file string) *corev1.Probe {
-	return &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"cat", file}}},
-		PeriodSeconds: 5, TimeoutSeconds: 1, FailureThreshold: 3, SuccessThreshold: 1,
-	}
-}
-
-// probedPod returns a pod whose startup, readiness and liveness probes check /up, /ready and /alive.
-func probedPod(name string) *corev1.Pod {
-	return editedPod(newPod(name), func(p *corev1.Pod) {
-		c := &p.Spec.Containers[0]
-		c.StartupProbe, c.ReadinessProbe, c.LivenessProbe = fileProbe("/up"), fileProbe("/ready"), fileProbe("/alive")
-		c.StartupProbe.FailureThreshold = 30
-	})
-}
-
-func (s *testAgent) containerID(name, container string) string {
-	s.Helper()
-	id := ""
-	for _, c := range s.cri.Snapshot().Containers {
-		if c.UID == string(s.uid(name)) && c.Name == container && c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
-			id = c.ID
-		}
-	}
-	require.NotEmpty(s, id, "%s of %s does not run", container, name)
-	return id
-}
-
-func (s *testAgent) touch(name, container string, files ...string) {
-	s.Helper()
-	for _, file := range files {
-		require.NoError(s, s.cri.WriteFile(s.containerID(name, container), file, "x"))
-	}
-}
-
-func (s *testAgent) remove(name, container, file string) {
-	s.Helper()
-	require.NoError(s, s.cri.RemoveFile(s.containerID(name, container), file))
-}
-
-// execs counts how often a pod's probe has run.
-func (s *testAgent) execs(name, file string) int {
-	n := 0
-	for _, c := range s.calls("ExecSync", name) {
-		if c.Request.(*runtimeapi.ExecSyncRequest).GetCmd()[1] == file {
-			n++
-		}
-	}
-	return n
-}
-
-func (s *testAgent) ready(name string) bool {
-	s.Helper()
-	for _, c := range s.getPod(name).Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
-}
 
 // TestProbes follows all three probes from a container's start to its restart.
 func TestProbes(t *testing.T) {

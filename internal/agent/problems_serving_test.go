@@ -133,15 +133,6 @@ func TestCorrectionThatServesIsNotCalledDown(t *testing.T) {
 	})
 }
 
-// expectNoProblem lists the problems every second, so that it sees each step of a start.
-func (s *testAgent) expectNoProblem(period time.Duration) {
-	s.Helper()
-	for range period / time.Second {
-		require.Empty(s, s.a.Problems())
-		s.advance(time.Second)
-	}
-}
-
 func TestHealthyRunDoesNotReviveJobFailed(t *testing.T) {
 	withChart(t, func(c chartFixture) {
 		c.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1, Mode: fakecri.Slow, Delay: 15 * time.Second})

@@ -2,8 +2,6 @@ package agent
 
 import (
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,37 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func problemNames(list []agentapi.Problem) string {
-	var names []string
-	for _, p := range list {
-		names = append(names, p.Kind+" "+p.Object)
-	}
-	return strings.Join(names, ", ")
-}
-
-func (s *testAgent) problems() string { return problemNames(s.a.Status(s.Context()).ActiveProblems) }
-
-// cause returns the cause of the only problem of a kind.
-func (s *testAgent) cause(kind string) string {
-	s.Helper()
-	list := slices.DeleteFunc(s.a.Problems(), func(p agentapi.Problem) bool { return p.Kind != kind })
-	require.Len(s, list, 1, s.problems())
-	return list[0].Cause
-}
-
-// announcements returns each list that a receiver would get within a time, beginning with the present list.
-func (s *testAgent) announcements(within time.Duration) (lists []string) {
-	for range within / monitorPeriod {
-		var confirmed []agentapi.Problem
-		for _, n := range s.a.Notices() {
-			confirmed = append(confirmed, n.Confirmed)
-		}
-		lists = append(lists, problemNames(confirmed))
-		s.advance(monitorPeriod)
-	}
-	return slices.Compact(lists)
-}
 
 func TestFailedReleaseIsAnnouncedOnce(t *testing.T) {
 	const failed = "ReleaseFailed shop/deployment/web"

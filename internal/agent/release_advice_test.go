@@ -20,18 +20,6 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// failedRelease returns the problem ReleaseFailed.
-func (s *testAgent) failedRelease() agentapi.Problem {
-	s.Helper()
-	for _, p := range s.a.Problems() {
-		if p.Kind == agentapi.ProblemReleaseFailed {
-			return p
-		}
-	}
-	require.FailNow(s, "no release has failed")
-	return agentapi.Problem{}
-}
-
 // setSecrets gives web the Secrets env and tls, which have a file of their own. Only env sets $VALUE.
 func (r *rolloutFixture) setSecrets(value, certificate string) {
 	r.set.Objects, r.mainContainer().EnvFrom = nil, nil

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"encoding/json"
 	"testing"
 
@@ -12,16 +11,6 @@ import (
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 )
-
-// hotUpgradeFixtures returns the state file of v0.0.0-4 for each state of a hot upgrade that it could store.
-func hotUpgradeFixtures() map[pod.HotState]string {
-	files := map[pod.HotState]string{}
-	for _, state := range pod.HotStates() {
-		files[state] = "hot-" + cmp.Or(string(state), "Stable")
-	}
-	delete(files, pod.HotDrainingWithoutPrevious)
-	return files
-}
 
 // A container restarts only if its spec changes, so today's code must derive the stored spec from the stored state.
 func TestReleasedHotUpgradeKeepsItsContainers(t *testing.T) {

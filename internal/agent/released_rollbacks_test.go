@@ -122,14 +122,3 @@ func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 		})
 	}
 }
-
-// declaredImages returns the images in the spec of each pod.
-func (s *testAgent) declaredImages() map[string][]string {
-	out := map[string][]string{}
-	for _, p := range s.a.Pods(s.Context()).Items {
-		for _, c := range p.Spec.Containers {
-			out[p.Name] = append(out[p.Name], c.Image)
-		}
-	}
-	return out
-}

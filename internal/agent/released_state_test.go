@@ -2,13 +2,9 @@ package agent
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -223,59 +218,4 @@ func (rel nodeletRelease) requireSameFields(t *testing.T, path string, old, curr
 	default:
 		t.Fatalf("%s was stored as %s and is read as %s", path, old, current)
 	}
-}
-
-// openReleaseFixture opens a copy of a fixture, and returns its content from before the migration.
-func openReleaseFixture(t *testing.T, release, name string) (db *store.Store, path string, content map[string]map[string]string) {
-	t.Helper()
-	path = unpackReleaseFixture(t, release, name)
-	content = dumpState(t, path)
-	db, err := store.Open(path)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db, path, content
-}
-
-// unpackReleaseFixture returns the path of a copy of a fixture.
-func unpackReleaseFixture(t *testing.T, release, name string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), stateFile)
-	require.NoError(t, os.WriteFile(path, gunzipFile(t, filepath.Join("testdata", release, name+".db.gz")), 0o600))
-	return path
-}
-
-func gunzipFile(t *testing.T, path string) []byte {
-	t.Helper()
-	packed, err := os.ReadFile(path)
-	require.NoError(t, err)
-	reader, err := gzip.NewReader(bytes.NewReader(packed))
-	require.NoError(t, err)
-	data, err := io.ReadAll(reader)
-	require.NoError(t, err)
-	return data
-}
-
-// dumpState returns the values of a state file by innermost bucket and key. It reads a copy, because an open file is locked.
-func dumpState(t *testing.T, path string) map[string]map[string]string {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(path+".copy", data, 0o600))
-	db, err := bbolt.Open(path+".copy", 0o600, &bbolt.Options{ReadOnly: true})
-	require.NoError(t, err)
-	content := map[string]map[string]string{}
-	var walk func(name []byte, b *bbolt.Bucket) error
-	walk = func(name []byte, b *bbolt.Bucket) error {
-		content[string(name)] = map[string]string{}
-		return b.ForEach(func(k, v []byte) error {
-			if v == nil {
-				return walk(k, b.Bucket(k))
-			}
-			content[string(name)][string(k)] = string(v)
-			return nil
-		})
-	}
-	require.NoError(t, db.View(func(tx *bbolt.Tx) error { return tx.ForEach(walk) }))
-	require.NoError(t, db.Close())
-	return content
 }

@@ -14,17 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-// changedPods returns the sorted names of the pods in which the agent has created or stopped a container.
-func (s *testAgent) changedPods() []string {
-	names := sets.New[string]()
-	for _, c := range s.cri.Calls() {
-		if c.RPC == "CreateContainer" || c.RPC == "StopContainer" {
-			names.Insert(c.Pod)
-		}
-	}
-	return sets.List(names)
-}
-
 // An upgrade of nodelet restarts no container and runs no hook or Job again. The test waits for longer than a trial lasts, and
 // lists the pods that the release would have changed in that time too.
 func TestUpgradeKeepsReleasedContainers(t *testing.T) {

@@ -40,17 +40,6 @@ func TestReloadRefused(t *testing.T) {
 	})
 }
 
-// eventsWithReason returns an object's events with the given reason.
-func (s *testAgent) eventsWithReason(name, reason string) []string {
-	var out []string
-	for _, text := range s.events(name) {
-		if len(text) > len(reason) && text[:len(reason)] == reason {
-			out = append(out, text)
-		}
-	}
-	return out
-}
-
 // Fields that need a restart are reported while they differ from the startup configuration.
 func TestReloadNeedsRestart(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {

@@ -11,13 +11,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-func (r *rolloutFixture) removeManifestFor(d time.Duration) {
-	r.sendSet(objects.Set{Source: "file"})
-	r.advance(15 * time.Second)
-	require.Empty(r, r.running(), "its pods stop at once")
-	r.advance(d)
-}
-
 func TestManifestThatComesBackKeepsItsGoodRevision(t *testing.T) {
 	needs.Long(t)
 	for name, release := range map[string]func(r *rolloutFixture){

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -25,29 +24,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func requestCPU(c *corev1.Container, cpu string) {
-	c.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
-}
-
-// addBarePod adds a bare pod to the manifests.
-func (r *rolloutFixture) addBarePod(name, cpu string) *corev1.Container {
-	p := fromSource("file", newPod(name))
-	p.Spec.Containers[0].Image = "other:1"
-	requestCPU(&p.Spec.Containers[0], cpu)
-	r.set.Pods = append(r.set.Pods, p)
-	return &p.Spec.Containers[0]
-}
-
-// withCPUs restarts the agent with the given allocatable CPU.
-func (r *rolloutFixture) withCPUs(cpu string) {
-	r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
-	r.restart()
-}
-
-func (r *rolloutFixture) setEnvValue(value string) {
-	r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: value}}
-}
 
 func (r *rolloutFixture) updatePending(name string) string {
 	for _, c := range r.getPod(name).Status.Conditions {

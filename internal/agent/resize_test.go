@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,9 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -44,34 +41,6 @@ func withSizedNode(t *testing.T, cri fakecri.Options, test func(s *testAgent)) {
 		s.restart()
 		test(s)
 	})
-}
-
-// statusResources returns the actual and allocated resources in the status of a pod's first container.
-func (s *testAgent) statusResources(name string) (actual, allocated string) {
-	s.Helper()
-	st := s.getPod(name).Status.ContainerStatuses[0]
-	require.NotNil(s, st.Resources)
-	return pod.ResourcesOf(st.Resources).String(), pod.ResourcesOf(&corev1.ResourceRequirements{Requests: st.AllocatedResources}).String()
-}
-
-func (s *testAgent) condition(name string, kind corev1.PodConditionType) *corev1.PodCondition {
-	s.Helper()
-	list := s.getPod(name).Status.Conditions
-	i := slices.IndexFunc(list, func(c corev1.PodCondition) bool { return c.Type == kind })
-	if i < 0 {
-		return nil
-	}
-	return &list[i]
-}
-
-// resourceUpdates returns the resource updates sent to the runtime, as "memory cpu-quota shares".
-func (s *testAgent) resourceUpdates(name string) []string {
-	var list []string
-	for _, c := range s.calls("UpdateContainerResources", name) {
-		r := c.Request.(*runtimeapi.UpdateContainerResourcesRequest).GetLinux()
-		list = append(list, fmt.Sprint(r.GetMemoryLimitInBytes()>>20, r.GetCpuQuota(), r.GetCpuShares()))
-	}
-	return list
 }
 
 // With CFS quota disabled or a custom period, the runtime's status does not reveal the CPU limit. A resize must still

@@ -5,18 +5,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	schedulingv1 "k8s.io/api/scheduling/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
-
-// usePriorityClass mounts a claim, which rules out a surge pod, and makes the template name the only declared class.
-func (r *rolloutFixture) usePriorityClass(name string, globalDefault bool) {
-	r.mountClaim("data")
-	class := &schedulingv1.PriorityClass{ObjectMeta: metaOf(name), Value: 100, GlobalDefault: globalDefault}
-	class.Namespace = ""
-	r.set.Objects, r.web.Spec.Template.Spec.PriorityClassName = append(r.set.Objects, class), name
-}
 
 func TestRollbackUsesRemovedPriorityClass(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {

@@ -67,13 +67,6 @@ func TestImageGCKeepsReferencedImages(t *testing.T) {
 	}
 }
 
-// mountClaim replaces the fixture's other objects with one PersistentVolumeClaim, and mounts it in the pod template.
-func (r *rolloutFixture) mountClaim(name string) {
-	set := podAndClaimManifests(name)
-	r.set.Objects, r.web.Spec.Template.Spec.Volumes = set.Objects, set.Pods[0].Spec.Volumes
-	r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
-}
-
 func TestRollbackMountsReleasedClaim(t *testing.T) {
 	needs.Long(t)
 	for _, order := range []string{"together", "claim first", "agent stopped"} {

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -9,22 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// startAndLoseTag starts the workload, and then leaves its image on the node only as app:2. The fake runtime
-// chooses programs by name, so later starts report version 2.
-func (r *rolloutFixture) startAndLoseTag(policy corev1.PullPolicy) {
-	const id = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
-	r.cri.SetImage(fakecri.Image{Ref: "app:1", ID: id, Present: true})
-	r.mainContainer().ImagePullPolicy = policy
-	r.setConfig("env", "a")
-	r.set.Objects[1] = &corev1.Secret{ObjectMeta: metaOf("env"), Data: map[string][]byte{"TOKEN": []byte("x")}}
-	r.setEnvFrom("env")
-	r.apply()
-	r.cri.SetImage(fakecri.Image{Ref: "app:2", ID: id, Present: true})
-	r.cri.SetImage(fakecri.Image{Ref: "app:1", PullError: errors.New("not found")})
-}
 
 func TestGoodRevisionStartsWithoutItsTag(t *testing.T) {
 	for _, policy := range []corev1.PullPolicy{corev1.PullNever, corev1.PullIfNotPresent} {

@@ -1,42 +1,11 @@
 package agent
 
 import (
-	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// setNeighbour declares a second Deployment, db, with one pod and in the same file. edit may be nil.
-func (r *rolloutFixture) setNeighbour(image string, edit func(*corev1.Container)) {
-	db := deploymentOf(1, image).(*appsv1.Deployment)
-	db.Name = "db"
-	db.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-	if edit != nil {
-		edit(&db.Spec.Template.Spec.Containers[0])
-	}
-	r.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
-}
-
-// serveIf returns a program that exits at once unless a condition holds.
-func serveIf(works func(*fakecri.Process) bool) fakecri.Program {
-	return func(ctx context.Context, p *fakecri.Process) int {
-		if !works(p) {
-			return 1
-		}
-		select {
-		case <-ctx.Done():
-		case <-p.Terminated():
-		}
-		return 0
-	}
-}
 
 func TestEditOfHealthyNeighbourRetriesNothing(t *testing.T) {
 	withRecreatedPod(t, nil, func(r *rolloutFixture) {

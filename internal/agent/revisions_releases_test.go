@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -35,27 +34,6 @@ func forEachStrategy(t *testing.T, test func(r *rolloutFixture, proxyValue func(
 		values.Clear()
 		test(r, func() string { value, _ := values.Load("web-0"); return fmt.Sprint(value) })
 	})
-}
-
-// forEachStrategyWith runs a test on a Deployment with one pod, for each way in which a release can reach that pod.
-func forEachStrategyWith(t *testing.T, programs map[string]fakecri.Program, test func(r *rolloutFixture)) {
-	t.Helper()
-	for name, setStrategy := range map[string]func(r *rolloutFixture){
-		"surge":    func(*rolloutFixture) {},
-		"in place": func(r *rolloutFixture) { r.setMaxUnavailable(1) },
-		"recreate": func(r *rolloutFixture) {
-			r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
-				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
-				r.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(1))
-				setStrategy(r)
-				test(r)
-			})
-		})
-	}
 }
 
 func TestSidecarConfigurationStaysWithItsRelease(t *testing.T) {

@@ -6,22 +6,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
-
-func (r *rolloutFixture) setOnlySecretKey(key, value string) {
-	r.set.Objects = []objects.Object{&corev1.Secret{ObjectMeta: metaOf("login"), Data: map[string][]byte{key: []byte(value)}}}
-}
-
-func (r *rolloutFixture) readSecretKey(variable, key string) {
-	ref := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "login"}, Key: key}
-	r.mainContainer().Env = []corev1.EnvVar{{Name: variable, ValueFrom: &corev1.EnvVarSource{SecretKeyRef: ref}}}
-}
 
 func TestGoodRevisionKeepsRenamedSecretKey(t *testing.T) {
 	needs.Long(t)

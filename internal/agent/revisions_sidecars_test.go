@@ -7,47 +7,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-const (
-	injectExisting = "nodelet.dev/existing-pods: Inject"
-	removeOnDelete = "nodelet.dev/on-delete: Remove"
-)
-
-// withRecreatedPod runs a test on a Deployment whose only pod is replaced by every release, and selected by coldUpgradeSpec.
-func withRecreatedPod(t *testing.T, programs map[string]fakecri.Program, test func(r *rolloutFixture)) {
-	t.Helper()
-	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
-		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
-		test(r)
-	})
-}
-
-func (r *rolloutFixture) setSidecarSet(name, spec string, annotations ...string) {
-	r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet(name, spec, annotations...)}
-}
-
-// expectPod requires that the pod is ready with the given containers, also after a reboot.
-func (r *rolloutFixture) expectPod(reason, images string) {
-	r.Helper()
-	for _, disturb := range []func(){func() {}, r.reboot} {
-		disturb()
-		workloads := r.a.Status(r.Context()).Workloads
-		status := workloads[len(workloads)-1].Status
-		require.Equal(r, images, r.images("web-0"), status.Message)
-		require.True(r, r.ready("web-0"), status.Message)
-		require.Equal(r, reason, status.Reason, status.Message)
-	}
-}
 
 func TestRestoredPodGetsTheSidecarSetsThatItHad(t *testing.T) {
 	needs.Long(t)

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -13,14 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// sendWith delivers pods with the objects of a manifest, including those that are stored but not reconciled.
-func (s *testAgent) sendWith(manifest string, pods ...*corev1.Pod) {
-	m := source.Parse("objects.yaml", []byte(manifest))
-	require.Empty(s, m.Errors())
-	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, Objects: slices.Concat(m.Objects, m.StoredOnly)})
-	s.advance(3 * time.Second)
-}
 
 func TestPodSecurityLabels(t *testing.T) {
 	namespace := func(level string) string {

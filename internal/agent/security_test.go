@@ -12,12 +12,6 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func enforce(level string) func(*config.Configuration) {
-	return func(c *config.Configuration) { c.PodSecurity.Enforce = level }
-}
-
-func hostNetwork(p *corev1.Pod) { p.Spec.HostNetwork = true }
-
 // A pod that violates the enforced level stays pending with a reason, and starts when the level is relaxed. Running
 // pods are unaffected, even after an agent restart.
 func TestPodSecurity(t *testing.T) {

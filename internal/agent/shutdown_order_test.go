@@ -12,14 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-// levelsAt builds shutdown levels from pairs of priority and grace seconds.
-func levelsAt(pairs ...int32) (levels []config.ShutdownPriority) {
-	for i := 0; i < len(pairs); i += 2 {
-		levels = append(levels, config.ShutdownPriority{Priority: pairs[i], ShutdownGracePeriodSeconds: pairs[i+1]})
-	}
-	return levels
-}
-
 // TestShutdownOrder checks the kubelet's shutdown order and grace periods. Each pod's expectation is "seconds since the
 // shutdown began, grace period".
 func TestShutdownOrder(t *testing.T) {

@@ -1,11 +1,9 @@
 package agent
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -123,47 +121,6 @@ func upgradeWithCrash(t *testing.T, crashStep string) (finalState string, r *cra
 		finalState = s.finalUpgradeState()
 	})
 	return finalState, r
-}
-
-var (
-	hotUpgradeVersion = regexp.MustCompile(`"version(alt)?\.sidecarset\.kruise\.io/[^"]*":"(\d{2,})"`)
-	timestamps        = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
-)
-
-// finalUpgradeState renders the final state, which must not depend on crashes.
-func (s *testAgent) finalUpgradeState() string {
-	s.Helper()
-	var out strings.Builder
-	for _, name := range []string{"a", "b"} {
-		p := s.getPod(name)
-		fmt.Fprintf(&out, "%s: %s\n  Ready=%s\n", name, s.images(name), s.sidecarCondition(name, corev1.PodReady).Status)
-		for _, c := range p.Status.ContainerStatuses {
-			key := fakecri.ContainerKey{UID: string(p.UID), Name: c.Name}
-			fmt.Fprintf(&out, "  %s: started %d times, at most %d at once, restarts %d, ready %t\n",
-				c.Name, s.cri.TotalStarts(key), s.cri.MaxRunning(key), c.RestartCount, c.Ready)
-		}
-		raw, err := json.Marshal(p.Annotations)
-		require.NoError(s, err)
-		text := timestamps.ReplaceAllString(string(raw), "TIME")
-		var numbers []string
-		for _, m := range hotUpgradeVersion.FindAllStringSubmatch(text, -1) {
-			numbers = append(numbers, m[2])
-		}
-		slices.Sort(numbers)
-		for i, n := range slices.Compact(numbers) {
-			text = strings.ReplaceAll(text, `"`+n+`"`, fmt.Sprintf(`"N%d"`, i))
-		}
-		fmt.Fprintf(&out, "  %s\n", text)
-	}
-	for _, name := range []string{"logs", "mesh"} {
-		set := s.sidecarSetState(name)
-		fmt.Fprintf(&out, "%s: %s", name, podCounts(set.Status))
-		for _, p := range set.Pods {
-			fmt.Fprintf(&out, " %s=%s%v%s", p.Name, p.State, p.Slots, p.Error)
-		}
-		out.WriteString("\n")
-	}
-	return out.String()
 }
 
 // The agent crashes before and after each mutating call, and after each write, of a cold and a hot upgrade of two pods.

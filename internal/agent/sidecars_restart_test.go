@@ -69,9 +69,3 @@ func TestRestartWithBadNewSidecarIsRolledBack(t *testing.T) {
 		})
 	}
 }
-
-func (r *webFixture) restartWorkload() {
-	_, err := r.a.RestartWorkload(r.Context(), r.app.kind, "shop", "web")
-	require.NoError(r, err)
-	r.advance(90 * time.Second)
-}

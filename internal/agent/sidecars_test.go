@@ -2,7 +2,6 @@ package agent
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,101 +11,15 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// newSidecarSet decodes a SidecarSet as a source would.
-func (s *testAgent) newSidecarSet(name, spec string, annotations ...string) *kruise.SidecarSet {
-	s.Helper()
-	text := "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata:\n  name: " + name + "\n"
-	if len(annotations) > 0 {
-		text += "  annotations:\n    " + strings.Join(annotations, "\n    ") + "\n"
-	}
-	set := decodeSet(s, text+"spec:\n"+indented(spec))
-	require.Empty(s, apis.ValidateObject(set))
-	if set.Annotations == nil {
-		set.Annotations = map[string]string{}
-	}
-	set.Annotations[pod.SourceAnnotation], set.Annotations[pod.OriginAnnotation] = objects.FileSource, "/sets/"+name
-	return set
-}
-
-// decodeSet decodes a single SidecarSet and applies its defaults.
-func decodeSet(t require.TestingT, text string) *kruise.SidecarSet {
-	var found *kruise.SidecarSet
-	for d, err := range apis.Decode([]byte(text)) {
-		require.Nil(t, err)
-		set, ok := apis.DefaultObject(d.Object).(*kruise.SidecarSet)
-		require.True(t, ok)
-		found = set
-	}
-	return found
-}
-
-func indented(text string) string {
-	return "  " + strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n  ") + "\n"
-}
-
-// selectedPod returns a pod that the test SidecarSets select.
-func selectedPod(name string) *corev1.Pod {
-	return editedPod(newPod(name), func(p *corev1.Pod) { p.Labels = map[string]string{"app": "web"} })
-}
-
-// images returns a pod's running containers as "container=image".
-func (s *testAgent) images(name string) string {
-	var out []string
-	snap := s.cri.Snapshot()
-	for _, c := range snap.Containers {
-		for _, b := range snap.Sandboxes {
-			if b.ID == c.SandboxID && b.Pod == name && c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
-				out = append(out, c.Name+"="+c.Annotations[convert.AnnotationContainerImage])
-			}
-		}
-	}
-	slices.Sort(out)
-	return strings.Join(out, " ")
-}
-
-// sidecarSetState returns the reported state of a SidecarSet.
-func (s *testAgent) sidecarSetState(name string) agentapi.SidecarSetState {
-	s.Helper()
-	for _, set := range s.a.SidecarSets() {
-		if set.Name == name {
-			return set
-		}
-	}
-	require.Fail(s, "there is no set "+name)
-	return agentapi.SidecarSetState{}
-}
-
-// podCounts formats a SidecarSet's pod counts as "matched/updated/ready/updatedReady".
-func podCounts(st kruise.Status) string {
-	return fmt.Sprintf("%d/%d/%d/%d", st.MatchedPods, st.UpdatedPods, st.ReadyPods, st.UpdatedReadyPods)
-}
-
-// sendWithSidecarSets sends the pods and sets of the file source.
-func (s *testAgent) sendWithSidecarSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
-	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, SidecarSets: sets})
-}
-
-func coldUpgradeSpec(image string) string {
-	return "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: \"" + image + "\"}]"
-}
-
-func hotUpgradeSpec(image string) string {
-	return "selector: {matchLabels: {app: web}}\ncontainers: [{name: mesh, image: \"" + image + "\", upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: \"empty:1\"}}]"
-}
 
 // Only selected pods get sidecars, and an agent restart does not repeat the injection.
 func TestInjection(t *testing.T) {
@@ -239,15 +152,6 @@ func TestNotUpgradableShown(t *testing.T) {
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable).Status)
 		require.Empty(t, s.sidecarCondition("a", pod.ConditionSidecarSetOutdated))
 	})
-}
-
-func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) corev1.PodCondition {
-	for _, c := range s.getPod(name).Status.Conditions {
-		if c.Type == kind {
-			return c
-		}
-	}
-	return corev1.PodCondition{}
 }
 
 // In a hot upgrade, the standby container (slot) takes over, and then the old one gets the empty image. The pod stays

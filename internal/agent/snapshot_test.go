@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"testing"
 	"time"
 
@@ -20,15 +19,6 @@ import (
 )
 
 const webDeploymentPath = "/apis/apps/v1/namespaces/shop/deployments/web"
-
-func (s *testAgent) rollout(name string) agentapi.Rollout {
-	s.Helper()
-	list, err := s.a.Rollouts(s.Context(), true)
-	require.NoError(s, err)
-	i := slices.IndexFunc(list.Items, func(r agentapi.Rollout) bool { return r.Name == name })
-	require.NotEqual(s, -1, i, "%s is not in %+v", name, list)
-	return list.Items[i]
-}
 
 func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {

@@ -7,37 +7,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// restartAsKubelet restarts the agent as the kubelet, or as a standalone agent.
-func (s *testAgent) restartAsKubelet(asKubelet bool) {
-	s.Helper()
-	s.cfg.SetRunsAsKubelet(asKubelet)
-	s.restart()
-}
-
 func annotatedProxy(annotations map[string]string) *corev1.Pod {
 	return editedPod(newPod("proxy"), func(p *corev1.Pod) { p.Annotations = annotations })
-}
-
-// sendBesideWorkload delivers bare Pods and a Deployment, whose pod web-0 has the given spec.
-func (s *testAgent) sendBesideWorkload(web *corev1.Pod, pods ...*corev1.Pod) {
-	d := apis.DefaultWorkload(&appsv1.Deployment{
-		ObjectMeta: metaOf("web"), Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: web.Spec}},
-	})
-	s.sendSet(objects.Set{Source: "file", Pods: pods, Workloads: []apps.Object{d}})
 }
 
 func TestStaticPodsRunDuringNodePressure(t *testing.T) {
@@ -139,19 +120,6 @@ func TestAnnotationEditRestartsOnlyStaticPods(t *testing.T) {
 			}
 		})
 	}
-}
-
-// requireProxyRestarted checks that the pod proxy runs, and whether it was replaced exactly once or left untouched.
-func (s *testAgent) requireProxyRestarted(restarted bool) {
-	s.Helper()
-	s.advance(time.Minute)
-	require.Equal(s, []string{"proxy main"}, s.running())
-	starts := 1
-	if restarted {
-		starts++
-	}
-	require.Len(s, s.calls("RunPodSandbox", "proxy"), starts)
-	require.Len(s, s.calls("StartContainer", "proxy"), starts)
 }
 
 // A standalone agent records a pod as older releases did in either role. A change of the role also changes the root directory, so

@@ -105,19 +105,6 @@ func TestDrainKeepsResources(t *testing.T) {
 	})
 }
 
-// displaceStoppedPod returns a pod that waits to resume, and the pod that took its resources while it was stopped.
-func (s *testAgent) displaceStoppedPod() (a, b *corev1.Pod) {
-	s.limitToThreeCPUs()
-	a, b = podWithCPU("a", "2"), podWithCPU("b", "2")
-	s.send("file", a, b)
-	require.NoError(s, s.a.StopPod(s.Context(), "shop", "a", nil))
-	s.advance(15 * time.Second)
-	require.NoError(s, s.a.StartPod(s.Context(), "shop", "a"))
-	s.advance(15 * time.Second)
-	require.Equal(s, []string{"b main"}, s.running())
-	return a, b
-}
-
 // A running pod can grow into a stopped pod's resources. A stopped pod can be resized up to the node's allocatable
 // resources.
 func TestResizeWithStoppedPod(t *testing.T) {

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,30 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// whileStopped stops all pods, makes an edit, and starts the pods again. It returns the processes that start afterwards.
-func (r *rolloutFixture) whileStopped(edit func()) (started []string) {
-	for _, p := range r.a.Pods(r.Context()).Items {
-		require.NoError(r, r.a.StopPod(r.Context(), p.Namespace, p.Name, nil))
-	}
-	r.advance(15 * time.Second)
-	edit()
-	r.mu.Lock()
-	r.processEvents = nil
-	r.mu.Unlock()
-	for _, p := range r.a.Pods(r.Context()).Items {
-		require.NoError(r, r.a.StartPod(r.Context(), p.Namespace, p.Name))
-	}
-	r.advance(40 * time.Second)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, event := range r.processEvents {
-		if process, isStart := strings.CutPrefix(event, "+"); isStart {
-			started = append(started, process)
-		}
-	}
-	return started
-}
 
 func TestStoppedDeploymentStartsWithTheVersionInForce(t *testing.T) {
 	needs.Long(t)

@@ -4,13 +4,10 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	goruntime "runtime"
 	"testing"
 	"time"
-	"unsafe"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -19,34 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// forbidIO makes the calling goroutine crash the tests, with SIGSYS and its stack, if it uses a path, a socket or a child process.
-// Every test of this package runs the sync loop so, which checks INV-45 for all that they make it call.
-func forbidIO() {
-	if !filtersLoop {
-		return
-	}
-	_ = time.Now().String()                                                      // loads the local time zone
-	goruntime.LockOSThread()                                                     // the filter applies to the thread, which ends with the goroutine
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the system call
-	for _, call := range []uint32{
-		unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_NEWFSTATAT, unix.SYS_STATX, unix.SYS_STATFS, unix.SYS_READLINKAT, unix.SYS_FACCESSAT,
-		unix.SYS_FACCESSAT2, unix.SYS_MKDIRAT, unix.SYS_UNLINKAT, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2, unix.SYS_MOUNT, unix.SYS_UMOUNT2,
-		unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SOCKET, unix.SYS_CONNECT, unix.SYS_WAITID,
-	} {
-		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jf: 1},
-			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_TRAP})
-	}
-	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW})
-	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-	if err == nil {
-		err = unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(program)), 0, 0)
-	}
-	if goruntime.KeepAlive(program); err != nil {
-		panic(err)
-	}
-}
 
 func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
 	for _, pathType := range []corev1.HostPathType{corev1.HostPathDirectory, corev1.HostPathUnset} {

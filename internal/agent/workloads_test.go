@@ -8,32 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-func metaOf(name string) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: "shop", Name: name, Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/file/" + name}}
-}
-
-func deploymentOf(replicas int32, image string) apps.Object {
-	return apis.DefaultWorkload(&appsv1.Deployment{ObjectMeta: metaOf("web"), Spec: appsv1.DeploymentSpec{
-		Replicas: &replicas, Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}}},
-	}})
-}
-
-func jobOf(name, image string) apps.Object {
-	return apis.DefaultWorkload(&batchv1.Job{ObjectMeta: metaOf(name), Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{
-		RestartPolicy: corev1.RestartPolicyNever, Containers: []corev1.Container{{Name: "main", Image: image, Command: []string{"true"}}},
-	}}}})
-}
 
 // A Deployment's pods have stable names, get a new image in place one at a time, and are terminated on scale-down.
 func TestDeployment(t *testing.T) {

@@ -3,10 +3,12 @@ package agent
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -285,15 +287,6 @@ func (r *webFixture) program(ctx context.Context, p *fakecri.Process) int {
 	return 0
 }
 
-func (s *testAgent) created(uid, name string, attempt uint32) *runtimeapi.ContainerConfig {
-	for _, c := range slices.Backward(s.calls("CreateContainer", "")) {
-		if c.UID == uid && c.Container == name && c.Attempt == attempt {
-			return c.Request.(*runtimeapi.CreateContainerRequest).GetConfig()
-		}
-	}
-	return nil
-}
-
 // contentOf renders a file or directory tree, skipping the atomic writer's ".." entries.
 func contentOf(path string) string {
 	if text, err := os.ReadFile(path); err == nil {
@@ -408,4 +401,42 @@ func (r *webFixture) actionsOf(change func()) map[string]string {
 		out[name] = strings.Join(list, ", ")
 	}
 	return out
+}
+
+func requireAction(t *testing.T, app *webApp, prepare func(r *webFixture), edit, action, reason string) {
+	t.Helper()
+	var state map[string]string
+	withWebApp(t, app, func(r *webFixture) {
+		prepare(r)
+		require.Equal(r, action, r.actions(edit)["web-0"])
+		if action == "replace" {
+			require.Contains(r, strings.Join(r.eventsWithReason("web-0", "Replacing"), "\n"), reason)
+		}
+		state = r.observedState()
+	})
+	requireEqualToNew(t, app, state, edit)
+}
+
+// restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier nodelet versions did not write.
+func (r *webFixture) restartFromEarlierRelease() {
+	require.NoError(r, r.a.stop())
+	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
+		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
+	}
+	entries, err := r.a.store.LoadEntries("WorkloadState")
+	require.NoError(r, err)
+	require.Len(r, entries, 1)
+	ids := regexp.MustCompile(`("declared":"\w+|"unproven":\["\w+)\.\w+`)
+	for name, entry := range entries {
+		require.Regexp(r, ids, string(entry))
+		require.NoError(r, r.a.store.PutEntry("WorkloadState", name, json.RawMessage(ids.ReplaceAll(entry, []byte("$1")))))
+	}
+	require.NoError(r, r.a.store.Close())
+	r.start()
+}
+
+func (r *webFixture) restartWorkload() {
+	_, err := r.a.RestartWorkload(r.Context(), r.app.kind, "shop", "web")
+	require.NoError(r, err)
+	r.advance(90 * time.Second)
 }

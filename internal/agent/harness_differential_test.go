@@ -2,11 +2,6 @@
 
 package agent
 
-// The differential test runs the scenarios of testdata/differential twice: TestRealWorkloadControllers against
-// kube-controller-manager, and TestWorkloadsMatchKubernetes against an agent. Both must observe what a step records
-// under "kubernetes", unless it declares a difference. TestDifferencesAreDocumented ties those to the guide.
-// The race detector would make its hours of virtual time too slow; CI also runs this package without it.
-
 import (
 	"cmp"
 	"fmt"
@@ -26,6 +21,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 // crashingVersion is the version whose containers exit before they become ready.
@@ -300,4 +296,15 @@ func (s *scenarioStep) target(tb testing.TB, pods []corev1.Pod) *corev1.Pod {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p corev1.Pod) bool { return s.Exit != nil && podutil.IsPodTerminal(&p) })
 	require.NotEmpty(tb, pods)
 	return new(slices.MinFunc(pods, func(a, b corev1.Pod) int { return cmp.Compare(indexOf(&a)+a.Name, indexOf(&b)+b.Name) }))
+}
+
+func (s *testAgent) workloadResult(set objects.Set) string {
+	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.IsInformational() }) {
+		return "Rejected"
+	}
+	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {
+	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, apps.ReasonProgressDeadlineExceeded, apps.ReasonRolledBack:
+		return reason
+	}
+	return ""
 }

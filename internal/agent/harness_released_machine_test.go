@@ -174,14 +174,6 @@ func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAg
 	})
 }
 
-// removeAllPods unmounts the volumes, so that the test's directory can be removed.
-func (s *testAgent) removeAllPods() {
-	for _, name := range s.sourceNames {
-		s.send(name)
-	}
-	s.advance(time.Minute)
-}
-
 // replay repeats the steps at their recorded times, and waits until the time at which the recorded agent stopped. It returns
 // the new ID of each sandbox and container by its recorded ID. move adapts the configurations to this machine.
 func (s *testAgent) replay(recorded recordedRuntime, move *strings.Replacer) map[string]string {
@@ -258,12 +250,6 @@ func rewriteState(tb testing.TB, path string, edit func(string) string) {
 	}
 	require.NoError(tb, db.Update(func(tx *bbolt.Tx) error { return tx.ForEach(rewrite) }))
 	require.NoError(tb, db.Close())
-}
-
-// decodeStoredObject decodes a value of the bucket objects, which has the object's JSON in base64.
-func decodeStoredObject(value string) (object store.Object, isObject bool) {
-	err := json.Unmarshal([]byte(value), &object)
-	return object, err == nil && object.Raw != nil
 }
 
 func editValue(tb testing.TB, value string, edit func(string) string) []byte {
