@@ -237,11 +237,11 @@ CONCURRENT = $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*.go' --exclud
 	'^\s*go \w|\.Go\b' $(filter-out bin/,$(wildcard */)))))
 RACE_SHORT = $(filter-out ./cmd/% ./internal/agent ./internal/test/% ./runtime/conformance,$(filter $(CONCURRENT),$(RACE_FULL)))
 RACE       = $(if $(SHORT),$(RACE_SHORT),$(RACE_FULL))
-# That part is the tests in these files, in which the agent's goroutines read each other's state.
-RACE_AGENT_FILES = cluster eviction followed_tags hooks_rollout kept_logs kubeapi_view listeners live_agent logs node_shutdown probes \
-	problems_kinds reload rollouts sidecars_hot_upgrade snapshot stopped_pods syncloop_blocking
-RACE_AGENT_PATHS = $(RACE_AGENT_FILES:%=internal/agent/%_test.go)
-RACE_AGENT_TESTS = $(shell grep -hoP '^func \KTest\w+' $(RACE_AGENT_PATHS) | paste -sd '|')
+# That part is the test files with these prefixes, in which the agent's goroutines read each other's state. See internal/agent/doc.go.
+RACE_AGENT_PREFIXES = agent api cluster node rollout pod_probes problems_kinds sidecars_hot
+agent-test-files = $(or $(wildcard internal/agent/$(1)_*test.go),$(error no test file of internal/agent has the prefix $(1)))
+agent-tests      = $(or $(shell grep -hoP '^func \KTest\w+' $(call agent-test-files,$(1))),$(error no test of internal/agent has the prefix $(1)))
+RACE_AGENT_TESTS = $(or $(foreach prefix,$(RACE_AGENT_PREFIXES),$(call agent-tests,$(prefix))),$(error RACE_AGENT_PREFIXES is empty))
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
@@ -253,10 +253,10 @@ test-race: export CGO_ENABLED = 1
 test-race: export TEST_LONG = 1
 test-race: TIMEOUT = $(if $(SHORT),40m,2h)
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
-test-race: $(RACE_AGENT_PATHS) ## run the race detector on the concurrent packages and a fixed part of the agent's tests
+test-race: ## run the race detector on the concurrent packages and a fixed part of the agent's tests
 	$(GO_TEST) -race $(SHORT) -cpu 1 $(filter $(SYNCTEST),$(RACE))
 	$(GO_TEST) -race $(SHORT) $(filter-out $(SYNCTEST),$(RACE))
-	$(if $(SHORT),@$(GO_TEST) -race -short -cpu 1 ./internal/agent -run '^($(RACE_AGENT_TESTS))$$')
+	$(if $(SHORT),@$(GO_TEST) -race -short -cpu 1 ./internal/agent -run '^($(subst $() ,|,$(RACE_AGENT_TESTS)))$$')
 	$(if $(SHORT),,$(GO_TEST) -race ./internal/test/sim -sim.n=4)
 
 # Linking the other packages' tests would take minutes.

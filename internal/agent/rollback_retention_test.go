@@ -165,3 +165,39 @@ func TestOldVersionKeepsItsSecret(t *testing.T) {
 		})
 	}
 }
+
+func TestRollbackUsesRemovedPriorityClass(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
+		r.usePriorityClass("old", true)
+		r.apply()
+		r.usePriorityClass("new", false)
+		r.applyImage("bad")
+		r.restart()
+		r.set.Pods = append(r.set.Pods, newPod("other"))
+		r.apply()
+		r.expect(apps.ReasonRolledBack, "web-0=1", "other=1")
+		require.Equal(r, new(int32(100)), r.getPod("web-0").Spec.Priority)
+		require.Empty(r, r.getPod("other").Spec.PriorityClassName, "a retained class is not the default")
+		require.Len(r, r.a.components.Objects.PriorityClasses(), 2)
+
+		r.applyImage("2")
+		r.advance(15 * time.Minute)
+		require.Len(r, r.a.components.Objects.PriorityClasses(), 1, "no revision needs the old class")
+	})
+}
+
+func TestPredecessorNeedsItsImageDuringTrial(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		const id = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+		r.cri.SetImage(fakecri.Image{Ref: "app:1", ID: id, Present: true})
+		r.apply()
+		r.applyImage("2")
+		for _, want := range [][]string{{"shop/deployment/web"}, nil} {
+			images, err := r.a.RevisionImages(r.Context())
+			require.NoError(r, err)
+			require.Equal(r, want, images.Owners[id])
+			r.advance(11 * time.Minute)
+		}
+	})
+}

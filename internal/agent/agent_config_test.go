@@ -2,6 +2,7 @@ package agent
 
 import (
 	"path/filepath"
+	goruntime "runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,28 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
+
+func TestLabelsMatchTheKubelets(t *testing.T) {
+	require.Equal(t, map[string]string{
+		"kubernetes.io/hostname": "edge", "disk": "ssd",
+		"kubernetes.io/os": "linux", "beta.kubernetes.io/os": "linux",
+		"kubernetes.io/arch": goruntime.GOARCH, "beta.kubernetes.io/arch": goruntime.GOARCH,
+	}, nodeLabels(map[string]string{"disk": "ssd"}, "edge"))
+}
+
+func TestOnlyAStandaloneNodeServesDNS(t *testing.T) {
+	require.True(t, dnsOptions(config.Default(), node.Info{}, "nodelet").Serve)
+	for name, change := range map[string]func(*config.Configuration){
+		"in a cluster":    func(c *config.Configuration) { c.Kubeconfig = "/kubeconfig" },
+		"with clusterDNS": func(c *config.Configuration) { c.ClusterDNS = []string{"192.0.2.53"} },
+		"Services off":    func(c *config.Configuration) { c.Services.Enabled = new(false) },
+		"no domain":       func(c *config.Configuration) { c.ClusterDomain = "" },
+	} {
+		c := config.Default()
+		change(&c)
+		require.False(t, dnsOptions(c, node.Info{}, "nodelet").Serve, name)
+	}
+}
 
 // A memory-backed volume is limited to the node's allocatable memory.
 func TestMemoryVolumes(t *testing.T) {
