@@ -60,12 +60,12 @@ func releases() []nodeletRelease {
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`, true},
-		{"v0.1.0-1", "2", slices.Collect(maps.Keys(situationsOfV010Build1())), `instances records
+		{"v0.1.0-1", "2", slices.Collect(maps.Keys(situationsOf("v0.1.0-1"))), `instances records
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Passive Deployment StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
 			ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.podAPIAccounts`, true},
-		{"v0.1.0-2", "2", slices.Collect(maps.Keys(situationsOfV010Build2())), `instances records
+		{"v0.1.0-2", "2", slices.Collect(maps.Keys(situationsOf("v0.1.0-2"))), `instances records
 			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision FollowedTags ServiceAllocation
@@ -76,7 +76,7 @@ func releases() []nodeletRelease {
 			ConfigMap Secret Service PersistentVolumeClaim SidecarSet Deployment Job CronJob
 			Application Event ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems`, false},
-		{"v0.3.0", "2", slices.Collect(maps.Keys(situationsOfV030())), `instances records
+		{"v0.3.0", "2", slices.Collect(maps.Keys(situationsOf("v0.3.0"))), `instances records
 			ConfigMap Secret Service PersistentVolumeClaim Deployment StatefulSet Job CronJob
 			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState ServiceAllocation
 			ImageUse ImagePullRecord ImageLastRun

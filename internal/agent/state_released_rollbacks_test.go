@@ -54,7 +54,7 @@ func storedHistories(t *testing.T, db *store.Store) map[string]json.RawMessage {
 
 func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 	seen := map[revision.State]bool{}
-	for file := range situationsOfV010Build1() {
+	for file := range situationsOf("v0.1.0-1") {
 		db, _, _ := openReleaseFixture(t, "v0.1.0-1", file)
 		for name, raw := range storedHistories(t, db) {
 			var before storedHistory

@@ -17,14 +17,14 @@ import (
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	needs.Long(t)
-	requireSituations(t, "v0.1.0-1", situationsOfV010Build1())
-	requireSituations(t, "v0.1.0-2", situationsOfV010Build2())
-	requireSituations(t, "v0.3.0", situationsOfV030())
+	requireSituations(t, "v0.1.0-1")
+	requireSituations(t, "v0.1.0-2")
+	requireSituations(t, "v0.3.0")
 }
 
-func requireSituations(t *testing.T, release string, files map[string]string) {
+func requireSituations(t *testing.T, release string) {
 	t.Helper()
-	for file, situations := range files {
+	for file, situations := range situationsOf(release) {
 		t.Run(release+"/"+file, func(t *testing.T) {
 			db, _, content := openReleaseFixture(t, release, file)
 			for line := range strings.Lines(strings.TrimSpace(situations)) {
