@@ -23,13 +23,13 @@ type guideGroup struct {
 
 func guideGroups() []guideGroup {
 	return []guideGroup{
-		{"Get started", []string{"installation", "application", "tutorial"}},
+		{"Get started", []string{"installation", "application"}},
 		{"Run applications", []string{
-			"pods", "workloads", "services", "https", "storage", "container-images", "sidecars", "ingress", "devices",
+			"pods", "workloads", "services", "https", "storage", "secrets", "container-images", "sidecars", "tutorial", "ingress", "devices",
 		}},
-		{"Release new versions", []string{"applying", "helm", "updates", "rollbacks", "delivery"}},
+		{"Release new versions", []string{"applying", "updates", "rollbacks", "hooks", "helm", "delivery"}},
 		{"Operate a machine", []string{
-			"troubleshooting", "monitoring", "backup", "recipes", "kubectl", "maintenance", "upgrading", "resources", "security",
+			"troubleshooting", "monitoring", "backup", "kubectl", "maintenance", "upgrading", "resources", "security",
 			"configuration", "performance",
 		}},
 		{"Join a cluster", []string{"clusters", "csi"}},
@@ -51,7 +51,7 @@ func guides() (all []manual.Guide) {
 // mergedTopics maps each topic that has no guide of its own to the guide that covers it.
 func mergedTopics() map[string]string {
 	return map[string]string{
-		"annotations": "pods", "network": "services", "rollouts": "rollbacks", "secrets": "recipes",
+		"annotations": "pods", "network": "services", "rollouts": "rollbacks", "recipes": "secrets",
 		"compose": "application", "restore": "backup", "canary": "sidecars",
 	}
 }

@@ -125,18 +125,47 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 	require.Len(t, guides(), len(files)-len(others), "add the guide to guideGroups")
 }
 
+// Every topic that any version has had shows text on its subject, even if its guide was merged or renamed since.
 func TestReleasedTopicsKeepWorking(t *testing.T) {
 	for topic, want := range map[string]string{
-		"annotations": "nodelet.dev/swap-order", "network": "NodeAddressChanged", "rollouts": "nodelet.dev/on-failure",
-		"secrets": "secretKeyRef",
+		"alternatives": "Docker Swarm", "annotations": "nodelet.dev/swap-order", "application": "shop.yaml", "applying": "--prune",
+		"backup": "Back up a claim", "canary": "Canary rollouts", "clusters": "kubeadm", "compose": "From Docker Compose",
+		"configuration": "config.yaml", "container-images": "Private registries", "csi": "CSI", "delivery": "From git",
+		"devices": "device plug-in", "embedding": "Go library", "glossary": "good revision", "helm": "helm template",
+		"hooks": "helm.sh/hook-weight", "https": "Caddyfile", "ingress": "Ingress", "installation": "nodelet setup",
+		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "network": "NodeAddressChanged",
+		"performance": "make bench", "pods": "Manifest files", "recipes": "Rotate a password", "resources": "Eviction",
+		"restore": "Restore a claim", "rollback-rules": "When there is no rollback", "rollbacks": "Go back to a copy by hand",
+		"rollouts": "nodelet.dev/on-failure", "secrets": "secretKeyRef", "security": "Pod Security", "services": "ClusterIP",
+		"sidecars": "SidecarSet", "storage": "PersistentVolumeClaim", "troubleshooting": "CrashLoopBackOff", "tutorial": "proxy.yaml",
+		"updates": "What an edit does", "upgrading": "downgrade", "workloads": "CronJob",
 	} {
-		top := root()
-		var out bytes.Buffer
-		top.SetOut(&out)
-		top.SetArgs([]string{"help", topic})
-		require.NoError(t, top.Execute())
-		require.Contains(t, out.String(), want)
+		t.Run(topic, func(t *testing.T) { require.Contains(t, helpOf(t, topic), want) })
 	}
+}
+
+// If a part of a released topic has moved to another guide, the topic names that guide.
+func TestReleasedTopicsLeadToMovedSections(t *testing.T) {
+	for _, moved := range []struct{ from, to, section string }{
+		{"helm", "hooks", "Install hooks"},
+		{"recipes", "pods", "Use an env file"},
+		{"recipes", "delivery", "Set one tag in several places"},
+		{"recipes", "delivery", "Release only in a time window"},
+	} {
+		require.Regexp(t, `nodelet\s+help\s+`+moved.to, helpOf(t, moved.from))
+		require.Contains(t, helpOf(t, moved.to), "\n## "+moved.section+"\n")
+	}
+}
+
+// helpOf returns the output of nodelet help for a topic.
+func helpOf(t *testing.T, topic string) string {
+	t.Helper()
+	top := root()
+	var out bytes.Buffer
+	top.SetOut(&out)
+	top.SetArgs([]string{"help", topic})
+	require.NoError(t, top.Execute())
+	return out.String()
 }
 
 // statusWords finds the reasons that the code gives a waiting container or pod, a workload, or a pod of a SidecarSet.

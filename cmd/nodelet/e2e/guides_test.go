@@ -26,7 +26,7 @@ var guidesTestedElsewhere = map[string]string{
 	"tutorial":      "TestRealTutorial",
 	"installation":  "make test-vm",
 	"configuration": "make test-vm",
-	"recipes":       "TestRealRecipes",
+	"secrets":       "TestRealRecipes",
 	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup and TestInteropMoveToNewMachine",
 	"sidecars":      "TestRealCanaryGuide",
 	"helm":          "TestInteropPostgreSQLChart",
@@ -149,7 +149,7 @@ func (n *tutorialNode) mustRun(line string) string {
 	return out
 }
 
-// TestRealRecipes runs the recipes, and then the nightly backup, which continues the same application.
+// TestRealRecipes runs the guide on Secrets, and then the sections of other guides that continue the same application or need kubectl.
 func TestRealRecipes(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
@@ -159,9 +159,12 @@ func TestRealRecipes(t *testing.T) {
 		return
 	}
 	n := readerNode(t)
-	page := editedFile(t, "../../../docs/recipes.md", "/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
+	delivery := editedFile(t, "../../../docs/delivery.md")
+	page := editedFile(t, "../../../docs/secrets.md") + guideSection(t, editedFile(t, "../../../docs/pods.md"), "Use an env file") +
+		guideSection(t, delivery, "Set one tag in several places") + guideSection(t, delivery, "Release only in a time window")
+	page = strings.NewReplacer("/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
 		"$ kubectl", "$ "+filepath.Join(tools, "kubectl"),
-		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n")
+		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n").Replace(page)
 	backup := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
 	backup = guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
@@ -169,7 +172,7 @@ func TestRealRecipes(t *testing.T) {
 	for name, text := range map[string]string{
 		"tls.crt": string(certificate), "tls.key": string(key),
 		"secrets.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: token}}",
-		"nodelet-pull": fencedBlocks(editedFile(t, "../../../docs/delivery.md"), "text")[0],
+		"nodelet-pull": fencedBlocks(delivery, "text")[0],
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
