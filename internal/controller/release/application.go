@@ -71,7 +71,7 @@ func (a *Application) latest() *apps.Release {
 // accept records a manifest as a new release, unless it equals the latest release. It reports whether the application has changed,
 // and so must be saved. wasReleased means that the node remembers an earlier release of one of the manifest's workloads.
 func (a *Application) accept(manifest []objects.Object, wasReleased bool, now time.Time) (changed bool) {
-	wasRemoved := !a.RemovedAt.IsZero()
+	wasRemoved := a.isRemoved()
 	a.RemovedAt = time.Time{}
 	workloadsWereForgotten := len(a.Versions) > 0 && !wasReleased
 	if wasRemoved && workloadsWereForgotten { // this is a new install, which keeps only the history
@@ -107,7 +107,7 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 func ManifestDigest(manifest []objects.Object) string {
 	var digests []string
 	for _, o := range manifest {
-		if identifies(o) {
+		if identifiesApplication(o) {
 			digests = append(digests, digestOf(o))
 		}
 	}

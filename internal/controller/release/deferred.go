@@ -8,6 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
+// This file is step 5 of the package comment.
+//
 // A workload does not change until the Helm hooks of its manifest have succeeded. Meanwhile its old pods must also keep what the
 // release would take from them: the objects that the release removes, and the old Services and bare Pods. SidecarSets need no rule
 // here, because their new configuration reaches a pod together with the release of its workload.
@@ -25,7 +27,7 @@ func deferChanges(next objects.Set, before []objects.Object, origins []string) (
 	// successor has the new origin of each old origin, because the release may also have renamed its file.
 	successor := map[string]string{}
 	for _, old := range before {
-		if o := declared[objects.RefOf(old)]; o != nil && slices.Contains(origins, pod.Origin(o)) && identifies(o) {
+		if o := declared[objects.RefOf(old)]; o != nil && slices.Contains(origins, pod.Origin(o)) && identifiesApplication(o) {
 			successor[pod.Origin(old)] = pod.Origin(o)
 		}
 	}

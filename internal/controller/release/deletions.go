@@ -48,7 +48,8 @@ func (s *Stage) Delete(deletions []apps.Deletion, now time.Time) (changed []obje
 			sources.Insert(s.deleteUnowned(o))
 		}
 		for origin, app := range s.apps {
-			if d.Origin != origin && (d.Origin != "" || !app.keeps(d.Object)) {
+			isAffected := d.Origin == origin || (d.Origin == "" && app.keeps(d.Object))
+			if !isAffected {
 				continue
 			}
 			if app.keeps(d.Object) {
@@ -63,22 +64,24 @@ func (s *Stage) Delete(deletions []apps.Deletion, now time.Time) (changed []obje
 	}
 	for _, name := range sets.List(sources.Union(sets.KeySet(keepers))) {
 		if src := s.sources[name]; src != nil {
-			changed = append(changed, s.withoutDeleted(src, sets.New(keepers[name]...), now))
+			changed = append(changed, s.applyDeletions(src, sets.New(keepers[name]...), now))
 		}
 	}
 	return changed
 }
 
-// withoutDeleted decides on the objects of a source again, after deletions from some origins. A deletion waits for no hook.
-func (s *Stage) withoutDeleted(src *sourceState, origins sets.Set[string], now time.Time) objects.Set {
+// applyDeletions updates and returns the objects in force of a source, after deletions from some origins. A deletion waits for no
+// hook.
+func (s *Stage) applyDeletions(src *sourceState, origins sets.Set[string], now time.Time) objects.Set {
 	before := slices.DeleteFunc(contents(&src.inForce), func(o objects.Object) bool {
 		if s.isUnowned(o) {
 			return s.unowned[objects.RefOf(o)].IsDeleted
 		}
 		return origins.Has(pod.Origin(o)) && s.apps[pod.Origin(o)].isDeleted(asDeclared(o))
 	})
-	s.number(s.newDelivery(&src.declared, before, origins, now))
-	return s.decide(src, before, nil)
+	s.recordReleases(s.newDelivery(&src.declared, before, origins, now))
+	s.updateInForce(src, before, assumeWaiting)
+	return src.inForce
 }
 
 func (a *Application) recordDeletion(object apps.Key) {
@@ -90,8 +93,11 @@ func (a *Application) recordDeletion(object apps.Key) {
 	a.Kept = slices.DeleteFunc(a.Kept, func(kept objects.Ref) bool { return a.Uninstalled || isNameOf(object, kept) })
 }
 
+// hasDeletions reports whether a command has deleted anything since the last upgrade.
+func (a *Application) hasDeletions() bool { return a.Uninstalled || len(a.Deleted) > 0 }
+
 func (a *Application) keeps(object apps.Key) bool {
-	return a.RemovedAt.IsZero() && slices.ContainsFunc(a.Kept, func(kept objects.Ref) bool { return isNameOf(object, kept) })
+	return !a.isRemoved() && slices.ContainsFunc(a.Kept, func(kept objects.Ref) bool { return isNameOf(object, kept) })
 }
 
 func (a *Application) isDeleted(o objects.Object) bool {

@@ -5,9 +5,44 @@
 // manifest, or a new build of a tag that the application follows. This package does not roll anything back; package revision does
 // that, for each workload alone.
 //
-// Before a manifest becomes a release, the stage amends it by Helm's rules for an upgrade (kept.go): install hooks stay as they were
-// installed, and hooks and objects with the policy keep stay in force until a command deletes them (deletions.go). Some
-// Secrets even survive their application (unowned.go). No manifest can bring these objects back, so a backup needs them (restore.go).
+// # The stages of an object
+//
+// A source delivers all its objects whenever a file changes. These are the declared objects. The other controllers get the objects
+// in force. Without Helm annotations, the two are the same. With them, [Stage.Accept] (stage.go) takes an object through five steps:
+//
+//  1. Compare (delivery.go). The stage finds the origins, which are the files or the URL, whose objects have changed. For each
+//     origin it collects the manifest, which has the declared objects, and the installed objects, which earlier releases have put
+//     into force. If a file was renamed or comes back, its installed objects follow it (moves.go, removed.go).
+//  2. Amend (kept.go). Helm's rules for an upgrade change the manifest. An install hook stays as it was installed, so its addition
+//     or change is ignored. An object with the policy keep is kept although the manifest no longer has it, and so is a hook, except
+//     a Job or a Pod that runs at upgrades. Until the first install has succeeded, a manifest may still correct some install hooks
+//     (install.go, unused.go).
+//  3. Record (record.go). If the amended manifest differs from the latest release, it becomes the next release of its [Application]
+//     (application.go). Its versions decide which hooks are due; see below.
+//  4. Prepare the hooks (hooks.go). An upgrade hook is left out until it is due. A hook that is a Pod becomes a Job, and each Job gets
+//     the number of its release, or is marked as skipped. A running hook that a return removes stays until it has finished.
+//  5. Defer (deferred.go). While a release waits for a pre-install or pre-upgrade hook, its old pods keep running. So the objects
+//     that the release removes stay in force, and so do the old versions of its Services and bare Pods.
+//
+// For example, this is what happens to each object when a chart is upgraded from version 1 to version 2. A dash means absent:
+//
+//	object                     declared  amended       in force while migrate runs  in force afterwards
+//	Deployment web             2         2             2, but its pods wait         2
+//	Job migrate, pre-upgrade   2         2             2, with the release number   2, with the release number
+//	Secret key, pre-install    2         1 (ignored)   1                            1
+//	Secret db, policy keep     -         1 (kept)      1                            1
+//	Service web                2         2             1 (deferred)                 2
+//	ConfigMap old              -         -             1 (deferred)                 -
+//
+// The other entry points repeat some of these steps:
+//
+//   - [Stage.Resume] (resume.go) repeats steps 4 and 5 when the hooks have succeeded, which puts the deferred changes into force.
+//   - [Stage.AcceptBuilds] (builds.go) records a new build as a release, and repeats steps 4 and 5.
+//   - [Stage.Delete] (deletions.go) repeats steps 2 to 5 without the kept objects that a command has deleted.
+//
+// A kept object stays until a command deletes it, its file is removed, or its application keeps too many hooks (excess_hooks.go).
+// Some Secrets even survive their file. They are then unowned: in force, but part of no release (unowned.go). No manifest can bring
+// kept and unowned objects back, so a backup needs them (restore.go). history.go reports all this for nodelet rollout history.
 //
 // # Versions
 //

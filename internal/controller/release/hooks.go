@@ -15,6 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
+// This file is step 4 of the package comment. It gives each hook the form in which package workload runs it.
+
 func isHook(o objects.Object) bool { return apis.IsHook(o.GetAnnotations()) }
 
 // isPodHook reports whether an object is a hook and a Pod that can complete.
@@ -84,7 +86,7 @@ func (s *Stage) isSkipped(job *batchv1.Job, inForce objects.Object) bool {
 func (s *Stage) keepRunningHooks(set *objects.Set, before []objects.Object) (kept []apps.Key) {
 	for _, job := range objects.OfType[*batchv1.Job](before) {
 		app, key := s.apps[pod.Origin(job)], objects.RefOf(job)
-		hasReturned := app != nil && app.Returned && app.RemovedAt.IsZero()
+		hasReturned := app != nil && app.Returned && !app.isRemoved()
 		if isHook(job) && hasReturned && indexOf(set.Workloads, job) < 0 && s.workloads.HookIsRunning(key) {
 			put(set, s.withRelease(job, job))
 			kept = append(kept, key)
@@ -143,4 +145,20 @@ func preHookOrigins(s *objects.Set) (origins []string) {
 		}
 	}
 	return origins
+}
+
+// asDeclared returns an object in force as its manifest has declared it. It is the inverse of withRelease and runAsJob.
+func asDeclared(o objects.Object) objects.Object {
+	job, isJob := o.(*batchv1.Job)
+	if !isJob || !isHook(job) {
+		return o
+	}
+	job = objects.Copy(job)
+	job.Annotations = apps.WithoutKeys(job.Annotations, apps.HookReleaseAnnotation, apps.HookSkippedAnnotation, apps.HookPodAnnotation)
+	if o.GetAnnotations()[apps.HookPodAnnotation] == "" {
+		return job
+	}
+	return &corev1.Pod{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: apis.KindPod}, ObjectMeta: job.ObjectMeta, Spec: job.Spec.Template.Spec,
+	}
 }

@@ -51,7 +51,7 @@ func (s *Stage) restoredFor(d *delivery, origin string) []objects.Object {
 	isCandidate := func(u Unowned) bool { return u.IsRestored && u.source() == d.set.Source }
 	origins := []string{origin}
 	for _, o := range d.manifests[origin] {
-		if u := s.unowned[objects.RefOf(o)]; isCandidate(u) && identifies(o) && d.manifests[pod.Origin(u.Object)] == nil {
+		if u := s.unowned[objects.RefOf(o)]; isCandidate(u) && identifiesApplication(o) && !d.hasManifest(pod.Origin(u.Object)) {
 			origins = append(origins, pod.Origin(u.Object))
 		}
 	}
