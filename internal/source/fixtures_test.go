@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 const (
@@ -78,4 +80,54 @@ func messages(problems []objects.Problem) string {
 		out = append(out, p.Message)
 	}
 	return strings.Join(out, "\n")
+}
+
+// pods returns a manifest for words such as "a=1". The image "typo" has a misspelt field, and "syntax" cannot be parsed. The
+// word "garbage" is a document without a name.
+func pods(words string) string {
+	var text strings.Builder
+	for word := range strings.FieldsSeq(words) {
+		name, image, _ := strings.Cut(word, "=")
+		switch text.WriteString("---\n"); {
+		case word == "garbage":
+			text.WriteString("{{{\n")
+		case image == "typo":
+			text.WriteString(strings.Replace(manifest(name, "1"), "image:", "imaeg:", 1))
+		case image == "syntax":
+			text.WriteString(manifest(name, "1") + "  - [\n")
+		default:
+			text.WriteString(manifest(name, image))
+		}
+	}
+	return text.String()
+}
+
+func podsOf(s objects.Set) string { return summary(objects.Set{Pods: s.Pods}) }
+
+// restarted returns the store of an agent that has stored a set.
+func restarted(s objects.Set) *lastGoodStore {
+	stored := map[string][]objects.Object{}
+	for _, p := range s.Pods {
+		stored[pod.Origin(p)] = append(stored[pod.Origin(p)], p)
+	}
+	h := newLastGoodStore(objects.FileSource, stored)
+	h.omissions.restore(s.Omissions)
+	return h
+}
+
+type files map[string]string // by name, in the form that the function pods takes
+
+// deliver writes the files, and then removes the others.
+func deliver(h *lastGoodStore, next files, gap time.Duration) objects.Set {
+	h.now = h.now.Add(time.Minute)
+	for name, words := range next {
+		h.replace(name, parse(objects.FileSource, name, []byte(pods(words))))
+	}
+	h.now = h.now.Add(gap)
+	for name := range h.origins {
+		if _, stays := next[name]; !stays {
+			h.forget(name)
+		}
+	}
+	return h.buildSet()
 }

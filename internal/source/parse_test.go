@@ -134,3 +134,22 @@ func TestExportedPod(t *testing.T) {
 	require.Len(t, p.Spec.Containers[0].VolumeMounts, 1)
 	require.Empty(t, messages, "the dropped volume is reported only when the pod starts")
 }
+
+func TestOnlyHelmsPreambleIsAccepted(t *testing.T) {
+	digest := "Digest: sha256:" + strings.Repeat("0f", 32) + "\n"
+	preamble := "Pulled: registry.example/charts/shop:1.0.0\n" + digest
+	for text, valid := range map[string]bool{
+		preamble + pods("a=1"):                                   true,
+		preamble + manifest("a", "1"):                            true, // helm show crds prints no marker
+		strings.ReplaceAll(preamble, "\n", "\r\n") + pods("a=1"): true,
+		preamble:                               false,
+		digest + pods("a=1"):                   false,
+		preamble + "Error: x\n" + pods("a=1"):  false,
+		"Pulled: a\nDigest: b\n" + pods("a=1"): false,
+		pods("a=1") + "---\n" + preamble:       false,
+	} {
+		m := Parse("chart", []byte(text))
+		require.Equal(t, valid, len(m.Errors()) == 0, text)
+	}
+	require.Equal(t, 9, Parse("chart", []byte(preamble+pods("a=typo"))).Problems[0].Line)
+}

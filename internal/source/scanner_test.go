@@ -78,3 +78,53 @@ func TestPreviouslyConfiguredDirectoryIsForgotten(t *testing.T) {
 	stored := waitForUpdate(t, start(t, &File{Path: filepath.Dir(old)}), "a=app:1").Pods[0]
 	waitForUpdate(t, start(t, &File{Path: dir, LastGood: map[string][]objects.Object{old: {stored}}}), "a=app:2")
 }
+
+// git and rsync write one file after the other.
+func TestObjectSurvivesMoveToLaterFile(t *testing.T) {
+	for _, moved := range []string{"b=1", "b=typo"} {
+		dir, now := t.TempDir(), time.Now()
+		f, g, s := filepath.Join(dir, "f.yaml"), filepath.Join(dir, "g.yaml"), newScanner(dir, nil)
+		write(t, f, pods("a=1 b=1"))
+		require.Equal(t, "a=1 b=1", settle(t, s))
+
+		write(t, f, pods("a=2"))
+		s.recordChange(f)
+		require.Eventually(t, func() bool { _, _ = s.scan(now); return s.files[f].edit != nil }, testTimeout, minScanInterval)
+		require.Equal(t, "a=1 b=1", summary(s.lastGood.buildSet()))
+		write(t, g, pods(moved))
+		s.recordChange(g)
+		require.Contains(t, settle(t, s), "a=2 b=1")
+	}
+}
+
+func TestEditWithTheSameSizeAndTimeIsFound(t *testing.T) {
+	dir, fixed := t.TempDir(), time.Unix(1e9, 0)
+	path, s := filepath.Join(dir, "a.yaml"), newScanner(dir, nil)
+	for _, want := range []string{"a=1", "a=2"} {
+		require.NoError(t, os.WriteFile(path, []byte(pods(want)), 0o600))
+		require.NoError(t, os.Chtimes(path, fixed, fixed))
+		s.relist = true
+		require.Equal(t, want, settle(t, s))
+	}
+}
+
+func TestStalledWriterRemovesNothing(t *testing.T) {
+	dir := t.TempDir()
+	path, s, now := filepath.Join(dir, "a.yaml"), newScanner(dir, nil), time.Now()
+	write(t, path, pods("a=1 b=1"))
+	require.Equal(t, "a=1 b=1", settle(t, s))
+	file, err := os.Create(path)
+	require.NoError(t, err)
+	_, err = file.WriteString(pods("a=2"))
+	require.NoError(t, err)
+	scanUntil := func(want string) {
+		require.Eventually(t, func() bool {
+			now, s.relist = now.Add(writerTimeout), true
+			_, _ = s.scan(now)
+			return summary(s.lastGood.buildSet()) == want
+		}, testTimeout, minScanInterval)
+	}
+	scanUntil("a=1 b=1 !Unreadable(kept)")
+	require.NoError(t, file.Close())
+	scanUntil("a=2")
+}

@@ -49,7 +49,7 @@ func (s *lastGoodStore) revived(name string, c *invalidContent) (out []item) {
 	for _, f := range slices.Backward(s.vanished) { // the newest version of an object comes first
 		ids := slices.Collect(maps.Keys(f.items))
 		related := f.name == name || slices.ContainsFunc(ids, func(i id) bool { return c.named.Has(i) && apis.WorkloadKind(i.Kind) != "" })
-		if slices.ContainsFunc(ids, func(i id) bool { return c.mayBe(i, related) || related && c.brokenHook }) {
+		if slices.ContainsFunc(ids, func(i id) bool { return c.mayBeVersionOf(i, related) || (related && c.brokenHook) }) {
 			out = append(slices.AppendSeq(out, maps.Values(f.items)), f.upgradeHooks...)
 		}
 	}
