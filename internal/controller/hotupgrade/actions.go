@@ -5,24 +5,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // This file carries out the actions of states.go.
-
-func (s *Sidecar) serving() ContainerState { return s.Containers[s.Slots.Serving] }
-func (s *Sidecar) standby() ContainerState { return s.Containers[s.Slots.Standby()] }
-func (s *Sidecar) working() ContainerState { return s.Containers[s.Slots.Working()] }
-
-func (s *Sidecar) servingSlot() *pod.Slot { return &s.Slots.Slot[s.Slots.Serving] }
-func (s *Sidecar) standbySlot() *pod.Slot { return &s.Slots.Slot[s.Slots.Standby()] }
-
-func (s *Sidecar) servingName() string { return kruise.SlotNames(s.Name)[s.Slots.Serving] }
-
-// StandbyName returns the name of the standby slot in the pod.
-func (s *Sidecar) StandbyName() string { return kruise.SlotNames(s.Name)[s.Slots.Standby()] }
 
 // apply carries out a transition.
 func (s *Sidecar) apply(t transition) {
@@ -37,16 +24,16 @@ func (s *Sidecar) apply(t transition) {
 func (s *Sidecar) do(a action, cause string) {
 	switch a {
 	case beginUpgrade:
-		s.Slots.OldRun = s.serving().run()
+		s.Slots.OldRun = s.old().run()
 	case startNew:
 		s.startNew()
 	case forceNewContainer:
 		s.standbySlot().ForceRestartVersion = s.UnusedVersion
 	case retryNew:
-		s.Slots.StartRestarts = s.standby().Restarts
+		s.Slots.StartRestarts = s.candidate().Restarts
 	case markReady:
 		s.Slots.Since = s.Now
-		s.Slots.ReadyRestarts = s.standby().Restarts
+		s.Slots.ReadyRestarts = s.candidate().Restarts
 		s.Slots.TakeoverVersion = s.standbySlot().Version
 	case markSuperseded:
 		s.Slots.TakeoverVersion = s.Slots.SupersededVersion
@@ -90,12 +77,12 @@ func (s *Sidecar) do(a action, cause string) {
 // two programs agree on which of them is newer.
 func (s *Sidecar) startNew() {
 	next := pod.Slot{Revision: s.wanted, Version: s.UnusedVersion, AltVersion: s.servingSlot().Version}
-	if s.standbySlot().ForceRestartVersion != 0 { // the container that once served in this slot may still be running
+	if s.standbySlot().ForceRestartVersion != 0 { // the container of an earlier revision in this slot may still be running
 		next.ForceRestartVersion = s.UnusedVersion
 	}
 	*s.standbySlot() = next
 	s.servingSlot().AltVersion = s.UnusedVersion
-	s.Slots.StartRestarts = s.standby().Restarts
+	s.Slots.StartRestarts = s.candidate().Restarts
 	s.Slots.PreviousRevision = pod.SidecarRevision{}
 	s.Started = true
 }
@@ -127,7 +114,7 @@ func (s *Sidecar) startProbeRound() {
 }
 
 func (s *Sidecar) emptyNew() {
-	s.Slots.OldRun = s.serving().run()
+	s.Slots.OldRun = s.old().run()
 	s.servingSlot().AltVersion = 0
 	*s.standbySlot() = pod.Slot{
 		Revision:            s.wanted,
@@ -139,7 +126,7 @@ func (s *Sidecar) emptyNew() {
 }
 
 // restorePrevious starts the previous revision in the slot that has failed. It does not use the old slot, whose container may
-// still be draining. The restored container has no peer, so it serves without a handover.
+// still be draining. The restored container has no peer, so it takes the traffic without a handover.
 func (s *Sidecar) restorePrevious(cause string) {
 	s.RestoreCause = cause + " after it took over"
 	s.eventf(corev1.EventTypeWarning, ReasonFailed, "Container %s %s with revision %s; starting revision %s again",

@@ -7,14 +7,26 @@
 //
 // # Terms
 //
-//	slot       one of the two containers of a hot-upgrade sidecar; one is the serving slot, the other the standby slot
-//	new slot   the slot that gets the new revision; the old slot is the slot that served before the upgrade
+//	slot       one of the two containers of a hot-upgrade sidecar
+//	serving    the slot that counts for the pod's readiness, and is never emptied; the other slot is the standby slot. The
+//	           word names this role only, and does not say which container has the traffic
+//	new slot   the slot that gets the new revision; the old slot is the slot that was the serving slot before the upgrade
 //	to empty   to replace a slot's container with the empty image
 //	peer       the other slot, whose version a container reads from SIDECARSET_VERSION_ALT
 //	takeover   the new program takes the traffic from the old program. nodelet cannot see this, and so assumes that a
 //	           takeover may have happened once the new slot is ready
 //	handover   nodelet makes the new slot the serving slot, and stops the old container
 //	edit       any change of the revision that a sidecar should run: an update, a revert by the user, or a rollback
+//
+// The old slot and the new slot swap their roles at the handover. The code therefore has one name for the new slot's container
+// before the handover, and another name after it (slots.go):
+//
+//	                           serving slot            standby slot
+//	stable                     the sidecar             the empty image
+//	before the handover        the old container       the candidate, in the new slot
+//	rollback of the candidate  the old container       the candidate, and then the empty image
+//	after the handover         the promoted container  the old container, and then the empty image
+//	rollback after handover    the previous revision   the old container, and then the empty image
 //
 // # States
 //
@@ -42,7 +54,7 @@
 // the pod, or the new slot crashes after a takeover while the old slot is unready.
 //
 // A rollback is an edit to the old revision, like a revert by the user. The rollback empties the new slot, and then makes sure that
-// the old slot serves, because the old program may have given up the traffic:
+// the old slot has the traffic, because the old program may have given it up:
 //
 //	Starting, Failed        RevertingAfterTakeover  the old slot can be probed or has restarted, or a hook may have taken over
 //	Starting, Failed        Reverting               otherwise

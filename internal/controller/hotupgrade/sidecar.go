@@ -3,41 +3,11 @@ package hotupgrade
 import (
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
-
-// ContainerState is the observed state of one container.
-type ContainerState struct {
-	// RunsCurrentSpec means that the container was started from the current spec.
-	RunsCurrentSpec bool
-	// Exited means that the latest attempt has exited. A restart may be pending.
-	Exited bool
-	Ready  bool
-	// Started is the start time of the attempt that Probed applies to.
-	Started pod.Timestamp
-	// Crashed means that the container's last exit was a crash.
-	Crashed bool
-	// Probe is the probe that verifies the handover of a hot upgrade. It is nil if the container has no probes.
-	Probe *corev1.Probe
-	// Probed holds the probe results of the container's latest attempt.
-	Probed pod.ProbeResults
-	// ConfigHash is the hash of the ConfigMap and Secret data that the container reads. It is set only for a container that
-	// restarts when that data changes.
-	ConfigHash string
-	// ConfigOutdated means that the data has changed since the container started, so a restart would change ConfigHash.
-	ConfigOutdated bool
-	Restarts       int32
-	ImageID        string
-	// Problem is the error that keeps the container waiting, such as a failed pull. It is "" if there is no error.
-	Problem string
-	// UpdateBlocked means that the container's in-place update waits for the updates of other containers.
-	UpdateBlocked bool
-}
 
 // ReasonFailed is the reason of the event for an upgrade that has failed.
 const ReasonFailed = "SidecarUpgradeFailed"
@@ -115,13 +85,13 @@ func (s *Sidecar) Assign(revision pod.SidecarRevision, r *Rollout, justRestored 
 // AbandonRollback empties a failed slot, because the pod has no revision left to return to.
 func (s *Sidecar) AbandonRollback() {
 	s.wanted = s.servingSlot().Revision
-	s.apply(onRollbackAbandoned(s.Slots.State, s.oldMayNotServe()))
+	s.apply(onRollbackAbandoned(s.Slots.State, s.oldMayLackTraffic()))
 }
 
-// Replay puts a stable sidecar into the state of an upgrade from the revision serving to the revision next. It is used when the
+// Replay puts a stable sidecar into the state of an upgrade from the revision current to the revision next. It is used when the
 // agent adopts a pod in which it finds that upgrade in progress.
-func (s *Sidecar) Replay(serving, next pod.SidecarRevision) {
-	s.servingSlot().Revision = serving
+func (s *Sidecar) Replay(current, next pod.SidecarRevision) {
+	s.servingSlot().Revision = current
 	s.wanted, s.UnusedVersion = next, s.servingSlot().Version+1
 	s.apply(onEdit(s.Slots.State, edit{}))
 }

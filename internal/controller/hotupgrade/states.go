@@ -6,7 +6,7 @@ import (
 
 // This file is the state machine of one hot-upgrade sidecar. Each function whose name begins with "on" takes a state and the
 // facts about what has happened, and returns the next state and the actions to apply. No other code chooses a state.
-// observation.go gathers the facts, actions.go carries out the actions, and doc.go explains the states.
+// observation.go and edit_facts.go gather the facts, actions.go carries out the actions, and doc.go explains the states.
 
 // transition is the result of one step of the state machine.
 type transition struct {
@@ -53,8 +53,8 @@ const (
 	reportReverted
 )
 
-// observation holds the facts about both slots. The "new" slot has the newest version, and the "old" slot served before the
-// upgrade.
+// observation holds the facts about both slots. The "new" slot has the newest version, and the "old" slot was the serving
+// slot before the upgrade.
 type observation struct {
 	newHealthy     bool // the new container runs its current spec and is ready
 	newRestarted   bool // the new container has restarted since it was last recorded as ready
@@ -188,7 +188,7 @@ func onObservation(state pod.HotState, o observation) transition {
 	case pod.HotRevertingAfterTakeover:
 		switch {
 		case !o.standbyEmptied: // wait: the new container may hold a port or a lock that the old container needs to restart
-		case o.oldRestarted: // the old container has started without a newer peer, so it serves
+		case o.oldRestarted: // the old container has started without a newer peer, so it has the traffic
 			return finishRollback(state, o)
 		case o.oldCanBeProbed:
 			return to(pod.HotProbingOld, startProbeRound)
@@ -248,7 +248,7 @@ func onSupersededReady(state pod.HotState) transition {
 }
 
 // onAllReady hands over once every new slot of the set in this pod has been ready for long enough. The sidecars switch
-// together, so that the pod serves with one revision of the set.
+// together, so that the pod runs one revision of the set.
 func onAllReady(state pod.HotState) transition {
 	if state == pod.HotReady {
 		return to(pod.HotDraining, handOver)
@@ -261,12 +261,12 @@ type edit struct {
 	servingMatches bool // the serving slot already has the container that the revision defines
 	standbyMatches bool // the standby slot already has that container, and is not empty
 	newHealthy     bool // a current report shows that the new container runs its spec and is ready
-	// oldMayNotServe means that the old container has started since the upgrade began, or has yet to start. A container that starts
+	// oldMayLackTraffic means that the old container has started since the upgrade began, or has yet to start. A container that starts
 	// during an upgrade sees a newer peer, and so does not take the traffic.
-	oldMayNotServe bool
-	newMayServe    bool // the new container may have taken the traffic in its postStart hook, before it was ready
-	oldCanBeProbed bool // a probe can show whether the old slot serves, so the slot may not need a restart
-	justRestored   bool // restorePrevious has run in this step
+	oldMayLackTraffic bool
+	newMayHaveTraffic bool // the new container may have taken the traffic in its postStart hook, before it was ready
+	oldCanBeProbed    bool // a probe can show whether the old slot has the traffic, so the slot may not need a restart
+	justRestored      bool // restorePrevious has run in this step
 }
 
 // onEdit gives the sidecar another revision. An update, a revert by the user and a rollback are all edits.
@@ -305,7 +305,7 @@ func onEdit(state pod.HotState, e edit) transition {
 
 	case pod.HotStarting, pod.HotFailed:
 		switch {
-		case e.servingMatches && (e.oldMayNotServe || e.newMayServe || e.oldCanBeProbed):
+		case e.servingMatches && (e.oldMayLackTraffic || e.newMayHaveTraffic || e.oldCanBeProbed):
 			return to(pod.HotRevertingAfterTakeover, markTakeover, relabelServing, emptyNew)
 		case e.servingMatches:
 			return to(pod.HotReverting, relabelServing, emptyNew)
@@ -313,7 +313,7 @@ func onEdit(state pod.HotState, e edit) transition {
 			return to(pod.HotStarting, relabelStandby, retryNew)
 		case e.standbyMatches:
 			return to(state, relabelStandby)
-		case e.newMayServe:
+		case e.newMayHaveTraffic:
 			return to(pod.HotStartingAfterTakeover, markTakeover, startNew)
 		}
 		return to(pod.HotStarting, startNew)
@@ -349,11 +349,11 @@ func onEdit(state pod.HotState, e edit) transition {
 
 // onRollbackAbandoned empties a failed slot when the pod has no revision left to return to. It acts like an edit to the revision
 // that the serving slot already has.
-func onRollbackAbandoned(state pod.HotState, oldMayNotServe bool) transition {
+func onRollbackAbandoned(state pod.HotState, oldMayLackTraffic bool) transition {
 	if !HasFailed(state) {
 		return to(state)
 	}
-	return onEdit(state, edit{servingMatches: true, oldMayNotServe: oldMayNotServe})
+	return onEdit(state, edit{servingMatches: true, oldMayLackTraffic: oldMayLackTraffic})
 }
 
 // Phase is a group of states. The status of a set shows the phase instead of the state.
@@ -397,7 +397,7 @@ func isVerifying(state pod.HotState) bool { return state == pod.HotVerifying }
 // HasFailed reports whether the new slot has failed, and still has its container.
 func HasFailed(state pod.HotState) bool { return PhaseOf(state) == phaseFailed }
 
-// AwaitsHandover reports whether the new slot is ready, and does not serve yet.
+// AwaitsHandover reports whether the new slot is ready, and is not the serving slot yet.
 func AwaitsHandover(state pod.HotState) bool { return state == pod.HotReady }
 
 // AwaitsNewSlot reports whether the upgrade waits for the new slot to become ready.
@@ -411,7 +411,7 @@ func IsEmptyingSlot(state pod.HotState) bool {
 	return PhaseOf(state) == phaseResetting || PhaseOf(state) == phaseReverting
 }
 
-// mustCheckOldSlot reports whether a rollback has yet to make sure that the old slot serves.
+// mustCheckOldSlot reports whether a rollback has yet to make sure that the old slot has the traffic.
 func mustCheckOldSlot(state pod.HotState) bool {
 	return state == pod.HotRevertingAfterTakeover || state == pod.HotProbingOld
 }

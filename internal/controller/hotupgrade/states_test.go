@@ -60,7 +60,7 @@ func allSteps(state pod.HotState) iter.Seq[step] {
 		}
 		for e := range combinations[edit]() {
 			yield(step{kind: "edit", edit: e, transition: onEdit(state, e)})
-			yield(step{kind: "abandoned", edit: e, transition: onRollbackAbandoned(state, e.oldMayNotServe)})
+			yield(step{kind: "abandoned", edit: e, transition: onRollbackAbandoned(state, e.oldMayLackTraffic)})
 		}
 		yield(step{kind: "superseded", transition: onSupersededReady(state)})
 		yield(step{kind: "all ready", transition: onAllReady(state)})
@@ -166,7 +166,7 @@ func TestSlotsMatchTheirState(t *testing.T) {
 				h := Sidecar{Slots: slots, wanted: next, UnusedVersion: 10 + int64(len(reached))}
 				h.Slots.SupersededVersion = 2
 				h.Containers[slots.Serving] = ContainerState{RunsCurrentSpec: true}
-				if s.edit.oldMayNotServe {
+				if s.edit.oldMayLackTraffic {
 					h.Containers[slots.Serving].Restarts++
 				}
 				h.Slots.OldRun = pod.ContainerRun{}
