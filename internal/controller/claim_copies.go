@@ -170,7 +170,7 @@ func (w *workloads) tasksOf(key apps.Key) []claims.Task {
 	hasBegun := h.Copy.IsBusy() && sameStage(&h.Copy, &w.copies[key].saved)
 	// The deletion of a pod that has terminated earlier, such as the pod of an old Job, does not interrupt a running task.
 	isRunning := hasBegun && slices.Contains(w.claimTasks, h.ClaimTask(key.Namespace))
-	isInTheWay := func(i *podmanager.Instance) bool { return !i.Terminated() || i.Deleting && !isRunning }
+	isInTheWay := func(i *podmanager.Instance) bool { return !i.Terminated() || (i.Deleting && !isRunning) }
 	if hasBegun && w.pods.RuntimeListed && !slices.ContainsFunc(w.claimUsers(key, h.Copy.Claim), isInTheWay) {
 		tasks = append(tasks, h.ClaimTask(key.Namespace))
 	}

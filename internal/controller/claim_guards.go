@@ -71,7 +71,7 @@ func (w *workloads) RequestClaims(p *corev1.Pod) (why *pod.Wait) {
 func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
 	c, saved := w.copyOf(key), &w.copies[key].saved
 	// A rollback that is under way comes first. Otherwise a Job could leave the earlier image with the migrated data.
-	goesBack := c.Stage == revision.Restoring || w.dueTask(key) == claims.Restore && len(w.podsOf(key)) == 0
+	goesBack := c.Stage == revision.Restoring || (w.dueTask(key) == claims.Restore && len(w.podsOf(key)) == 0)
 	switch {
 	case c.Stage == revision.Copying && pod.MountsClaim(&p.Spec, c.Claim):
 		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "claim " + c.Claim + " is being copied for " + key.String()}

@@ -108,7 +108,7 @@ func declaresSidecarSets(s *podmanager.Snapshot) bool { return len(s.SidecarSets
 func (m *Manager) decide(e podmanager.Event) {
 	tick, isTick := e.(podmanager.Tick)
 	m.workloads.checkCopies(m.now)
-	if m.changes.take(stepPlan) || isTick && m.workloads.needsPlan(m.now, m.changes.isDue(stepRollOut)) {
+	if m.changes.take(stepPlan) || (isTick && m.workloads.needsPlan(m.now, m.changes.isDue(stepRollOut))) {
 		m.changes.schedule(stepPublish)
 		m.planner.plan(m.now)
 		m.pods.RequestSync()

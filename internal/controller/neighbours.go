@@ -18,7 +18,7 @@ func (w *workloads) neighbours(key types.NamespacedName) (out revision.Neighbour
 	self := w.pods.Entries[pod.ObjectKey{NamespacedName: key}]
 	of := self.Active
 	for _, e := range w.pods.Entries {
-		sameOwner := e == self || of.HasOwner() && e.Owner() == self.Owner()
+		sameOwner := e == self || (of.HasOwner() && e.Owner() == self.Owner())
 		if sameOwner || e.LastDesired() == nil || pod.Origin(e.LastDesired()) != pod.Origin(of.Desired) {
 			continue
 		}
@@ -52,5 +52,6 @@ func isUnfinished(e *podmanager.Entry) bool {
 	if instance == nil || instance.Report.Status == nil {
 		return false
 	}
-	return kind == "Job" || kind != "CronJob" && !instance.WasReady && !instance.IsReady()
+	wasNeverReady := !instance.WasReady && !instance.IsReady()
+	return kind == "Job" || (kind != "CronJob" && wasNeverReady)
 }

@@ -84,7 +84,8 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	for _, status := range slices.Concat(instance.Report.Status.InitContainerStatuses, instance.Report.Status.ContainerStatuses) {
 		out.Restarts += status.RestartCount
 		if c, kind := pod.Find(&out.Pod.Spec, status.Name); c != nil && kind != pod.KindSidecar {
-			out.Working = out.Working || status.State.Running != nil || status.State.Terminated != nil && status.State.Terminated.ExitCode == 0
+			hasCompleted := status.State.Terminated != nil && status.State.Terminated.ExitCode == 0
+			out.Working = out.Working || status.State.Running != nil || hasCompleted
 		}
 	}
 }

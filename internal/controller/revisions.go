@@ -97,7 +97,8 @@ func (s *sidecars) hasUnproven(instance *podmanager.Instance, except string) boo
 func (s *sidecars) othersOnTrial(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
 	hasNoGoodRevision := len(s.workloads.history(owner).Good) == 0
-	return !instance.IsReady() && (s.hasUnproven(instance, name) || hasNoGoodRevision && !instance.WasReady)
+	countsAsNew := hasNoGoodRevision && !instance.WasReady
+	return !instance.IsReady() && (s.hasUnproven(instance, name) || countsAsNew)
 }
 
 // versionsFor returns a function that identifies the desired revision of a SidecarSet in a workload's pods. Package revision uses

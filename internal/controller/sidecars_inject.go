@@ -122,7 +122,11 @@ func (s *sidecars) awaitsInjection(set *kruise.SidecarSet, instance *podmanager.
 func (s *sidecars) awaitsSuccessor(name string, instance *podmanager.Instance) bool {
 	leaving := s.revisions.Of(instance.Sidecars[name].Revision)
 	return slices.ContainsFunc(s.active, func(set *kruise.SidecarSet) bool {
-		return s.isArriving(set, instance) && (sidecarset.InjectsRunningPods(set) || leaving != nil && sidecarset.ShareContainer(leaving, set))
+		if !s.isArriving(set, instance) {
+			return false
+		}
+		sharesContainer := leaving != nil && sidecarset.ShareContainer(leaving, set)
+		return sidecarset.InjectsRunningPods(set) || sharesContainer
 	})
 }
 

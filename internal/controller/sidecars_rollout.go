@@ -202,7 +202,9 @@ func (s *sidecars) preparePodUpdate(name string, instance *podmanager.Instance, 
 		injections = pod.Sidecars{}
 	}
 	_, had := injections[name]
-	maps.DeleteFunc(injections, func(other string, _ pod.Injection) bool { return other == name || !had && s.isLeaving(other, instance) })
+	maps.DeleteFunc(injections, func(other string, _ pod.Injection) bool {
+		return other == name || (!had && s.isLeaving(other, instance))
+	})
 	if update.To != nil {
 		injections[name] = *update.To
 	}

@@ -81,7 +81,7 @@ func findCharts(plans []*workloadPlan) map[string]*chart {
 // a release number, or if a workload already has a good revision.
 func (w *workloads) isUpgrade(c *chart) bool {
 	return slices.ContainsFunc(c.all, func(p *workloadPlan) bool {
-		return apps.HookRelease(p.object) > 0 || !p.isHook() && len(w.history(p.key).Good) > 0
+		return apps.HookRelease(p.object) > 0 || (!p.isHook() && len(w.history(p.key).Good) > 0)
 	})
 }
 
@@ -89,7 +89,7 @@ func (w *workloads) isUpgrade(c *chart) bool {
 // install and an upgrade: many hooks are annotated post-install,pre-upgrade, because they need the database of their chart. A
 // hook that is only for upgrades is not in force before the first upgrade, so it is always treated as in an upgrade.
 func (h hook) when(isUpgrade bool) (before, with bool) {
-	if isUpgrade || !h.PreInstall && !h.PostInstall {
+	if isUpgrade || (!h.PreInstall && !h.PostInstall) {
 		return h.PreUpgrade, h.PostUpgrade && !h.PreUpgrade
 	}
 	return h.PreInstall, h.PostInstall && !h.PreInstall
@@ -292,7 +292,7 @@ func (m *Manager) HookIsWorking(job apps.Key) bool {
 		return isRunning
 	}
 	for _, owned := range m.workloads.ownedPods[job] {
-		if owned.Unobserved || owned.Working && owned.Restarts == 0 {
+		if owned.Unobserved || (owned.Working && owned.Restarts == 0) {
 			return p.Status.Failed == 0
 		}
 	}

@@ -126,7 +126,8 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 		out.Started = r.inLiveSandbox(exit.SandboxID) || r.inAbandonedSandbox(exit) // the new sandbox does not restart the deadline
 		out.Ready = r.inLiveSandbox(exit.SandboxID) && out.Init && exit.ExitCode == 0
 		// After a reboot the exit code of an interrupted run is unknown, so the init container may have completed.
-		out.MayHaveCompleted = out.MayHaveCompleted || out.Init && (exit.ExitCode == 0 || exit.Reason == pod.ReasonStatusUnknown)
+		mayHaveSucceeded := exit.ExitCode == 0 || exit.Reason == pod.ReasonStatusUnknown
+		out.MayHaveCompleted = out.MayHaveCompleted || (out.Init && mayHaveSucceeded)
 		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}
@@ -189,7 +190,7 @@ func (r *Report) Crashed(spec *corev1.Container) bool {
 // been available with the revision.
 func (r *Report) isCrash(exit *pod.Exit, spec *corev1.Container) bool {
 	stopping := r.Record.Suspension != nil || r.Record.Stop != nil
-	lost := exit.IsLost() || !r.inLiveSandbox(exit.SandboxID) && !r.inAbandonedSandbox(exit)
+	lost := exit.IsLost() || (!r.inLiveSandbox(exit.SandboxID) && !r.inAbandonedSandbox(exit))
 	byNode := stopping || lost || exit.Replaced
 	completed := exit.ExitCode == 0 && pod.KindOf(&r.Pod.Spec, spec.Name) == pod.KindInit
 	return r.hasSpec(exit.Hash, spec) && !byNode && !completed
@@ -204,7 +205,7 @@ func (r *Report) startingSibling(of string) string {
 		latest, _ := r.Observed.Latest(spec.Name)
 		record := r.Record.Container(spec.Name)
 		// A container that started before the pod became unready has been ready.
-		wasReady := record.IsReady(spec, latest.ID) || ready != nil && latest.StartedAt.Before(ready.LastTransitionTime.Time)
+		wasReady := record.IsReady(spec, latest.ID) || (ready != nil && latest.StartedAt.Before(ready.LastTransitionTime.Time))
 		if spec.Name != of && latest.State == pod.StateRunning && !wasReady && !r.Crashed(spec) {
 			return "container " + spec.Name
 		}
@@ -261,16 +262,16 @@ func cannotBeCreated(f *pod.Failure) bool {
 		return false
 	}
 	// The runtime reports a full disk only as text.
-	return f.Class == pod.ClassInvalid || f.Class == pod.ClassUnknown && !strings.Contains(f.Message, "no space left on device")
+	return f.Class == pod.ClassInvalid || (f.Class == pod.ClassUnknown && !strings.Contains(f.Message, "no space left on device"))
 }
 
 // blocked returns the failure that keeps a container from running, if it concerns the sandbox, a volume, the image or an object.
 func (r *Report) blocked(spec *corev1.Container) *pod.Failure {
 	f := r.Record.Container(spec.Name).Failure
-	if f == nil || f.Class != pod.ClassMissing && !plan.IsPullFailureOf(f, spec.Image) {
+	if f == nil || (f.Class != pod.ClassMissing && !plan.IsPullFailureOf(f, spec.Image)) {
 		f = cmp.Or(r.Record.VolumesFailure, r.Record.Sandbox.Failure)
 	}
-	if latest, exists := r.Observed.Latest(spec.Name); exists && latest.Live() || f == nil {
+	if latest, exists := r.Observed.Latest(spec.Name); (exists && latest.Live()) || f == nil {
 		return nil
 	}
 	if runtimeDown := f.Class == pod.ClassUnavailable && f.Reason != "RegistryUnavailable"; runtimeDown || f.Class == pod.ClassNetwork {

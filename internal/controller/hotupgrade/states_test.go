@@ -126,10 +126,11 @@ func TestEveryTransition(t *testing.T) {
 func unsafeStep(s step) string {
 	does := func(a action) bool { return slices.Contains(s.actions, a) }
 	o := s.observation
+	hasProof := o.newHealthy && (o.newVerified || o.needsNoVerification)
 	switch {
 	case does(markReady) && !o.newHealthy, does(promoteNew) && !s.edit.newHealthy:
 		return "an unhealthy slot is trusted"
-	case does(reportUpgraded) && (!o.newHealthy || !o.newVerified && !o.needsNoVerification):
+	case does(reportUpgraded) && !hasProof:
 		return "the upgrade finishes without proof"
 	case (does(finish) || does(restartOld)) && !o.standbyEmptied:
 		return "the standby slot is not empty yet"

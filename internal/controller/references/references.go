@@ -66,7 +66,8 @@ func newEdit(before, after []objects.Object) edit {
 	for _, o := range before {
 		ref := objects.RefOf(o)
 		e.removed[ref] = e.after.byRef[ref] == nil
-		e.removesValues = e.removesValues || e.removed[ref] && (ref.Kind == objects.Secret || ref.Kind == objects.ConfigMap)
+		hasValues := ref.Kind == objects.Secret || ref.Kind == objects.ConfigMap
+		e.removesValues = e.removesValues || (e.removed[ref] && hasValues)
 	}
 	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))

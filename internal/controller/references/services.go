@@ -29,7 +29,11 @@ type endpoint struct {
 func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 	old, _ := e.before.byRef[ref].(*corev1.Service)
 	next, _ := e.after.byRef[ref].(*corev1.Service)
-	if !hasSelector(old) || !hasSelector(next) || !e.changes(ref) && len(selected(old, e.changedOwners, e.podsBefore)) == 0 {
+	if !hasSelector(old) || !hasSelector(next) {
+		return nil
+	}
+	isAffected := e.changes(ref) || len(selected(old, e.changedOwners, e.podsBefore)) > 0
+	if !isAffected {
 		return nil
 	}
 	was := slices.DeleteFunc(selected(old, e.before.owners, e.podsBefore), func(p endpoint) bool {
@@ -142,7 +146,7 @@ func declares(p *corev1.Pod, port corev1.ServicePort) bool {
 // If the pod's own containers declare no port at all, the pod may also listen on any numeric target.
 func mayServe(p *corev1.Pod, port corev1.ServicePort) bool {
 	hasPorts := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return len(c.Ports) > 0 && !pod.Injected(&c) })
-	return declares(p, port) || targetOf(port).Type == intstr.Int && !hasPorts
+	return declares(p, port) || (targetOf(port).Type == intstr.Int && !hasPorts)
 }
 
 // ingressPath is a host and a path of an Ingress, or its default backend.
@@ -204,6 +208,6 @@ func serviceOf(ingress objects.Ref, backend *networkingv1.IngressServiceBackend)
 func (m *manifests) hasBackend(ingress objects.Ref, backend *networkingv1.IngressServiceBackend) bool {
 	s, declared := m.byRef[serviceOf(ingress, backend)].(*corev1.Service)
 	return declared && (s.Spec.Type == corev1.ServiceTypeExternalName || slices.ContainsFunc(s.Spec.Ports, func(p corev1.ServicePort) bool {
-		return p.Port == backend.Port.Number || p.Name != "" && p.Name == backend.Port.Name
+		return p.Port == backend.Port.Number || (p.Name != "" && p.Name == backend.Port.Name)
 	}))
 }

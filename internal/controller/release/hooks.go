@@ -40,7 +40,7 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 		if old == nil && isPodHook(o) {
 			old = inForce[jobRefOf(o)]
 		}
-		if s.isDue(o) || old != nil && apis.IsUpgradeHook(old.GetAnnotations()) {
+		if s.isDue(o) || (old != nil && apis.IsUpgradeHook(old.GetAnnotations())) {
 			put(&set, o)
 		}
 	}

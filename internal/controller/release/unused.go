@@ -31,7 +31,7 @@ func (s *Stage) unusedHooks(installed, inForce []objects.Object) []objects.Ref {
 		ref := objects.RefOf(o)
 		isCandidate := apis.IsInstallHook(o.GetAnnotations()) && !apis.IsTask(ref.Kind)
 		// A claim may have data from a failed hook, and a Secret that no template names may have been read through the API.
-		isUseUnknown := ref.Kind == objects.Claim || ref.Kind == objects.Secret && !referenced.Has(ref)
+		isUseUnknown := ref.Kind == objects.Claim || (ref.Kind == objects.Secret && !referenced.Has(ref))
 		app := s.apps[pod.Origin(o)]
 		hasRestoredData := app != nil && app.IsRestoring
 		mayBeInUse := isUseUnknown || hasRestoredData || used.Has(ref)

@@ -101,7 +101,8 @@ func (h *History) dropsNewSet() bool {
 // FollowsManifests reports whether every pod simply starts from the manifests, without pins. Callers can then skip ActionFor.
 func (h *History) FollowsManifests() bool {
 	onlyDesired := len(h.Good) == 1 && h.Good[0].Template == h.Desired.Template
-	return len(h.Good) == 0 || onlyDesired && h.State == Settled && !h.AwaitsHook && len(h.Outdated) == 0
+	isIdle := h.State == Settled && !h.AwaitsHook && len(h.Outdated) == 0
+	return len(h.Good) == 0 || (onlyDesired && isIdle)
 }
 
 // findOutdated lists the containers that must restart to get the revision of their pod. It covers revisions that have the same

@@ -43,7 +43,7 @@ func (j *judge) observeSinceFailure() (out sinceFailure) {
 		crashed := slices.ContainsFunc(p.Containers, hasCrashed)
 		switch {
 		case j.RunsGood(p):
-			out.GoodIsAvailable = out.GoodIsAvailable || j.State == Restored && j.isAvailable(p)
+			out.GoodIsAvailable = out.GoodIsAvailable || (j.State == Restored && j.isAvailable(p))
 			out.GoodHasCrashed = out.GoodHasCrashed || crashed
 		case j.State == NoRollback && j.Failure.Overdue && p.name() == j.Failure.Pod:
 			out.StillRuns = !crashed && slices.ContainsFunc(p.Containers, isRunning)

@@ -217,7 +217,8 @@ func (h *History) KeepsRepair() bool { return h.NoRollbackReason == underRepair 
 
 // IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
 func (h *History) IsRetrying() bool {
-	return h.State == Retry || h.StartsFromGood() && h.Release.Retries > 0 && h.Observed.AvailableSince.IsZero()
+	recoversFromRetry := h.StartsFromGood() && h.Release.Retries > 0 && h.Observed.AvailableSince.IsZero()
+	return h.State == Retry || recoversFromRetry
 }
 
 // DeadlineRuns reports whether the deadline is running, so that the revision fails unless a pod becomes available in time.
@@ -239,7 +240,7 @@ func (h *History) IsUndecided() bool {
 
 // hasDoubtfulCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
 func (h *History) hasDoubtfulCandidate() bool {
-	return h.isRecovering() || h.Candidate != nil && h.hasCrashed()
+	return h.isRecovering() || (h.Candidate != nil && h.hasCrashed())
 }
 
 func (h *History) hasCrashed() bool {

@@ -91,7 +91,7 @@ func (h *History) IsGood(template string) bool { return h.find(template) >= 0 }
 
 // IsProven reports whether a good revision or the candidate has the given template.
 func (h *History) IsProven(template string) bool {
-	return h.IsGood(template) || h.Candidate != nil && h.Candidate.Template == template
+	return h.IsGood(template) || (h.Candidate != nil && h.Candidate.Template == template)
 }
 
 // find returns the index of the newest good revision of a template, or -1.
@@ -242,7 +242,7 @@ func (j *judge) confirm(p *Pod, good *Revision) {
 	j.confirmSecrets(p, good)
 	containers := withStartsOf(p, good.Containers)
 	dataIsInDoubt := good.LaterImageRan || slices.Contains(good.MigratedIn, p.name())
-	if maps.Equal(containers, good.Containers) && !dataIsInDoubt || !j.isAvailable(p) {
+	if (maps.Equal(containers, good.Containers) && !dataIsInDoubt) || !j.isAvailable(p) {
 		return
 	}
 	good.Containers = containers
@@ -275,7 +275,7 @@ func (j *judge) dropUnusedRevisions() {
 	var kept []Revision
 	for i, r := range j.Good {
 		inUse := r.Template == j.in.Retain || isInPod(r)
-		if i == len(j.Good)-1 || inUse && j.find(r.Template) == i {
+		if i == len(j.Good)-1 || (inUse && j.find(r.Template) == i) {
 			kept = append(kept, r)
 		}
 	}

@@ -97,7 +97,8 @@ func (j *judge) isNewCrash(c Container, crash Crash) bool {
 	beforeState := crash.At.BootID == j.Observed.Since.BootID && crash.At.Before(j.Observed.Since)
 	beganTrial := j.newStart && c.differs(j.LastGood().Containers[c.Name])
 	byDesign := crash.Clean && (j.Candidate != nil || j.StartsFromGood())
-	isExcused := byDesign || slices.Contains(j.Outdated, crash.ContainerID) || j.State == Retry && crash.GotNewSandbox
+	lostSandboxInRetry := j.State == Retry && crash.GotNewSandbox
+	isExcused := byDesign || slices.Contains(j.Outdated, crash.ContainerID) || lostSandboxInRetry
 	return (!beforeState || beganTrial) && !isExcused
 }
 
@@ -235,7 +236,9 @@ func (j *judge) deadlineFor(c Container) time.Duration {
 func (p *Pod) isStarting() bool {
 	has := func(is func(Container) bool) bool { return slices.ContainsFunc(p.allContainers(), is) }
 	_, hasUnready := p.firstUnready()
-	if p.blockedBy() != "" || has(func(c Container) bool { return c.Pulling }) || p.Down && p.OthersMayBeAtFault && !hasUnready {
+	isPulling := has(func(c Container) bool { return c.Pulling })
+	waitsForOthers := p.Down && p.OthersMayBeAtFault && !hasUnready
+	if p.blockedBy() != "" || isPulling || waitsForOthers {
 		return false
 	}
 	return has(func(c Container) bool { return c.Started })

@@ -41,7 +41,8 @@ func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
 	}
-	resumed := h.Failure != nil && (j.Since != h.Since || h.StartsFromGood() && !j.StartsFromGood())
+	leftGoodRevision := h.StartsFromGood() && !j.StartsFromGood()
+	resumed := h.Failure != nil && (j.Since != h.Since || leftGoodRevision)
 	return Result{History: j.History, Failed: j.cause != nil && j.Failure != nil, Resumed: resumed}
 }
 

@@ -110,9 +110,15 @@ func (j *judge) trackMigrations() {
 // mayHaveMigrated reports whether a container with a writable volume has run for migrationTime in one go, or has completed as an
 // init container.
 func (j *judge) mayHaveMigrated(p *Pod, c Container) bool {
+	if !c.HasData {
+		return false
+	}
+	if c.MayHaveCompleted || c.LongestRun >= migrationTime {
+		return true
+	}
 	// The event of an exit may be late, so an inspection must confirm that the container still runs.
-	return c.HasData && (c.MayHaveCompleted || c.LongestRun >= migrationTime ||
-		!c.RunningSince.IsZero() && j.confirmedAfter(p, pod.FromWallTime(c.RunningSince, j.in.Now), migrationTime))
+	isRunning := !c.RunningSince.IsZero()
+	return isRunning && j.confirmedAfter(p, pod.FromWallTime(c.RunningSince, j.in.Now), migrationTime)
 }
 
 // withChangedImage returns the containers of a pod whose image no container of a good revision has. The other containers need no
@@ -120,7 +126,9 @@ func (j *judge) mayHaveMigrated(p *Pod, c Container) bool {
 func (p *Pod) withChangedImage(good *Revision) []Container {
 	return slices.DeleteFunc(slices.Clone(p.Containers), func(c Container) bool {
 		for _, before := range good.Containers {
-			if c.ImageID != "" && c.ImageID == before.ImageID || c.Image == before.Image && !c.ImageDiffers(before.Inputs) {
+			hasSameID := c.ImageID != "" && c.ImageID == before.ImageID
+			hasSameReference := c.Image == before.Image && !c.ImageDiffers(before.Inputs)
+			if hasSameID || hasSameReference {
 				return true
 			}
 		}

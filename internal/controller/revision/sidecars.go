@@ -40,7 +40,8 @@ func (s *SidecarSets) Excludes(name string) bool { return s != nil && !slices.Co
 
 // isSameAs reports whether two revisions are not known to have different sets. s and other may be nil.
 func (s *SidecarSets) isSameAs(other *SidecarSets) bool {
-	return s == nil || other == nil || slices.Equal(s.InAll, other.InAll) && slices.Equal(s.InSome, other.InSome)
+	isUnknown := s == nil || other == nil
+	return isUnknown || (slices.Equal(s.InAll, other.InAll) && slices.Equal(s.InSome, other.InSome))
 }
 
 // with returns the lists after adding a pod that has the injected sets.

@@ -252,7 +252,11 @@ func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
 // the two revisions may still differ, for example after an edit of patchPodMetadata.
 func (d *decider) isNewest(p *PodState, r pod.SidecarRevision) bool {
 	target, set := d.targetRevision(p), d.Revisions.Of(r)
-	return r.Equal(target) || set != nil && maps.Equal(r.ConfigHashes, target.ConfigHashes) && d.hash(set) == d.hash(d.latest.Set)
+	if r.Equal(target) {
+		return true
+	}
+	hasSameConfig := maps.Equal(r.ConfigHashes, target.ConfigHashes)
+	return set != nil && hasSameConfig && d.hash(set) == d.hash(d.latest.Set)
 }
 
 // hash returns the hash of a set's containers. It caches the result, because a set has few revisions and many pods.

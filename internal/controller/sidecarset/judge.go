@@ -106,8 +106,11 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 	}
 	result := revision.Judge(h, in, &d.out.Requeue)
 	for _, p := range in.Pods {
-		d.notAvailableYet = d.notAvailableYet ||
-			!p.Down && (len(result.Good) == 0 || result.ActionFor(p.Key.Name, "", revision.Reached).Unproven)
+		if d.notAvailableYet || p.Down {
+			continue
+		}
+		hasNoGoodRevision := len(result.Good) == 0
+		d.notAvailableYet = hasNoGoodRevision || result.ActionFor(p.Key.Name, "", revision.Reached).Unproven
 	}
 	return result
 }

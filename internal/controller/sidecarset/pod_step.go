@@ -225,7 +225,7 @@ func (s *podStep) trackAvailability() (changed bool) {
 func (s *podStep) minReady() time.Duration {
 	d, inj := s.decider, s.injection
 	replaces := inj.IntoRunningPod || !inj.LastReadyRevision.IsZero()
-	isFirst := s.action().Unproven || replaces && !d.out.Groups.isVerified(inj.Revision)
+	isFirst := s.action().Unproven || (replaces && !d.out.Groups.isVerified(inj.Revision))
 	if isFirst && d.latest.Set.Annotations[kruise.AnnotationMinReady] == "" {
 		return d.StabilizationPeriod
 	}
@@ -241,7 +241,10 @@ func (s *podStep) action() revision.Action {
 func (s *podStep) deadlineIsPending() bool {
 	d := s.decider
 	aboutToStart := !d.runsCurrentSpec(s.pod, s.injection) && d.waitMessage(s.pod, s.injection) == ""
-	return !s.group.HasStopped() && (s.group.DeadlineRuns() || aboutToStart && s.action().OnTrial)
+	if s.group.HasStopped() {
+		return false
+	}
+	return s.group.DeadlineRuns() || (aboutToStart && s.action().OnTrial)
 }
 
 // trackImmutableChanges records the fields that keep the pod from getting the latest revision, and reports them once.

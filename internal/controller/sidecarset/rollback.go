@@ -45,7 +45,7 @@ func (s *podStep) returnToGoodOrRetry() (changed bool) {
 // mustReturnTo reports whether the pod has to get the last good revision now.
 func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 	d, inj := s.decider, s.injection
-	hasFailed := s.group.StartsFromGood() || s.pod.Release != nil && s.pod.Release.failed()
+	hasFailed := s.group.StartsFromGood() || (s.pod.Release != nil && s.pod.Release.failed())
 	switch {
 	case d.Revisions.Of(good) == nil, !s.pod.StatusCurrent:
 		return false
@@ -57,7 +57,7 @@ func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 		return false
 	}
 	// The update to the good revision can fail too. It is then repeated only after another progress deadline.
-	failedBefore := inj.RolledBackRevision.Equal(good) || inj.Failed && !d.isReached(s.pod, inj.Revision)
+	failedBefore := inj.RolledBackRevision.Equal(good) || (inj.Failed && !d.isReached(s.pod, inj.Revision))
 	return !failedBefore || s.Elapsed(inj.AssignedAt, s.options.Deadline)
 }
 
@@ -90,13 +90,16 @@ func (s *podStep) canReturnInPlace(good *kruise.SidecarSet) bool {
 func (s *podStep) isAbandoned() bool {
 	d := s.decider
 	group, wasJudged := d.latest.Groups[GroupOf(s.pod.Pod)]
-	unproven := !stayedReady(s.injection) || wasJudged && (len(group.Good) == 0 || s.action().OnTrial)
+	isOnTrial := wasJudged && (len(group.Good) == 0 || s.action().OnTrial)
+	unproven := !stayedReady(s.injection) || isOnTrial
 	if s.pod.Ready || !s.pod.isObservable() || !unproven || !runsForever(s.pod.Pod) || s.options.OnFailure == apps.OnFailureHold {
 		return false
 	}
 	return slices.ContainsFunc(Describe(d.Revisions, s.injection, s.pod.Describe), func(c revision.Container) bool {
 		hangs := c.Started && !c.Ready && !stayedReady(s.injection)
-		return len(c.Crashes) > 1 && !c.Ready || c.CreateError != "" || hangs && s.DeadlinePassed(s.injection.AssignedAt)
+		keepsCrashing := len(c.Crashes) > 1 && !c.Ready
+		keepsFailing := keepsCrashing || c.CreateError != ""
+		return keepsFailing || (hangs && s.DeadlinePassed(s.injection.AssignedAt))
 	})
 }
 

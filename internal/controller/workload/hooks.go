@@ -147,7 +147,7 @@ func (j *job) describeHookRun() {
 		j.out.wakeAt(j.in.Now)
 	}
 	hasCrashed := len(j.failed) > 0 || slices.ContainsFunc(j.pods, func(p OwnedPod) bool { return p.Restarts > 0 })
-	j.out.HookIsSlow = hasCrashed || j.run.Result == nil && j.out.reached(j.run.Started.Expiry(slowHook, j.in.Now), j.in.Now)
+	j.out.HookIsSlow = hasCrashed || (j.run.Result == nil && j.out.reached(j.run.Started.Expiry(slowHook, j.in.Now), j.in.Now))
 }
 
 // HookResult reports whether the workloads and hooks that wait for a hook may start, and whether the hook has failed.

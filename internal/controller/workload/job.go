@@ -91,7 +91,7 @@ func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
 		ordinal := ordinalOf(owned.Pod)
 		j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
 		// An interrupted pod is deleted, and like any deleted pod it is replaced without counting as a failure.
-		isDeleted := owned.Terminating || owned.Interrupted && run.Result == nil
+		isDeleted := owned.Terminating || (owned.Interrupted && run.Result == nil)
 		if ordinal >= run.FirstOrdinal && !isDeleted {
 			j.pods = append(j.pods, owned)
 		}

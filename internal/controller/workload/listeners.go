@@ -70,7 +70,7 @@ func (r *reconciler) cannotTellStart() bool {
 		return true
 	}
 	mayListen := func(rep *replica) bool {
-		return rep.Listening.State == pod.PortsUnreadable || rep.Listening.State == pod.PortsUnchecked && rep.ready()
+		return rep.Listening.State == pod.PortsUnreadable || (rep.Listening.State == pod.PortsUnchecked && rep.ready())
 	}
 	return r.listenerCheck() != pod.AwaitListeners && !r.anyRegular(mayListen)
 }

@@ -88,7 +88,7 @@ func (r *reconciler) existing() []*replica {
 }
 
 func (r *reconciler) podsToJudge() (pods []revision.Pod) {
-	waitsByDesign := r.recreate && r.hasOldPods() || r.rollout.History.Copy.IsBusy()
+	waitsByDesign := (r.recreate && r.hasOldPods()) || r.rollout.History.Copy.IsBusy()
 	for _, rep := range r.existing() {
 		p := revision.Pod{
 			View:       rep.View,
@@ -138,7 +138,7 @@ func (r *reconciler) hasDeclaredValues(rep *replica) bool {
 // hasOldPods reports whether some pod is stopping, or has yet to get its update.
 func (r *reconciler) hasOldPods() bool {
 	for _, owned := range r.in.OwnedPods {
-		if owned.Postponed || !owned.Admitted && !owned.AwaitsAdmission {
+		if owned.Postponed || (!owned.Admitted && !owned.AwaitsAdmission) {
 			return true
 		}
 	}

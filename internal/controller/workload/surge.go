@@ -87,5 +87,5 @@ func (r *reconciler) rolloutNeedsSurge() bool {
 		return false // a stopped workload runs nothing
 	}
 	// If the target is already failing, a new surge pod would only repeat the attempt.
-	return r.surge.exists || !r.anyRegular(r.updatedButUnavailable) && !r.awaitsFirstReading()
+	return r.surge.exists || (!r.anyRegular(r.updatedButUnavailable) && !r.awaitsFirstReading())
 }

@@ -70,7 +70,7 @@ func (r *reconciler) remainingBudget() budget {
 		remaining.downtime = 0 // like the StatefulSet controller, scale down first
 	}
 	for _, rep := range r.regular {
-		if rep.SidecarsUpdating || !rep.available && !r.awaitsEarlierUpdate(rep) {
+		if rep.SidecarsUpdating || (!rep.available && !r.awaitsEarlierUpdate(rep)) {
 			remaining.downtime--
 		}
 		if r.updatedButUnavailable(rep) && !rep.awaitsPredecessors {
