@@ -14,7 +14,7 @@ func allStates() []State { return []State{Settled, Trial, NoRollback, Restored, 
 
 // The guide's table may name several states in one row, or "any".
 func TestGuideHasTheTransitionsOfTheCode(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/rollbacks.md")
+	guide, err := os.ReadFile("../../../docs/rollback-rules.md")
 	require.NoError(t, err)
 	_, table, found := strings.Cut(string(guide), "| in the state | when | the next state is |\n|---|---|---|\n")
 	require.True(t, found)
