@@ -154,7 +154,7 @@ func TestAdviceForAFailedBuildIsToPinTheEarlierBuild(t *testing.T) {
 		r.findBuild(apps.KeyOf(r.web))
 		r.advance(2 * time.Minute)
 		text := chat.take("chat")[0]
-		require.Regexp(r, "Next: push a corrected build, or pin the earlier build in the manifests as app:1@sha256:[0-9a-f]{64};", text)
+		require.Regexp(r, "Next: push a corrected build, or name the earlier build in the manifests as app:1@sha256:[0-9a-f]{64};", text)
 		require.NotContains(r, text, newBuild)
 
 		r.mainContainer().Image = "app:bad"

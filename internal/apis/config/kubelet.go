@@ -161,9 +161,9 @@ func policyFor(path string) settingPolicy {
 	case "failSwapOn", "failCgroupV1":
 		return settingPolicy{equivalent: "false", reason: "nodelet runs with swap and with cgroup v1"}
 	case "cpuManagerPolicy", "topologyManagerPolicy":
-		return settingPolicy{equivalent: "none", reason: "nodelet does not pin containers to CPUs or NUMA nodes"}
+		return settingPolicy{equivalent: "none", reason: "nodelet does not bind containers to CPUs or NUMA nodes"}
 	case "memoryManagerPolicy":
-		return settingPolicy{equivalent: "None", reason: "nodelet does not pin containers to NUMA nodes"}
+		return settingPolicy{equivalent: "None", reason: "nodelet does not bind containers to NUMA nodes"}
 	case "oomScoreAdj":
 		return settingPolicy{reason: "set OOMScoreAdjust in the systemd unit"}
 	case "logging.flushFrequency":

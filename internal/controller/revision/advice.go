@@ -108,11 +108,11 @@ func (h *History) wayBack(m Manifest) string {
 	if len(builds) == 0 {
 		return "revert the manifests"
 	}
-	pin := "pin the earlier build in the manifests as " + strings.Join(builds, " and ")
+	nameBuilds := "name the earlier build in the manifests as " + strings.Join(builds, " and ")
 	if len(builds) < len(h.Failure.Changed) {
-		return "revert the other changes and " + pin
+		return "revert the other changes and " + nameBuilds
 	}
-	return pin
+	return nameBuilds
 }
 
 // earlierBuilds names the good build of each tag that the manifests have kept, and that has moved to another build.
