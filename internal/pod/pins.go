@@ -11,7 +11,8 @@ import (
 // PinsAnnotation holds the [Pins] of a pod. Only the pod manager writes it, and never into a declared pod.
 const PinsAnnotation = "nodelet.dev/pins"
 
-// Pins make a pod start from a stored revision instead of today's tags and ConfigMaps.
+// Pins make a pod start from a stored revision instead of today's tags and ConfigMaps. They are unrelated to the pins that
+// protect images from garbage collection, which are the only pins that the manual and the messages name.
 type Pins struct {
 	// Containers has the inputs for the next start of each pinned container. A pin alone restarts nothing.
 	Containers map[string]Inputs `json:"containers,omitempty"`

@@ -8,7 +8,8 @@
 // # The stages of an object
 //
 // A source delivers all its objects whenever a file changes. These are the declared objects. The other controllers get the objects
-// in force. Without Helm annotations, the two are the same. With them, [Stage.Accept] (stage.go) takes an object through five steps:
+// in force. [Stage.Accept] (stage.go) takes every object through five steps. Steps 2, 4 and 5 change only a manifest that has Helm
+// annotations, so for other manifests the objects in force are the declared objects.
 //
 //  1. Compare (delivery.go). The stage finds the origins, which are the files or the URL, whose objects have changed. For each
 //     origin it collects the manifest, which has the declared objects, and the installed objects, which earlier releases have put
@@ -43,6 +44,9 @@
 // A kept object stays until a command deletes it, its file is removed, or its application keeps too many hooks (excess_hooks.go).
 // Some Secrets even survive their file. They are then unowned: in force, but part of no release (unowned.go). No manifest can bring
 // kept and unowned objects back, so a backup needs them (restore.go). history.go reports all this for nodelet rollout history.
+//
+// An object can also outlast its manifest outside this package. A source delivers the earlier objects of a file that it has rejected
+// (internal/source/invalid.go), and a removed object stays while a good revision needs it ("Removed objects" in docs/rollback-rules.md).
 //
 // # Versions
 //
