@@ -61,7 +61,10 @@ func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 
 func (w *podWorker) shouldStartBatch(p plan.Plan) bool {
 	b := &w.batch
-	if b.notBefore.Until(w.now) > 0 || w.checkpoint.err != nil && !w.mayActWithoutFlush() {
+	waitsForDisk := w.checkpoint.err != nil && !w.mayActWithoutFlush()
+	// Termination proceeds on a full disk, but begins only with the plan that follows this inspection (invariant INV-42).
+	inspectsForStop := p.InspectFirst && w.podState.Stop != nil
+	if b.notBefore.Until(w.now) > 0 || waitsForDisk && !inspectsForStop {
 		return false
 	}
 	inspectionRequested := !b.inspectAfter.IsZero() && (b.inspectedAt.IsZero() || b.inspectedAt.Before(b.inspectAfter))

@@ -151,6 +151,28 @@ func TestFullDiskAllowsTermination(t *testing.T) {
 	})
 }
 
+// Termination begins with an inspection, which must not wait for a flush that keeps failing.
+func TestFullDiskAllowsTerminationAfterFailedFlush(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
+		p := newPod("p")
+		other := p.Spec.Containers[0]
+		other.Name = "other"
+		p.Spec.Containers = append(p.Spec.Containers, other)
+		queue := b.start(p)
+		b.settle()
+		b.disk.setFull(true)
+		b.exit(p.UID, "other", 1)
+		b.sendStatus(queue, p)
+		time.Sleep(time.Minute)
+		starts := b.callCount("start")
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		b.settle()
+		require.Equal(b, []string{"main 30s"}, b.stopCalls())
+		require.Len(b, b.sink.finishedPods(), 1)
+		require.Equal(b, starts, b.callCount("start"))
+	})
+}
+
 // An idle worker with an unflushed decision does not spin on a full disk.
 func TestFullDiskWhileIdle(t *testing.T) {
 	withWorkers(t, func(b *fixture) {

@@ -21,6 +21,7 @@ func TestMain(m *testing.M) {
 // TestSimulator runs random simulations. A failure prints the command that replays it.
 func TestSimulator(t *testing.T) {
 	runSeeds(t, defaultSeeds, nil)
+	runSeed(t, t.Name(), 17916522, nil) // a pod is deleted on a full disk, after its worker's flush has failed
 }
 
 // simulate runs the simulation for one seed, and returns its failure or "". If set, with adds optional models.
