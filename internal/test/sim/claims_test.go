@@ -25,6 +25,7 @@ import (
 // claim with the CLI, its data is kept and every pod of the claim gets that data (INV-31). See TestSimulator.
 func TestClaims(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withClaims(t))
+	runSeed(t, t.Name(), 17916418, withClaims(t)) // the state file is lost during a preStop hook, and an outage interrupts the next run
 }
 
 func withClaims(t *testing.T) func(*simulation, uint64) {

@@ -354,6 +354,7 @@ func (t *oracle) recordLost(p *podOracle) {
 	for _, r := range p.runs {
 		r.running, r.exit, r.superseded, r.exitSeenAt, r.hooks = agentKnowledge{}, agentKnowledge{}, false, 0, nil
 		r.stopping, r.updatedInPlace = false, false
+		r.preStopRuns, r.preStopDoneStored = 0, false // the next run counts as the first, and is repeated if it is interrupted
 		r.probeResults, r.storedProbeResults = pod.ProbeResults{}, pod.ProbeResults{}
 	}
 }
