@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
+	"strings"
 	"time"
+
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/pod"
@@ -21,6 +25,10 @@ type suspensions struct {
 	confirmedStopped map[string]bool
 	// podsStoppedReported is set when the agent lets a drain or shutdown proceed.
 	podsStoppedReported bool
+	// rolledBack is set once crashes have rolled the Deployment back. The rollback and its retries update the pods.
+	rolledBack bool
+	// replacedWhileEvicted holds the evicted pods that such an update has replaced.
+	replacedWhileEvicted []types.UID
 }
 
 func newSuspensions(w *simulation) *suspensions {
@@ -54,7 +62,8 @@ func (s *suspensions) isEvicted(name string) bool {
 	return evicted
 }
 
-// runRound mixes commands with faults, and then resumes all pods. They must keep their UIDs.
+// runRound mixes commands with faults, and then resumes all pods. They must keep their UIDs, unless an update has
+// replaced them while they were evicted.
 func (s *suspensions) runRound() {
 	w, c := s.w, s.w.chaos
 	before := c.runningContainers()
@@ -78,7 +87,7 @@ func (s *suspensions) runRound() {
 	}
 	s.resumeAll()
 	for _, old := range before {
-		if now := w.runningLocal(old.key.Name, old.Name); now.uid != old.uid {
+		if now := w.runningLocal(old.key.Name, old.Name); now.uid != old.uid && !slices.Contains(s.replacedWhileEvicted, old.uid) {
 			w.violate("suspension", "%s resumed as %s", old.uid, now.uid)
 		}
 	}
@@ -179,6 +188,20 @@ func (s *suspensions) reboot() {
 func (s *suspensions) evict() {
 	if p := s.w.evictAny(); p != nil {
 		s.evicted[p.Name] = true
+	}
+}
+
+// onEvent ends the eviction of a pod that a rollback or its retry replaces. An update always replaces an evicted pod, and only
+// node pressure would keep the new pod from starting. This scenario reports no pressure.
+func (s *suspensions) onEvent(e podmanager.RecordEvent) {
+	s.rolledBack = s.rolledBack || e.Reason == "RolledBack"
+	name := e.Object.Name
+	updatesPod := s.rolledBack && strings.HasPrefix(name, "web-")
+	if e.Reason == "Replacing" && updatesPod && s.evicted[name] {
+		s.replacedWhileEvicted = append(s.replacedWhileEvicted, e.Object.UID)
+		delete(s.evicted, name)
+		delete(s.volumesCleared, name)
+		s.forgetResumed()
 	}
 }
 

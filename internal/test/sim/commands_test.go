@@ -33,6 +33,7 @@ const commandSeeds = defaultSeeds / 5
 func TestCommands(t *testing.T) {
 	runSeeds(t, commandSeeds, withCommands)
 	runSeed(t, t.Name(), 589465611, withCommands) // the pull for the debug container fails
+	runSeed(t, t.Name(), 17916562, withCommands)  // a rollback replaces an evicted pod
 }
 
 func withCommands(w *simulation, _ uint64) {
@@ -271,9 +272,13 @@ func (c *commands) completedRuns(image string) (runs int) {
 }
 
 func (c *commands) onEvent(e podmanager.RecordEvent) {
-	if c != nil && e.Reason == podmanager.ReasonDebugContainerFailed {
+	if c == nil {
+		return
+	}
+	if e.Reason == podmanager.ReasonDebugContainerFailed {
 		c.debuggerFailed = true
 	}
+	c.suspensions.onEvent(e)
 }
 
 // debug checks that a debug container runs to completion once, although no manifest declares it. A fault may prevent its start,
