@@ -102,6 +102,7 @@ type run struct {
 	restartToken        string           // token of the request that restarts it
 	probeResults        pod.ProbeResults // in the agent's memory
 	storedProbeResults  pod.ProbeResults
+	reportedReady       bool // in the last published status
 }
 
 // stopRequest is a request to terminate a pod.

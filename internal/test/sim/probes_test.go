@@ -211,9 +211,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 		if r.c.statusID() != s.ContainerID {
 			continue
 		}
-		if k.flushErr == nil && s.Ready && r.probeResults.Readiness != r.storedProbeResults.Readiness {
-			t.w.violate("INV-10", "%s of %s is reported as ready=%t before that result is on disk", r.c.ID, p.uid, s.Ready)
-		}
+		r.checkReadyIsStored(k, s.Ready)
 		h := k.rec().Containers[s.Name].PostStart
 		postStartDone := pod.HookOf(spec, pod.PostStart) == nil || h.ContainerID != r.c.ID || h.Stage == pod.HookDone
 		started := postStartDone && (spec.StartupProbe == nil || r.probeResults.Startup == pod.Passed)
@@ -229,6 +227,25 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 			t.w.violate("INV-10", "%s of %s is reported with started=%t ready=%t, but its probe results are %+v", r.c.ID, p.uid, *s.Started, s.Ready, r.probeResults)
 		}
 	}
+}
+
+// checkReadyIsStored checks that a container is reported as ready only when that result is on disk, unless the disk is full (INV-10).
+func (r *run) checkReadyIsStored(k *worker, ready bool) {
+	unstored := k.flushErr == nil && r.probeResults.Readiness != r.storedProbeResults.Readiness
+	if ready && unstored && !r.recoveredBeforeStop(k) {
+		k.a.w.violate("INV-10", "%s of %s is reported as ready before that result is on disk", r.c.ID, k.uid)
+	}
+	r.reportedReady = ready
+}
+
+// recoveredBeforeStop reports whether a probe failure was stored but never reported, while the worker waits for the inspection that
+// begins a grace period. That is the limit "recovery before a stop". The worker flushes nothing during that wait, so it does not know
+// that the store has committed the failure.
+func (r *run) recoveredBeforeStop(k *worker) bool {
+	stop, suspension := k.rec().Stop, k.rec().Suspension
+	gracePending := stop != nil && stop.GracePending || suspension != nil && suspension.GracePending
+	failureUnreported := r.reportedReady && r.storedProbeResults.Readiness == pod.Failed
+	return gracePending && failureUnreported && k.operationsInFlight > 0
 }
 
 // ready reports whether a container is reported as ready.

@@ -31,6 +31,7 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	// A cancelled call creates its sandbox late, and the next pod adopts that sandbox.
 	runSeed(t, t.Name(), 712653409, with)
 	runSeed(t, t.Name(), 227026612, with) // the limit "stalled trial"
+	runSeed(t, t.Name(), 17916449, with)  // the limit "recovery before a stop"
 }
 
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
