@@ -122,6 +122,9 @@ func (k *updateChecks) checkReplacementPodFits(p *corev1.Pod, why pod.Wait) {
 
 // recordStopDecision records that a pod changes to next, or is deleted if next is nil. It reports whether that disrupts a serving pod.
 func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disrupts bool) {
+	if next == nil {
+		k.forgetUnseenCrashes(uid)
+	}
 	for _, c := range k.w.oracle.runningContainers(uid) {
 		s := k.workloadOf(c.key.Name)
 		if next != nil && imageOf(&next.Spec) == c.Image {
@@ -256,6 +259,12 @@ func (k *updateChecks) onExit(c *container) {
 		}
 	}
 	k.crashes = append(k.crashes, c.run)
+}
+
+// forgetUnseenCrashes drops the crashes that the agent has not seen when it deletes their pod. The pod's worker still sees them,
+// but a terminating pod no longer counts for or against its revision.
+func (k *updateChecks) forgetUnseenCrashes(uid types.UID) {
+	k.crashes = slices.DeleteFunc(k.crashes, func(r *run) bool { return r.c.uid == uid && r.exitSeenAt == 0 })
 }
 
 func (k *updateChecks) observedCrashes(uid types.UID, image string) (count int) {

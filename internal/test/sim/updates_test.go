@@ -31,6 +31,8 @@ func TestUpdates(t *testing.T) {
 	runSeed(t, t.Name(), 712653243, withUpdates(t))
 	// A reboot interrupts an image that may have migrated data, and the next version cannot start.
 	runSeed(t, t.Name(), 712653447, withUpdates(t))
+	// A scale-down deletes a pod before the agent has seen its third crash.
+	runSeed(t, t.Name(), 17916480, withUpdates(t))
 }
 
 func withUpdates(t *testing.T) func(*simulation, uint64) {
