@@ -58,7 +58,12 @@ func (a *agent) prepull(images map[string]pod.PrePullOptions) {
 		return
 	}
 	p.desired = desired
+	statesBefore := len(p.states)
 	maps.DeleteFunc(p.states, func(image string, _ pod.ImageState) bool { return !slices.Contains(desired, image) })
+	if len(p.states) < statesBefore {
+		// Like the production prepuller, report that an image has left the list. Garbage collection may now remove that image.
+		a.after(0, func() { a.handle(podmanager.ImagesPulled{States: maps.Clone(p.states)}) })
+	}
 	for _, image := range desired {
 		if !p.states[image].Present {
 			a.pull(image)
