@@ -132,6 +132,16 @@ func (m *claimModel) lastServed(dir *directory) string {
 	return ""
 }
 
+// startedOnDataWithout reports whether a container has started on the claim's data before the given build has written to that data.
+// Writes that a restore has displaced are no longer part of the data.
+func (m *claimModel) startedOnDataWithout(c *container, build string) bool {
+	if m == nil {
+		return false
+	}
+	start := slices.IndexFunc(m.dir.writes, func(x *write) bool { return x.c == c })
+	return start >= 0 && !slices.ContainsFunc(m.dir.writes[:start], func(x *write) bool { return x.build() == build })
+}
+
 func (m *claimModel) onStart(c *container) {
 	if m == nil || !mountsClaim(c) {
 		return

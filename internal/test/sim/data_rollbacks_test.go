@@ -15,6 +15,7 @@ import (
 // Every container writes to the claim when it starts, so every new build migrates the data. claimModel checks INV-47.
 func TestDataRollbacks(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
+	runSeed(t, t.Name(), 17916589, withDataRollbacks(t)) // the migrating release is postponed before it was ready, and its claim is restored
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {

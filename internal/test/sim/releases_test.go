@@ -197,6 +197,7 @@ func (r *releases) releaseBad() {
 }
 
 // releaseMigration releases a build that runs long enough to migrate its data. The old build must not get that data.
+// It may start again only if a restore has displaced that data.
 func (r *releases) releaseMigration() {
 	w, next := r.w, r.served
 	next.image, next.build = "app:migrates", qualityLate+"-migrates"
@@ -209,7 +210,7 @@ func (r *releases) releaseMigration() {
 		for _, run := range w.oracle.pod(uid).runsOf(releasedContainer) {
 			if name := run.c.key.Name; run.c.build() == next.build {
 				migrated[name] = true
-			} else if migrated[name] {
+			} else if migrated[name] && !w.claim.startedOnDataWithout(run.c, next.build) {
 				w.violate("migration", "%s starts %s on the data of %s", name, run.c.build(), next.build)
 			}
 		}
