@@ -194,13 +194,25 @@ func (r *rollouts) stabilizationPeriod(s *desiredSet) time.Duration {
 const minRetryDelay = 45 * time.Second
 
 // mayRetry reports whether a pod may get a version again from which it was rolled back: if that only waited for something,
-// if the restored version has had the time to serve, or if it has started and does not work either.
+// if the restored version has had the time to serve, or if the restored version fails too.
 func (r *rollouts) mayRetry(p *rolloutPod, s *desiredSet) bool {
 	if p.history(s.name).rolledBackBeforeTrial && r.anyWasAvailable {
 		return true // the trial begins when the restored version becomes the first good revision
 	}
-	rolledBackAt := p.history(s.name).rolledBackAt
-	return r.postponed[s.name] || r.w.now-rolledBackAt >= minRetryDelay || !p.available && r.lastStart(p, r.setByName(s.name)) > rolledBackAt
+	return r.postponed[s.name] || r.w.now-p.history(s.name).rolledBackAt >= minRetryDelay || r.restoredVersionFails(p, s)
+}
+
+// maxBlockedTime is how long a pod may be down because the good revision cannot start. The good revision has then failed too.
+const maxBlockedTime = 15 * time.Second
+
+// restoredVersionFails reports whether a pod has been rolled back in vain: the restored version has started and does not work either,
+// or has waited for maxBlockedTime for an image that the node has lost. It is called when the pod has just left the restored version.
+func (r *rollouts) restoredVersionFails(p *rolloutPod, s *desiredSet) bool {
+	h := p.history(s.name)
+	hasStarted := r.lastStart(p, r.setByName(s.name)) > h.rolledBackAt
+	lacksImage := func(c desiredSidecar) bool { return r.unpullableUntil[c.Image] > h.rolledBackAt }
+	cannotStart := h.previous != nil && slices.ContainsFunc(h.previous.containers, lacksImage)
+	return !p.available && (hasStarted || cannotStart && r.w.now-h.rolledBackAt >= maxBlockedTime)
 }
 
 // keepsShare reports whether a pod counts against maxUnavailable because it was rolled back. Otherwise a bad version would visit

@@ -59,6 +59,7 @@ func TestRollouts(t *testing.T) {
 	runSeed(t, t.Name(), 712653391, withRollouts) // a new pod cannot pull its sidecar for a while, under NotUpdate
 	runSeed(t, t.Name(), 712653240, withRollouts) // the limit "endless return"
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions
+	runSeed(t, t.Name(), 17916562, withRollouts)  // the image of the good revision is gone, and cannot be pulled
 }
 
 func newRollouts(w *simulation, seed uint64) *rollouts {
