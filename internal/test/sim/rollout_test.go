@@ -60,6 +60,9 @@ func TestRollouts(t *testing.T) {
 	runSeed(t, t.Name(), 712653240, withRollouts) // the limit "endless return"
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions
 	runSeed(t, t.Name(), 17916562, withRollouts)  // the image of the good revision is gone, and cannot be pulled
+	// A hot upgrade fails and must not be repeated at once. The planted fault sidecarset/rolled-back-revision-retried needs such a run.
+	runSeed(t, t.Name(), 79, withRollouts)
+	runSeed(t, t.Name(), 125, withRollouts)
 }
 
 func newRollouts(w *simulation, seed uint64) *rollouts {
