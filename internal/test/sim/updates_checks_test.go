@@ -244,21 +244,30 @@ func (k *updateChecks) onExit(c *container) {
 	if !c.run.selfExited || k.w.agent == nil || k.w.oracle.pod(c.uid).faultsUntil >= k.w.now {
 		return
 	}
+	if !k.otherWorkloadMayBeStarting(c) {
+		k.crashes = append(k.crashes, c.run)
+	} else if s := k.workloadOf(c.key.Name); s == k.app && k.w.now < s.retryEndsBy {
+		s.retryEndsBy = s.retryStartedAt + progressDeadline + revertBound
+	}
+}
+
+// otherWorkloadMayBeStarting reports whether a pod outside the container's workload is not ready, or has a rollout under way.
+func (k *updateChecks) otherWorkloadMayBeStarting(c *container) bool {
 	ready := k.reportedReady()
 	for _, other := range k.w.agent.workers {
 		runsDesired := func(x *container) bool { return x.uid == other.uid && x.Image == imageOf(&other.desired.Spec) }
 		if k.workloadOf(other.desired.Name) != k.workloadOf(c.key.Name) && !slices.ContainsFunc(ready, runsDesired) {
-			return
+			return true
 		}
 	}
 	for _, s := range k.allWorkloads() {
 		pullable := !strings.HasPrefix(s.observedImage, "bad") && slices.Contains(k.w.agent.pulls.desired, s.observedImage)
 		young := k.pods(s, func(x *container) bool { return x.alive && k.w.now-x.run.startedAt < availableAfter })
 		if s != k.workloadOf(c.key.Name) && (pullable || len(young) > 0) {
-			return // its rollout is under way
+			return true
 		}
 	}
-	k.crashes = append(k.crashes, c.run)
+	return false
 }
 
 // forgetUnseenCrashes drops the crashes that the agent has not seen when it deletes their pod. The pod's worker still sees them,
@@ -296,7 +305,7 @@ func (k *updateChecks) recordCrashLoops(a *agent) {
 
 // onRetry lets the failed version of a workload reach pods again.
 func (k *updateChecks) onRetry(s *testWorkload) {
-	s.retryEndsBy = k.w.now + retryBound
+	s.retryStartedAt, s.retryEndsBy = k.w.now, k.w.now+retryBound
 	delete(k.failed, s.observedImage)
 	k.crashes = slices.DeleteFunc(k.crashes, func(r *run) bool { return r.c.Image == s.observedImage })
 }

@@ -36,6 +36,8 @@ func TestUpdates(t *testing.T) {
 	// A revert needs an image that was pulled for an earlier update, and has been collected since.
 	runSeed(t, t.Name(), 17916543, withUpdates(t))
 	runSeed(t, t.Name(), 17916438, withUpdates(t))
+	// The crashes in a retry do not count while the database is starting, so the retry lasts until its progress deadline.
+	runSeed(t, t.Name(), 17916511, withUpdates(t))
 }
 
 func withUpdates(t *testing.T) func(*simulation, uint64) {
@@ -51,6 +53,8 @@ const (
 	revertBound = 45 * time.Second
 	// retryBound covers a retry that misses its deadline of one minute, and the return to the good version.
 	retryBound = time.Minute + revertBound
+	// progressDeadline is the Deployment's. It ends a retry whose crashes do not count.
+	progressDeadline = 150 * time.Second
 	// The node has room for the largest good versions of all pods, but not also for "neighbor", a pod that competes for
 	// CPU.
 	nodeMilliCPU, baseMilliCPU, maxMilliCPU, maxReplicas = 4000, 300, 600, 4
@@ -92,8 +96,8 @@ type testWorkload struct {
 	minReplicas, observedReplicas int
 	observedImage                 string // likewise
 	surgeSkipped                  bool
-	// retryEndsBy is when the last retry of a bad version must be over.
-	retryEndsBy simTime
+	// retryStartedAt is when the last retry of a bad version began, and retryEndsBy is when that retry must be over.
+	retryStartedAt, retryEndsBy simTime
 }
 
 // updates models the user who edits the manifests of TestUpdates.
@@ -348,7 +352,7 @@ func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object)
 	t.Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.claim}
 	rolling := &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt(s.maxUnavailable))}
 	return &appsv1.Deployment{ObjectMeta: fileMeta(s.name), Spec: appsv1.DeploymentSpec{
-		Replicas: replicas, Template: t, MinReadySeconds: minReady, ProgressDeadlineSeconds: new(int32(150)),
+		Replicas: replicas, Template: t, MinReadySeconds: minReady, ProgressDeadlineSeconds: new(int32(progressDeadline.Seconds())),
 		Strategy: appsv1.DeploymentStrategy{RollingUpdate: rolling},
 	}}, data
 }
