@@ -16,6 +16,7 @@ import (
 func TestDataRollbacks(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
 	runSeed(t, t.Name(), 17916589, withDataRollbacks(t)) // the migrating release is postponed before it was ready, and its claim is restored
+	runSeed(t, t.Name(), 17916458, withDataRollbacks(t)) // the limit "unconfirmed migration"
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {

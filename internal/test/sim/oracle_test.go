@@ -88,6 +88,7 @@ type run struct {
 	running, exit       agentKnowledge // whether the agent knows of the start and of the exit
 	replaced            agentKnowledge // whether the agent knows of the decision to replace it
 	inRuntime           bool
+	runningSeenAt       simTime // when the last inspection began that showed it running
 	exitSeenAt          simTime // when an agent first observed the exit
 	probeFailed         bool
 	superseded          bool // it was stopped to be replaced
@@ -272,7 +273,7 @@ func (t *oracle) recordObservation(uid types.UID, o pod.Observation) {
 				continue
 			}
 			if c.State == pod.StateRunning {
-				r.running.seenByGeneration = t.w.agentGeneration
+				r.running.seenByGeneration, r.runningSeenAt = t.w.agentGeneration, o.TakenAt.Sub(epoch)
 			}
 			if newest, _ := o.Latest(c.Name); c.State == pod.StateExited && newest.ID == c.ID {
 				r.running.seenByGeneration, r.exit.seenByGeneration = t.w.agentGeneration, t.w.agentGeneration

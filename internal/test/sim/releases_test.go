@@ -122,6 +122,8 @@ type releases struct {
 	trials trialCheck
 	// startWasPostponed is set if the last release has kept the template, and has been postponed.
 	startWasPostponed bool
+	// unconfirmed holds the containers that no inspection had shown running for migrationTime when their release was postponed.
+	unconfirmed []*container
 	// crashesWithoutBackend counts by pod name how often a release of qualityLate has crashed because the backend was not ready.
 	crashesWithoutBackend map[string]int
 	// disturbedUntil is when the faults of the runtime end that came with the last release.
@@ -209,7 +211,7 @@ func (r *releases) releaseMigration() {
 	for _, uid := range w.oracle.order {
 		for _, run := range w.oracle.pod(uid).runsOf(releasedContainer) {
 			if name := run.c.key.Name; run.c.build() == next.build {
-				migrated[name] = true
+				migrated[name] = migrated[name] || !slices.Contains(r.unconfirmed, run.c)
 			} else if migrated[name] && !w.claim.startedOnDataWithout(run.c, next.build) {
 				w.violate("migration", "%s starts %s on the data of %s", name, run.c.build(), next.build)
 			}
@@ -217,6 +219,21 @@ func (r *releases) releaseMigration() {
 	}
 	if len(migrated) == 0 {
 		w.violate("migration", "no pod has started %s", next.build)
+	}
+}
+
+func (r *releases) onEvent(e podmanager.RecordEvent) {
+	if r != nil && e.Reason == "RolloutPostponed" {
+		r.recordUnconfirmed()
+	}
+}
+
+// recordUnconfirmed records the limit "unconfirmed migration" in INVARIANTS.md.
+func (r *releases) recordUnconfirmed() {
+	for _, c := range r.w.node.containers {
+		if c.alive && c.run.runningSeenAt-c.run.startedAt < migrationTime {
+			r.unconfirmed = append(r.unconfirmed, c)
+		}
 	}
 }
 
