@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -49,6 +50,8 @@ type recordedRuntime struct {
 	// PullErrors has the registry's answer for each image that could not be pulled.
 	PullErrors map[string]string `json:"pullErrors,omitempty"`
 	Steps      []runtimeStep     `json:"steps"`
+	// ClaimDirs has the identity of the directory of each claim and each copy, by NAMESPACE/NAME.
+	ClaimDirs map[string]string `json:"claimDirs,omitempty"`
 }
 
 // runtimeStep starts or stops the sandbox or container ID. A step without a configuration and an exit code stops a sandbox.
@@ -145,6 +148,11 @@ func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAg
 		for recordedID, id := range ids {
 			moves = append(moves, recordedID, id)
 		}
+		for claim, recordedID := range recorded.ClaimDirs {
+			claimDir := filepath.Join(s.cfg.RootDirectory, "claims", claim)
+			require.NoError(s, os.MkdirAll(claimDir, 0o700))
+			moves = append(moves, recordedID, releasedDirIdentity(s, claimDir))
+		}
 		move, shift := strings.NewReplacer(moves...), s.clock.Now().Boot-recorded.StoppedAt.Boot
 		rewriteState(s, state, func(text string) string { return shiftBootClock(s, move.Replace(text), shift) })
 		require.NoError(s, os.Rename(state, filepath.Join(s.cfg.RootDirectory, stateFile)))
@@ -212,6 +220,18 @@ func (s *testAgent) replay(recorded recordedRuntime, move *strings.Replacer) map
 	}
 	s.advance(time.Until(recorded.StoppedAt.Wall))
 	return ids
+}
+
+// releasedDirIdentity returns the identity that v0.4.0 stores for a directory: its inode number and its birth time. The format is
+// repeated here, because later versions must recognize the stored identities.
+func releasedDirIdentity(tb testing.TB, dir string) string {
+	tb.Helper()
+	var stx unix.Statx_t
+	require.NoError(tb, unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_INO|unix.STATX_BTIME, &stx))
+	if stx.Mask&unix.STATX_BTIME == 0 {
+		stx.Btime = unix.StatxTimestamp{}
+	}
+	return fmt.Sprintf("%d/%d.%d", stx.Ino, stx.Btime.Sec, stx.Btime.Nsec)
 }
 
 // shiftBootClock moves the stored readings of the boot clock, which depend on the uptime of the machine that runs the test.
@@ -285,10 +305,11 @@ func readManifests(t *testing.T, dir, state string) objects.Set {
 	require.NoError(t, err)
 	instances, err := db.All()
 	require.NoError(t, err)
-	lastGood := checkpoint.Open(db, objects.NewCache()).LastGood(instances)
+	stored := checkpoint.Open(db, objects.NewCache())
+	lastGood, omissions := stored.LastGood(instances), stored.Omissions(objects.FileSource)
 	require.NoError(t, db.Close())
 
-	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], CheckReferences: references.Broken}
+	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], Omissions: omissions, CheckReferences: references.Broken}
 	ctx, cancel := context.WithCancel(t.Context())
 	sets, done := make(chan objects.Set), make(chan error)
 	go func() { done <- files.Run(ctx, sets) }()
