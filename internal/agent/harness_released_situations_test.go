@@ -291,6 +291,75 @@ func situationsOf(version string) map[string]string {
 				pod/logs-x7k2p         io/config.source=api ownerReferences.0.kind=DaemonSet running
 				pod/web-5d8f-q4n9z     io/config.source=api ownerReferences.0.kind=ReplicaSet running`,
 		}
+	case "v0.4.0":
+		return map[string]string{
+			"claims": `
+				Deployment:/settled         readinessProbe dev/rollback-volume=data
+				deployment/settled          !history.state good.0 !claimCopy !keptCopies !laterImageRan pod-0=app:2
+				deployment/copying          state=Trial stage=Copying keptCopies.0 !dirs !hadCopy !pod-0
+				deployment/restorable       state=Trial stage=Restorable dirs.claim dirs.copy hadCopy laterImageRan !candidate pod-0=app:2
+				pod/restorable-0            dev/pins={"unproven":true,"copiedClaim":"restorable running
+				statefulset/stateful        state=Trial stage=Restorable claimCopy.claim=data-stateful-0 pod-0=app:2
+				deployment/hold             state=Held hold=OnFailure stage=Restorable !overdue pod-0=app:migrates
+				deployment/hold-deadline    state=Held hold=OnFailure stage=Restorable overdue pod-0=app:2
+				deployment/restoring        state=Restored stage=Restoring migratedIn !hadRestore !pod-0
+				deployment/restored         state=Restored stage=Restored hadRestore retries=2 !keptCopies !migratedIn pod-0=app:1
+				deployment/reverted         !history.state stage=Restored !keptCopies pod-0=app:1
+				deployment/abandoned        state=Trial stage=Abandoned claimCopy.why=container candidate pod-0=app:2
+				deployment/abandoned-held   state=Held hold=Data stage=Abandoned pod-0=app:migrates
+				deployment/copy-failed      state=Trial stage=CopyFailed claimCopy.why=cp claimCopy.detail !keptCopies pod-0=app:2
+				deployment/restore-failed   state=Held hold=Data stage=RestoreFailed !keptCopies pod-0=app:2
+				deployment/corrected        state=Trial stage=Restorable claimCopy.images.0=app:1 !hadCopy !keptCopies.1 pod-0=app:3
+				deployment/corrected-late   state=Trial stage=Abandoned claimCopy.images.0=app:1 hadCopy !keptCopies.1 pod-0=app:3
+				deployment/two-copies       state=Trial keptCopies.0.images.0=app:1 keptCopies.1.images.0=app:2 pod-0=app:3
+				deployment/removing         !history.state keptCopies.0.obsolete=true !claimCopy pod-0=app:2
+				Deployment:/first-unready   readinessProbe dev/rollback-volume=data
+				deployment/first-unready    state=Held hold=FirstInstall !good !claimCopy pod-0=app:1
+				Deployment:/first-crashing  readinessProbe dev/rollback-volume=data
+				deployment/first-crashing   state=Held hold=FirstInstall !good !claimCopy pod-0=app:bad`,
+			"revisions": `
+				deployment/repair                 state=Trial good.0.listens=true startingSince !candidate !failure
+				pod/repair-0                      command.0=sleep claimName=repair running
+				deployment/repair-held            state=Held hold=Repair mayBeRepair didNotListen
+				pod/repair-held-0                 command.0=sleep claimName=repair-held running
+				Deployment:/repair-annotated      readinessProbe dev/rollback-volume=data
+				deployment/repair-annotated       state=Held hold=Repair mayBeRepair !didNotListen !claimCopy
+				deployment/repair-settled         !history.state good.0 !good.1 replaced
+				pod/repair-settled-0              command.0=sleep claimName=repair-settled running
+				deployment/stopped                state=Restored retries=2 pod-0=app:1
+				Stopped:shop/stopped-0            since
+				deployment/stopped-retry-due      state=Restored !retries pod-0=app:1
+				Stopped:shop/stopped-retry-due-0  since
+				deployment/retry                  state=Retry retries=1 candidate pod-0=app:flaky
+				pod/retry-0                       swap.to=app:flaky sandbox.abandoned sandbox.attempts=3 running
+				pod/swapped-0                     swap.to=app:2 startInPlace.sandboxID startInPlace.from=1
+				deployment/other-port             state=Restored didNotListen listenedElsewhere=0.0.0.0:80 !mayBeRepair pod-0=server:1
+				deployment/probe-killed           state=Restored stoppedByProbe pod-0=app:1
+				deployment/secret                 state=Restored secrets.main.hash secrets.main.readAt failure.secretsHashes.main pod-0=app:1`,
+			"applications": `
+				Application:/removed.yaml      removedAt releases.0.manifestDigest
+				Secret:/removed-key            sh/resource-policy=keep !sh/hook
+				Secret:/removed-hook           sh/resource-policy=keep sh/hook=pre-install
+				Secret:/deleted-key            sh/resource-policy=keep
+				Secret:/from-backup            sh/hook=pre-install
+				meta:user.unownedObjects       0.ref.Name=deleted-key 0.isDeleted 1.ref.Name=from-backup 1.isRestored
+				meta:user.unownedObjects       2.ref.Name=removed-hook 3.ref.Name=removed-key !4
+				Application:/reinstalled.yaml  isRestoring
+				Secret:/reinstalled            sh/hook=pre-install WORD=first
+				meta:user.omissions/file       objects.0.Kind=Service objects.0.Name=partly-installed !objects.0.Name=rejected
+				deployment/rejected            !history.state pod-0=app:1
+				pod/native-sidecar-0           initContainers.0.restartPolicy=Always running
+				pod/host-aliases-0             hostAliases.0.ip=192.0.2.10 running
+				pod/dns-default-0              dnsPolicy=Default running
+				pod/host-network-0             hostNetwork=true running
+				pod/all-three                  hostAliases.0.ip=192.0.2.10 dnsPolicy=Default hostNetwork=true running
+				ServiceAllocation:/node-port   nodePorts.TCP/80=30080 nodePorts.TCP/81=32001
+				Passive:/policy%NetworkPolicy.networking.k8s.io  ports.0.port=80 !protocol`,
+			"stops": `
+				pod/pre-stop  preStop.stage=2 preStop.repeated
+				pod/removed   stop.gracePending
+				pod/stopped   pause.gracePending`,
+		}
 	}
 	panic("no situations are listed for " + version)
 }

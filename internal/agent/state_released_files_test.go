@@ -81,6 +81,11 @@ func releases() []nodeletRelease {
 			Application Event Stopped Evicted RetiredObject ConfigMapVersion WorkloadState ServiceAllocation
 			ImageUse ImagePullRecord ImageLastRun
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems user.limitBackoffs`, false},
+		{"v0.4.0", "2", slices.Collect(maps.Keys(situationsOf("v0.4.0"))), `instances records
+			Secret Service PersistentVolumeClaim Passive Deployment StatefulSet
+			Application Event Stopped WorkloadState ServiceAllocation ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems
+			user.keptObjectsHash user.omissions/file user.unownedObjects`, false},
 	}
 }
 
@@ -167,7 +172,8 @@ func storedType(kind string) any {
 		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange), "ConfigMapVersion": new(corev1.ConfigMap),
 		"Application": new(release.Application), "user.problems": new([]agentapi.Problem), "user.shutdown": new(shutdownTimes),
-		"user.limitBackoffs": new(eviction.LimitBackoffs),
+		"user.limitBackoffs": new(eviction.LimitBackoffs), "user.omissions/file": new(objects.Omissions),
+		"user.unownedObjects": new([]release.Unowned),
 	}[kind]
 }
 

@@ -20,6 +20,7 @@ func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	requireSituations(t, "v0.1.0-1")
 	requireSituations(t, "v0.1.0-2")
 	requireSituations(t, "v0.3.0")
+	requireSituations(t, "v0.4.0")
 }
 
 func requireSituations(t *testing.T, release string) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -36,6 +37,13 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 			invalid:  []string{"half-applied.yaml", "partly-installed.yaml"},
 		},
 		"v0.3.0/cluster": {},
+		"v0.4.0/claims": {
+			unstable: []string{"abandoned-held-0", "copying-0", "first-crashing-0", "hold-0", "restoring-0"},
+			due:      []string{"corrected-0", "restorable-0", "stateful-0"},
+		},
+		"v0.4.0/revisions":    {},
+		"v0.4.0/applications": {invalid: []string{"partly-installed.yaml", "rejected.yaml"}},
+		"v0.4.0/stops":        {unstable: []string{"pre-stop", "removed", "stopped"}},
 	} {
 		t.Run(file, func(t *testing.T) {
 			withUpgradedMachine(t, path.Dir(file), path.Base(file), func(s *testAgent, manifests objects.Set) {
@@ -110,5 +118,45 @@ func TestUpgradeKeepsWhatNoManifestHas(t *testing.T) {
 		require.Equal(s, map[string]string{"kept-key": "example", "kept-hook": "first", "kept-dropped-hook": "example"}, words,
 			"the other two Secrets were deleted while no agent ran")
 		require.Equal(s, []string{"shop/deployment/refused main app:latest unauthorized"}, s.refusedPulls())
+	})
+}
+
+func TestUpgradeKeepsUnownedSecrets(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.4.0", "applications", func(s *testAgent, _ objects.Set) {
+		s.advance(time.Minute)
+		words := map[string]string{}
+		for _, name := range []string{"removed-key", "removed-hook", "from-backup", "reinstalled", "deleted-key"} {
+			if secret, found := s.a.components.Objects.Secret(pod.ObjectKey{NamespacedName: pod.ParseKey("shop/" + name)}); found {
+				words[name] = string(secret.Data["WORD"])
+			}
+		}
+		require.Equal(s, map[string]string{"removed-key": "first", "removed-hook": "first", "from-backup": "first", "reinstalled": "first"},
+			words, "the Secret deleted-key was deleted while no agent ran")
+	})
+}
+
+// The upgraded agent finishes the interrupted tasks, and restores the copies of the releases that miss their deadlines afterwards.
+func TestUpgradeContinuesCopiesOfClaims(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.4.0", "claims", func(s *testAgent, _ objects.Set) {
+		claimsWith := func(state string) (names []string) {
+			list, err := s.a.Claims(s.Context(), false)
+			require.NoError(s, err)
+			for _, c := range list.Items {
+				if c.State == state {
+					names = append(names, c.Of)
+				}
+			}
+			return names
+		}
+		s.advance(time.Minute)
+		require.Contains(s, claimsWith(agentapi.ClaimCopy), "copying")
+		require.NotContains(s, claimsWith(agentapi.ClaimCopy), "removing")
+		restored := []string{"restored", "reverted", "restoring"}
+		require.ElementsMatch(s, restored, claimsWith(agentapi.ClaimDisplaced))
+
+		s.advance(10 * time.Minute)
+		require.ElementsMatch(s, append(restored, "restorable", "corrected", "data-stateful-0"), claimsWith(agentapi.ClaimDisplaced))
 	})
 }
