@@ -61,3 +61,21 @@ func DurableVolumeKind(v *corev1.Volume) string {
 	}
 	return ""
 }
+
+// WritesDurableVolume reports whether a container can write to a volume that outlasts its pod.
+func WritesDurableVolume(spec *corev1.PodSpec, c *corev1.Container) bool {
+	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return DurableVolumeKind(&v) != "" && writesVolume(c, v.Name) })
+}
+
+// WrittenDurableVolumes returns the volumes that outlast a pod, and that some container of the pod can write to.
+func WrittenDurableVolumes(spec *corev1.PodSpec) []corev1.Volume {
+	containers := slices.Collect(Containers(spec))
+	return slices.DeleteFunc(slices.Clone(spec.Volumes), func(v corev1.Volume) bool {
+		return DurableVolumeKind(&v) == "" || !slices.ContainsFunc(containers, func(c *corev1.Container) bool { return writesVolume(c, v.Name) })
+	})
+}
+
+func writesVolume(c *corev1.Container, volume string) bool {
+	return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == volume && !m.ReadOnly }) ||
+		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == volume })
+}

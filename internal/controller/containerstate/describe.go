@@ -41,7 +41,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.Spec, out.Image = spec, spec.Image
 	out.SpecHash = pod.WholeContainerHash(spec)
 	out.Init = kind == pod.KindInit
-	out.HasData = writesDurableVolume(&r.Pod.Spec, spec)
+	out.HasData = pod.WritesDurableVolume(&r.Pod.Spec, spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
 
@@ -278,13 +278,4 @@ func (r *Report) blocked(spec *corev1.Container) *pod.Failure {
 		return nil // this affects every revision alike
 	}
 	return f
-}
-
-// writesDurableVolume reports whether a container can write to a volume that outlasts its pod.
-func writesDurableVolume(spec *corev1.PodSpec, c *corev1.Container) bool {
-	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
-		writes := slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }) ||
-			slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
-		return writes && pod.DurableVolumeKind(&v) != ""
-	})
 }

@@ -1,0 +1,75 @@
+package pod
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// Users repair data by replacing a server's command with a command that only waits, and by working in the pod. This file recognizes
+// such a repair from the manifest.
+
+// BeginsOrEndsRepair reports whether a container that can write to a durable volume is idle in one of two specs, but not in both.
+func BeginsOrEndsRepair(before, after *corev1.PodSpec) bool {
+	return !slices.Equal(idleWriters(before), idleWriters(after))
+}
+
+// idleWriters returns the sorted names of the idle containers that can write to a durable volume.
+func idleWriters(spec *corev1.PodSpec) (names []string) {
+	for c := range Containers(spec) {
+		if IsIdle(c) && WritesDurableVolume(spec, c) {
+			names = append(names, c.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+var (
+	shellName = regexp.MustCompile(`^(a|ba|da)?sh$`)
+	// scriptOption is -c, alone or among other options, as in -ec.
+	scriptOption = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+	sleepTime    = regexp.MustCompile(`^(inf|infinity|[0-9.]+[smhd]?)$`)
+)
+
+// IsIdle reports whether the command of a container only waits: it is sleep, tail -f /dev/null, or a script for sh -c that has only
+// those commands, perhaps in a loop.
+func IsIdle(c *corev1.Container) bool {
+	words := slices.Concat(c.Command, c.Args)
+	if len(words) >= 3 && shellName.MatchString(path.Base(words[0])) && scriptOption.MatchString(words[1]) {
+		script := words[2]
+		if script == "--" && len(words) > 3 {
+			script = words[3]
+		}
+		words = strings.FieldsFunc(script, func(r rune) bool { return strings.ContainsRune(" \t\r\n;&\"'", r) })
+	}
+	waits := false
+	for _, word := range words {
+		switch path.Base(word) {
+		case "sleep":
+			waits = true
+		case "tail":
+			waits = waits || slices.Contains(words, "/dev/null")
+		default:
+			if !isWordOfIdleScript(word) {
+				return false
+			}
+		}
+	}
+	return waits
+}
+
+// isWordOfIdleScript reports whether a word does no work: it is an argument of sleep or tail, or belongs to a loop or to the handling of
+// a signal.
+func isWordOfIdleScript(word string) bool {
+	switch word {
+	case "exec", "-f", "-F", "/dev/null",
+		"while", "true", ":", "[", "]", "do", "done",
+		"trap", "TERM", "INT", "SIGTERM", "SIGINT", "wait", "$!":
+		return true
+	}
+	return sleepTime.MatchString(word)
+}

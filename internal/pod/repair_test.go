@@ -1,0 +1,61 @@
+package pod
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	corev1 "k8s.io/api/core/v1"
+)
+
+func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
+	script := func(text string) []string { return []string{"/bin/sh", "-c", text} }
+	for isIdle, commands := range map[bool][][]string{
+		true: {
+			{"sleep", "infinity"},
+			{"/bin/sleep", "3600"},
+			{"sleep", "1d"},
+			{"tail", "-f", "/dev/null"},
+			script("exec sleep inf"), script("while true; do sleep 30; done"), script("while :\ndo\n  sleep 0.5\ndone\n"),
+			script("trap : TERM INT; sleep infinity & wait"), script("tail -F /dev/null"),
+			{"bash", "-ec", "--", "while [ 1 ]; do sleep 5; done;"},
+		},
+		false: {
+			nil,
+			{"server"},
+			{"true"},
+			{"sh", "-c"},
+			{"sh", "start.sh", "sleep"},
+			{"server", "sleep"},
+			{"tail", "-F", "app.log"},
+			{"tail", "-f"},
+			script(""), script("sleep 5; exec server"), script("sleep 5 && server"), script("sleep 12; exit 1"), script("sleep $(migrate)"),
+			script("server & tail -f /dev/null"), script("while true; do backup; sleep 1d; done"), script("sleep 1 > /data/file"),
+		},
+	} {
+		for _, words := range commands {
+			for split := range len(words) + 1 {
+				assert.Equal(t, isIdle, IsIdle(&corev1.Container{Command: words[:split], Args: words[split:]}), "%q", words)
+			}
+		}
+	}
+}
+
+func TestOnlyAWriterThatBecomesIdleBeginsARepair(t *testing.T) {
+	spec := func(source corev1.VolumeSource, readOnly bool, command ...string) *corev1.PodSpec {
+		mounts := []corev1.VolumeMount{{Name: "v", ReadOnly: readOnly}}
+		return &corev1.PodSpec{
+			Volumes:    []corev1.Volume{{Name: "v", VolumeSource: source}},
+			Containers: []corev1.Container{{Name: "c", Command: command, VolumeMounts: mounts}},
+		}
+	}
+	claim := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}
+	emptyDir := corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}
+	server, repair := spec(claim, false, "server"), spec(claim, false, "sleep", "1")
+
+	assert.True(t, BeginsOrEndsRepair(server, repair))
+	assert.True(t, BeginsOrEndsRepair(repair, server))
+	assert.False(t, BeginsOrEndsRepair(repair, spec(claim, false, "sleep", "2")))
+	assert.False(t, BeginsOrEndsRepair(server, spec(claim, false, "other")))
+	assert.False(t, BeginsOrEndsRepair(server, spec(claim, true, "sleep", "1")))
+	assert.False(t, BeginsOrEndsRepair(server, spec(emptyDir, false, "sleep", "1")))
+}
