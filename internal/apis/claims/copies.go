@@ -40,10 +40,17 @@ func ParseBeside(name string) (claim string, isCopy bool) {
 	return parts[1], parts[2] == copyInfix
 }
 
+// CompareAge orders the names of two copies, the older copy first.
+func CompareAge(a, b string) int {
+	return strings.Compare(besideClaim.ReplaceAllString(a, "${3}"), besideClaim.ReplaceAllString(b, "${3}"))
+}
+
 // TaskKind is what a [Task] does.
 type TaskKind string
 
 const (
+	// Check finds out whether the claim is empty.
+	Check TaskKind = "Check"
 	// Copy makes a durable copy of the claim, in place of any directory with the copy's name.
 	Copy TaskKind = "Copy"
 	// Restore puts the copy in the claim's place, and keeps the claim's data beside it. If that has happened already, it succeeds
@@ -59,6 +66,8 @@ type Task struct {
 	Claim types.NamespacedName
 	// Copy is the name of the copy.
 	Copy string
+	// Spare names an earlier copy that a Copy may erase if it needs the room, or is "".
+	Spare string
 	// Dirs is set for a Restore. It is the result of the Copy.
 	Dirs Dirs
 }
@@ -74,6 +83,12 @@ type Result struct {
 	// Path is the location of the copy, or of the data that a Restore has displaced.
 	Path string
 	Dirs Dirs
+	// IsEmpty is the answer of a Check.
+	IsEmpty bool
+	// ErasedSpare means that a Copy has erased [Task.Spare], even if it has failed afterwards.
+	ErasedSpare bool
 	// Failure says why the task has failed, or is "". Detail may quote file names, and so is not for notifications.
 	Failure, Detail string
+	// LacksRoom means that a Copy has failed before it began, because the disk has too little free space or too few free inodes.
+	LacksRoom bool
 }

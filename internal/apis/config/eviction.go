@@ -32,8 +32,14 @@ const (
 	SignalImageFS = "imagefs.available"
 )
 
+// The eviction signals that count inodes.
+const (
+	SignalNodeFSInodes  = "nodefs.inodesFree"
+	SignalImageFSInodes = "imagefs.inodesFree"
+)
+
 func evictionSignals() []string {
-	return []string{signalMemory, SignalNodeFS, "nodefs.inodesFree", SignalImageFS, "imagefs.inodesFree", "pid.available"}
+	return []string{signalMemory, SignalNodeFS, SignalNodeFSInodes, SignalImageFS, SignalImageFSInodes, "pid.available"}
 }
 
 // defaultEvictionHard returns the kubelet's defaults in a cluster. No other node takes over the pods of a standalone node, so they
@@ -41,8 +47,8 @@ func evictionSignals() []string {
 func (c *Configuration) defaultEvictionHard() map[string]pod.EvictionAmount {
 	out := map[string]pod.EvictionAmount{
 		signalMemory: {Quantity: 100 << 20},
-		SignalNodeFS: {Percent: 10}, "nodefs.inodesFree": {Percent: 5},
-		SignalImageFS: {Percent: 15}, "imagefs.inodesFree": {Percent: 5},
+		SignalNodeFS: {Percent: 10}, SignalNodeFSInodes: {Percent: 5},
+		SignalImageFS: {Percent: 15}, SignalImageFSInodes: {Percent: 5},
 	}
 	if !c.JoinsCluster() {
 		nearlyFull := pod.EvictionAmount{Percent: 5, Max: 5 << 30}
@@ -78,7 +84,8 @@ func (c *Configuration) EvictionThresholds() []EvictionThreshold {
 	return out
 }
 
-// EvictionBytes returns the free space below which pods are evicted, for a file system that the signals measure.
+// EvictionBytes returns the free space below which pods are evicted, for a file system that the signals measure. For the signals
+// of inodes, capacity and the result count inodes.
 func (c *Configuration) EvictionBytes(capacity int64, signals ...string) (bytes int64) {
 	for _, t := range c.EvictionThresholds() {
 		if slices.Contains(signals, t.Signal) {

@@ -24,8 +24,6 @@ import (
 const (
 	// copyingDir is the copy that is being made. It gets its name only when it is whole and on disk. No namespace has this name.
 	copyingDir = ".copying"
-	// minFreePercent is how much of the disk must be free after a copy, so that the copy causes no eviction.
-	minFreePercent = 15
 	// cpOutputMax is how many bytes of cp's messages are kept.
 	cpOutputMax = 500
 )
@@ -34,6 +32,8 @@ const (
 func (s *ClaimStore) RunTask(ctx context.Context, task claims.Task) (result claims.Result) {
 	var err error
 	switch task.Kind {
+	case claims.Check:
+		result.IsEmpty = s.isEmpty(task.Claim)
 	case claims.Copy:
 		result, err = s.copy(ctx, task)
 	case claims.Restore:
@@ -41,12 +41,23 @@ func (s *ClaimStore) RunTask(ctx context.Context, task claims.Task) (result clai
 	case claims.RemoveCopy:
 		err = s.removeCopy(copyKey(task))
 	}
-	if quoted, quotes := errors.AsType[*quotingError](err); quotes {
-		return claims.Result{Failure: quoted.summary, Detail: printable.Line(quoted.cause.Error())}
-	} else if err != nil {
-		return claims.Result{Failure: err.Error()}
+	if err == nil {
+		return result
 	}
-	return result
+	failed := claims.Result{Failure: err.Error(), LacksRoom: errors.Is(err, errNoRoom), ErasedSpare: result.ErasedSpare}
+	if quoted, quotes := errors.AsType[*quotingError](err); quotes {
+		failed.Failure, failed.Detail = quoted.summary, printable.Line(quoted.cause.Error())
+	}
+	return failed
+}
+
+// isEmpty reports whether a claim certainly has no data. A pending claim has no storage yet.
+func (s *ClaimStore) isEmpty(key types.NamespacedName) bool {
+	c, _ := s.lookUp(key)
+	if c.Path == "" {
+		return true
+	}
+	return c.Volume.Type != claims.TypeNFS && s.jobs.awaitAnswer(c.Path) == nil && !mayHaveData(c.Path)
 }
 
 // quotingError has a cause that may name a user's files or processes, and a summary that does not.
@@ -78,7 +89,7 @@ func (s *ClaimStore) copy(ctx context.Context, task claims.Task) (result claims.
 		return result, err
 	}
 	_ = s.eraseDiscarded(ctx) // housekeeping reports the error
-	if err := checkRoomFor(ctx, claim); err != nil {
+	if result.ErasedSpare, err = s.makeRoom(ctx, task); err != nil {
 		return result, err
 	}
 	if err = copyTree(ctx, claim, staged); err == nil {
@@ -201,31 +212,14 @@ func dirIdentity(dir string) (string, error) {
 	return fmt.Sprintf("%d/%d.%d", stx.Ino, stx.Btime.Sec, stx.Btime.Nsec), nil
 }
 
-// checkRoomFor asks for the full size even where a reflink needs less, because the release may then rewrite every file.
-func checkRoomFor(ctx context.Context, dir string) error {
-	used, err := usageOf(ctx, dir)
-	if err != nil {
-		return &quotingError{"its size cannot be measured", err}
-	}
-	disk, err := hostos.FileSystemOf(dir)
-	if err != nil {
-		return err
-	}
-	if uint64(max(used.Bytes, 0))+disk.Total/100*minFreePercent > disk.Free {
-		return fmt.Errorf("its %s would leave less than %d%% of the disk free, of which %s of %s are free now; "+
-			"nodelet claims lists the data that earlier releases have left",
-			printable.Bytes(used.Bytes), minFreePercent, printable.Bytes(disk.Free), printable.Bytes(disk.Total))
-	}
-	return nil
-}
-
 // copyTree copies a directory and flushes the copy. One syncfs costs much less than a flush of each file.
 func copyTree(ctx context.Context, from, to string) error {
 	// The kernel sends Pdeathsig when the starting thread ends. Without that signal, cp would outlive a killed agent, and write into
 	// the next agent's copy.
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
-	cmd := exec.CommandContext(ctx, "cp", "-axT", "--preserve=xattr", "--reflink=auto", "--", from, to)
+	// The directory has no mount in it, and -x would skip the content of a btrfs subvolume.
+	cmd := exec.CommandContext(ctx, "cp", "-aT", "--preserve=xattr", "--reflink=auto", "--", from, to)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var output firstBytes
 	cmd.Stderr = &output

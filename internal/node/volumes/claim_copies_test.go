@@ -63,9 +63,11 @@ func (f *copyFixture) copyAndMigrate() {
 	f.write(f.claim, "new")
 }
 
-func (f *copyFixture) declareCopy() {
+func (f *copyFixture) declareCopy() { f.declareClaim(f.task.Copy) }
+
+func (f *copyFixture) declareClaim(name string) {
 	m := dataClaim()
-	m.Claims = append(m.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: f.task.Copy}})
+	m.Claims = append(m.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}})
 	bindClaims(f.ClaimStore, m)
 }
 
@@ -180,16 +182,20 @@ func TestCopyRefusesWhatIsNoPlainUnusedDirectory(t *testing.T) {
 	}
 }
 
-func TestCopyLeavesFifteenPercentFree(t *testing.T) {
+func TestCheckFindsAnyData(t *testing.T) {
 	unshare.Require(t)
-	root := t.TempDir()
-	require.NoError(t, unix.Mount("tmpfs", root, "tmpfs", 0, "size=10m"))
-	t.Cleanup(func() { require.NoError(t, unix.Unmount(root, unix.MNT_DETACH)) })
-	f := newCopyFixture(t, root)
-	f.write(f.claim, string(make([]byte, 4400<<10)))
-	require.Contains(t, f.run(claims.Copy).Failure, "would leave less than 15% of the disk free")
-	f.write(f.claim, string(make([]byte, 4200<<10)))
-	require.Empty(t, f.run(claims.Copy).Failure)
+	f := newCopyFixture(t, t.TempDir())
+	require.Equal(t, claims.Result{}, f.run(claims.Check))
+	for _, path := range []string{filepath.Join(f.claim, "version"), f.claim} {
+		require.NoError(t, os.Remove(path))
+		require.Equal(t, claims.Result{IsEmpty: true}, f.run(claims.Check), path)
+	}
+
+	volume := t.TempDir()
+	bindClaims(f.ClaimStore, dataClaim(localAt(volume)))
+	require.True(t, f.run(claims.Check).IsEmpty)
+	f.write(volume, "old")
+	require.False(t, f.run(claims.Check).IsEmpty)
 }
 
 func TestRestoreRefusesOtherDirectories(t *testing.T) {

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	hostos "nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
@@ -35,6 +37,10 @@ const (
 // ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind and Delete must not run
 // concurrently, nor two calls of RetainForOwners; the other methods are safe for concurrent use.
 type ClaimStore struct {
+	// EvictionThreshold returns the free space and the free inodes below which pods are evicted, for the given file system. It may be
+	// nil, and must be set before the first task.
+	EvictionThreshold func(context.Context, hostos.FileSystem) Usage
+
 	root        string
 	state       atomic.Pointer[claimState]
 	jobs        backgroundJobs

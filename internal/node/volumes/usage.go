@@ -42,20 +42,30 @@ func (m *Manager) UsageExcludingVolumes(ctx context.Context, uid types.UID) (Usa
 
 // usageOf measures a directory, excluding the given names.
 func usageOf(ctx context.Context, dir string, exclude ...string) (Usage, error) {
-	rootDir, err := openRootDir(dir)
-	if err != nil {
-		return Usage{}, err
-	}
-	c := usageCounter{linked: map[inode]bool{}, exclude: exclude}
-	err = c.measure(ctx, rootDir)
-	return c.Usage, errors.Join(err, rootDir.Close())
+	return (&usageCounter{exclude: exclude}).count(ctx, dir)
+}
+
+// usageWithSubvolumes measures a directory that has no mount in it. It includes btrfs subvolumes, which have their own device numbers.
+func usageWithSubvolumes(ctx context.Context, dir string) (Usage, error) {
+	return (&usageCounter{entersOtherDevices: true}).count(ctx, dir)
 }
 
 type usageCounter struct {
 	Usage
 
-	exclude []string       // top-level names
-	linked  map[inode]bool // hard-linked files already counted
+	exclude            []string // top-level names
+	entersOtherDevices bool
+	linked             map[inode]bool // hard-linked files already counted
+}
+
+func (c *usageCounter) count(ctx context.Context, dir string) (Usage, error) {
+	rootDir, err := openRootDir(dir)
+	if err != nil {
+		return Usage{}, err
+	}
+	c.linked = map[inode]bool{}
+	err = c.measure(ctx, rootDir)
+	return c.Usage, errors.Join(err, rootDir.Close())
 }
 
 func (c *usageCounter) measure(ctx context.Context, rootDir *os.File) error {
@@ -71,7 +81,7 @@ func (c *usageCounter) measure(ctx context.Context, rootDir *os.File) error {
 			}
 			var st unix.Stat_t
 			err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-			if err != nil || st.Dev != rootStat.Dev {
+			if err != nil || (st.Dev != rootStat.Dev && !c.entersOtherDevices) {
 				if vanished(err) {
 					return nil
 				}

@@ -1,0 +1,70 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
+	hostos "nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/printable"
+)
+
+// This file decides whether the disk has room for the copy of a claim. A copy must cause no eviction.
+
+// ampleFreePercent is how much of the disk is enough for whatever the pods write after a copy.
+const ampleFreePercent = 15
+
+var errNoRoom = errors.New("the disk has no room for the copy")
+
+// roomNeeded returns how many bytes or inodes must be free before a copy of the given size. The copy must leave ampleFreePercent of
+// the total free, or its own size again above the eviction threshold. The full size counts even where a reflink needs less, because
+// the release may then rewrite every file.
+func roomNeeded(size, total, evictionThreshold int64) int64 {
+	ample := max(total/100*ampleFreePercent, evictionThreshold)
+	return size + min(ample, evictionThreshold+size)
+}
+
+// makeRoom returns an error that wraps errNoRoom unless the disk has room for the copy of a task. It erases the task's spare copy only
+// if the room of that copy is both needed and enough.
+func (s *ClaimStore) makeRoom(ctx context.Context, task claims.Task) (erasedSpare bool, err error) {
+	size, err := usageWithSubvolumes(ctx, s.dir(task.Claim))
+	if err != nil {
+		return false, &quotingError{"its size cannot be measured", err}
+	}
+	noRoom := s.checkRoom(ctx, size, Usage{})
+	if !errors.Is(noRoom, errNoRoom) || task.Spare == "" {
+		return false, noRoom
+	}
+	spare := types.NamespacedName{Namespace: task.Claim.Namespace, Name: task.Spare}
+	freed, err := usageOf(ctx, s.dir(spare))
+	if err != nil || s.checkRoom(ctx, size, freed) != nil || s.removeCopy(spare) != nil {
+		return false, noRoom
+	}
+	_ = s.eraseDiscarded(ctx) // housekeeping reports the error
+	// A reflinked copy frees less than its size.
+	return true, s.checkRoom(ctx, size, Usage{})
+}
+
+// checkRoom checks that a copy of the given size would fit if the usage freed were free too.
+func (s *ClaimStore) checkRoom(ctx context.Context, size, freed Usage) error {
+	disk, err := hostos.FileSystemOf(s.root)
+	if err != nil {
+		return err
+	}
+	var threshold Usage
+	if s.EvictionThreshold != nil {
+		threshold = s.EvictionThreshold(ctx, disk)
+	}
+	if needed := roomNeeded(size.Bytes, int64(disk.Total), threshold.Bytes); int64(disk.Free)+freed.Bytes < needed {
+		return fmt.Errorf("%w, which takes %s and needs %s free, but only %s are free",
+			errNoRoom, printable.Bytes(size.Bytes), printable.Bytes(needed), printable.Bytes(disk.Free))
+	}
+	countsInodes := disk.Inodes > 0
+	if needed := roomNeeded(size.Inodes, int64(disk.Inodes), threshold.Inodes); countsInodes && int64(disk.InodesFree)+freed.Inodes < needed {
+		return fmt.Errorf("%w, which takes %d inodes and needs %d free, but only %d are free", errNoRoom, size.Inodes, needed, disk.InodesFree)
+	}
+	return nil
+}
