@@ -5,23 +5,26 @@ import (
 	"fmt"
 	"slices"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // admitRollbackVolumes rejects an annotation rollback-volume that cannot work. It warns if the other manifests prevent every copy,
-// which the user would otherwise learn only when a release runs without a copy.
+// which the user would otherwise learn only when a release runs without a copy. It adds notes on what the annotation cannot protect.
 func admitRollbackVolumes(plan *manifests.Plan) (errs error) {
 	all := slices.Concat(plan.Inputs, plan.Kept)
 	for _, o := range plan.Inputs {
-		field := fmt.Sprintf("%s %s: metadata.annotations[%s]", apis.KindOf(o), pod.KeyOf(o), apps.RollbackVolumeAnnotation)
+		field := rollbackVolumeField(o)
 		switch volume, err := apps.RollbackVolume(o); {
 		case err != nil:
 			errs = errors.Join(errs, fmt.Errorf("cannot accept %s: %w", field, err))
@@ -32,7 +35,12 @@ func admitRollbackVolumes(plan *manifests.Plan) (errs error) {
 			}
 		}
 	}
+	plan.Notes = append(plan.Notes, rollbackVolumeNotes(all, plan.Inputs)...)
 	return errs
+}
+
+func rollbackVolumeField(o objects.Object) string {
+	return fmt.Sprintf("%s %s: metadata.annotations[%s]", apis.KindOf(o), pod.KeyOf(o), apps.RollbackVolumeAnnotation)
 }
 
 func whyClaimIsNeverCopied(owner objects.Object, claim string, all []objects.Object) string {
@@ -55,4 +63,70 @@ func asksForVolume(c *corev1.PersistentVolumeClaim, all []objects.Object) bool {
 	class := ptr.Deref(c.Spec.StorageClassName, "")
 	hasClass := func(v *corev1.PersistentVolume) bool { return v.Spec.StorageClassName == class }
 	return c.Spec.VolumeName != "" || class != "" && slices.ContainsFunc(objects.OfType[*corev1.PersistentVolume](all), hasClass)
+}
+
+// rollbackVolumeNotes describes the risks that remain with the annotation, as far as they concern the applied objects. They are no
+// warnings, because the design may be intended.
+func rollbackVolumeNotes(all, applied []objects.Object) (notes []string) {
+	for _, o := range all {
+		volume, _ := apps.RollbackVolume(o)
+		if volume == "" {
+			continue
+		}
+		p := apis.Default(workload.DeclaredPod(o, 0))
+		claim, isApplied := apps.ClaimOfVolume(&p.Spec, volume), slices.Contains(applied, o)
+		var risks []string
+		others := applied
+		if isApplied {
+			risks, others = ownRisks(o, p, claim), all
+		}
+		for _, other := range others {
+			if risk := riskFrom(other, p, claim); risk != "" && other.GetNamespace() == o.GetNamespace() {
+				risks = append(risks, risk)
+			}
+		}
+		for _, risk := range risks {
+			notes = append(notes, rollbackVolumeField(o)+": "+risk)
+		}
+	}
+	return notes
+}
+
+// ownRisks returns the risks that the workload's own pod causes.
+func ownRisks(o objects.Object, p *corev1.Pod, claim string) (risks []string) {
+	if p.Spec.HostNetwork {
+		risks = append(risks, unreadyWritesRisk("the host network", claim))
+	} else if ports := pod.HostPorts(&p.Spec); len(ports) > 0 {
+		risks = append(risks, unreadyWritesRisk("host port "+ports[0].String(), claim))
+	}
+	writers := pod.ImagesWritingTo(&p.Spec, claim)
+	for c := range pod.Containers(&p.Spec) {
+		pullsNewBuilds := c.ImagePullPolicy == corev1.PullAlways && tags.CanMove(c.Image)
+		if pullsNewBuilds && slices.Contains(writers, c.Image) && !apps.FollowsTags(o) {
+			risks = append(risks, fmt.Sprintf("container %s has imagePullPolicy Always, so a new build of %s starts without a copy of claim %s; "+
+				"give each version its own tag, or set %s", c.Name, c.Image, claim, apps.FollowTagsAnnotation))
+		}
+	}
+	return risks
+}
+
+// riskFrom returns the risk that another object of the namespace causes for a pod's claim, or "".
+func riskFrom(other objects.Object, p *corev1.Pod, claim string) string {
+	switch other := other.(type) {
+	case *corev1.Service:
+		selectsPod := len(other.Spec.Selector) > 0 && labels.SelectorFromSet(other.Spec.Selector).Matches(labels.Set(p.Labels))
+		if selectsPod && other.Spec.PublishNotReadyAddresses {
+			return unreadyWritesRisk("Service "+other.Name+", which has publishNotReadyAddresses", claim)
+		}
+	case *batchv1.CronJob:
+		if len(pod.ImagesWritingTo(&apis.TemplateOf(other).Spec, claim)) > 0 {
+			return fmt.Sprintf("CronJob %s can write to claim %s, so a run during a release prevents the restore, and a run after a restore "+
+				"still has the release's image; if it only reads, give its mount readOnly: true", other.Name, claim)
+		}
+	}
+	return ""
+}
+
+func unreadyWritesRisk(route, claim string) string {
+	return "clients reach an unready pod through " + route + ", and a restore takes what they have written out of claim " + claim
 }
