@@ -191,6 +191,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.loop.keptFile, view.KeptFile = kept, kept.faults.Load
 	a.loop.loadReleases(lastGood, unowned)
 	r.Images.Needed = a.loop.referencedObjects
+	r.Volumes.Claims.EvictionThreshold = evictionThresholdOfClaims(r.Current, overrides.statsSource)
 	a.evictor = a.newEvictor(overrides.statsSource, disk, host)
 	a.tags = a.newTagWatcher()
 	a.tags.Load()
@@ -223,7 +224,7 @@ func (a *Agent) newEvictor(source pressure.StatsSource, disk *pressure.DiskRecov
 		SetConditions: host.publishPressures, Stats: source, RemoveDeadContainers: r.RemoveDeadContainers,
 		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
 		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
-		CollectImages: r.Images.Collect, SetLowDisks: host.view.SetLowDisks,
+		CollectImages: r.Images.Collect, SetLowDisks: host.view.SetLowDisks, RemoveSpareCopy: a.loop.removeSpareCopy,
 	})
 }
 

@@ -225,14 +225,20 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		case refusal != nil:
 			return agentapi.NewStatusError(http.StatusConflict, "%v", refusal)
 		}
-		if err, ok := host.RunIn(l.claimsLane, deleteWait, func() error { return store.Delete(c) }); !ok {
-			return agentapi.NewStatusError(http.StatusServiceUnavailable, "the directory of claims has not answered; see nodelet claims later")
-		} else if err != nil {
-			return agentapi.NewStatusError(http.StatusConflict, "%v", err)
-		}
-		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
-		l.Handle(controller.ClaimDeleted{Key: key})
-		l.rebindClaims()
-		return nil
+		return l.deleteClaim(c, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
 	})
+}
+
+// deleteClaim leaves the data of an unused claim to the next sweep, and records an event.
+func (l *syncLoop) deleteClaim(c volumes.Claim, eventType, reason, message string) error {
+	store := l.claims
+	if err, ok := host.RunIn(l.claimsLane, deleteWait, func() error { return store.Delete(c) }); !ok {
+		return agentapi.NewStatusError(http.StatusServiceUnavailable, "the directory of claims has not answered; see nodelet claims later")
+	} else if err != nil {
+		return agentapi.NewStatusError(http.StatusConflict, "%v", err)
+	}
+	l.recordClaim(c.Key, eventType, reason, message)
+	l.Handle(controller.ClaimDeleted{Key: c.Key})
+	l.rebindClaims()
+	return nil
 }

@@ -24,7 +24,7 @@
 //   - problems_: which problems are reported, with their causes, advice and notifications (monitor.go, problems, notify).
 //   - update_: how an edit reaches a pod: in place, by a resize or by a replacement (executor).
 //   - rollout_: the progress of a rollout across pods, what starts it and what it waits for (listeners, tagwatch).
-//   - rollback_: good and failed revisions, retries, and the objects and data that a rollback needs (claims.go, revision_images.go).
+//   - rollback_: good and failed revisions, retries, and the objects and data that a rollback needs (claim*.go, revision_images.go).
 //   - sidecars_: the injection of SidecarSets, and their cold and hot upgrades (executor).
 //   - state_: restarts, reboots, lost state, and the state files of released versions in testdata (kept_file.go, executor).
 //   - workload_: Deployments, StatefulSets, Jobs, claims and hooks, and the comparison with Kubernetes' controllers (releases.go).
@@ -48,6 +48,7 @@
 //
 //   - rollout, rollout_steps: rolloutFixture, a Deployment whose process starts and exits are recorded, and steps for its tests.
 //   - chart, server: that Deployment with hooks (chartFixture), or behind a Service (serverFixture).
+//   - claim_copies: that Deployment as a database whose claim is copied before a release (dataFixture).
 //   - web_app: webFixture, which compares an updated pod with a new pod.
 //   - sidecars, proxy: SidecarSets, and proxyFixture, which counts the outages of a hot upgrade.
 //   - devices, pressure, shutdown: a fake device plug-in, fake node statistics and a fake logind.

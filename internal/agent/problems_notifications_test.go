@@ -167,8 +167,7 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 
 		const description = "the application is down (0 of 1 pods are ready); release 2 (image app:migrates) has failed: " +
 			"container main of pod web-0 exited 3 times, last with code 1 (Error); not rolled back, because it may have migrated data; " +
-			"go back only if the previous version can read that data: revert the manifests, or set nodelet.dev/on-failure: Rollback; " +
-			"next time, the annotation nodelet.dev/rollback-volume can roll back a claim together with its pod"
+			"go back only if the previous version can read that data: revert the manifests, or set nodelet.dev/on-failure: Rollback"
 		require.Equal(r, []string{"edge: shop/deployment/web is down\n- shop/deployment/web: " + description +
 			". Next: correct the release; nodelet status shop/deployment/web shows the log"}, chat.take("chat"))
 

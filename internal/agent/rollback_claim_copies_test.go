@@ -1,19 +1,14 @@
 package agent
 
 import (
-	"context"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -25,209 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// dataFixture runs web as a database on the claim data, which the annotation rollback-volume names. The file "schema" has the tag
-// of the last image that has migrated the claim.
-//
-//	db:1             serves only its own schema
-//	db:2             migrates for 12 seconds, and then serves
-//	db:half, db:fix  migrate for 20 seconds, and then crash
-//	db:slow          migrates for ever
-//
-// Every image crashes during an outage. A serving image creates the file that the readiness probe tests.
-type dataFixture struct {
-	*rolloutFixture
-	claim string // the name of the claim
-}
-
-// halfBuild is a build of db:1 that behaves like db:half.
-var halfBuild = "db:1@sha256:" + strings.Repeat("2", 64)
-
-func withData(t *testing.T, test func(d *dataFixture)) {
-	t.Helper()
-	d := &dataFixture{claim: "data"}
-	programs := map[string]fakecri.Program{
-		"db:1": d.database("1", 0), "db:2": d.database("2", 12*time.Second), "db:slow": d.database("slow", 24*time.Hour),
-		"db:half": d.database("half", 20*time.Second), "db:fix": d.database("fix", 20*time.Second), halfBuild: d.database("half", 20*time.Second),
-	}
-	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
-		d.rolloutFixture = r
-		r.mountClaim("data")
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.RollbackVolumeAnnotation, "data")
-		r.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(1))
-		isReady := &corev1.ExecAction{Command: []string{"test", "-e", "/data/ready"}}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: isReady}, PeriodSeconds: 5}
-		d.release("1", 15*time.Second)
-		d.expectData(apps.ReasonAvailable, "Bound=1")
-		test(d)
-	})
-}
-
-func (d *dataFixture) path(elements ...string) string {
-	return filepath.Join(d.cfg.RootDirectory, "claims", d.web.Namespace, filepath.Join(elements...))
-}
-
-func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Program {
-	return func(ctx context.Context, p *fakecri.Process) int {
-		schema, ready := d.path(d.claim, "schema"), d.path(d.claim, "ready")
-		found, err := os.ReadFile(schema)
-		if tag == "1" && err == nil && string(found) != tag || d.hasOutage() || os.WriteFile(schema, []byte(tag), 0o600) != nil {
-			return 1
-		}
-		if !p.Sleep(migration) || migration == 20*time.Second || os.WriteFile(ready, nil, 0o600) != nil {
-			return 1
-		}
-		defer func() { _ = os.Remove(ready) }()
-		for !d.hasOutage() {
-			select {
-			case <-ctx.Done():
-				return 0
-			case <-p.Terminated():
-				return 0
-			case <-time.After(10 * time.Second):
-			}
-		}
-		return 1
-	}
-}
-
-func (d *dataFixture) hasOutage() bool {
-	_, err := os.Stat(filepath.Join(d.cfg.RootDirectory, "outage"))
-	return err == nil
-}
-
-func (d *dataFixture) beginOutage() {
-	require.NoError(d, os.WriteFile(filepath.Join(d.cfg.RootDirectory, "outage"), nil, 0o600))
-}
-
-func (d *dataFixture) release(tag string, wait time.Duration) {
-	d.mainContainer().Image = "db:" + tag
-	d.applyFor(wait)
-}
-
-func (d *dataFixture) status() apps.Status {
-	for _, w := range d.a.Status(d.Context()).Workloads {
-		if w.Name == d.web.Name {
-			return w.Status
-		}
-	}
-	return apps.Status{}
-}
-
-// expectData checks the workload's status, and the state and the schema of each directory that nodelet claims lists.
-func (d *dataFixture) expectData(reason, want string) {
-	d.Helper()
-	list, err := d.a.Claims(d.Context(), true)
-	require.NoError(d, err)
-	var got []string
-	for _, c := range list.Items {
-		schema, _ := os.ReadFile(filepath.Join(c.Path, "schema"))
-		got = append(got, c.State+"="+string(schema))
-		require.NotNil(d, c.SizeBytes)
-	}
-	require.Equal(d, reason+" "+want, d.status().Reason+" "+strings.Join(got, ", "), d.status().Message)
-}
-
-// delayTasks makes each task of a kind wait before it runs.
-func (d *dataFixture) delayTasks(kind claims.TaskKind, delay time.Duration) {
-	require.NoError(d, d.a.loop.call(d.Context(), func() error {
-		d.a.loop.claimTasks.run = func(ctx context.Context, task claims.Task) claims.Result {
-			if task.Kind == kind {
-				select {
-				case <-ctx.Done():
-				case <-time.After(delay):
-				}
-			}
-			return d.a.loop.claims.RunTask(ctx, task)
-		}
-		return nil
-	}))
-}
-
-// addJob declares a Job that mounts the claim, and completes after a while.
-func (d *dataFixture) addJob(image, seconds string, readOnly bool, annotations map[string]string) {
-	job := &batchv1.Job{ObjectMeta: metaOf("job")}
-	job.Annotations, job.Spec.BackoffLimit = apps.Merge(job.Annotations, annotations), new(int32(0))
-	job.Spec.Template.Spec = corev1.PodSpec{
-		RestartPolicy: corev1.RestartPolicyNever, Volumes: d.web.Spec.Template.Spec.Volumes,
-		Containers: []corev1.Container{{
-			Name: "main", Image: image, Command: []string{"sleep", seconds},
-			VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data", ReadOnly: readOnly}},
-		}},
-	}
-	d.set.Workloads = []apps.Object{apis.DefaultWorkload(job)}
-}
-
-const (
-	// failureTime is enough for three crashes of db:half, and for the start of the good revision.
-	failureTime = 2 * time.Minute
-	isHeld      = apps.ReasonProgressDeadlineExceeded
-)
-
-func TestFailedMigrationGoesBackWithItsData(t *testing.T) {
-	withData(t, func(d *dataFixture) {
-		uid := d.uid("web-0")
-		d.release("half", 10*time.Second)
-		require.NotEqual(d, uid, d.uid("web-0"), "the pod is replaced, not swapped")
-		d.expectData(apps.ReasonUpdating, "Bound=half, Copy=1")
-
-		d.restart()
-		d.applyFor(failureTime)
-		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
-		require.Equal(d, 1, d.status().Available)
-		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+ .*may hold work`, d.cause(agentapi.ProblemReleaseFailed))
-
-		uid = d.uid("web-0")
-		d.advance(2 * time.Minute)
-		require.Equal(d, uid, d.uid("web-0"), "there is no retry")
-
-		_, err := d.a.RestartWorkload(d.Context(), "Deployment", d.web.Namespace, "web")
-		require.NoError(d, err)
-		d.advance(failureTime)
-		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half, Displaced=half")
-	})
-}
-
-func TestStatefulSetGoesBackWithTheClaimOfItsTemplate(t *testing.T) {
-	needs.Long(t)
-	withData(t, func(d *dataFixture) {
-		d.claim = "data-db-0"
-		db := &appsv1.StatefulSet{ObjectMeta: d.web.ObjectMeta}
-		db.Name, db.Spec.Selector, db.Spec.Template = "db", &metav1.LabelSelector{}, *d.web.Spec.Template.DeepCopy()
-		db.Spec.Template.Spec.Volumes = nil
-		db.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}}
-		d.web.Spec.Replicas = new(int32(0))
-		for _, image := range []string{"db:1", "db:half"} {
-			db.Spec.Template.Spec.Containers[0].Image = image
-			d.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
-			d.applyFor(failureTime)
-		}
-		const claimOfWeb = "Bound=1, "
-		d.expectData(apps.ReasonScaledDown, claimOfWeb+"Bound=1, Displaced=half")
-	})
-}
-
-func TestCopyIsRemovedOnlyWhenAnotherImagePasses(t *testing.T) {
-	needs.Long(t)
-	withData(t, func(d *dataFixture) {
-		d.release("2", time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
-		require.Contains(d, d.status().Rollback.Next, "is not restored automatically, because container main has been ready")
-
-		// The user goes back to db:1 and repairs the data by hand. The first copy may still be needed.
-		d.whileStopped(func() {
-			require.NoError(d, os.WriteFile(d.path("data", "schema"), []byte("1"), 0o600))
-			d.release("1", 5*time.Second)
-		})
-		d.advance(11 * time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=1, Copy=1")
-
-		d.release("2", 9*time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1, Copy=1")
-		d.advance(2 * time.Minute)
-		d.expectData(apps.ReasonAvailable, "Bound=2")
-	})
-}
 
 func TestOnlyANewImageThatCanWriteIsPrecededByACopy(t *testing.T) {
 	withData(t, func(d *dataFixture) {
@@ -247,107 +39,22 @@ func TestOnlyANewImageThatCanWriteIsPrecededByACopy(t *testing.T) {
 	})
 }
 
-func TestEveryWayBackRestoresTheCopy(t *testing.T) {
-	needs.Long(t)
-	for name, c := range map[string]struct {
-		goBack         func(d *dataFixture)
-		reason, schema string
-	}{
-		"revert": {func(d *dataFixture) { d.release("1", time.Second) }, apps.ReasonAvailable, "half"},
-		"revert to a manifest without the annotation": {func(d *dataFixture) {
-			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
-			d.release("1", time.Second)
-		}, apps.ReasonAvailable, "half"},
-		"failed correction":   {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "fix"},
-		"reboot":              {func(d *dataFixture) { d.reboot() }, apps.ReasonRolledBack, "half"},
-		"a reader has run":    {func(d *dataFixture) { d.addJob("tool:1", "1", true, nil); d.apply() }, apps.ReasonRolledBack, "half"},
-		"a reader still runs": {func(d *dataFixture) { d.addJob("tool:1", "200", true, nil); d.applyFor(failureTime) }, apps.ReasonRolledBack, "half"},
-		"end of Hold": {func(d *dataFixture) {
-			d.onFailure(apps.OnFailureHold)
-			d.applyFor(failureTime)
-			d.expectData(isHeld, "Bound=half, Copy=1")
-			delete(d.web.Annotations, apps.OnFailureAnnotation)
-			d.apply()
-		}, apps.ReasonRolledBack, "half"},
-		"missed deadline": {func(d *dataFixture) {
-			d.web.Spec.ProgressDeadlineSeconds = new(int32(60))
-			d.release("slow", failureTime)
-			require.Contains(d, d.status().Message, "for a long migration, set nodelet.dev/on-failure: Hold")
-		}, apps.ReasonRolledBack, "slow"},
-		"postponement": {func(d *dataFixture) {
-			d.setEnvFrom("missing")
-			d.applyFor(time.Minute)
-			require.Equal(d, "Postponed", d.status().Rollback.State)
-		}, apps.ReasonUpdating, "half"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withData(t, func(d *dataFixture) {
-				d.release("half", 15*time.Second)
-				c.goBack(d)
-				d.advance(failureTime)
-				d.expectData(c.reason, "Bound=1, Displaced="+c.schema)
-				require.Equal(d, 1, d.status().Ready)
-			})
-		})
-	}
-}
-
-func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
-	needs.Long(t)
-	for why, end := range map[string]func(d *dataFixture){
-		"container main has been ready": func(d *dataFixture) {
-			d.release("2", 20*time.Second)
-			require.Equal(d, 1, d.status().Ready)
-			d.beginOutage()
-		},
-		"pod job-0 may have written": func(d *dataFixture) { d.addJob("tool:1", "1", false, nil); d.apply() },
-		"pod fix-0 may have written": func(d *dataFixture) { require.NoError(d, d.runCommand("fix")) },
-		"the pod was stopped":        func(d *dataFixture) { d.whileStopped(func() {}) },
-		"the workload was removed":   func(d *dataFixture) { d.removeManifestFor(time.Minute); d.apply() },
-		"the workload was scaled": func(d *dataFixture) {
-			for _, replicas := range []int32{0, 1} {
-				d.web.Spec.Replicas = &replicas
-				d.apply()
-			}
-		},
-		"no longer applies": func(d *dataFixture) { delete(d.web.Annotations, apps.RollbackVolumeAnnotation); d.apply() },
-		"no longer the directory that was copied": func(d *dataFixture) {
-			require.NoError(d, os.Rename(d.path("data"), d.path(".old")))
-			require.NoError(d, os.Mkdir(d.path("data"), 0o700))
-		},
-		"pod job-0 mounts the claim": func(d *dataFixture) { d.addJob("tool:1", "3600", true, nil); d.applyFor(11 * time.Minute) },
-		"more than 10 minutes":       func(d *dataFixture) { d.delayTasks(claims.Restore, time.Hour); d.advance(11 * time.Minute) },
-	} {
-		t.Run(why, func(t *testing.T) {
-			withData(t, func(d *dataFixture) {
-				d.release("half", 15*time.Second)
-				end(d)
-				d.advance(failureTime)
-				tag := strings.TrimPrefix(d.mainContainer().Image, "db:")
-				d.expectData(isHeld, "Bound="+tag+", Copy=1")
-				require.Equal(d, d.mainContainer().Image, d.getPod("web-0").Spec.Containers[0].Image)
-				require.Regexp(d, `may have migrated data.*the copy of claim data in /\S+/data\.copy-.*`+why, d.status().Message)
-			})
-		})
-	}
-}
-
 func TestReleaseStartsWithoutAnImpossibleCopy(t *testing.T) {
 	needs.Long(t)
 	for why, prepare := range map[string]func(d *dataFixture){
-		"pod job-0 mounts the claim": func(d *dataFixture) { d.addJob("tool:1", "3600", true, nil); d.apply() },
-		"the Helm hook shop/job/job mounts the claim": func(d *dataFixture) {
-			d.addJob("tool:1", "1", false, map[string]string{
-				"helm.sh/hook": "pre-install,pre-upgrade", pod.OriginAnnotation: pod.Origin(d.web),
-			})
+		"pod job-0 mounts the claim": func(d *dataFixture) { // a pod that is not ready does not wait for the Job
+			d.addJob("tool:1", "3600", true, nil)
+			require.NoError(d, os.Remove(d.path("data", "ready")))
+			d.apply()
 		},
-		"pod job-0 has already run the new image": func(d *dataFixture) {
-			d.addJob("db:half", "1", false, nil)
-			d.applyFor(time.Minute)
+		"pod db-0 mounts the claim": func(d *dataFixture) {
+			d.setNeighbour("app:1", func(c *corev1.Container) { c.VolumeMounts = d.mainContainer().VolumeMounts })
+			apis.TemplateOf(d.set.Workloads[0]).Spec.Volumes = d.web.Spec.Template.Spec.Volumes
+			d.apply()
 		},
 		"a later image": func(d *dataFixture) {
 			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
-			d.release("fix", 5*time.Second)
+			d.release("half", 5*time.Second)
 			d.web.Annotations[apps.RollbackVolumeAnnotation] = "data"
 		},
 		"more than 10 minutes": func(d *dataFixture) {
@@ -386,55 +93,12 @@ func TestSlowCopyCountsAgainstNothing(t *testing.T) {
 	})
 }
 
-func TestRevertAfterAStopNamesTheWayBack(t *testing.T) {
-	withData(t, func(d *dataFixture) {
-		d.release("half", 15*time.Second)
-		d.whileStopped(func() { d.release("1", 5*time.Second) })
-		d.advance(30 * time.Second)
-		require.Regexp(d, `data\.copy-.*because the pod was stopped.*go back to it by hand`, d.status().Rollback.Next)
-	})
-}
-
 func TestRevertCancelsACopy(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.delayTasks(claims.Copy, 5*time.Minute)
 		d.release("half", 15*time.Second)
 		d.release("1", 15*time.Second)
 		d.expectData(apps.ReasonAvailable, "Bound=1")
-	})
-}
-
-func TestReleaseThatReturnsByItselfKeepsTheGoodDataButIsHeld(t *testing.T) {
-	needs.Long(t)
-	withData(t, func(d *dataFixture) {
-		d.release("half", failureTime)
-		d.beginOutage()
-		for end := time.Now().Add(time.Hour); d.status().Rollback.State == "Restored" && time.Now().Before(end); {
-			d.advance(time.Second)
-		}
-		require.NoError(d, os.Remove(filepath.Join(d.cfg.RootDirectory, "outage")))
-		d.advance(5 * time.Minute)
-		d.expectData(isHeld, "Bound=half, Copy=1, Displaced=half")
-		require.Contains(d, d.status().Message, "because the release has returned after an earlier restore")
-	})
-}
-
-func TestCopyCanBeDeletedOnlyWhenNoRollbackRestoresIt(t *testing.T) {
-	needs.Long(t)
-	withData(t, func(d *dataFixture) {
-		d.release("half", 15*time.Second)
-		list, err := d.a.Claims(d.Context(), false)
-		require.NoError(d, err)
-		key := types.NamespacedName{Namespace: d.web.Namespace, Name: list.Items[1].Name}
-		require.ErrorContains(d, d.a.DeleteClaim(d.Context(), key), "may still restore this copy")
-
-		d.advance(failureTime)
-		key.Name = claims.DisplacedBy(key.Name)
-		require.Contains(d, d.status().Message, key.Name)
-		require.NoError(d, d.a.DeleteClaim(d.Context(), key))
-		d.advance(time.Second)
-		d.expectData(apps.ReasonRolledBack, "Bound=1")
-		require.NotContains(d, d.status().Message, key.Name)
 	})
 }
 
@@ -454,9 +118,7 @@ func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {
 	t.Run("moved", func(t *testing.T) {
 		withData(t, func(d *dataFixture) {
 			d.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:new", Present: true})
-			_, err := d.a.RestartWorkload(d.Context(), "Deployment", d.web.Namespace, "web")
-			require.NoError(d, err)
-			d.advance(time.Minute)
+			d.restartWorkload(time.Minute)
 			d.expectData(apps.ReasonAvailable, "Bound=1")
 			require.Contains(d, d.status().Rollback.Next, "was not copied, because a new build of the same tag has started")
 			rollouts, err := d.a.Rollouts(d.Context(), false)
@@ -464,5 +126,179 @@ func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {
 			require.Contains(d, rollouts.Items[0].Warning, "was not copied")
 			require.Len(d, d.eventsWithReason("web", "ClaimCopyFailed"), 1)
 		})
+	})
+}
+
+func TestCopyThatMayLackTheGoodDataIsOnlyForUseByHand(t *testing.T) {
+	needs.Long(t)
+	for why, c := range map[string]struct {
+		prepare func(d *dataFixture)
+		want    string
+	}{
+		"the Helm hook shop/job/job can write to the claim": {func(d *dataFixture) { d.addHook(false) }, "Bound=half, Copy=1"},
+		"pod job-0 has already run the new image": {func(d *dataFixture) {
+			d.addJob("db:half", "1", false, nil)
+			d.applyFor(time.Minute)
+		}, "Bound=half, Copy=half"},
+		"a later image.*the copy data.copy-.* has older data": {(*dataFixture).failAfterServing, "Bound=half, Copy=1, Copy=2"},
+		"a later image": {func(d *dataFixture) {
+			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+			d.release("fix", 5*time.Second)
+			d.web.Annotations[apps.RollbackVolumeAnnotation] = "data"
+		}, "Bound=half, Copy=fix"},
+	} {
+		t.Run(why, func(t *testing.T) {
+			withData(t, func(d *dataFixture) {
+				c.prepare(d)
+				d.release("half", failureTime)
+				d.expectData(isHeld, c.want)
+				require.Regexp(d, "is not restored automatically, because "+why, d.status().Message)
+				require.Empty(d, d.eventsWithReason("web", "ClaimCopyFailed"))
+
+				d.restartWorkload(failureTime)
+				d.setEnvValue("other")
+				d.applyFor(failureTime)
+				d.expectData(isHeld, c.want) // the same image gets no further copy
+			})
+		})
+	}
+}
+
+func TestHookThatOnlyReadsLeavesTheCopyRestorable(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		d.addHook(true)
+		d.release("half", failureTime)
+		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
+	})
+}
+
+func TestClaimIsCopiedWithoutAGoodRevision(t *testing.T) {
+	needs.Long(t)
+	for name, forget := range map[string]func(d *dataFixture){
+		"reinstall":  func(d *dataFixture) { d.removeManifestFor(61 * time.Minute) },
+		"rename":     func(d *dataFixture) { d.web.Name = "renamed" },
+		"lost state": func(d *dataFixture) { d.restartWithFile(nil, true) },
+		"a hook of the reinstall migrates": func(d *dataFixture) {
+			d.removeManifestFor(61 * time.Minute)
+			d.addHook(false)
+			apis.TemplateOf(d.set.Workloads[0]).Spec.Containers[0].Image = "db:2"
+			apis.TemplateOf(d.set.Workloads[0]).Spec.Containers[0].Args = []string{migrateOnly}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withData(t, func(d *dataFixture) {
+				forget(d)
+				d.release("half", failureTime)
+				d.expectData(apps.ReasonStarting, "Bound=half, Copy=1")
+				require.Regexp(d, "not restored automatically, because no good revision has used the claim", d.status().Rollback.Next)
+				require.Len(d, d.eventsWithReason(d.web.Name, "ClaimCopied"), 1)
+
+				d.set.Workloads = nil
+				d.restart()
+				d.setEnvValue("other")
+				d.applyFor(time.Minute)
+				d.expectData(apps.ReasonUpdating, "Bound=half, Copy=1") // the same image gets no further copy
+
+				d.release("2", 10*time.Second)
+				d.expectData(apps.ReasonUpdating, "Bound=2, Copy=1, Copy=half")
+				d.advance(time.Minute)
+				d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
+			})
+		})
+	}
+}
+
+func TestLostStateCopiesTheClaimOnlyOfAPodThatMustStart(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		uid := d.uid("web-0")
+		d.cri.Crash() // so that the manifests arrive before the running pod is known
+		d.restartWithFile(nil, true)
+		d.apply()
+		require.NoError(d, d.cri.Resume())
+		d.advance(time.Minute)
+		require.Equal(d, uid, d.uid("web-0"))
+		require.Len(d, d.calls("StartContainer", "web-0"), 1)
+		d.expectData(apps.ReasonAvailable, "Bound=1")
+
+		d.stop()
+		d.cri.Reboot()
+		require.NoError(d, d.cri.Resume())
+		require.NoError(d, os.Remove(filepath.Join(d.cfg.RootDirectory, stateFile)))
+		d.start()
+		d.apply()
+		d.expectData(apps.ReasonAvailable, "Bound=1, Copy=1")
+	})
+}
+
+func TestFirstInstallOnAnEmptyClaimGetsNoCopyAndNoMessage(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		for _, e := range slices.Concat(d.events("web"), d.events("web-0")) {
+			require.NotRegexp(d, "(?i)claim|copy", e)
+		}
+		require.NotRegexp(d, "(?i)claim|copy", d.status().Rollback.Next)
+	})
+}
+
+func TestDataThatArrivesBeforeTheFirstStartIsCopied(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		d.removeManifestFor(61 * time.Minute)
+		require.NoError(d, os.Remove(d.path("data", "schema")))
+		d.web.Spec.Template.Annotations = map[string]string{pod.StoppedAnnotation: pod.StoppedTrue}
+		d.release("half", time.Minute)
+		d.writeSchema("backup")
+		d.web.Spec.Template.Annotations = nil
+		d.apply()
+		d.expectData(apps.ReasonStarting, "Bound=half, Copy=backup")
+	})
+}
+
+func TestReadyPodKeepsServingUntilAJobHasLeftItsClaim(t *testing.T) {
+	needs.Long(t)
+	withData(t, func(d *dataFixture) {
+		uid := d.uid("web-0")
+		d.addJob("tool:1", "480", true, nil)
+		d.apply()
+		d.release("half", time.Minute)
+		d.cri.Crash() // so that the pod is listed before its worker has reported it ready
+		d.restart()
+		d.applyFor(5 * time.Second)
+		require.NoError(d, d.cri.Resume())
+		d.advance(6 * time.Minute)
+		require.Equal(d, uid, d.uid("web-0"))
+		require.True(d, d.ready("web-0"))
+		require.Contains(d, d.cause(agentapi.ProblemUpdateWaiting), "its update waits for Job shop/job (ClaimInUse)")
+
+		d.advance(time.Minute + failureTime)
+		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
+	})
+}
+
+func TestNoJobStartsBetweenTheStopAndTheCopy(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		d.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(60))
+		d.mainContainer().Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 30}}}
+		d.apply()
+		d.release("2", 10*time.Second)
+		d.addJob("tool:1", "3600", true, nil)
+		d.applyFor(10 * time.Second)
+		require.Equal(d, pod.ReasonCopyingClaim, d.getPod("job-0").Status.Reason)
+
+		d.advance(time.Minute)
+		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
+		require.Equal(d, corev1.PodRunning, d.getPod("job-0").Status.Phase)
+	})
+}
+
+func TestJobRunsWhileAStoppedWorkloadAwaitsItsCopy(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		require.NoError(d, d.a.StopPod(d.Context(), d.web.Namespace, "web-0", nil))
+		d.release("2", 10*time.Second)
+		d.addJob("tool:1", "1", false, nil)
+		d.apply()
+		require.Equal(d, corev1.PodSucceeded, d.getPod("job-0").Status.Phase)
+
+		require.NoError(d, d.a.StartPod(d.Context(), d.web.Namespace, "web-0"))
+		d.advance(time.Minute)
+		d.expectData(apps.ReasonAvailable, "Bound=2, Copy=1")
 	})
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -158,5 +160,21 @@ func TestUpgradeContinuesCopiesOfClaims(t *testing.T) {
 
 		s.advance(10 * time.Minute)
 		require.ElementsMatch(s, append(restored, "restorable", "corrected", "data-stateful-0"), claimsWith(agentapi.ClaimDisplaced))
+	})
+}
+
+// The upgrade may come between the two steps of a migration, whose manifests did not need on-failure: Hold.
+func TestCorrectionKeepsARestorableCopyOfAnEarlierVersion(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.4.0", "claims", func(s *testAgent, manifests objects.Set) {
+		s.advance(time.Second)
+		manifests.Workloads = slices.Clone(manifests.Workloads)
+		i := slices.IndexFunc(manifests.Workloads, func(w apps.Object) bool { return w.GetName() == "restorable" })
+		manifests.Workloads[i] = manifests.Workloads[i].DeepCopyObject().(apps.Object)
+		apis.TemplateOf(manifests.Workloads[i]).Spec.Containers[0].Image = "app:second-step"
+		s.sendSet(manifests)
+		s.advance(time.Minute)
+		require.Equal(s, "app:second-step", s.getPod("restorable-0").Spec.Containers[0].Image)
+		require.Empty(s, s.eventsWithReason("restorable", "ClaimRestored"))
 	})
 }

@@ -56,8 +56,8 @@ func stepsAfter(c podmanager.Change) step {
 		return stepRollOut
 	case podmanager.SuspensionsChanged: // a pod that waits for its claim has no worker that would report
 		return stepRollOut
-	case podmanager.PodStopped:
-		return stepRollOutIfPostponed
+	case podmanager.PodStopped: // a predecessor that is known only from the runtime has no owner, so no other change reports its end
+		return stepRollOut
 	case podmanager.PodProgressed:
 		return stepRollOutIfSidecarSets
 	case podmanager.CheckPeriodElapsed:

@@ -35,18 +35,21 @@ type ClaimTaskDone struct {
 	Result claims.Result
 }
 
-// ClaimDeleted reports that a command has erased a claim, which may be a copy or displaced data.
+// ClaimDeleted reports that a command or disk pressure has erased a claim, which may be a copy or displaced data.
 type ClaimDeleted struct {
 	podmanager.ControllerEvent
 	Key types.NamespacedName
 }
 
-// copyWatch exists for a workload while its copy is active, in memory or in the state file, or while copies are being removed.
+// copyWatch exists for a workload while a task is due, while its copy is active in memory or in the state file, or while copies are
+// being removed.
 type copyWatch struct {
 	// saved is the copy as a restarted agent would find it. saving is the copy in the save that is in progress.
 	saved, saving revision.ClaimCopy
 	// deadline is when the current copy or restore fails. It is not stored, because a restarted agent begins the task again.
 	deadline pod.Timestamp
+	// content is the answer of a check, until the workload's next decision.
+	content revision.ClaimContent
 }
 
 func sameStage(a, b *revision.ClaimCopy) bool { return a.Stage == b.Stage && a.Name == b.Name }
@@ -60,17 +63,28 @@ func (w *workloads) watchedKeys() []apps.Key {
 	return slices.SortedFunc(maps.Keys(w.copies), func(a, b apps.Key) int { return cmp.Compare(a.String(), b.String()) })
 }
 
-// watchCopy starts to watch a workload if its history needs that. saved is the copy in the state file.
+// watchCopy starts to watch a workload if it needs that. saved is the copy in the state file.
 func (w *workloads) watchCopy(key apps.Key, saved revision.ClaimCopy) {
-	if w.copies[key] == nil && needsWatch(w.history(key)) {
+	if w.copies[key] == nil && w.needsWatch(key) {
 		w.copies[key] = &copyWatch{saved: saved, saving: saved}
 	}
 }
 
-func needsWatch(h *revision.History) bool { return h.Copy.IsActive() || len(h.Removals("")) > 0 }
+func (w *workloads) needsWatch(key apps.Key) bool {
+	h := w.history(key)
+	return w.dueTask(key).Kind != "" || h.Copy.IsActive() || len(h.Removals("")) > 0
+}
+
+// takeClaimContent returns the answer of a workload's check only once, because the answer is soon outdated.
+func (w *workloads) takeClaimContent(key apps.Key) (content revision.ClaimContent) {
+	if watch := w.copies[key]; watch != nil {
+		content, watch.content = watch.content, revision.ContentUnknown
+	}
+	return content
+}
 
 // copyChanged reports a new stage of a workload's copy, and makes the workload decide again.
-func (w *workloads) copyChanged(key apps.Key) {
+func (w *workloads) copyChanged(key apps.Key, before revision.CopyStage) {
 	w.editedStates.Insert(key)
 	w.changes.schedule(stepPlan)
 	if watch := w.copies[key]; watch != nil {
@@ -82,7 +96,11 @@ func (w *workloads) copyChanged(key apps.Key) {
 	case revision.DataRestored:
 		w.recordEvent(key, corev1.EventTypeWarning, "ClaimRestored", c.Describe())
 	case revision.Abandoned:
-		w.recordEvent(key, corev1.EventTypeNormal, "ClaimCopyAbandoned", c.Describe())
+		reason := "ClaimCopyAbandoned"
+		if before == revision.Copying { // the copy has never been restorable
+			reason = "ClaimCopied"
+		}
+		w.recordEvent(key, corev1.EventTypeNormal, reason, c.Describe())
 	case revision.CopyFailed:
 		w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyFailed", withDetail(c.Describe(), c.Detail))
 	case revision.RestoreFailed:
@@ -113,7 +131,7 @@ func (w *workloads) setHistory(key apps.Key, h revision.History) {
 func (w *workloads) checkCopies(now pod.Timestamp) {
 	for _, key := range w.watchedKeys() {
 		h, watch := w.history(key), w.copies[key]
-		if !needsWatch(h) && sameStage(&watch.saved, &h.Copy) {
+		if !w.needsWatch(key) && sameStage(&watch.saved, &h.Copy) {
 			delete(w.copies, key)
 			continue
 		}
@@ -135,7 +153,7 @@ func (w *workloads) whyTaskFails(key apps.Key, now pod.Timestamp) string {
 		watch.deadline = now.Add(revision.MaxClaimTaskTime)
 	}
 	// A restore waits for a Job, such as a backup, because the application is down anyway. A copy would prolong the downtime of a
-	// release that is probably correct.
+	// release that is probably correct, so it waits for a Job only while the old pod serves; see WaitBeforeCopy.
 	mayWait := c.Stage == revision.Restoring && !watch.deadline.Reached(now)
 	users := w.claimUsers(key, c.Claim)
 	prevents := func(i *podmanager.Instance) bool {
@@ -167,6 +185,9 @@ func (w *workloads) copiesWakeAt() (at pod.Timestamp) {
 func (w *workloads) tasksOf(key apps.Key) []claims.Task {
 	h := w.history(key)
 	tasks := h.Removals(key.Namespace)
+	if due := w.dueTask(key); due.Kind == claims.Check && due.CanBegin {
+		tasks = append(tasks, claims.Task{Kind: claims.Check, Claim: types.NamespacedName{Namespace: key.Namespace, Name: due.Claim}})
+	}
 	hasBegun := h.Copy.IsBusy() && sameStage(&h.Copy, &w.copies[key].saved)
 	// The deletion of a pod that has terminated earlier, such as the pod of an old Job, does not interrupt a running task.
 	isRunning := hasBegun && slices.Contains(w.claimTasks, h.ClaimTask(key.Namespace))
@@ -195,11 +216,31 @@ func (e ClaimTaskDone) handle(m *Manager) {
 		if !slices.Contains(w.tasksOf(key), e.Task) {
 			continue // the task belongs to another workload, or has just been cancelled
 		}
-		w.setHistory(key, w.history(key).FinishTask(e.Task, e.Result))
-		if e.Task.Kind == claims.RemoveCopy && e.Result.Failure != "" {
-			message := "The copy " + e.Task.Copy + " stays until nodelet claims delete, because " + e.Result.Failure
-			w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyKept", withDetail(message, e.Result.Detail))
+		if e.Task.Kind == claims.Check {
+			w.finishCheck(key, e.Result)
+		} else {
+			w.finishTask(key, e.Task, e.Result)
 		}
+	}
+}
+
+func (w *workloads) finishCheck(key apps.Key, result claims.Result) {
+	w.copies[key].content = revision.ClaimHasData
+	if result.IsEmpty {
+		w.copies[key].content = revision.ClaimIsEmpty
+	}
+	w.editedStates.Insert(key)
+	w.changes.schedule(stepPlan)
+}
+
+func (w *workloads) finishTask(key apps.Key, task claims.Task, result claims.Result) {
+	if result.ErasedSpare {
+		w.recordEvent(key, corev1.EventTypeNormal, "ClaimCopyRemoved", "The copy "+task.Spare+" was removed to make room for the next copy")
+	}
+	w.setHistory(key, w.history(key).FinishTask(task, result))
+	if task.Kind == claims.RemoveCopy && result.Failure != "" {
+		message := "The copy " + task.Copy + " stays until nodelet claims delete, because " + result.Failure
+		w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyKept", withDetail(message, result.Detail))
 	}
 }
 
@@ -213,12 +254,25 @@ func (m *Manager) OwnerOfActiveCopy(claim types.NamespacedName) (owner apps.Key,
 	return apps.Key{}, false
 }
 
-// handle keeps the status from naming a directory that is gone.
-func (e ClaimDeleted) handle(m *Manager) {
+// SpareCopies returns the copies that may be erased under disk pressure, oldest first.
+func (m *Manager) SpareCopies() (copies []types.NamespacedName) {
 	for key := range m.workloads.states {
-		if h := m.workloads.history(key); key.Namespace == e.Key.Namespace && h.Copy.IsAt(e.Key.Name) && !h.Copy.IsActive() {
-			h.Copy = revision.ClaimCopy{}
-			m.workloads.setHistory(key, *h)
+		if spare, found := m.workloads.history(key).SpareCopy(); found {
+			copies = append(copies, types.NamespacedName{Namespace: key.Namespace, Name: spare.Name})
+		}
+	}
+	slices.SortFunc(copies, func(a, b types.NamespacedName) int {
+		return cmp.Or(claims.CompareAge(a.Name, b.Name), pod.CompareKeys(a, b))
+	})
+	return copies
+}
+
+// handle keeps the workloads from naming a directory that is gone, and from erasing another copy in its favour.
+func (e ClaimDeleted) handle(m *Manager) {
+	w := m.workloads
+	for key := range w.states {
+		if h, changed := w.history(key).ForgetDirectory(e.Key.Name); changed && key.Namespace == e.Key.Namespace {
+			w.setHistory(key, h)
 		}
 	}
 }

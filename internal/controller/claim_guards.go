@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -24,12 +25,14 @@ func (w *workloads) ClaimWait(desired *corev1.Pod) *pod.Wait {
 		return nil
 	}
 	owner, _ := apps.OwnerOf(desired)
-	c, task := w.copyOf(owner), w.dueTask(owner)
+	c, task := w.copyOf(owner), w.dueTask(owner).Kind
 	switch watch := w.copies[owner]; {
+	case task == claims.Check:
+		return &pod.Wait{Reason: pod.ReasonCheckingClaim, Message: "its claim is checked for data before the new image starts"}
 	case task == claims.Copy, c.Stage == revision.Copying:
 		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "its claim is copied before the new image starts"}
 	case task == claims.Restore, c.Stage == revision.Restoring:
-		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + c.Claim + " is restored before the earlier image starts"}
+		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + c.Claim + " is restored before another image starts"}
 	case watch == nil || sameStage(c, &watch.saved):
 		return nil
 	case watch.saved.MayBeRestored():
@@ -46,12 +49,32 @@ func awaitSave(reason, claim string) *pod.Wait {
 	return &pod.Wait{Reason: reason, Message: "waiting for the state file to record what has become of the copy of claim " + claim}
 }
 
-// dueTask returns the task that must end before the desired pod of a workload starts, or "".
-func (w *workloads) dueTask(key apps.Key) claims.TaskKind {
+// dueTask returns the task that must end before the desired pod of a workload starts. It is zero if there is none.
+func (w *workloads) dueTask(key apps.Key) workload.ClaimTask {
 	if p := w.plans[key]; p != nil {
 		return p.ClaimTask
 	}
-	return ""
+	return workload.ClaimTask{}
+}
+
+// WaitBeforeCopy returns a wait for a Job that would prevent the copy for a workload's pod, or nil. It implements
+// [podmanager.Controllers].
+func (w *workloads) WaitBeforeCopy(desired *corev1.Pod) *pod.Wait {
+	owner := objects.OwnerOf(desired)
+	due := w.dueTask(owner)
+	if !pod.FromWorkload(desired) || !due.MayCopy() {
+		return nil
+	}
+	for _, i := range w.claimUsers(owner, due.Claim) {
+		if job := objects.OwnerOf(i.Desired); mayRun(i) && apps.RunsToCompletion(job.Kind) {
+			return &pod.Wait{
+				Reason:  pod.ReasonClaimInUse,
+				Message: "claim " + due.Claim + " cannot be copied until pod " + i.Key.Name + " of " + job.String() + " has ended",
+				Cause:   pod.Cause{Awaited: pod.Awaited{Kind: job.Kind, Name: job.NamespacedName.String()}},
+			}
+		}
+	}
+	return nil
 }
 
 // RequestClaims returns why a pod cannot mount the claims of other workloads yet, or nil. It abandons the copy of each claim that
@@ -69,14 +92,15 @@ func (w *workloads) RequestClaims(p *corev1.Pod) (why *pod.Wait) {
 }
 
 func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
-	c, saved := w.copyOf(key), &w.copies[key].saved
-	// A rollback that is under way comes first. Otherwise a Job could leave the earlier image with the migrated data.
-	goesBack := c.Stage == revision.Restoring || (w.dueTask(key) == claims.Restore && len(w.podsOf(key)) == 0)
+	c, saved, task := w.copyOf(key), &w.copies[key].saved, w.taskUnderWay(key)
+	awaitsTask := task.Kind != "" && pod.MountsClaim(&p.Spec, task.Claim)
 	switch {
-	case c.Stage == revision.Copying && pod.MountsClaim(&p.Spec, c.Claim):
-		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "claim " + c.Claim + " is being copied for " + key.String()}
-	case goesBack && pod.MountsClaim(&p.Spec, c.Claim):
-		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + c.Claim + " is being restored for " + key.String()}
+	case awaitsTask && task.Kind == claims.Check:
+		return &pod.Wait{Reason: pod.ReasonCheckingClaim, Message: "claim " + task.Claim + " is being checked for " + key.String()}
+	case awaitsTask && task.Kind == claims.Copy:
+		return &pod.Wait{Reason: pod.ReasonCopyingClaim, Message: "claim " + task.Claim + " is being copied for " + key.String()}
+	case awaitsTask:
+		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + task.Claim + " is being restored for " + key.String()}
 	case c.Stage == revision.Restorable && canWrite(p, c.Claim):
 		w.setHistory(key, w.history(key).AbandonCopy(otherWriter(p)))
 		w.changes.schedule(stepRollOut) // the plan of this event is over, so the next Tick saves
@@ -85,6 +109,18 @@ func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
 		return awaitSave(pod.ReasonCopyingClaim, saved.Claim)
 	}
 	return nil
+}
+
+// taskUnderWay returns the task of a workload that has begun, or for which the workload's pod is stopping. Such a task comes before
+// other pods. Otherwise a Job could prevent the copy, or leave the earlier image with the migrated data.
+func (w *workloads) taskUnderWay(key apps.Key) workload.ClaimTask {
+	switch c := w.copyOf(key); {
+	case c.IsBusy():
+		return workload.ClaimTask{Kind: w.history(key).ClaimTask(key.Namespace).Kind, Claim: c.Claim}
+	case len(w.podsOf(key)) > 0, w.isStoppedByUser(key): // a stopped workload's task waits for nodelet start
+		return workload.ClaimTask{}
+	}
+	return w.dueTask(key)
 }
 
 func canWrite(p *corev1.Pod, claim string) bool { return len(pod.ImagesWritingTo(&p.Spec, claim)) > 0 }
@@ -133,7 +169,7 @@ func whyPodEndsCopy(i *podmanager.Instance, isOwn bool, c *revision.ClaimCopy) s
 	switch ready := readyContainer(i, c.Claim); {
 	case isOwn && ready != "":
 		return "container " + ready + " has been ready with the release"
-	case isOwn && i.IsReady(): // a correction has removed the probe
+	case isOwn && i.IsReady(): // the pod lacks the manifest's probe, as in a paused Deployment
 		return "the release has been ready"
 	// Admission prevents these two cases, but not a sidecar that is injected into a running pod, or a state file from a backup.
 	case isOwn && mayRun(i) && c.Suits(pod.ImagesWritingTo(&i.Desired.Spec, c.Claim)):
@@ -181,15 +217,15 @@ func (w *workloads) claimUsers(owner apps.Key, claim string) (users []*podmanage
 	return users
 }
 
-// copyObstacle returns a function for [workload.Input.CopyObstacle]. A hook or a Job of the release may have migrated the data before
-// the workload's pod gets the release.
-func (w *workloads) copyObstacle(p *workloadPlan) func(claim string, newImages []string) string {
+// otherWriterOfRelease returns a function for [workload.Input.OtherWriter]. A hook or a Job of the release may have migrated the data
+// before the workload's pod gets the release.
+func (w *workloads) otherWriterOfRelease(p *workloadPlan) func(claim string, newImages []string) string {
 	return func(claim string, newImages []string) string {
 		if c := w.charts[p.origin()]; c != nil {
 			for _, h := range c.hooks {
 				runs := h.plan != p && h.AtUpgrade() && !apps.IsSkippedHook(h.plan.object)
-				if runs && h.plan.key.Namespace == p.key.Namespace && pod.MountsClaim(&h.plan.templatePod().Spec, claim) {
-					return "the Helm hook " + h.plan.key.String() + " mounts the claim"
+				if runs && h.plan.key.Namespace == p.key.Namespace && canWrite(h.plan.templatePod(), claim) {
+					return "the Helm hook " + h.plan.key.String() + " can write to the claim"
 				}
 			}
 		}

@@ -84,7 +84,8 @@ func (m *Manager) apply(e podmanager.Event) {
 		m.applySnapshot(e)
 	case podmanager.RuntimePodsListed:
 		m.pods.Apply(m.now, e)
-		if m.pods.Pods.HasOrphans() && len(m.workloads.states) > 0 { // they must decide again before any pod is adopted or started
+		// The workloads must decide again before any pod is adopted or started. The tasks of claims have waited for the listing.
+		if (m.pods.Pods.HasOrphans() && len(m.workloads.states) > 0) || len(m.workloads.copies) > 0 {
 			m.changes.schedule(stepPlan | stepPlanAllWorkloads)
 		}
 		if m.pods.Pods.HasOrphans() && slices.ContainsFunc(m.pods.Sources.Sorted(), declaresSidecarSets) {

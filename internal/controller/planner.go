@@ -35,6 +35,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 		CannotSurge:        pl.manager.CannotSurge,
 		HasTargetPort:      pl.hasTargetPort,
 		RestartsContainers: pl.manager.RestartsContainers,
+		RuntimeListed:      pl.pods.RuntimeListed,
 	}
 	var out []podmanager.Effect
 	changedOwners := podmanager.TakeAll(&pl.changes.owners)
@@ -193,7 +194,8 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.Values = pl.valuesOf(p.templatePod())
 	in.Neighbours = pl.neighbours
 	in.SetVersion = pl.sidecars.versionsFor(p)
-	in.CopyObstacle = pl.copyObstacle(p)
+	in.OtherWriter = pl.otherWriterOfRelease(p)
+	in.ClaimContent = pl.takeClaimContent(p.key)
 	in.Hooks = pl.hooksOf(p)
 	if p.hooks = in.Hooks; in.Hooks.IsHook {
 		in.HookBuilds = pl.buildsOf(pl.charts[p.origin()])

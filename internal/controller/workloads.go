@@ -104,7 +104,7 @@ func (w *workloads) storeState(key apps.Key, state workload.State) {
 	w.states[key] = state
 	w.watchCopy(key, *before)
 	if !sameStage(before, w.copyOf(key)) {
-		w.copyChanged(key)
+		w.copyChanged(key, before.Stage)
 	}
 	name := key.String()
 	if raw := encodeState(name, state); string(raw) == "{}" {

@@ -8,8 +8,12 @@ import (
 
 // The reasons for which a pod waits while its claim is copied before a release, or is restored from that copy.
 const (
+	// ReasonCheckingClaim lasts until it is known whether there is anything to copy. It gets no event.
+	ReasonCheckingClaim  = "CheckingClaim"
 	ReasonCopyingClaim   = "CopyingClaim"
 	ReasonRestoringClaim = "RestoringClaim"
+	// ReasonClaimInUse postpones an update, because a Job would prevent the copy.
+	ReasonClaimInUse = "ClaimInUse"
 )
 
 // claimAccess reports whether a container mounts the named claim, and whether it can write to it.

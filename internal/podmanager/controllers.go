@@ -35,6 +35,9 @@ type Controllers interface {
 	// another workload, or nil.
 	ClaimWait(desired *corev1.Pod) *pod.Wait
 	RequestClaims(effective *corev1.Pod) *pod.Wait
+	// WaitBeforeCopy returns why the claim of a workload's pod could not be copied if the running pod stopped now, but can be later, or
+	// nil.
+	WaitBeforeCopy(desired *corev1.Pod) *pod.Wait
 
 	// HasServed reports whether a pod of a workload has been available with the revision of this one.
 	HasServed(desired *corev1.Pod) bool

@@ -66,6 +66,7 @@ func (noControllers) SidecarsFor(*corev1.Pod, pod.Timestamp) (pod.Sidecars, erro
 }
 func (noControllers) SidecarRevisions() (injection.RevisionIndex, bool) { return nil, true }
 func (noControllers) ClaimWait(*corev1.Pod) *pod.Wait                   { return nil }
+func (noControllers) WaitBeforeCopy(*corev1.Pod) *pod.Wait              { return nil }
 func (noControllers) RequestClaims(*corev1.Pod) *pod.Wait               { return nil }
 func (noControllers) PinsFor(*corev1.Pod, pod.Sidecars) pod.Pins        { return pod.Pins{} }
 func (noControllers) JobFailure(*corev1.Pod) (pod.StopRequest, bool)    { return pod.StopRequest{}, false }

@@ -225,6 +225,9 @@ func (q *queue) rejectOrKeepPending(e *Entry, p *corev1.Pod, why *rejection, adm
 // keepPending publishes a pod as pending, and records an event when the cause changes.
 func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
+	if why.Reason == pod.ReasonCheckingClaim {
+		return out // a first install on an empty claim gets no message about copies
+	}
 	if waiting := q.waiting[pod.ScopedKey(p)]; waiting.reported != cause || waiting.uid != p.UID {
 		waiting.reported = cause
 		waiting.uid = p.UID

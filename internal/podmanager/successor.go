@@ -191,7 +191,16 @@ func (p *updatePlanner) check(e *Entry, update *updatePlan, now pod.Timestamp) *
 	if missing.objectErr == nil {
 		update.images = images
 	}
-	return missing.podRejection()
+	return cmp.Or(missing.podRejection(), p.checkClaimCopy(e))
+}
+
+// checkClaimCopy postpones an update until the pod's claim can be copied, but only while that costs no downtime.
+func (p *updatePlanner) checkClaimCopy(e *Entry) *rejection {
+	mayBeReady := e.Active.IsReady() || !e.Active.IsObserved()
+	if wait := p.controllers.WaitBeforeCopy(e.Desired); wait != nil && mayBeReady {
+		return newRejection(wait.Reason, wait.Message).withCause(wait.Cause)
+	}
+	return nil
 }
 
 // canServe reports whether a pod serves, or could serve again by itself. Otherwise its update does not wait, so that a

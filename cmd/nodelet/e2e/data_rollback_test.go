@@ -190,4 +190,5 @@ func (d *migratingDatabase) goBackByHand() {
 	).Replace(steps[0]))
 	d.requireAllRows("the steps of the guide")
 	require.Len(d.t, d.displaced(), displaced+1)
+	require.Equal(d.t, []string{filepath.Join(d.claims, "default", copyName)}, d.copies(), "the steps use a duplicate")
 }

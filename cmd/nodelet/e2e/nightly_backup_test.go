@@ -71,6 +71,8 @@ func TestRealNightlyBackup(t *testing.T) {
 	writeFiles(t, map[string]string{n.workDir + "/paths": paths})
 	onOld, onNew, found := strings.Cut(guideSection(t, page, "Prepare for the loss of a machine"), "\nPrepare the new machine")
 	require.True(t, found)
+	claimCopy := n.dir + "/root/claims/default/data.copy-20270103-120000"
+	require.NoError(t, os.Mkdir(claimCopy, 0o700))
 	n.followWithSystemctl(onOld)
 
 	n.mustRun("nodelet drain")
@@ -85,5 +87,6 @@ func TestRealNightlyBackup(t *testing.T) {
 
 	values := n.mustRun(`nodelet exec deployment/web -- sh -c 'echo $KEY $RELEASE $(cat /data/key) $PASSWORD'`)
 	require.Equal(t, "first second first kept\n", values)
+	require.NoDirExists(t, claimCopy, "the backup must lack the copies of claims")
 	require.Contains(t, n.mustRun("nodelet events"), "Restored 2 objects", "the backup must lack state.db")
 }

@@ -90,7 +90,8 @@ func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool,
 }
 
 // reclaim frees, in order, the kept logs, dead containers, unused images and running downloads, the emptyDirs of evicted pods, large
-// logs of exited containers, and the images for rollbacks. It reports whether that was enough, and the latest measurement.
+// logs of exited containers, the images for rollbacks, and the spare copies of claims. It reports whether that was enough, and the
+// latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
 	if e.reclaimKeptLogs(t.Signal, separateImageFS) {
@@ -110,7 +111,10 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 	if err == nil && stillMet && e.reclaimLogs(t.Signal, separateImageFS) {
 		stillMet, newest, err = e.thresholdMet(ctx, t)
 	}
-	for err == nil && stillMet && imagesHelp && e.removeRollbackImage(ctx) {
+	removeNext := func() bool {
+		return (imagesHelp && e.removeRollbackImage(ctx)) || e.removeSpareCopy(ctx, t.Signal, separateImageFS)
+	}
+	for err == nil && stillMet && removeNext() {
 		stillMet, newest, err = e.thresholdMet(ctx, t)
 	}
 	if err == nil && !stillMet {
@@ -154,9 +158,30 @@ func (e *Evictor) removeRollbackImage(ctx context.Context) bool {
 	return removed
 }
 
+// removeSpareCopy removes one spare copy of a claim if that relieves a signal, and reports whether there was one.
+func (e *Evictor) removeSpareCopy(ctx context.Context, s eviction.Signal, separateImageFS bool) (removed bool) {
+	if !concernsNodeFS(s, separateImageFS) {
+		return false
+	}
+	// If low memory interrupts the erasure, the next measurement shows that, and housekeeping erases the rest.
+	_ = e.runInterruptible(ctx, func(ctx context.Context) {
+		var err error
+		if removed, err = e.RemoveSpareCopy(ctx, e.Config.Load().RootDirectory); err != nil {
+			klog.InfoS("Cannot remove a spare copy of a claim", "err", err)
+		}
+		removed = removed && ctx.Err() == nil
+	})
+	return removed
+}
+
+// concernsNodeFS reports whether a signal measures the file system of the agent's directory.
+func concernsNodeFS(s eviction.Signal, separateImageFS bool) bool {
+	return s.IsDiskPressure() && (!concernsImages(s) || !separateImageFS)
+}
+
 // reclaimKeptLogs removes the kept logs if that relieves a signal, and reports whether there were any.
 func (e *Evictor) reclaimKeptLogs(s eviction.Signal, separateImageFS bool) bool {
-	if !s.IsDiskPressure() || concernsImages(s) && separateImageFS {
+	if !concernsNodeFS(s, separateImageFS) {
 		return false
 	}
 	removed, err := e.ReclaimKeptLogs(e.Config.Load().RootDirectory)

@@ -145,7 +145,8 @@ func isInitializing(p *corev1.Pod) bool {
 
 // hasSetback reports whether a pod was rejected, or has a fault that a healthy start does not have.
 func hasSetback(p *corev1.Pod) bool {
-	isRejected := p.Status.Reason != "" && p.Status.Reason != pod.ReasonCopyingClaim
+	awaitsCopy := p.Status.Reason == pod.ReasonCheckingClaim || p.Status.Reason == pod.ReasonCopyingClaim
+	isRejected := p.Status.Reason != "" && !awaitsCopy
 	return isRejected || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
 }
 

@@ -209,6 +209,10 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 	if special != "" {
 		general = "otherwise " + general
 	}
+	logAdvice := "nodelet status " + r.object.String() + " shows the log"
+	if h.LacksRoom() {
+		logAdvice = "" // the release has not started
+	}
 	return &failedRelease{
 		object: r.object, effect: r.measured.describe(serving), isDown: isDown,
 		// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
@@ -216,7 +220,7 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
 		cause:       f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: withInputs(f.Changed, secrets),
 		next:   sentence(previousFails, r.warnOfSecrets(secrets), h.WhatHappensNext(r.manifest)),
-		remedy: sentence(special, general, "nodelet status "+r.object.String()+" shows the log"), firstAdvice: causeAdvice,
+		remedy: sentence(special, general, logAdvice), firstAdvice: causeAdvice,
 	}
 }
 

@@ -88,8 +88,11 @@ func (h *History) SpecialAdvice(m Manifest) string {
 	return strings.Join(steps, "; ")
 }
 
-// GeneralAdvice returns what to do if the release is at fault.
+// GeneralAdvice returns what to do if the release is at fault, or if it was refused.
 func (h *History) GeneralAdvice(m Manifest) string {
+	if h.LacksRoom() {
+		return waysToMakeRoom(m)
+	}
 	mayHaveMigrated := h.KeepsFailedPods() && !h.KeepsRepair() // the previous version may be unable to read the data
 	switch hasNewBuild := len(h.earlierBuilds(m)) > 0; {
 	case hasNewBuild && mayHaveMigrated:

@@ -5,22 +5,23 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
 // This file decides when the claim that [apps.RollbackVolumeAnnotation] names is copied, and when that copy is restored (INV-47).
-// The copy has its own stages, and adds no state to the release. The release sees only one difference: while the copy is
-// restorable, a possible migration does not prevent a rollback.
+// The claim is copied whenever an image that the good revision lacks is about to write to it. The copy is restorable only if it holds
+// the good revision's data, and only while nobody can have relied on newer data. Any other copy serves to go back by hand.
 //
-//	no copy     the old pod has stopped, and the next pod has a new image     Copying, or CopyFailed
-//	Copying     the task ends                                                 Restorable, or CopyFailed; see also afterCopy
-//	Copying     the release is reverted or stopped                            no copy
-//	Restorable  the pod has stopped, and the next pod has the earlier images  Restoring
-//	Restorable  somebody may rely on the newer data                           Abandoned
-//	Restoring   the task ends                                                 DataRestored, or RestoreFailed
+// The copy has its own stages, and adds no state to the release. The release sees two differences: while the copy is restorable, a
+// possible migration does not prevent a rollback, and the release fails if a restorable copy has no room.
+//
+//	no copy     the old pod has stopped, and the next pod has a new image  Copying, or no copy; see prepareCopy
+//	Copying     the task ends                                              Restorable, Abandoned or CopyFailed
+//	Copying     the release is reverted or stopped                         no copy
+//	Restorable  the pod has stopped, and the next pod has other images     Restoring
+//	Restorable  somebody may rely on the newer data                        Abandoned
+//	Restoring   the task ends                                              DataRestored, or RestoreFailed
 
 // CopyStage says how far a [ClaimCopy] has come. The values are stored.
 type CopyStage string
@@ -36,30 +37,28 @@ const (
 	RestoreFailed CopyStage = "RestoreFailed"
 )
 
-// ClaimCopy is the latest copy of a workload's claim. An earlier nodelet version drops it from the history, so a downgrade leaves
-// the copy unused.
+// ClaimCopy is the latest copy of a workload's claim. A nodelet version before 0.4.0 drops it from the history, so such a downgrade
+// leaves the copy unused.
 type ClaimCopy struct {
 	Stage CopyStage `json:"stage"`
 	copyRef
 	// Path is the location of the copy or, after the restore, of the displaced data.
 	Path string      `json:"path,omitempty"`
 	Dirs claims.Dirs `json:"dirs,omitzero"`
-	// Why is why the copy was abandoned, or why a task has failed. Detail is [claims.Result.Detail].
+	// Writers has the images that the copy is made for.
+	Writers []string `json:"writers,omitempty"`
+	// Why is why the copy is not restorable, or why a task has failed. Detail is [claims.Result.Detail].
 	Why    string `json:"why,omitempty"`
 	Detail string `json:"detail,omitempty"`
+	// RefusesRelease means that the copy has failed for lack of room, and that the next call of Judge must fail the release.
+	RefusesRelease bool `json:"refusesRelease,omitempty"`
 }
 
-// copyRef names a copy. Images has the images of the good revision, whose data the copy holds.
+// copyRef names a copy. Images has the images whose data the copy holds, as far as they are known.
 type copyRef struct {
 	Claim  string   `json:"claim"`
 	Name   string   `json:"name"`
 	Images []string `json:"images"`
-}
-
-// keptCopy is a copy that may be on disk. Obsolete means that it is being removed.
-type keptCopy struct {
-	copyRef
-	Obsolete bool `json:"obsolete,omitempty"`
 }
 
 // IsBusy reports whether the claim is being copied or restored.
@@ -82,70 +81,158 @@ func (c *ClaimCopy) Suits(writers []string) bool {
 	return len(writers) > 0 && len(without(writers, c.Images)) == 0
 }
 
+// ClaimWriters names a claim, and the images of the containers that can write to it.
+type ClaimWriters struct {
+	Claim  string   `json:"claim"`
+	Images []string `json:"images"`
+}
+
+func (w ClaimWriters) includes(other ClaimWriters) bool {
+	return w.Claim == other.Claim && len(without(other.Images, w.Images)) == 0
+}
+
+// ClaimContent is the answer of a task of the kind [claims.Check].
+type ClaimContent int
+
+// The answers.
+const (
+	ContentUnknown ClaimContent = iota
+	ClaimIsEmpty
+	ClaimHasData
+)
+
 // NextPod describes the pod that a workload wants to run, whether or not it has started.
 type NextPod struct {
-	// Claim is the claim of the active copy, or else the claim that the annotation names.
-	Claim string
-	// Writers has the images of the pod's containers that can write to the claim. GoodImages has all images of the good revision.
-	Writers, GoodImages []string
-	// Obstacle is why a copy would not hold the good revision's data, or "".
-	Obstacle string
-	// Containers has the state of the pod's containers, if it has started.
+	// Writers has the claim of the active copy, or else the claim that the annotation names.
+	Writers ClaimWriters
+	// GoodImages has all images of the good revision. GoodUsesClaim means that there is a good revision, and that it mounts the claim.
+	GoodImages    []string
+	GoodUsesClaim bool
+	// Content is known only just after a check.
+	Content ClaimContent
+	// OtherWriter says how a hook or a Job of the release writes to the claim, or is "".
+	OtherWriter string
+	// IsRepair means that the pod begins or ends a repair; see [pod.BeginsOrEndsRepair].
+	IsRepair bool
+	// OnFailure is [Input.OnFailure].
+	OnFailure string
+	// Containers has the state of the containers of the present pod, which may be the predecessor.
 	Containers []Container
+	// HasStarted means that the present pod has the images in Writers already.
+	HasStarted bool
 	// CanStart means that the pod has not started, that its predecessor has stopped, and that nothing suspends it.
 	CanStart bool
 }
 
 // NewImages returns the images that can write to the claim, and that the good revision does not have.
-func (p *NextPod) NewImages() []string { return without(p.Writers, p.GoodImages) }
+func (p *NextPod) NewImages() []string { return without(p.Writers.Images, p.GoodImages) }
 
 // PrepareClaim returns the task that must end before the pod starts, or "". If there is a task, the pod's predecessor must be
-// replaced, not updated in place. The returned history has begun the task if the predecessor has stopped.
+// replaced, not updated in place. The returned history has begun a copy or a restore if the pod could otherwise start.
 func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKind) {
 	out := h.clone()
+	var task claims.TaskKind
 	switch c := &out.Copy; {
 	case c.Stage == Restoring:
-		return out, claims.Restore
-	case c.Stage == Restorable && c.Suits(p.Writers):
-		if p.CanStart {
-			c.Stage = Restoring
-		}
-		return out, claims.Restore
-	case c.Stage == Restorable: // the release or its correction runs
-		return out, ""
+		task = claims.Restore
+	case c.Stage == Restorable:
+		task = out.prepareRestore(p)
 	case len(p.NewImages()) == 0:
 		if c.Stage == Copying {
 			*c = ClaimCopy{}
 		}
 		out.reportNewBuild(p, now)
-		return out, ""
 	case c.Stage == Copying:
-		return out, claims.Copy
-	case out.Release.HadCopy:
-		return out, ""
+		c.addPurpose(p) // a correction may arrive during the copy
+		task = claims.Copy
+	case !out.CopiedFor.includes(p.Writers):
+		task = out.prepareCopy(p, now)
 	}
-	task := out.beginCopy(p, now)
 	return out, task
 }
 
-// beginCopy handles the first pod with a new image.
-func (h *History) beginCopy(p NextPod, now time.Time) claims.TaskKind {
-	if good := h.LastGood(); good.LaterImageRan || len(good.MigratedIn) > 0 {
-		if h.Copy.Stage != "" {
-			h.Release.HadCopy = true // a correction keeps the existing copy, or the reason why there is none
-			return ""
+// prepareRestore decides what becomes of a restorable copy. Only the images that the copy was made for may start on the newer data.
+func (h *History) prepareRestore(p NextPod) claims.TaskKind {
+	// An upgrade in two steps starts its second image on the data of the first. Nodelet 0.4.0 did that for every correction, and
+	// has not stored which images its copy was made for.
+	isFromEarlierVersion := h.CopiedFor.Claim == ""
+	allowsOtherImages := p.OnFailure == apps.OnFailureHold || isFromEarlierVersion
+	if h.Copy.Suits(p.Writers.Images) || (!allowsOtherImages && !h.CopiedFor.includes(p.Writers)) {
+		if p.CanStart {
+			h.Copy.Stage = Restoring
 		}
-		p.Obstacle = "a later image than the good revision's has already run on the claim"
+		return claims.Restore
 	}
-	if p.Obstacle != "" {
-		h.skipCopy(p, p.Obstacle, now)
+	if !isFromEarlierVersion && !h.CopiedFor.includes(p.Writers) {
+		h.CopiedFor = p.Writers
+	}
+	if p.IsRepair {
+		*h = h.AbandonCopy(repairText)
+	}
+	return ""
+}
+
+// prepareCopy handles a pod with new images for which the claim has not been copied.
+func (h *History) prepareCopy(p NextPod, now time.Time) claims.TaskKind {
+	switch {
+	case p.HasStarted: // the annotation was added, or the state file was lost, after that start
+		if p.GoodUsesClaim && h.Copy.Stage == "" {
+			h.skipCopy(p, laterImageText, now)
+		}
+		h.CopiedFor = p.Writers
 		return ""
-	}
-	if p.CanStart {
-		h.Copy = ClaimCopy{Stage: Copying, copyRef: h.newCopyRef(p, now)}
-		h.KeptCopies = append(h.KeptCopies[max(0, len(h.KeptCopies)-maxKeptCopies+1):], keptCopy{copyRef: h.Copy.copyRef})
+	case !p.GoodUsesClaim && (p.Content == ContentUnknown || !p.CanStart): // data may still arrive before the start
+		return claims.Check
+	case !p.GoodUsesClaim && p.Content == ClaimIsEmpty:
+		h.CopiedFor = p.Writers
+		return ""
+	case p.CanStart:
+		h.beginCopy(p, now)
 	}
 	return claims.Copy
+}
+
+func (h *History) beginCopy(p NextPod, now time.Time) {
+	ref := h.newCopyRef(p, now)
+	// Without a good revision, nothing says which image has written the data of the first copy.
+	isCorrection := h.laterImageRan() || (len(h.Good) == 0 && h.Copy.Stage == Abandoned)
+	if isCorrection && h.CopiedFor.Claim == ref.Claim {
+		ref.Images = h.CopiedFor.Images
+	}
+	h.Copy = ClaimCopy{Stage: Copying, copyRef: ref}
+	h.Copy.addPurpose(p)
+	h.keep(keptCopy{copyRef: ref, Unfinished: true, ForCorrection: isCorrection})
+}
+
+// addPurpose records which pod an unfinished copy is made for, and whether that pod rules out a restore.
+func (c *ClaimCopy) addPurpose(p NextPod) {
+	c.Writers = p.Writers.Images
+	switch {
+	case c.Why != "":
+	case !p.GoodUsesClaim:
+		c.Why = "no good revision has used the claim"
+	case p.IsRepair:
+		c.Why = repairText
+	default:
+		c.Why = p.OtherWriter
+	}
+}
+
+// laterImageRan reports whether the claim may no longer hold the good revision's data.
+func (h *History) laterImageRan() bool {
+	good := h.LastGood()
+	return good.LaterImageRan || len(good.MigratedIn) > 0
+}
+
+// whyCopyIsNotRestorable returns why the unfinished copy will only serve to go back by hand, or "".
+func (h *History) whyCopyIsNotRestorable() string {
+	switch {
+	case h.laterImageRan():
+		return laterImageText
+	case h.Release.HadRestore: // or each round of an outage would leave another directory behind
+		return "the release has returned after an earlier restore"
+	}
+	return h.Copy.Why
 }
 
 // reportNewBuild tells users that the annotation has not protected them from a tag that has moved. A tag is resolved only when its
@@ -153,9 +240,10 @@ func (h *History) beginCopy(p NextPod, now time.Time) claims.TaskKind {
 func (h *History) reportNewBuild(p NextPod, now time.Time) {
 	isNewBuild := func(c Container) bool {
 		good := h.LastGood().Containers[c.Name]
-		return slices.Contains(p.Writers, c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
+		return slices.Contains(p.Writers.Images, c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
 	}
-	if h.State == Trial && !h.Release.HadCopy && slices.ContainsFunc(p.Containers, isNewBuild) {
+	mayReport := h.State == Trial && p.GoodUsesClaim && !h.Release.HadCopy
+	if mayReport && slices.ContainsFunc(p.Containers, isNewBuild) {
 		h.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+apps.FollowTagsAnnotation, now)
 	}
 }
@@ -167,9 +255,9 @@ func (h *History) skipCopy(p NextPod, why string, now time.Time) {
 // newCopyRef chooses a name that no other copy has, even if the clock has been set back.
 func (h *History) newCopyRef(p NextPod, at time.Time) copyRef {
 	for ; ; at = at.Add(time.Second) {
-		name := claims.CopyName(p.Claim, at)
-		if name != h.Copy.Name && !slices.ContainsFunc(h.KeptCopies, func(k keptCopy) bool { return k.Name == name }) {
-			return copyRef{Claim: p.Claim, Name: name, Images: p.GoodImages}
+		name := claims.CopyName(p.Writers.Claim, at)
+		if name != h.Copy.Name && h.findKept(name) < 0 {
+			return copyRef{Claim: p.Writers.Claim, Name: name, Images: p.GoodImages}
 		}
 	}
 }
@@ -188,98 +276,10 @@ func (h *History) AbandonCopy(why string) History {
 	return out
 }
 
-// ClaimTask returns the task of a history whose copy is busy.
-func (h *History) ClaimTask(namespace string) claims.Task {
-	if h.Copy.Stage == Restoring {
-		task := h.Copy.task(claims.Restore, namespace)
-		task.Dirs = h.Copy.Dirs
-		return task
-	}
-	return h.Copy.task(claims.Copy, namespace)
-}
-
-// Removals returns the tasks that remove the obsolete copies.
-func (h *History) Removals(namespace string) (tasks []claims.Task) {
-	for _, kept := range h.KeptCopies {
-		if kept.Obsolete {
-			tasks = append(tasks, kept.task(claims.RemoveCopy, namespace))
-		}
-	}
-	return tasks
-}
-
-func (c copyRef) task(kind claims.TaskKind, namespace string) claims.Task {
-	return claims.Task{Kind: kind, Claim: types.NamespacedName{Namespace: namespace, Name: c.Claim}, Copy: c.Name}
-}
-
-// FinishTask returns the history after one of its tasks has ended.
-func (h *History) FinishTask(task claims.Task, result claims.Result) History {
-	out := h.clone()
-	c, failed := &out.Copy, result.Failure != ""
-	forget := func() {
-		out.KeptCopies = slices.DeleteFunc(out.KeptCopies, func(k keptCopy) bool { return k.Name == task.Copy })
-	}
-	switch {
-	case task.Kind == claims.RemoveCopy:
-		forget()
-	case task.Kind == claims.Copy && failed:
-		c.Stage, c.Why, c.Detail = CopyFailed, result.Failure, result.Detail
-		out.Release.HadCopy = true
-		forget()
-	case task.Kind == claims.Copy:
-		out.afterCopy(result)
-	case failed:
-		c.Stage, c.Why, c.Detail = RestoreFailed, result.Failure, result.Detail
-		out.Release.MissedRestore = out.StartsFromGood()
-		// The directories may be exchanged although the task has failed, so the copy is left to the user.
-		forget()
-	default:
-		c.Stage, c.Path = DataRestored, result.Path
-		out.afterRestore()
-		forget()
-	}
-	return out
-}
-
-// afterCopy records a complete copy. A release that returns by itself after a restore still gets a copy, because it would otherwise
-// migrate the only good data. But that copy is left to the user, or each round of an outage would leave another directory behind.
-func (h *History) afterCopy(result claims.Result) {
-	h.Copy.Stage, h.Copy.Path, h.Copy.Dirs = Restorable, result.Path, result.Dirs
-	h.Release.HadCopy = true
-	if h.Release.HadRestore {
-		h.Copy.Stage, h.Copy.Why = Abandoned, "the release has returned after an earlier restore"
-	}
-}
-
-// afterRestore records that the claim has the good revision's data again.
-func (h *History) afterRestore() {
-	good := &h.Good[len(h.Good)-1]
-	good.MigratedIn, good.LaterImageRan = nil, false
-	h.Release.HadCopy, h.Release.HadRestore = false, h.StartsFromGood()
-	if h.State == Restored {
-		h.Release.Retries = maxRetries
-	}
-}
-
-// markObsoleteCopies runs when the candidate passes its trial. A copy is obsolete if the candidate uses the data with another image.
-// After a return to the images of a copy, the user may still want that copy.
-func (j *judge) markObsoleteCopies() {
-	var writers []string
-	for _, p := range j.pods(func(p *Pod) bool { return p.Template == j.Candidate.Template }) {
-		for _, c := range p.Containers {
-			if c.HasData {
-				writers = append(writers, c.Image)
-			}
-		}
-	}
-	for i, kept := range j.KeptCopies {
-		j.KeptCopies[i].Obsolete = kept.Obsolete || len(without(writers, kept.Images)) > 0
-	}
-}
-
-// forgetOldCopy stops telling users about a copy, once the data has no relation to it any more.
+// forgetOldCopy stops telling users about a copy, once the data has no relation to it any more. The next new image then gets its own
+// copy.
 func (j *judge) forgetOldCopy() {
-	if !j.Copy.IsActive() && !j.LastGood().LaterImageRan {
-		j.Copy = ClaimCopy{}
+	if len(j.Good) > 0 && !j.Copy.IsActive() && !j.LastGood().LaterImageRan {
+		j.Copy, j.CopiedFor = ClaimCopy{}, ClaimWriters{}
 	}
 }

@@ -1,8 +1,16 @@
 package revision
 
 import (
+	"cmp"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+)
+
+// These say why a copy is not restorable.
+const (
+	laterImageText = "a later image than the good revision's has already run on the claim"
+	repairText     = "the release begins or ends a repair"
 )
 
 // Describe says what has happened to the claim and its copy. It quotes nothing, and is "" if there is no copy.
@@ -35,6 +43,21 @@ func describeDisplaced(path string) string {
 	return "the release's data stays in " + path + " until nodelet claims delete, and may hold work that was done while the pod was unready"
 }
 
+// describeCopyBeforeCorrection returns a clause if the latest copy was made for a correction, and so has the data of a failed release.
+func (h *History) describeCopyBeforeCorrection() string {
+	latest, earlier := h.findKept(h.Copy.Name), h.findLastingCopy()
+	if latest < 0 || !h.KeptCopies[latest].ForCorrection || earlier < 0 {
+		return ""
+	}
+	return "; the copy " + h.KeptCopies[earlier].Name + " has older data"
+}
+
+// waysToMakeRoom says how users get a release to start whose copy has no room.
+func waysToMakeRoom(m Manifest) string {
+	return "free space (nodelet claims lists the data that earlier releases have left) or remove the annotation " +
+		apps.RollbackVolumeAnnotation + ", then run " + cmp.Or(m.Restart, "nodelet restart")
+}
+
 // adviceForNewerData returns a clause for a user who wants the earlier data back, or "" if there is no unused copy.
 func (c *ClaimCopy) adviceForNewerData() string {
 	if c.Stage == Abandoned || c.Stage == RestoreFailed {
@@ -49,10 +72,10 @@ func (h *History) afterFailureNote() string {
 	switch {
 	case c.Stage == "" && h.NoRollbackReason == dataMigrated && h.CouldCopyClaim:
 		return "; next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"
-	case c.Stage == "":
+	case c.Stage == "", h.LacksRoom(): // the cause of a refusal describes the copy
 		return ""
 	}
-	note := "; " + c.Describe() + c.adviceForNewerData()
+	note := "; " + c.Describe() + h.describeCopyBeforeCorrection() + c.adviceForNewerData()
 	if c.Stage == Restorable && h.StartsFromGood() {
 		note = "; " + c.describeComingRestore()
 	}

@@ -179,6 +179,8 @@ func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnl
 func (h *History) nextTry(m Manifest) string {
 	delay, left := h.retryDelay()
 	switch {
+	case h.LacksRoom():
+		return "there is no retry, so " + waysToMakeRoom(m)
 	case !left && m.Restart == "":
 		return "no retry is left, so edit the manifests"
 	case !left:
@@ -214,6 +216,11 @@ func (h *History) FailedOnlyInSurgePod() bool { return h.NoRollbackReason == onl
 
 // KeepsRepair reports whether the pods keep a failed release because the user may be repairing their data.
 func (h *History) KeepsRepair() bool { return h.NoRollbackReason == underRepair }
+
+// LacksRoom reports whether the pods run the good revision because the copy of their claim had no room.
+func (h *History) LacksRoom() bool {
+	return h.State == Restored && h.Failure != nil && h.Failure.LacksRoom
+}
 
 // IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
 func (h *History) IsRetrying() bool {

@@ -56,6 +56,10 @@ func (j *judge) trialEvent() event {
 	if len(j.Good) == 0 {
 		return firstInstallIsStarting // it waits in NoRollback until a pod is available
 	}
+	if j.Copy.RefusesRelease { // the release has not started, so nothing speaks against a rollback
+		j.cause = j.failureForLackOfRoom()
+		return copyHasNoRoom
+	}
 	if returned := j.pods(j.hasReturned); len(returned) > 0 {
 		return j.failWith(new(*returned[0].Returned))
 	}

@@ -32,7 +32,7 @@ type Revision struct {
 	// MigratedIn names the pods in which a later revision may have migrated data.
 	MigratedIn []string `json:"migratedIn,omitempty"`
 	// LaterImageRan means that a later image may have run on the data, however briefly, and that no pod has been available with this
-	// revision since. A copy would then not hold this revision's data.
+	// revision since. A copy then does not hold this revision's data, and is never restored.
 	LaterImageRan bool `json:"laterImageRan,omitempty"`
 }
 
@@ -136,6 +136,7 @@ func (j *judge) recordCandidate() {
 	j.markStartedEarlier(*j.Candidate)
 	// A first install has nothing to return to, so it needs no trial, and becomes the good revision at once.
 	if len(j.Good) == 0 {
+		j.markObsoleteCopies()
 		j.promoteCandidate()
 	}
 }

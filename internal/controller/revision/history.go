@@ -52,9 +52,13 @@ type History struct {
 	Release          release          `json:"release,omitzero"`
 	Observed         observation      `json:"turn,omitzero"`
 
-	// Copy is the latest copy of the workload's claim. KeptCopies has the copies that a later release removes; see claim_copy.go.
+	// Copy is the latest copy of the workload's claim; see claim_copy.go. KeptCopies has the copies that are removed later; see
+	// kept_copies.go.
 	Copy       ClaimCopy  `json:"claimCopy,omitzero"`
 	KeptCopies []keptCopy `json:"keptCopies,omitempty"`
+	// CopiedFor has the images that may start on the claim without a further copy: the claim was copied for them, could not be copied,
+	// or was empty. It is zero after a restore, and for a copy that nodelet 0.4.0 has made.
+	CopiedFor ClaimWriters `json:"copiedFor,omitzero"`
 	// CouldCopyClaim is [Input.CouldCopyClaim].
 	CouldCopyClaim bool `json:"-"`
 
@@ -109,6 +113,8 @@ type release struct {
 	// means that it has been restored.
 	HadCopy    bool `json:"hadCopy,omitempty"`
 	HadRestore bool `json:"hadRestore,omitempty"`
+	// WasRefused means that the release has failed without starting, because its copy had no room.
+	WasRefused bool `json:"wasRefused,omitempty"`
 	// MissedRestore means that a rollback was decided because the copy was restorable, and that it is not restored after all. The next
 	// call of Judge decides again.
 	MissedRestore bool `json:"missedRestore,omitempty"`
@@ -166,6 +172,8 @@ type Failure struct {
 	// ListenedElsewhere lists the addresses on which it did listen.
 	DidNotListen      bool   `json:"didNotListen,omitempty"`
 	ListenedElsewhere string `json:"listenedElsewhere,omitempty"`
+	// LacksRoom means that the revision has not started, because the disk had no room for the copy of its claim.
+	LacksRoom bool `json:"lacksRoom,omitempty"`
 	// StoppedByProbe means that a liveness or startup probe has caused the container's last crash.
 	StoppedByProbe bool `json:"stoppedByProbe,omitempty"`
 	// SecretsHashes identifies the Secret values from which the failed containers have started, by their names in the template.

@@ -134,6 +134,10 @@ func (j *judge) do(s step, ended observation) {
 		j.Failure, j.CrashedLate, j.Release, j.Observed = nil, nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
+	case refuse:
+		j.Copy.RefusesRelease = false
+		// If the good revision fails too, the release returns without a copy, which only a long outage justifies.
+		j.Release.WasRefused, j.Release.Retries, j.Release.TrialIsCostly = true, maxRetries, true
 	case countRetry:
 		j.Release.Retries++
 		j.Release.KeptAfterFailure = false

@@ -45,6 +45,7 @@ const (
 	releaseFailed                event = "the release fails"
 	releaseFailedWithoutRollback event = "the release fails, and must not be rolled back"
 	firstInstallIsStarting       event = "the release is a first install, which has no trial"
+	copyHasNoRoom                event = "the release fails without starting, because its copy has no room"
 	releaseCannotStart           event = "the release cannot start yet"
 	rollbackBecameAllowed        event = "the reason against a rollback ends"
 	releaseMigratedLate          event = "a pod that has yet to go back may have migrated data"
@@ -66,6 +67,8 @@ const (
 	settle
 	// recordFailure stores the cause of the failure or of the wait, drops the candidate, and plans the retries.
 	recordFailure
+	// refuse takes away the retries of a release whose copy has no room, because each retry would stop the good revision in vain.
+	refuse
 	// countRetry uses up one of the two retries.
 	countRetry
 	// extendTrial keeps the release from failing until it has run for twice as long as before its last failure.
@@ -102,6 +105,7 @@ func transitions() map[stateAndEvent]transition {
 		{Trial, releaseFailed}:                to(Restored, recordFailure),
 		{Trial, releaseFailedWithoutRollback}: to(NoRollback, recordFailure),
 		{Trial, firstInstallIsStarting}:       to(NoRollback),
+		{Trial, copyHasNoRoom}:                to(Restored, recordFailure, refuse),
 		{Trial, releaseCannotStart}:           to(Postponed, recordFailure),
 
 		{NoRollback, newRelease}:             to(Trial, beginRelease),
@@ -120,6 +124,7 @@ func transitions() map[stateAndEvent]transition {
 		{Retry, releasePassed}:                to(Settled, settle),
 		{Retry, releaseFailed}:                to(Restored, recordFailure),
 		{Retry, releaseFailedWithoutRollback}: to(NoRollback, recordFailure),
+		{Retry, copyHasNoRoom}:                to(Restored, recordFailure, refuse),
 		{Retry, releaseCannotStart}:           to(Postponed, recordFailure),
 
 		{Postponed, newRelease}:             to(Trial, beginRelease),

@@ -1,14 +1,28 @@
 package workload
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // This file connects the reconciler to the copy of a claim; package revision has the rules.
+
+// ClaimTask is the check, the copy or the restore of a claim.
+type ClaimTask struct {
+	Kind  claims.TaskKind
+	Claim string
+	// CanBegin means that the pod's predecessor has stopped, and that only the task keeps the pod from starting.
+	CanBegin bool
+}
+
+// MayCopy reports whether the task is a copy, or a check that may lead to a copy.
+func (t ClaimTask) MayCopy() bool { return t.Kind == claims.Check || t.Kind == claims.Copy }
 
 // annotatedClaim returns the claim that the workload's annotation names, or "" if there is none or the workload has no pod.
 func (r *reconciler) annotatedClaim() string {
@@ -17,6 +31,15 @@ func (r *reconciler) annotatedClaim() string {
 		return ""
 	}
 	return apps.ClaimOfVolume(r.specOf(r.declared), volume)
+}
+
+// couldCopyClaim returns [revision.Input.CouldCopyClaim]. The annotation would do harm if other data had to go back with the claim.
+func (r *reconciler) couldCopyClaim() bool {
+	if !apps.SupportsRollbackVolume(apps.KindOf(r.in.Workload)) || len(r.regular) != 1 || r.annotatedClaim() != "" {
+		return false
+	}
+	volumes := pod.WrittenDurableVolumes(r.specOf(r.declared))
+	return len(volumes) == 1 && volumes[0].PersistentVolumeClaim != nil
 }
 
 // specOf returns the spec of the workload's only pod in a revision.
@@ -38,7 +61,10 @@ func (r *reconciler) abandonUnwantedCopy() {
 // prepareClaim decides whether the claim must be copied or restored before the desired pod starts.
 func (r *reconciler) prepareClaim() {
 	history := &r.rollout.History
-	if len(r.regular) != 1 || len(history.Good) == 0 {
+	if spare, found := history.SpareCopy(); found && spare.Suits(pod.ImagesWritingTo(r.specOf(r.declared), spare.Claim)) {
+		*history = history.ProtectSpareCopy() // the user returns to its images, and may want its data
+	}
+	if len(r.regular) != 1 {
 		return
 	}
 	rep := r.regular[0]
@@ -48,20 +74,48 @@ func (r *reconciler) prepareClaim() {
 	}
 	claim := history.Copy.Claim
 	if !history.Copy.IsActive() {
-		if claim = r.annotatedClaim(); claim == "" || !pod.MountsClaim(r.specOf(r.good), claim) {
+		if claim = r.annotatedClaim(); claim == "" {
 			return
 		}
 	}
-	existing := r.in.OwnedPods[rep.Pod.Name]
-	next := revision.NextPod{
-		Claim: claim, Writers: pod.ImagesWritingTo(&rep.Pod.Spec, claim),
-		Containers: rep.Containers, CanStart: !existing.Admitted && !existing.Stopping && !existing.Stopped,
+	next := r.nextPod(rep, claim)
+	var task claims.TaskKind
+	if *history, task = history.PrepareClaim(next, r.in.Now.Wall); task != "" {
+		r.out.ClaimTask = ClaimTask{Kind: task, Claim: claim, CanBegin: next.CanStart}
 	}
-	for c := range pod.Containers(&r.good.spec.Spec) {
-		next.GoodImages = append(next.GoodImages, c.Image)
+}
+
+// nextPod describes the desired pod of a replica to package revision.
+func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
+	existing, writers := r.in.OwnedPods[rep.Pod.Name], pod.ImagesWritingTo(&rep.Pod.Spec, claim)
+	next := revision.NextPod{
+		Writers: revision.ClaimWriters{Claim: claim, Images: writers}, Content: r.in.ClaimContent, OnFailure: r.onFailure(),
+		Containers: rep.Containers, HasStarted: r.hasStarted(rep, writers),
+		// Until the runtime is listed, a pod that seems to be missing may be running.
+		CanStart: r.in.RuntimeListed && !existing.holdsBackSuccessor(),
+	}
+	if len(r.rollout.History.Good) > 0 {
+		good := r.specOf(r.good)
+		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.BeginsOrEndsRepair(good, &rep.Pod.Spec)
+		for c := range pod.Containers(good) {
+			next.GoodImages = append(next.GoodImages, c.Image)
+		}
 	}
 	if newImages := next.NewImages(); len(newImages) > 0 {
-		next.Obstacle = r.in.CopyObstacle(claim, newImages)
+		next.OtherWriter = r.in.OtherWriter(claim, newImages)
 	}
-	*history, r.out.ClaimTask = history.PrepareClaim(next, r.in.Now.Wall)
+	return next
+}
+
+// holdsBackSuccessor reports whether a pod runs, is stopping, or is suspended.
+func (p *OwnedPod) holdsBackSuccessor() bool { return p.Admitted || p.Stopping || p.Stopped }
+
+// hasStarted reports whether the present pod of a replica writes with all the given images, or is an orphan that will be adopted.
+func (r *reconciler) hasStarted(rep *replica, writers []string) bool {
+	if _, runsAsOrphan := r.in.RunsAsOrphan(rep.Pod); runsAsOrphan {
+		return true
+	}
+	return !slices.ContainsFunc(writers, func(image string) bool {
+		return !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool { return c.HasData && c.Image == image })
+	})
 }

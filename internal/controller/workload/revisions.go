@@ -56,7 +56,7 @@ func (r *reconciler) judgeInput() revision.Input {
 		Deadline:   cmp.Or(r.deadline, revision.DefaultDeadline),
 		Now:        r.in.Now,
 
-		CouldCopyClaim: apps.SupportsRollbackVolume(apps.KindOf(r.in.Workload)) && r.annotatedClaim() == "",
+		CouldCopyClaim: r.couldCopyClaim(),
 		Neighbours:     r.in.Neighbours,
 		SetVersion:     r.in.SetVersion,
 	}

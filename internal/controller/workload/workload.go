@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/controller/minready"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/tags"
@@ -117,9 +116,13 @@ type Input struct {
 	HasTargetPort func(*corev1.Pod) bool
 	// RestartsContainers reports whether updating the existing pod with next's name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool
-	// CopyObstacle returns why a copy of a claim would not hold the good revision's data, as far as other workloads know, or "".
-	// newImages are the release's images that can write to the claim.
-	CopyObstacle func(claim string, newImages []string) string
+	// OtherWriter says how a hook or a Job of the release writes to a claim, or returns "". newImages are the release's images that can
+	// write to the claim.
+	OtherWriter func(claim string, newImages []string) string
+	// ClaimContent is the answer of the check that the last decision has asked for, if that check has just ended.
+	ClaimContent revision.ClaimContent
+	// RuntimeListed means that all running pods are known.
+	RuntimeListed bool
 	// RunsAsOrphan looks for a pod with the given pod's name that is running although the agent has no stored state for it. runs
 	// means that there is such a pod, and same means that it runs the given version.
 	RunsAsOrphan func(*corev1.Pod) (runs, same bool)
@@ -145,8 +148,8 @@ type Decision struct {
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	// The message of Status then ends with [PostInstallAdvice].
 	HookMayNeedWorkload bool
-	// ClaimTask is the copy or the restore of a claim that must end before the desired pod starts, or "".
-	ClaimTask claims.TaskKind
+	// ClaimTask must end before the desired pod starts. It is zero if there is none.
+	ClaimTask ClaimTask
 	// Paused means that the strategy updates no existing pod.
 	Paused        bool
 	Disruption    Disruption

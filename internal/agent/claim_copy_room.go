@@ -1,0 +1,64 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/agent/pressure"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/volumes"
+)
+
+// This file keeps the copies of claims from causing an eviction.
+
+// evictionThresholdOfClaims returns a function for [volumes.ClaimStore.EvictionThreshold]. stats may be nil.
+func evictionThresholdOfClaims(current *config.Current, stats pressure.StatsSource) func(context.Context, host.FileSystem) volumes.Usage {
+	return func(ctx context.Context, disk host.FileSystem) volumes.Usage {
+		bytes, inodes := []string{config.SignalNodeFS}, []string{config.SignalNodeFSInodes}
+		if stats == nil || !stats.HasSeparateImageFS(ctx) {
+			bytes, inodes = append(bytes, config.SignalImageFS), append(inodes, config.SignalImageFSInodes)
+		}
+		c := current.Load()
+		return volumes.Usage{Bytes: c.EvictionBytes(int64(disk.Total), bytes...), Inodes: c.EvictionBytes(int64(disk.Inodes), inodes...)}
+	}
+}
+
+// removeSpareCopy erases the oldest spare copy that is on the file system of a directory, and that nothing uses.
+func (l *syncLoop) removeSpareCopy(ctx context.Context, dir string) (removed bool, errs error) {
+	spares := make(chan []types.NamespacedName, 1)
+	if err := l.call(ctx, func() error { spares <- l.controllers.SpareCopies(); return nil }); err != nil {
+		return false, err
+	}
+	for _, key := range <-spares {
+		c, found := l.claims.Get(key)
+		if !found || c.Declared {
+			continue
+		}
+		if helps, _ := host.SameFileSystem(dir, c.Path); !helps {
+			continue
+		}
+		err := l.claims.CheckDelete(c)
+		if err == nil {
+			err = l.call(ctx, func() error { return l.deleteSpareCopy(c) })
+		}
+		if err == nil {
+			return true, l.claims.Sweep(ctx)
+		}
+		errs = errors.Join(errs, err)
+	}
+	return false, errs
+}
+
+// deleteSpareCopy runs on the sync loop, so that no release can return to the copy's images between the check and the deletion.
+func (l *syncLoop) deleteSpareCopy(c volumes.Claim) error {
+	if !slices.Contains(l.controllers.SpareCopies(), c.Key) {
+		return fmt.Errorf("the copy %s is needed again", c.Key)
+	}
+	return l.deleteClaim(c, corev1.EventTypeWarning, "ClaimCopyRemoved", "The copy was removed because the disk is nearly full")
+}
