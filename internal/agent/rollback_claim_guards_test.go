@@ -156,7 +156,7 @@ func TestRollbackIsCancelledIfItsRestoreDoesNotHappen(t *testing.T) {
 			g.delayTasks(claims.Restore, time.Hour)
 			g.advance(failureTime + 10*time.Minute)
 			g.requireOldImageSawOnlyItsSchema()
-			g.expectData(isHeld, "Bound=half, Copy=1")
+			g.expectData(isHeld, "Bound=half, Copy=1, Copy=half")
 		})
 	})
 	t.Run("the copy is abandoned while the release stops", func(t *testing.T) {

@@ -129,7 +129,6 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 			require.NoError(d, os.Mkdir(d.path("data"), 0o700))
 		},
 		"pod job-0 mounts the claim": func(d *dataFixture) { d.addJob("tool:1", "3600", true, nil); d.applyFor(11 * time.Minute) },
-		"more than 10 minutes":       func(d *dataFixture) { d.delayTasks(claims.Restore, time.Hour); d.advance(11 * time.Minute) },
 	} {
 		t.Run(why, func(t *testing.T) {
 			withData(t, func(d *dataFixture) {
@@ -142,6 +141,18 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A restore that hangs may have exchanged the directories, so the release must not start on the claim without a copy.
+func TestReleaseGetsAnotherCopyAfterARestoreHasHung(t *testing.T) {
+	needs.Long(t)
+	withData(t, func(d *dataFixture) {
+		d.release("half", 15*time.Second)
+		d.delayTasks(claims.Restore, time.Hour)
+		d.advance(11*time.Minute + failureTime)
+		d.expectData(isHeld, "Bound=half, Copy=1, Copy=half")
+		require.Regexp(d, `data\.copy-.*could not be restored, because that took more than 10 minutes`, d.eventsWithReason("web", "ClaimRestoreFailed"))
+	})
 }
 
 func TestRevertAfterAStopNamesTheWayBack(t *testing.T) {

@@ -138,7 +138,9 @@ func (w *workloads) checkCopies(now pod.Timestamp) {
 		if why := w.whyCopyIsAbandoned(key); why != "" {
 			w.setHistory(key, h.AbandonCopy(why))
 		} else if why := w.whyTaskFails(key, now); why != "" {
-			w.setHistory(key, h.FinishTask(h.ClaimTask(key.Namespace), claims.Result{Failure: why}))
+			task := h.ClaimTask(key.Namespace)
+			cancelsRestore := task.Kind == claims.Restore && slices.Contains(w.claimTasks, task)
+			w.setHistory(key, h.FinishTask(task, claims.Result{Failure: why, MayBeRestored: cancelsRestore}))
 		}
 	}
 }

@@ -91,4 +91,6 @@ type Result struct {
 	Failure, Detail string
 	// LacksRoom means that a Copy has failed before it began, because the disk has too little free space or too few free inodes.
 	LacksRoom bool
+	// MayBeRestored means that a failed Restore may have exchanged the directories all the same.
+	MayBeRestored bool
 }

@@ -44,6 +44,9 @@ func (h *History) FinishTask(task claims.Task, result claims.Result) History {
 	case failed: // the directories may be exchanged although the task has failed, so the copy is left to the user
 		c.Stage, c.Why, c.Detail = RestoreFailed, result.Failure, result.Detail
 		out.Release.MissedRestore = out.StartsFromGood()
+		if result.MayBeRestored { // or the release would migrate the only directory that has the earlier data
+			out.CopiedFor = ClaimWriters{}
+		}
 	default:
 		c.Stage, c.Path = DataRestored, result.Path
 		out.afterRestore()

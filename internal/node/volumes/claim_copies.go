@@ -45,6 +45,10 @@ func (s *ClaimStore) RunTask(ctx context.Context, task claims.Task) (result clai
 		return result
 	}
 	failed := claims.Result{Failure: err.Error(), LacksRoom: errors.Is(err, errNoRoom), ErasedSpare: result.ErasedSpare}
+	if task.Kind == claims.Restore {
+		id, _ := dirIdentity(s.dir(task.Claim))
+		failed.MayBeRestored = id == task.Dirs.Copy
+	}
 	if quoted, quotes := errors.AsType[*quotingError](err); quotes {
 		failed.Failure, failed.Detail = quoted.summary, printable.Line(quoted.cause.Error())
 	}
