@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
@@ -159,7 +160,9 @@ func (w *workloads) whyTaskFails(key apps.Key, now pod.Timestamp) string {
 	mayWait := c.Stage == revision.Restoring && !watch.deadline.Reached(now)
 	users := w.claimUsers(key, c.Claim)
 	prevents := func(i *podmanager.Instance) bool {
-		return mayRun(i) && (!mayWait || !pod.RunsToCompletion(&i.Pod.Spec))
+		// A restarted agent runs the old pod again if its deletion was not stored. The next plan replaces that pod.
+		isOldPod := c.Stage == revision.Copying && objects.OwnerOf(i.Desired) == key
+		return mayRun(i) && !isOldPod && (!mayWait || !pod.RunsToCompletion(&i.Pod.Spec))
 	}
 	switch i := slices.IndexFunc(users, prevents); {
 	case i >= 0:
