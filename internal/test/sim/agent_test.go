@@ -87,6 +87,7 @@ func (w *simulation) startAgent() {
 	w.workloads.agentStarts()
 	w.storage.agentStarts()
 	w.csi.agentStarts()
+	w.claim.agentStarts()
 	w.logf("agent %d starts", w.agentGeneration)
 	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, SecurityChecker: admissionGuard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}

@@ -2,35 +2,52 @@ package sim
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/controller"
-	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // TestDataRollbacks releases builds of an application whose claim is copied before a release, and restored after a failure.
 // Every container writes to the claim when it starts, so every new build migrates the data. claimModel checks INV-47.
 func TestDataRollbacks(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
-	runSeed(t, t.Name(), 17916589, withDataRollbacks(t)) // the migrating release is postponed before it was ready, and its claim is restored
-	runSeed(t, t.Name(), 17916458, withDataRollbacks(t)) // the limit "unconfirmed migration"
+	runSeed(t, t.Name(), 500130, withDataRollbacks(t)) // the limit "unrecorded release"
+	// The migrating release is postponed before it was ready, and its claim is restored.
+	runSeed(t, t.Name(), 1460, withDataRound(t, func(*dataRollbacks) {}))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).correctUnreadyRelease))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).crashBeforeCopy))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).failAfterRestore))
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
+	return withDataRound(t, (*dataRollbacks).runAnyRound)
+}
+
+// withDataRound repeats one round, which begins and ends with a good release that serves. A fixed seed of a specific round keeps its
+// course when other rounds change.
+func withDataRound(t *testing.T, round func(*dataRollbacks)) func(*simulation, uint64) {
+	t.Helper()
 	return func(w *simulation, seed uint64) {
 		withReleases(t)(w, seed)
-		d := &dataRollbacks{w: w, r: w.releases, claim: newClaimModel(w), key: apps.Key{Kind: "Deployment", NamespacedName: defaultKey("app")}}
+		d := &dataRollbacks{w: w, r: w.releases, claim: newClaimModel(w), seed: seed}
+		d.key = apps.Key{Kind: "Deployment", NamespacedName: defaultKey("app")}
 		d.r.app = newApplication(w, claimDeployment)
 		if seed%2 == 0 {
 			d.r.app.kind, d.key.Kind = statefulSet, "StatefulSet"
 		}
 		d.r.app.replicas, d.r.app.forcesRollback, d.r.app.copiesData = 1, false, true
 		d.r.app.migratesInInit = w.chance(0.3)
-		d.r.round, w.claim = func(*releases) { d.runRound() }, d.claim
+		if w.chance(0.3) {
+			d.claim.write(nil) // the first install finds data
+		}
+		w.claim = d.claim
+		d.r.round = func(r *releases) {
+			d.claim.beginRound(r.served.build)
+			round(d)
+			d.claim.beginRound(r.served.build) // for the migration that follows the last round
+		}
 	}
 }
 
@@ -43,17 +60,23 @@ type dataRollbacks struct {
 	r        *releases
 	claim    *claimModel
 	key      apps.Key
+	seed     uint64
+	rounds   int  // begun so far
 	commands int  // numbers the Jobs and the restarts
 	stopped  bool // by `nodelet stop`
 }
 
-// runRound begins and ends with a good release that serves.
-func (d *dataRollbacks) runRound() {
-	d.claim.inDoubt, d.claim.restorable = false, nil
-	pick(d.w, []func(){
-		d.releaseGood, d.releaseBad, d.releaseBad, d.raceWithRevert, d.raceWithRevert, d.releaseInTrouble, d.releaseInTrouble,
-	})()
-	d.claim.faults = taskFaults{}
+func (d *dataRollbacks) runAnyRound() {
+	kinds := []func(){
+		d.releaseGood, d.releaseBad, d.retryWithoutRestore, d.raceWithRevert, d.raceWithRevert, d.repairBeforeRevert, d.loseResultOfCopy,
+		d.releaseInTrouble, d.releaseInTrouble, d.releaseInTrouble,
+		d.correctServedRelease, d.releaseDuringJobs, d.releaseWithoutRoom, d.releaseWithoutHistory, d.upgradeInTwoSteps,
+	}
+	if d.rounds++; d.rounds == rounds { // the last round follows the seed, so that the default seeds have every kind
+		kinds[d.seed%uint64(len(kinds))]()
+	} else {
+		pick(d.w, kinds)()
+	}
 }
 
 // newBuild returns the last good release with a new image.
@@ -77,26 +100,43 @@ func (d *dataRollbacks) chooseFaults() {
 	d.claim.faults = pick(d.w, []taskFaults{{slow: true}, {failureRate: 0.3}, interrupted, interrupted, interrupted})
 }
 
-// releaseGood checks that a good release gets a copy, keeps its own data, and leaves no copy behind.
+// releaseGood checks that a good release keeps its own data, and that its copy takes the place of the earlier copies.
 func (d *dataRollbacks) releaseGood() {
-	before, copies, dir := sortedKeys(d.claim.beside), d.claim.copies, d.claim.dir
+	m, dir, since := d.claim, d.claim.dir, d.w.now
 	d.chooseFaults()
+	m.room = pick(d.w, []room{ampleRoom, roomOfSpare})
 	d.passGoodRelease()
-	after := sortedKeys(d.claim.beside)
-	isNew := func(name string) bool { return !slices.Contains(before, name) }
-	copiedAndRemoved := d.claim.copies > copies && !slices.ContainsFunc(after, isNew)
-	if !d.claim.inDoubt && (!copiedAndRemoved || d.claim.dir != dir) {
-		d.w.violate("INV-47", "a good release made %d copies, turned %v into %v, and the claim %s into %s",
-			d.claim.copies-copies, before, after, dir.id, d.claim.dir.id)
+	if m.inDoubt {
+		return
+	}
+	kept := m.keptCopies()
+	if len(kept) != 1 || kept[0].madeAt < since || m.dir != dir {
+		d.w.violate("INV-47", "a good release has left the copies %v, and has turned the claim %s into %s", kept, dir, m.dir)
 	}
 }
 
+// passGoodRelease releases a good build, and waits for the end of its trial. If the copy has no room, the user makes room.
 func (d *dataRollbacks) passGoodRelease() {
+	w, m := d.w, d.claim
 	d.r.served = d.newBuild(qualityGood)
 	d.publish(d.r.served)
+	for {
+		since := w.now
+		w.awaitStable(releaseBound, func() string {
+			if m.lackedRoomAt >= since {
+				return ""
+			}
+			return d.r.mismatch()
+		})
+		if m.lackedRoomAt < since || d.r.mismatch() == "" {
+			break
+		}
+		m.room, m.faults.remaining = ampleRoom, 0
+		d.restart()
+	}
 	d.r.expectServing("good release")
-	d.claim.faults.remaining = 0
-	d.w.run(d.w.now + trialPeriod + 3*time.Minute)
+	m.faults.remaining = 0
+	w.run(w.now + trialPeriod + 3*time.Minute)
 }
 
 // releaseBad releases a build that is never ready. The user may correct it in vain, revert it, or try it again.
@@ -117,9 +157,18 @@ func (d *dataRollbacks) releaseBad() {
 	}
 }
 
+// correctUnreadyRelease corrects a release while its copy is restorable. The correction must start on restored data.
+func (d *dataRollbacks) correctUnreadyRelease() {
+	d.publish(d.newBuild(qualityUnready))
+	d.w.run(d.w.now + time.Minute)
+	since := d.w.now
+	d.passGoodRelease()
+	d.expectCopy(since, "the correction of an unready release")
+}
+
 // expectRestore checks that the good revision serves the earlier data after a failure, and that the release is not retried.
 func (d *dataRollbacks) expectRestore(fail func()) {
-	w, earlier := d.w, slices.Clone(d.claim.dir.writes)
+	w := d.w
 	d.chooseFaults()
 	fail()
 	w.run(w.now + time.Minute)
@@ -133,8 +182,8 @@ func (d *dataRollbacks) expectRestore(fail func()) {
 		w.violate("INV-47", "after a release that was never ready, %s", text)
 	}
 	d.r.expectServingNow("restore")
-	for i, x := range d.claim.dir.writes {
-		if i >= len(earlier) && x.build() != d.r.served.build {
+	for _, x := range d.claim.dir.writes[d.claim.earlierWrites:] {
+		if x.build() != d.r.served.build {
 			w.violate("INV-47", "the good revision serves data that %s has written", x)
 		}
 	}
@@ -166,6 +215,18 @@ func (d *dataRollbacks) raceWithRevert() {
 	d.passGoodRelease()
 }
 
+// repairBeforeRevert edits the data of an unready release by hand. The revert must not displace that edit.
+func (d *dataRollbacks) repairBeforeRevert() {
+	w := d.w
+	d.publish(d.newBuild(qualityUnready))
+	w.run(w.now + time.Minute)
+	d.repair()
+	w.run(w.now + time.Minute)
+	d.revert()
+	w.run(w.now + 2*time.Minute)
+	d.passGoodRelease()
+}
+
 // releaseInTrouble mixes releases with a random selection of commands and faults. Any outcome that keeps INV-47 is correct, but
 // the pod must not wait for ever, and a good release must end the trouble.
 func (d *dataRollbacks) releaseInTrouble() {
@@ -173,7 +234,7 @@ func (d *dataRollbacks) releaseInTrouble() {
 	steps := []func(){c.reboot, c.crashKeepingState, d.claim.fillDisk}
 	for _, step := range []func(){
 		d.releaseAny, d.revert, d.restart, d.runJob, d.repair, d.scaleToZero, d.deleteDirectory,
-		d.loseState, d.beginOutage, d.r.disturbRuntime, c.outage,
+		d.editTemplate, d.runOutOfRoom, d.relieveDiskPressure, d.loseState, d.beginOutage, d.r.disturbRuntime, c.outage,
 	} {
 		if w.chance(0.35) {
 			steps = append(steps, step)
@@ -186,112 +247,8 @@ func (d *dataRollbacks) releaseInTrouble() {
 		pick(w, steps)()
 	}
 	w.run(max(w.now+w.between(2*time.Minute, 12*time.Minute), d.r.outage.until))
-	d.claim.faults = taskFaults{}
+	d.claim.faults, d.claim.room = taskFaults{}, ampleRoom
 	w.run(max(w.now, d.r.disturbedUntil, d.r.outage.until))
 	w.converge(d.claim.busy)
 	d.passGoodRelease()
-}
-
-func (d *dataRollbacks) releaseAny() {
-	quality := pick(d.w, []string{qualityGood, qualityCrash, qualityUnready, qualityUnready, qualityLate})
-	if d.w.chance(0.2) {
-		d.publish(d.r.edit(quality)) // also a moved tag or an edited value
-	} else {
-		d.publish(d.newBuild(quality))
-	}
-}
-
-func (d *dataRollbacks) revert() { d.publish(d.r.served) }
-
-func (d *dataRollbacks) beginOutage() { d.r.beginOutage(d.r.served.build) }
-
-func (d *dataRollbacks) restart() {
-	if d.commands++; d.w.agent == nil {
-		return
-	}
-	d.r.trials.releasedAt = d.w.now
-	d.w.send(controller.RestartWorkload{Key: d.key, Token: fmt.Sprint("restart-", d.commands)})
-}
-
-// runJob models `nodelet create job`.
-func (d *dataRollbacks) runJob() {
-	if d.commands++; d.w.agent == nil {
-		return
-	}
-	e := controller.RunCommand{From: d.key, Job: fmt.Sprint("job-", d.commands), Container: releasedContainer, Command: []string{"repair"}}
-	if _, err := e.Check(d.w.agent.controllers); err == nil {
-		d.claim.doubt()
-		d.w.send(e)
-	}
-}
-
-// repair stops the pod, edits the data by hand, and starts the pod again.
-func (d *dataRollbacks) repair() {
-	w, key := d.w, defaultKey(dataPod)
-	record := podmanager.Stopped{Since: w.wall(), Cluster: new(false)}
-	canStop := w.agent != nil && !d.stopped && w.agent.manager.Find(key).Desired != nil
-	if !canStop || !w.persistSuspension(podmanager.ReasonStopped, key, encode(record)) {
-		return
-	}
-	d.stopped = true
-	d.claim.doubt()
-	w.send(podmanager.Stop{Key: key, Stopped: record})
-	resume := func() bool {
-		if w.agent == nil || w.disk.SaveEntries(podmanager.ReasonStopped, nil, []string{key.String()}) != nil {
-			return false
-		}
-		d.stopped = false
-		w.send(podmanager.Resume{Key: key})
-		return true
-	}
-	d.retry(func() bool {
-		isStopped := w.disk.entries[podmanager.ReasonStopped][key.String()] != nil // a lost state file resumes the pod
-		if isStopped && d.claim.mountedBy() != nil {
-			return false
-		}
-		if isStopped {
-			d.claim.write(nil)
-		}
-		d.retry(resume)
-		return true
-	})
-}
-
-// retry calls attempt every few seconds until it succeeds.
-func (d *dataRollbacks) retry(attempt func() bool) {
-	d.w.after(d.w.between(0, 10*time.Second), func() {
-		if !attempt() {
-			d.retry(attempt)
-		}
-	})
-}
-
-func (d *dataRollbacks) scaleToZero() {
-	scale := func(replicas int) {
-		d.w.logf("the user scales to %d", replicas)
-		d.r.app.replicas = replicas
-		d.w.user.notifyAgent()
-	}
-	d.claim.doubt()
-	scale(0)
-	d.w.after(d.w.between(0, time.Minute), func() { scale(1) })
-}
-
-// deleteDirectory models `nodelet claims delete` for a copy or for displaced data.
-func (d *dataRollbacks) deleteDirectory() {
-	m := d.claim
-	if d.w.agent == nil || len(m.beside) == 0 || len(m.tasks) > 0 {
-		return
-	}
-	name := pick(d.w, sortedKeys(m.beside))
-	if _, isRefused := d.w.agent.controllers.OwnerOfActiveCopy(defaultKey(name)); isRefused {
-		return
-	}
-	delete(m.beside, name)
-	d.w.send(controller.ClaimDeleted{Key: defaultKey(name)})
-}
-
-func (d *dataRollbacks) loseState() {
-	d.claim.doubt()
-	d.w.chaos.crashLosingState(1)
 }

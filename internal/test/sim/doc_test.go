@@ -21,7 +21,7 @@
 //   - TestWorkloads, TestUpdates: Deployments and Jobs, and failing updates on a small node.
 //   - TestReleases: good and bad images, moved tags and edited values, for each kind of workload and a sidecar.
 //   - TestCorrectReleasesOutlastOutages, TestBadReleasesStayRolledBackAfterOutages: the same, while a dependency is away.
-//   - TestDataRollbacks: releases that migrate a claim, its copies and restores, and Jobs and repairs in between.
+//   - TestDataRollbacks: releases that migrate a claim, its copies and restores, with Jobs, repairs and a lack of room.
 //   - TestClaims, TestCSI: local claims, and an unreliable CSI driver.
 //   - TestCommands: stops, drains, shutdowns, evictions, restarts and the other commands.
 //   - TestCluster: pods of an API server.

@@ -125,6 +125,7 @@ func (p executorDeps) RecordEvent(e podmanager.RecordEvent) {
 	p.w.rollouts.onEvent(e)
 	p.w.workloads.onEvent(e)
 	p.w.releases.onEvent(e)
+	p.w.claim.onEvent(e)
 	p.w.commands.onEvent(e)
 	if u := p.w.updates; u != nil && e.Reason == "SurgeSkipped" {
 		u.checks.onSurgeSkipped(u.app)

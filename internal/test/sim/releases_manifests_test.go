@@ -49,6 +49,8 @@ type application struct {
 	mounted, restartOnChange bool
 	// forcesRollback overrides the rule that protects data.
 	forcesRollback bool
+	// holds forbids a rollback.
+	holds bool
 	// copiesData means that the workload asks for a copy of its claim before each release.
 	copiesData bool
 	// migratesInInit means that an init container with the released image mounts the claim too.
@@ -152,6 +154,9 @@ func (a application) workload(v release) apps.Object {
 	if a.forcesRollback {
 		meta.Annotations[kruise.AnnotationOnFailure] = kruise.FailRollback
 	}
+	if a.holds {
+		meta.Annotations[kruise.AnnotationOnFailure] = apps.OnFailureHold
+	}
 	if a.copiesData {
 		meta.Annotations[apps.RollbackVolumeAnnotation] = dataVolume
 	}
@@ -186,6 +191,7 @@ func (r *releases) deliverManifests(set *objects.Set) []objects.Ref {
 	if r == nil || r.removed {
 		return nil
 	}
+	r.w.claim.onManifests(r.declared, r.app.holds)
 	set.Workloads = []apps.Object{apis.DefaultWorkload(r.app.workload(r.declared))}
 	set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: fileMeta(settingsName), Data: map[string]string{settingsKey: r.declared.value}}}
 	if r.app.kind == claimDeployment {

@@ -441,19 +441,19 @@
   test: TestDataRollbacks
 
 - name: claim-copy/failed-copy-is-restorable
-  file: internal/controller/revision/claim_copy.go
+  file: internal/controller/revision/claim_tasks.go
   old: 'case task.Kind == claims.Copy && failed:'
   new: 'case false:'
   test: TestDataRollbacks
 
 - name: claim-copy/retry-after-restore
-  file: internal/controller/revision/claim_copy.go
+  file: internal/controller/revision/claim_tasks.go
   old: 'h.Release.Retries = maxRetries'
   new: 'h.Release.Retries = 0'
   test: TestDataRollbacks
 
 - name: claim-copy/copy-is-never-removed
-  file: internal/controller/revision/claim_copy.go
+  file: internal/controller/revision/kept_copies.go
   old: 'len(without(writers, kept.Images)) > 0'
   new: 'false && len(writers) > 0'
   test: TestDataRollbacks
@@ -462,4 +462,100 @@
   file: internal/controller/claim_copies.go
   old: 'watch.deadline = now.Add(revision.MaxClaimTaskTime)'
   new: 'watch.deadline = now.Add(100 * revision.MaxClaimTaskTime)'
+  test: TestDataRollbacks
+
+- name: claim-copy/correction-gets-no-copy
+  file: internal/controller/revision/claim_copy.go
+  old: 'case !out.CopiedFor.includes(p.Writers):'
+  new: 'case !out.CopiedFor.includes(p.Writers) && !out.laterImageRan():'
+  test: TestDataRollbacks
+
+- name: claim-copy/no-copy-without-good-revision
+  file: internal/controller/revision/claim_copy.go
+  old: 'p.Content == ClaimIsEmpty:'
+  new: 'p.Content != ContentUnknown:'
+  test: TestDataRollbacks
+
+- name: claim-copy/empty-claim-is-copied
+  file: internal/controller/revision/claim_copy.go
+  old: 'p.Content == ClaimIsEmpty:'
+  new: 'false:'
+  test: TestDataRollbacks
+
+- name: claim-copy/lost-state-restarts-pod
+  file: internal/controller/workload/claim_copy.go
+  old: 'r.in.RunsAsOrphan(rep.Pod); runsAsOrphan {'
+  new: 'r.in.RunsAsOrphan(rep.Pod); false && runsAsOrphan {'
+  test: TestDataRollbacks
+
+- name: claim-copy/each-try-gets-a-copy
+  file: internal/controller/revision/judge.go
+  old: 'j.Release.Retries++'
+  new: 'j.Release.Retries++; j.CopiedFor = ClaimWriters{}'
+  test: TestDataRollbacks
+
+- name: claim-copy/restart-gets-no-copy
+  file: internal/controller/revision/claim_copy.go
+  old: 'j.Copy, j.CopiedFor = ClaimCopy{}, ClaimWriters{}'
+  new: 'j.Copy = ClaimCopy{}'
+  test: TestDataRollbacks
+
+- name: claim-copy/migrated-data-is-restorable
+  file: internal/controller/revision/claim_copy.go
+  old: 'case h.laterImageRan():'
+  new: 'case false:'
+  test: TestDataRollbacks
+
+- name: claim-copy/release-starts-without-room
+  file: internal/controller/revision/claim_tasks.go
+  old: 'c.RefusesRelease = result.LacksRoom &&'
+  new: 'c.RefusesRelease = false &&'
+  test: TestDataRollbacks
+
+- name: claim-copy/refused-release-is-retried
+  file: internal/controller/revision/judge.go
+  old: 'TrialIsCostly = true, maxRetries, true'
+  new: 'TrialIsCostly = true, 0, true'
+  test: TestDataRollbacks
+
+- name: claim-copy/update-ignores-job
+  file: internal/podmanager/successor.go
+  old: 'wait != nil && mayBeReady {'
+  new: 'wait != nil && mayBeReady && false {'
+  test: TestDataRollbacks
+
+- name: claim-copy/job-starts-before-copy
+  file: internal/controller/claim_guards.go
+  old: 'case len(w.podsOf(key)) > 0, w.isStoppedByUser(key):'
+  new: 'case true:'
+  test: TestDataRollbacks
+
+- name: claim-copy/correction-skips-restore
+  file: internal/controller/revision/claim_copy.go
+  old: 'allowsOtherImages := p.OnFailure == apps.OnFailureHold ||'
+  new: 'allowsOtherImages := true || p.OnFailure == apps.OnFailureHold ||'
+  test: TestDataRollbacks
+
+- name: claim-copy/no-copy-stays
+  file: internal/controller/revision/kept_copies.go
+  old: 'lasting := j.findLastingCopy()'
+  new: 'lasting := -1'
+  test: TestDataRollbacks
+
+- name: claim-copy/correction-replaces-spare
+  file: internal/controller/revision/kept_copies.go
+  old: '!kept.Unfinished && !kept.ForCorrection &&'
+  new: '!kept.Unfinished &&'
+  test: TestDataRollbacks
+
+- name: claim-copy/old-pod-prevents-copy
+  file: internal/controller/claim_copies.go
+  old: 'isOldPod := c.Stage'
+  new: 'isOldPod := false && c.Stage'
+  test: TestDataRollbacks
+
+- name: claim-copy/no-copy-after-failed-restore
+  file: internal/controller/revision/claim_tasks.go
+  old: 'if result.MayBeRestored {'
+  new: 'if false {'
   test: TestDataRollbacks
