@@ -195,6 +195,14 @@ func TestOnlyAWholeCopyOfGoodDataReplacesTheSpareCopy(t *testing.T) {
 			d.expectData(apps.ReasonAvailable, "Bound=3, Copy=1")
 		})
 	})
+	t.Run("correction in the trial", func(t *testing.T) {
+		withData(t, func(d *dataFixture) {
+			d.release("2", time.Minute)
+			d.release("half", failureTime)
+			d.passTrial("3")
+			d.expectData(apps.ReasonAvailable, "Bound=3, Copy=1, Displaced=half")
+		})
+	})
 	t.Run("cancelled", func(t *testing.T) {
 		withData(t, func(d *dataFixture) {
 			d.passTrial("2")
@@ -214,6 +222,29 @@ func TestOnlyAWholeCopyOfGoodDataReplacesTheSpareCopy(t *testing.T) {
 			d.expectData(apps.ReasonAvailable, "Bound=3, Copy=1")
 		})
 	})
+}
+
+func TestReleaseIsNoCorrectionOnceTheGoodRevisionHasProvenItself(t *testing.T) {
+	needs.Long(t)
+	for name, c := range map[string]struct {
+		prove func(d *dataFixture)
+		want  string
+	}{
+		"after a rollback": {func(d *dataFixture) { d.release("half", failureTime+10*time.Minute) }, "Bound=3, Copy=2, Displaced=half"},
+		"after a revert": {func(d *dataFixture) {
+			d.release("half", 15*time.Second)
+			d.release("2", time.Minute)
+		}, "Bound=3, Copy=2, Displaced=half"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withData(t, func(d *dataFixture) {
+				d.release("2", time.Minute)
+				c.prove(d)
+				d.passTrial("3")
+				d.expectData(apps.ReasonAvailable, c.want)
+			})
+		})
+	}
 }
 
 func TestReturnToTheImagesOfACopyNeverErasesIt(t *testing.T) {

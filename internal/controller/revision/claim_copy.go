@@ -193,15 +193,13 @@ func (h *History) prepareCopy(p NextPod, now time.Time) claims.TaskKind {
 }
 
 func (h *History) beginCopy(p NextPod, now time.Time) {
-	ref := h.newCopyRef(p, now)
-	// Without a good revision, nothing says which image has written the data of the first copy.
-	isCorrection := h.laterImageRan() || (len(h.Good) == 0 && h.Copy.Stage == Abandoned)
-	if isCorrection && h.CopiedFor.Claim == ref.Claim {
+	ref, isCorrection := h.newCopyRef(p, now), h.isCorrection(p.Writers.Claim)
+	if isCorrection && h.CopiedFor.Claim == ref.Claim { // these images have run on the claim since the good revision
 		ref.Images = h.CopiedFor.Images
 	}
 	h.Copy = ClaimCopy{Stage: Copying, copyRef: ref}
 	h.Copy.addPurpose(p)
-	h.keep(keptCopy{copyRef: ref, Unfinished: true, ForCorrection: isCorrection})
+	h.keep(keptCopy{copyRef: ref, Unfinished: true, OnTrial: true, ForCorrection: isCorrection})
 }
 
 // addPurpose records which pod an unfinished copy is made for, and whether that pod rules out a restore.

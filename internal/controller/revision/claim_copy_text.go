@@ -43,7 +43,7 @@ func describeDisplaced(path string) string {
 	return "the release's data stays in " + path + " until nodelet claims delete, and may hold work that was done while the pod was unready"
 }
 
-// describeCopyBeforeCorrection returns a clause if the latest copy was made for a correction, and so has the data of a failed release.
+// describeCopyBeforeCorrection returns a clause if the latest copy was made for a correction, and so has the data of an earlier release.
 func (h *History) describeCopyBeforeCorrection() string {
 	latest, earlier := h.findKept(h.Copy.Name), h.findLastingCopy()
 	if latest < 0 || !h.KeptCopies[latest].ForCorrection || earlier < 0 {

@@ -162,6 +162,7 @@ func (j *judge) restoredEvent() event {
 	}
 	if serves && j.elapsed(j.Observed.AvailableSince, trialPeriod) {
 		j.Release.GoodHasServed = true
+		j.endTrialOfCopies()
 	}
 	if delay, left := j.retryDelay(); serves && left && j.elapsed(j.Observed.AvailableSince, delay) {
 		return goodRevisionServed

@@ -127,6 +127,7 @@ func (j *judge) do(s step, ended observation) {
 		if j.Candidate != nil {
 			j.markObsoleteCopies()
 		}
+		j.endTrialOfCopies()
 		j.promoteCandidate()
 		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
 		// template.

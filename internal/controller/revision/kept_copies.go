@@ -14,7 +14,9 @@ type keptCopy struct {
 	copyRef
 	// Unfinished means that the copy is being made, or was cancelled.
 	Unfinished bool `json:"unfinished,omitempty"`
-	// ForCorrection means that the copy holds what a failed release has left.
+	// OnTrial means that no revision has proven itself on the claim since the copy was made.
+	OnTrial bool `json:"onTrial,omitempty"`
+	// ForCorrection means that the copy holds what an earlier release has left, which has failed or has been replaced in its trial.
 	ForCorrection bool `json:"forCorrection,omitempty"`
 	// Spare means that the copy has outlasted a trial, and may be erased if its room is needed. Obsolete means that it is being removed.
 	Spare    bool `json:"spare,omitempty"`
@@ -32,6 +34,20 @@ func (h *History) findKept(name string) int {
 
 func (h *History) forgetKept(name string) {
 	h.KeptCopies = slices.DeleteFunc(h.KeptCopies, func(k keptCopy) bool { return k.Name == name })
+}
+
+// isCorrection reports whether a new copy of a claim would be made for a correction. A release may be ready although it has damaged the
+// data. Its correction then makes it the good revision, but the copy from before both releases is the copy that must stay.
+func (h *History) isCorrection(claim string) bool {
+	isOnTrial := func(k keptCopy) bool { return k.Claim == claim && k.OnTrial && !k.Unfinished }
+	return h.laterImageRan() || slices.ContainsFunc(h.KeptCopies, isOnTrial)
+}
+
+// endTrialOfCopies runs when a release settles, and when the good revision has served for as long as a trial after a rollback.
+func (j *judge) endTrialOfCopies() {
+	for i := range j.KeptCopies {
+		j.KeptCopies[i].OnTrial = false
+	}
 }
 
 // findLastingCopy returns the index of the copy that outlasts the next trial, or -1.
