@@ -164,6 +164,14 @@ func TestCopyThatMayLackTheGoodDataIsOnlyForUseByHand(t *testing.T) {
 	}
 }
 
+func TestRolloutWarnsThatAHookMayHaveWrittenBeforeTheCopy(t *testing.T) {
+	withData(t, func(d *dataFixture) {
+		d.addHook(false)
+		d.release("2", time.Minute)
+		require.Contains(d, d.rollout("web").Warning, "can write to the claim, so the copy may already have the release's changes")
+	})
+}
+
 func TestHookThatOnlyReadsLeavesTheCopyRestorable(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.addHook(true)

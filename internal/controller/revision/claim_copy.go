@@ -50,6 +50,8 @@ type ClaimCopy struct {
 	// Why is why the copy is not restorable, or why a task has failed. Detail is [claims.Result.Detail].
 	Why    string `json:"why,omitempty"`
 	Detail string `json:"detail,omitempty"`
+	// MayBeLate means that a hook or a Job of the release may have written to the claim before the copy.
+	MayBeLate bool `json:"mayBeLate,omitempty"`
 	// RefusesRelease means that the copy has failed for lack of room, and that the next call of Judge must fail the release.
 	RefusesRelease bool `json:"refusesRelease,omitempty"`
 }
@@ -70,8 +72,10 @@ func (c *ClaimCopy) MayBeRestored() bool { return c.Stage == Restorable || c.Sta
 // IsActive reports whether the copy still has an effect on pods.
 func (c *ClaimCopy) IsActive() bool { return c.IsBusy() || c.MayBeRestored() }
 
-// HasFailed reports whether the claim could not be copied or restored.
-func (c *ClaimCopy) HasFailed() bool { return c.Stage == CopyFailed || c.Stage == RestoreFailed }
+// NeedsWarning reports whether the claim could not be copied or restored, or whether the copy may have come too late.
+func (c *ClaimCopy) NeedsWarning() bool {
+	return c.Stage == CopyFailed || c.Stage == RestoreFailed || (c.Stage == Abandoned && c.MayBeLate)
+}
 
 // IsAt reports whether the copy, or the data that it has displaced, is listed as the claim of the given name.
 func (c *ClaimCopy) IsAt(name string) bool { return path.Base(c.Path) == name }
@@ -211,8 +215,8 @@ func (c *ClaimCopy) addPurpose(p NextPod) {
 		c.Why = "no good revision has used the claim"
 	case p.IsRepair:
 		c.Why = repairText
-	default:
-		c.Why = p.OtherWriter
+	case p.OtherWriter != "":
+		c.Why, c.MayBeLate = p.OtherWriter+", so the copy may already have the release's changes", true
 	}
 }
 
