@@ -20,6 +20,8 @@ type Manifest struct {
 	Deadline string
 	// Containers have the images as the manifest names them.
 	Containers []corev1.Container
+	// CouldCopyClaim means that the workload does not use [apps.RollbackVolumeAnnotation], although that would cover all its data.
+	CouldCopyClaim bool
 }
 
 // sinceFailure is what the pods show while a failure is reported. It only serves messages.

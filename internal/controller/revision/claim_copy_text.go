@@ -67,10 +67,10 @@ func (c *ClaimCopy) adviceForNewerData() string {
 }
 
 // afterFailureNote returns the clauses about the claim that complete [History.WhatHappensNext], or "".
-func (h *History) afterFailureNote() string {
+func (h *History) afterFailureNote(m Manifest) string {
 	c := &h.Copy
 	switch {
-	case c.Stage == "" && h.NoRollbackReason == dataMigrated && h.CouldCopyClaim:
+	case c.Stage == "" && h.NoRollbackReason == dataMigrated && m.CouldCopyClaim:
 		return "; next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"
 	case c.Stage == "", h.LacksRoom(): // the cause of a refusal describes the copy
 		return ""

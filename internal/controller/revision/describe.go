@@ -140,7 +140,7 @@ func (h *History) Report(m Manifest) Report {
 // WhatHappensNext says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet
 // does not go back.
 func (h *History) WhatHappensNext(m Manifest) string {
-	return h.whatPodsDoNext(m) + h.afterFailureNote()
+	return h.whatPodsDoNext(m) + h.afterFailureNote(m)
 }
 
 func (h *History) whatPodsDoNext(m Manifest) string {

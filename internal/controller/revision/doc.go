@@ -27,7 +27,7 @@
 // A workload may name a claim that goes back together with its pod. claim_copy.go has those rules, and kept_copies.go says
 // when a copy is removed.
 //
-// A release has two retries, with three exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
+// A release has two retries, with these exceptions. If it has missed its deadline, it gets only the second retry, after ten minutes.
 // If it has failed while the annotation on-failure was Hold, it gets no retry, even after the annotation is removed. Nor does it
 // after its claim was restored, or if the copy of its claim had no room.
 //

@@ -59,8 +59,6 @@ type History struct {
 	// CopiedFor has the images that may start on the claim without a further copy: the claim was copied for them, could not be copied,
 	// or was empty. It is zero after a restore, and for a copy that nodelet 0.4.0 has made.
 	CopiedFor ClaimWriters `json:"copiedFor,omitzero"`
-	// CouldCopyClaim is [Input.CouldCopyClaim].
-	CouldCopyClaim bool `json:"-"`
 
 	// Unproven names the pods that run a revision with which no pod has been available.
 	Unproven []string `json:"onTrial,omitempty"`

@@ -27,8 +27,6 @@ type Input struct {
 	Deadline time.Duration
 	// SharesData means that all pods have the same volumes. If one pod has migrated its data, no pod may then go back.
 	SharesData bool
-	// CouldCopyClaim means that the workload does not use [apps.RollbackVolumeAnnotation], although that would cover all its data.
-	CouldCopyClaim bool
 	// Neighbours describes the other workloads in the manifest file of a pod. It may be nil.
 	Neighbours func(of types.NamespacedName) Neighbours
 	// SetVersion returns a value that changes with every edit of the named SidecarSet. It may be nil.

@@ -36,7 +36,7 @@ const maxTransitions = 5
 // times at which it must be called again. The package comment has an example.
 func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	j := judge{History: h.Declare(in.Desired, in.Now), in: in, requeue: requeue}
-	j.AwaitsHook, j.CouldCopyClaim = in.AwaitsHook, in.CouldCopyClaim
+	j.AwaitsHook = in.AwaitsHook
 	// Decide nothing until all pods have been inspected, because a pod may have become available while the agent was down.
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()

@@ -33,12 +33,13 @@ func (r *reconciler) annotatedClaim() string {
 	return apps.ClaimOfVolume(r.specOf(r.declared), volume)
 }
 
-// couldCopyClaim returns [revision.Input.CouldCopyClaim]. The annotation would do harm if other data had to go back with the claim.
-func (r *reconciler) couldCopyClaim() bool {
-	if !apps.SupportsRollbackVolume(apps.KindOf(r.in.Workload)) || len(r.regular) != 1 || r.annotatedClaim() != "" {
+// couldCopyClaim returns [revision.Manifest.CouldCopyClaim]. The annotation would do harm if other data had to go back with the claim.
+func couldCopyClaim(o apps.Object) bool {
+	annotated, _ := apps.RollbackVolume(o) // an annotation with an error has no effect
+	if !apps.SupportsRollbackVolume(apps.KindOf(o)) || annotated != "" || strategyOf(o, nil).replicas != 1 {
 		return false
 	}
-	volumes := pod.WrittenDurableVolumes(r.specOf(r.declared))
+	volumes := pod.WrittenDurableVolumes(&DeclaredPod(o, 0).Spec)
 	return len(volumes) == 1 && volumes[0].PersistentVolumeClaim != nil
 }
 

@@ -55,10 +55,8 @@ func (r *reconciler) judgeInput() revision.Input {
 		SharesData: !r.ownClaims,
 		Deadline:   cmp.Or(r.deadline, revision.DefaultDeadline),
 		Now:        r.in.Now,
-
-		CouldCopyClaim: r.couldCopyClaim(),
-		Neighbours:     r.in.Neighbours,
-		SetVersion:     r.in.SetVersion,
+		Neighbours: r.in.Neighbours,
+		SetVersion: r.in.SetVersion,
 	}
 	if r.paused {
 		in.Deadline = 0
@@ -276,7 +274,7 @@ func (r *reconciler) manifest() revision.Manifest {
 // ManifestOf describes a workload for the advice after a failure.
 func ManifestOf(o apps.Object) revision.Manifest {
 	spec := &apis.TemplateOf(o).Spec
-	m := revision.Manifest{Containers: slices.Concat(spec.InitContainers, spec.Containers)}
+	m := revision.Manifest{Containers: slices.Concat(spec.InitContainers, spec.Containers), CouldCopyClaim: couldCopyClaim(o)}
 	if CannotRestart(o) == "" {
 		m.Restart = "nodelet restart " + apps.KeyOf(o).String()
 	}
