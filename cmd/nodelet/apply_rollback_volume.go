@@ -7,7 +7,6 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -65,7 +64,7 @@ func asksForVolume(c *corev1.PersistentVolumeClaim, all []objects.Object) bool {
 	return c.Spec.VolumeName != "" || class != "" && slices.ContainsFunc(objects.OfType[*corev1.PersistentVolume](all), hasClass)
 }
 
-// rollbackVolumeNotes describes the risks that remain with the annotation, as far as they concern the applied objects. They are no
+// rollbackVolumeNotes describes the risks that remain with the annotation, as far as they concern the applied objects. They are not
 // warnings, because the design may be intended.
 func rollbackVolumeNotes(all, applied []objects.Object) (notes []string) {
 	for _, o := range all {
@@ -114,8 +113,7 @@ func ownRisks(o objects.Object, p *corev1.Pod, claim string) (risks []string) {
 func riskFrom(other objects.Object, p *corev1.Pod, claim string) string {
 	switch other := other.(type) {
 	case *corev1.Service:
-		selectsPod := len(other.Spec.Selector) > 0 && labels.SelectorFromSet(other.Spec.Selector).Matches(labels.Set(p.Labels))
-		if selectsPod && other.Spec.PublishNotReadyAddresses {
+		if other.Spec.PublishNotReadyAddresses && manifests.Selects(other, &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta}) {
 			return unreadyWritesRisk("Service "+other.Name+", which has publishNotReadyAddresses", claim)
 		}
 	case *batchv1.CronJob:

@@ -20,7 +20,7 @@ func BeginsOrEndsRepair(before, after *corev1.PodSpec) bool {
 // idleWriters returns the sorted names of the idle containers that can write to a durable volume.
 func idleWriters(spec *corev1.PodSpec) (names []string) {
 	for c := range Containers(spec) {
-		if IsIdle(c) && WritesDurableVolume(spec, c) {
+		if isIdle(c) && WritesDurableVolume(spec, c) {
 			names = append(names, c.Name)
 		}
 	}
@@ -35,9 +35,9 @@ var (
 	sleepTime    = regexp.MustCompile(`^(inf|infinity|[0-9.]+[smhd]?)$`)
 )
 
-// IsIdle reports whether the command of a container only waits: it is sleep, tail -f /dev/null, or a script for sh -c that has only
+// isIdle reports whether the command of a container only waits: it is sleep, tail -f /dev/null, or a script for sh -c that has only
 // those commands, perhaps in a loop.
-func IsIdle(c *corev1.Container) bool {
+func isIdle(c *corev1.Container) bool {
 	words := slices.Concat(c.Command, c.Args)
 	if len(words) >= 3 && shellName.MatchString(path.Base(words[0])) && scriptOption.MatchString(words[1]) {
 		script := words[2]

@@ -9,7 +9,7 @@ import (
 
 func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
 	script := func(text string) []string { return []string{"/bin/sh", "-c", text} }
-	for isIdle, commands := range map[bool][][]string{
+	for want, commands := range map[bool][][]string{
 		true: {
 			{"sleep", "infinity"},
 			{"/bin/sleep", "3600"},
@@ -34,7 +34,7 @@ func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
 	} {
 		for _, words := range commands {
 			for split := range len(words) + 1 {
-				assert.Equal(t, isIdle, IsIdle(&corev1.Container{Command: words[:split], Args: words[split:]}), "%q", words)
+				assert.Equal(t, want, isIdle(&corev1.Container{Command: words[:split], Args: words[split:]}), "%q", words)
 			}
 		}
 	}

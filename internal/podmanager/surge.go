@@ -50,7 +50,6 @@ func exclusiveResourceReason(spec *corev1.PodSpec) string {
 	if spec.HostNetwork {
 		return "the pod uses the host network"
 	}
-	written := map[string]bool{}
 	containers := slices.Concat(spec.InitContainers, spec.Containers)
 	for i := range containers {
 		for _, port := range containers[i].Ports {
@@ -58,15 +57,9 @@ func exclusiveResourceReason(spec *corev1.PodSpec) string {
 				return fmt.Sprintf("the pod uses host port %d", port.HostPort)
 			}
 		}
-		for _, mount := range containers[i].VolumeMounts {
-			written[mount.Name] = written[mount.Name] || !mount.ReadOnly
-		}
 	}
-	for i := range spec.Volumes {
-		v := &spec.Volumes[i]
-		if kind := pod.DurableVolumeKind(v); kind != "" && written[v.Name] {
-			return fmt.Sprintf("volume %s is a writable %s", v.Name, kind)
-		}
+	if written := pod.WrittenDurableVolumes(spec); len(written) > 0 {
+		return fmt.Sprintf("volume %s is a writable %s", written[0].Name, pod.DurableVolumeKind(&written[0]))
 	}
 	return ""
 }
