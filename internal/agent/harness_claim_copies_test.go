@@ -56,12 +56,25 @@ func withData(t *testing.T, test func(d *dataFixture)) {
 		r.mountClaim("data")
 		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.RollbackVolumeAnnotation, "data")
 		r.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(1))
-		isReady := &corev1.ExecAction{Command: []string{"test", "-e", "/data/ready"}}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: isReady}, PeriodSeconds: 5}
+		r.mainContainer().ReadinessProbe = dataProbe()
 		d.release("1", 15*time.Second)
 		d.expectData(apps.ReasonAvailable, "Bound=1")
 		test(d)
 	})
+}
+
+func dataProbe() *corev1.Probe {
+	isReady := &corev1.ExecAction{Command: []string{"test", "-e", "/data/ready"}}
+	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: isReady}, PeriodSeconds: 5}
+}
+
+// idle is a program that waits until it is stopped.
+func idle(ctx context.Context, p *fakecri.Process) int {
+	select {
+	case <-ctx.Done():
+	case <-p.Terminated():
+	}
+	return 0
 }
 
 func (d *dataFixture) path(elements ...string) string {
@@ -71,11 +84,7 @@ func (d *dataFixture) path(elements ...string) string {
 func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Program {
 	return func(ctx context.Context, p *fakecri.Process) int {
 		if slices.Contains(p.Command, "infinity") {
-			select {
-			case <-ctx.Done():
-			case <-p.Terminated():
-			}
-			return 0
+			return idle(ctx, p)
 		}
 		schema, ready := d.path(d.claim, "schema"), d.path(d.claim, "ready")
 		found, err := os.ReadFile(schema)

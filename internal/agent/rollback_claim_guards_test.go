@@ -47,16 +47,11 @@ func withGuardedData(t *testing.T, test func(g *guardFixture)) {
 		r.mountClaim("data")
 		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.RollbackVolumeAnnotation, "data")
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-		r.mainContainer().ReadinessProbe = guardProbe()
+		r.mainContainer().ReadinessProbe = dataProbe()
 		d.release("1", 15*time.Second)
 		d.expectData(apps.ReasonAvailable, "Bound=1")
 		test(g)
 	})
-}
-
-func guardProbe() *corev1.Probe {
-	isReady := &corev1.ExecAction{Command: []string{"test", "-e", "/data/ready"}}
-	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: isReady}, PeriodSeconds: 5}
 }
 
 func (g *guardFixture) oldImage(ctx context.Context, p *fakecri.Process) int {
@@ -91,11 +86,7 @@ func (g *guardFixture) writerImage(ctx context.Context, p *fakecri.Process) int 
 	if os.WriteFile(g.path("data", "row"), nil, 0o600) != nil {
 		return 1
 	}
-	select {
-	case <-ctx.Done():
-	case <-p.Terminated():
-	}
-	return 0
+	return idle(ctx, p)
 }
 
 func ignoreTermFor(ctx context.Context, d time.Duration) {
@@ -232,7 +223,7 @@ func TestWritesToAReadyPodWithoutAProbeSurviveARevert(t *testing.T) {
 		"a pause keeps the probe from the pod": func(g *guardFixture) {
 			g.mainContainer().ReadinessProbe = nil
 			g.release("2", time.Second) // the old pod is still stopping
-			g.mainContainer().ReadinessProbe, g.web.Spec.Paused = guardProbe(), true
+			g.mainContainer().ReadinessProbe, g.web.Spec.Paused = dataProbe(), true
 			g.apply()
 		},
 	} {
@@ -243,7 +234,7 @@ func TestWritesToAReadyPodWithoutAProbeSurviveARevert(t *testing.T) {
 				require.Len(g, g.eventsWithReason("web", "ClaimCopied"), 1)
 				g.writeRow()
 
-				g.mainContainer().ReadinessProbe, g.web.Spec.Paused = guardProbe(), false
+				g.mainContainer().ReadinessProbe, g.web.Spec.Paused = dataProbe(), false
 				g.release("1", time.Minute)
 				g.requireRow()
 			})
@@ -320,9 +311,7 @@ func TestWritesOfAPodThatAdmissionHasNotSeenSurviveAFailedRelease(t *testing.T) 
 // Such a predecessor has no owner, so only the change PodStopped makes the workload decide again.
 func TestCopyBeginsWhenAPredecessorKnownOnlyFromTheRuntimeHasStopped(t *testing.T) {
 	withGuardedData(t, func(g *guardFixture) {
-		g.stop()
-		require.NoError(g, os.Remove(filepath.Join(g.cfg.RootDirectory, stateFile)))
-		g.start()
+		g.restartWithFile(nil, true)
 		g.release("2", 3*time.Second)
 		require.Len(g, g.running(), 1, "the predecessor is still stopping")
 

@@ -70,10 +70,13 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
 			d.release("1", time.Second)
 		}, apps.ReasonAvailable, "half"},
-		"failed correction":   {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "half, Displaced=fix"},
-		"reboot":              {func(d *dataFixture) { d.reboot() }, apps.ReasonRolledBack, "half"},
-		"a reader has run":    {func(d *dataFixture) { d.addJob("tool:1", "1", true, nil); d.apply() }, apps.ReasonRolledBack, "half"},
-		"a reader still runs": {func(d *dataFixture) { d.addJob("tool:1", "200", true, nil); d.applyFor(failureTime) }, apps.ReasonRolledBack, "half"},
+		"failed correction": {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "half, Displaced=fix"},
+		"reboot":            {func(d *dataFixture) { d.reboot() }, apps.ReasonRolledBack, "half"},
+		"a reader has run":  {func(d *dataFixture) { d.addJob("tool:1", "1", true, nil); d.apply() }, apps.ReasonRolledBack, "half"},
+		"a reader still runs": {func(d *dataFixture) {
+			d.addJob("tool:1", "200", true, nil)
+			d.applyFor(failureTime)
+		}, apps.ReasonRolledBack, "half"},
 		"end of Hold": {func(d *dataFixture) {
 			d.onFailure(apps.OnFailureHold)
 			d.applyFor(failureTime)
@@ -151,7 +154,8 @@ func TestReleaseGetsAnotherCopyAfterARestoreHasHung(t *testing.T) {
 		d.delayTasks(claims.Restore, time.Hour)
 		d.advance(11*time.Minute + failureTime)
 		d.expectData(isHeld, "Bound=half, Copy=1, Copy=half")
-		require.Regexp(d, `data\.copy-.*could not be restored, because that took more than 10 minutes`, d.eventsWithReason("web", "ClaimRestoreFailed"))
+		require.Regexp(d, `data\.copy-.*could not be restored, because that took more than 10 minutes`,
+			d.eventsWithReason("web", "ClaimRestoreFailed"))
 	})
 }
 
@@ -250,7 +254,8 @@ func TestAnnotationIsSuggestedOnlyIfItCoversAllData(t *testing.T) {
 	mount := func(d *dataFixture, readOnly bool, source corev1.VolumeSource) {
 		spec := &d.web.Spec.Template.Spec
 		spec.Volumes = append(spec.Volumes, corev1.Volume{Name: "other", VolumeSource: source})
-		spec.Containers[0].VolumeMounts = append(spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "other", MountPath: "/o", ReadOnly: readOnly})
+		spec.Containers[0].VolumeMounts = append(spec.Containers[0].VolumeMounts,
+			corev1.VolumeMount{Name: "other", MountPath: "/o", ReadOnly: readOnly})
 	}
 	hostPath := corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: t.TempDir()}}
 	for name, c := range map[string]struct {

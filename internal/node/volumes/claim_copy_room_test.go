@@ -53,7 +53,9 @@ func TestCopyLeavesFifteenPercentFreeOrItsSizeAboveTheThreshold(t *testing.T) {
 		"it cannot double above the threshold":     {claim: 3, others: 87, threshold: 5},
 		"it would leave 20 %, below the threshold": {claim: 10, others: 60, threshold: 25},
 	} {
-		for resource, fill := range map[string]func(*copyFixture, string, int){"bytes": (*copyFixture).fillBytes, "inodes": (*copyFixture).fillInodes} {
+		for resource, fill := range map[string]func(*copyFixture, string, int){
+			"bytes": (*copyFixture).fillBytes, "inodes": (*copyFixture).fillInodes,
+		} {
 			t.Run(name+"/"+resource, func(t *testing.T) {
 				f := onSmallDisk(t, int64(c.threshold))
 				fill(f, f.claim, c.claim)
