@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -69,8 +70,11 @@ func (f *repairFixture) keepsRelease() bool {
 func TestRepairKeepsRunningUntilTheUserEndsIt(t *testing.T) {
 	withRepair(t, func(*repairFixture) {}, func(f *repairFixture) {
 		f.replaceCommand()
-		f.applyFor(2 * time.Minute)
-		require.Regexp(f, "the application is down.*not rolled back, because it may be a repair", f.cause(agentapi.ProblemReleaseFailed))
+		f.applyFor(30 * time.Second)
+		require.Contains(f, f.a.Status(f.Context()).Workloads[0].Status.Rollback.Next, "it is not rolled back, because it is a repair")
+		f.applyFor(90 * time.Second)
+		require.Regexp(f, "the application is down.*not rolled back, because it is a repair, in which container main only waits",
+			f.cause(agentapi.ProblemReleaseFailed))
 		container := f.getPod("web-0").Status.ContainerStatuses[0].ContainerID
 
 		f.otherPort.Store(5433) // a temporary server
@@ -98,7 +102,7 @@ func TestRepairOutlastsAServerThatIsStartedByHand(t *testing.T) {
 		f.otherPort.Store(0)
 		require.NoError(f, os.Remove(up))
 		f.advance(3 * time.Minute)
-		require.Contains(f, f.cause(agentapi.ProblemReleaseFailed), "it may be a repair")
+		require.Contains(f, f.cause(agentapi.ProblemReleaseFailed), "it is a repair")
 		require.True(f, f.keepsRelease())
 	})
 }
@@ -113,13 +117,18 @@ func TestWhichReleasesCountAsARepair(t *testing.T) {
 		prepare, release func(f *repairFixture)
 		isKept           bool
 	}{
-		"arguments":             {nothing, func(f *repairFixture) { f.mainContainer().Args = []string{"sleep", "86400"} }, true},
-		"probe":                 {probed, unready, true},
-		"probe and no Service":  {probedWithoutService, unready, true},
-		"another port":          {nothing, func(f *repairFixture) { f.replaceCommand(); f.otherPort.Store(81) }, false},
-		"unready with its port": {probedWithoutService, func(f *repairFixture) { unready(f); f.otherPort.Store(80) }, false},
-		"only a variable":       {nothing, func(f *repairFixture) { f.setEnvValue("x") }, false},
-		"crash":                 {nothing, func(f *repairFixture) { f.replaceCommand(); f.setEnvValue("bad") }, false},
+		"arguments":            {nothing, func(f *repairFixture) { f.mainContainer().Args = []string{"sleep", "86400"} }, true},
+		"probe":                {probed, unready, true},
+		"probe and no Service": {probedWithoutService, unready, true},
+		"an exporter listens":  {nothing, func(f *repairFixture) { f.replaceCommand(); f.otherPort.Store(9187) }, true},
+		"liveness probe": {nothing, func(f *repairFixture) {
+			unready(f)
+			f.mainContainer().LivenessProbe = &corev1.Probe{ProbeHandler: f.mainContainer().ReadinessProbe.ProbeHandler, PeriodSeconds: 1}
+		}, true},
+		"with Rollback":   {nothing, func(f *repairFixture) { f.replaceCommand(); f.onFailure(apps.OnFailureRollback) }, false},
+		"other arguments": {nothing, func(f *repairFixture) { f.mainContainer().Args = []string{"--db=mian"} }, false},
+		"a delayed start": {nothing, func(f *repairFixture) { f.mainContainer().Command = []string{"sh", "-c", "sleep 5; exec server"} }, false},
+		"only a variable": {nothing, func(f *repairFixture) { f.setEnvValue("x") }, false},
 		"read-only volume": {func(f *repairFixture) {
 			f.setMaxUnavailable(1)
 			f.mainContainer().VolumeMounts[0].ReadOnly = true
@@ -132,6 +141,79 @@ func TestWhichReleasesCountAsARepair(t *testing.T) {
 				require.Equal(f, c.isKept, f.keepsRelease(), f.rollout("web").Message)
 				require.Contains(f, f.problems(), agentapi.ProblemReleaseFailed)
 			})
+		})
+	}
+}
+
+// A chart's diagnostic mode also removes the probes, so its release is available, and may settle.
+func TestFailedServerDoesNotGoBackToARepair(t *testing.T) {
+	needs.Long(t)
+	for name, duration := range map[string]time.Duration{"on trial": time.Minute, "settled": 15 * time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			withRecreatedPod(t, nil, func(r *rolloutFixture) {
+				r.mountClaim("data")
+				r.apply()
+				r.mainContainer().Command = []string{"sleep", "infinity"}
+				r.applyFor(duration)
+				require.Equal(r, apps.ReasonAvailable, r.rollout("web").Reason)
+
+				r.mainContainer().Command = nil
+				r.setEnvValue("bad")
+				require.Equal(r, "-web-0", r.applyFor(5*time.Minute))
+				r.restart()
+				require.Empty(r, r.apply())
+				require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), "not rolled back, because the last good revision is a repair")
+
+				r.onFailure(apps.OnFailureRollback)
+				require.Equal(r, "+web-0=1", r.apply())
+			})
+		})
+	}
+}
+
+func TestReleaseBetweenTwoIdleCommandsIsRolledBack(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.mountClaim("data")
+		r.mainContainer().Command = []string{"sleep", "infinity"}
+		r.apply()
+		r.mainContainer().Command = []string{"tail", "-f", "/dev/null"}
+		r.setEnvValue("bad")
+		r.apply()
+		r.expect(apps.ReasonRolledBack, "web-0=1")
+	})
+}
+
+func TestEndOfARepairLosesOnlyItsFailedNewSidecar(t *testing.T) {
+	withRecreatedPod(t, nil, func(r *rolloutFixture) {
+		r.mountClaim("data")
+		r.mainContainer().Command = []string{"sleep", "infinity"}
+		r.apply()
+		r.mainContainer().Command = nil
+		r.setSidecarSet("logs", coldUpgradeSpec("app:bad"))
+		r.applyFor(time.Minute)
+		require.Equal(r, "main=app:1", r.images("web-0"))
+		require.Empty(r, r.getPod("web-0").Spec.Containers[0].Command)
+	})
+}
+
+func TestRepairInASidecarIsNotRolledBack(t *testing.T) {
+	needs.Long(t)
+	const spec = `selector: {matchLabels: {app: web}}
+volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+containers:
+- {name: db, image: "db:1", volumeMounts: [{name: data, mountPath: /data, readOnly: %t}], command: %s,
+  readinessProbe: {exec: {command: [cat, /ready]}}}`
+	for readOnly, want := range map[bool]string{false: "not rolled back, because it is a repair", true: "pods start from the last good"} {
+		withRecreatedPod(t, nil, func(r *rolloutFixture) {
+			const deadline = `nodelet.dev/progress-deadline-seconds: "60"`
+			r.mountClaim("data")
+			r.setSidecarSet("db", fmt.Sprintf(spec, readOnly, `[sh, -c, "touch /ready; sleep 86400"]`), deadline)
+			r.applyFor(time.Minute)
+			r.setSidecarSet("db", fmt.Sprintf(spec, readOnly, `[sleep, "86400"]`), deadline)
+			r.apply()
+			r.setEnvValue("x") // only a new pod gets another command
+			r.applyFor(3 * time.Minute)
+			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
 		})
 	}
 }

@@ -26,8 +26,6 @@ type Listening struct {
 	Since Timestamp
 	// WasOpen means that the present containers have listened on a target port, which the Service may have changed since.
 	WasOpen bool
-	// IsSilent means that the last reading has found no listening TCP socket on any port, or that there is no reading yet.
-	IsSilent bool
 	// Elsewhere lists the addresses on which a pod with PortsClosed does listen, for messages. It is text so that Listening is comparable.
 	Elsewhere string
 }
@@ -43,8 +41,6 @@ const (
 	NoListenerCheck ListenerCheck = iota
 	// ReadListeners finds out whether the pods listen on a target port.
 	ReadListeners
-	// ReadAllListeners also reads the pods that have no target port, and the pods that have listened.
-	ReadAllListeners
 	// AwaitListeners also makes Services prefer the pods that listen.
 	AwaitListeners
 )

@@ -12,20 +12,39 @@ import (
 // Users repair data by replacing a server's command with a command that only waits, and by working in the pod. This file recognizes
 // such a repair from the manifest.
 
-// BeginsOrEndsRepair reports whether a container that can write to a durable volume is idle in one of two specs, but not in both.
-func BeginsOrEndsRepair(before, after *corev1.PodSpec) bool {
-	return !slices.Equal(idleWriters(before), idleWriters(after))
+// Repair names a container that can write to a durable volume, and that an edit makes idle or puts back to work. It is zero for any
+// other edit.
+type Repair struct {
+	Container string
+	// Ends means that the container is idle before the edit.
+	Ends bool
 }
 
-// idleWriters returns the sorted names of the idle containers that can write to a durable volume.
-func idleWriters(spec *corev1.PodSpec) (names []string) {
+// RepairBetween returns the repair that the edit from one spec to another begins or ends.
+func RepairBetween(before, after *corev1.PodSpec) Repair {
+	if name := writerIdleOnlyIn(after, before); name != "" {
+		return Repair{Container: name}
+	}
+	if name := writerIdleOnlyIn(before, after); name != "" {
+		return Repair{Container: name, Ends: true}
+	}
+	return Repair{}
+}
+
+// Exists reports whether the edit begins or ends a repair.
+func (r Repair) Exists() bool { return r.Container != "" }
+
+// writerIdleOnlyIn names a container that is idle and can write to a durable volume in spec, but is not idle in other.
+func writerIdleOnlyIn(spec, other *corev1.PodSpec) string {
 	for c := range Containers(spec) {
-		if isIdle(c) && WritesDurableVolume(spec, c) {
-			names = append(names, c.Name)
+		if !WritesDurableVolume(spec, c) || !isIdle(c) {
+			continue
+		}
+		if same, _ := Find(other, c.Name); same == nil || !isIdle(same) {
+			return c.Name
 		}
 	}
-	slices.Sort(names)
-	return names
+	return ""
 }
 
 var (

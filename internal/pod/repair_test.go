@@ -52,10 +52,17 @@ func TestOnlyAWriterThatBecomesIdleBeginsARepair(t *testing.T) {
 	emptyDir := corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}
 	server, repair := spec(claim, false, "server"), spec(claim, false, "sleep", "1")
 
-	assert.True(t, BeginsOrEndsRepair(server, repair))
-	assert.True(t, BeginsOrEndsRepair(repair, server))
-	assert.False(t, BeginsOrEndsRepair(repair, spec(claim, false, "sleep", "2")))
-	assert.False(t, BeginsOrEndsRepair(server, spec(claim, false, "other")))
-	assert.False(t, BeginsOrEndsRepair(server, spec(claim, true, "sleep", "1")))
-	assert.False(t, BeginsOrEndsRepair(server, spec(emptyDir, false, "sleep", "1")))
+	withToolbox := spec(claim, false, "server")
+	withToolbox.Containers = append(withToolbox.Containers, repair.Containers[0])
+	withToolbox.Containers[1].Name = "toolbox"
+
+	assert.Equal(t, Repair{Container: "c"}, RepairBetween(server, repair))
+	assert.Equal(t, Repair{Container: "c", Ends: true}, RepairBetween(repair, server))
+	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, withToolbox))
+	assert.Zero(t, RepairBetween(withToolbox, withToolbox))
+	assert.Zero(t, RepairBetween(repair, spec(claim, false, "sleep", "2")))
+	assert.Zero(t, RepairBetween(spec(emptyDir, false, "sleep", "1"), repair), "idle in both")
+	assert.Zero(t, RepairBetween(server, spec(claim, false, "other")))
+	assert.Zero(t, RepairBetween(server, spec(claim, true, "sleep", "1")))
+	assert.Zero(t, RepairBetween(server, spec(emptyDir, false, "sleep", "1")))
 }

@@ -158,15 +158,14 @@ func (w *Watcher) Run(ctx context.Context) error {
 // readDue reads the pods that are due, and returns when the pods that do not listen are due next.
 func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 	for _, report := range w.Pods.Started() {
-		check := w.checkOf(report.Pod)
-		if check == pod.NoListenerCheck {
+		if w.checkOf(report.Pod) == pod.NoListenerCheck {
 			continue
 		}
 		t := w.targetOf(report.Pod, report.Observed)
 		w.mu.Lock()
 		last := w.readingOf(t)
 		w.mu.Unlock()
-		if len(t.containerIDs) == 0 || !last.needsUpdate(t, check) {
+		if len(t.containerIDs) == 0 || len(t.ports) == 0 || last.isFinal(t) {
 			continue
 		}
 		if !time.Now().Before(last.nextAt) {
@@ -250,20 +249,11 @@ func ownerOf(p *corev1.Pod) apps.Key {
 	return owner
 }
 
-// needsUpdate reports whether a check can learn anything from another reading.
-func (r reading) needsUpdate(t target, check pod.ListenerCheck) bool {
-	switch {
-	case errors.Is(r.err, ErrHidden):
-		return false
-	case t.isOpen(r.listening):
-		return check == pod.ReadAllListeners
-	}
-	return len(t.ports) > 0 || check >= pod.ReadAllListeners
-}
+// isFinal reports whether another reading could add nothing.
+func (r reading) isFinal(t target) bool { return t.isOpen(r.listening) || errors.Is(r.err, ErrHidden) }
 
 func (r reading) describe(t target) pod.Listening {
 	out := pod.Listening{State: pod.PortsClosed, Since: r.openedAt, WasOpen: r.wasOpen}
-	out.IsSilent = r.err == nil && !slices.ContainsFunc(r.listening, t.owns)
 	switch {
 	case t.lacksTCPPort:
 		out.State = pod.PortsUnreadable

@@ -92,10 +92,10 @@ func (h *History) choose(podName string, progress Progress) (from Choice, reason
 	return UseDesired, ""
 }
 
-// dropsNewSet reports whether a newly added sidecar has failed in a pod that may have migrated its data. The pod then keeps the new
-// template, but goes back to the SidecarSets that it had.
+// dropsNewSet reports whether a newly added sidecar has failed in a pod that must keep the new template because of its data. The pod
+// then goes back only to the SidecarSets that it had.
 func (h *History) dropsNewSet() bool {
-	return h.NoRollbackReason == dataMigrated && h.Failure != nil && h.Failure.Set != ""
+	return h.NoRollbackReason.concernsData() && h.Failure != nil && h.Failure.Set != ""
 }
 
 // FollowsManifests reports whether every pod simply starts from the manifests, without pins. Callers can then skip ActionFor.

@@ -60,8 +60,10 @@ func (h *History) SpecialAdvice(m Manifest) string {
 	switch {
 	case f == nil:
 		return ""
-	case h.KeepsRepair():
-		return "finish the repair, if this is one"
+	case h.keepsOngoingRepair() && f.StoppedByProbe:
+		return "remove the liveness and startup probes for the repair, because they restart its container"
+	case h.keepsOngoingRepair():
+		return "finish the repair"
 	case f.StoppedByProbe && !h.Release.WasAvailable:
 		return "if the program only starts slowly or migrates data, give it a startupProbe that allows enough time"
 	case !f.Overdue:
@@ -95,13 +97,14 @@ func (h *History) GeneralAdvice(m Manifest) string {
 	if h.LacksRoom() {
 		return waysToMakeRoom(m)
 	}
-	mayHaveMigrated := h.KeepsFailedPods() && !h.KeepsRepair() // the previous version may be unable to read the data
+	// The previous version may be unable to read the data, or may only wait.
+	revertMayNotHelp := h.KeepsFailedPods() && !h.keepsOngoingRepair()
 	switch hasNewBuild := len(h.earlierBuilds(m)) > 0; {
-	case hasNewBuild && mayHaveMigrated:
+	case hasNewBuild && revertMayNotHelp:
 		return "push a corrected build"
 	case hasNewBuild:
 		return "push a corrected build, or " + h.wayBack(m)
-	case mayHaveMigrated:
+	case revertMayNotHelp:
 		return "correct the release"
 	}
 	return "correct or revert the release"

@@ -12,7 +12,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-const withdrawnText = "the version before it was undone while the pods were stopped"
+const (
+	withdrawnText = "the version before it was undone while the pods were stopped"
+	migratedText  = "it may have migrated data"
+	orSetRollback = ", or set " + apps.OnFailureAnnotation + ": Rollback"
+)
 
 // These values of [apps.Change.What] are stored, and read again to derive advice.
 const (
@@ -164,14 +168,28 @@ func (h *History) whatPodsDoNext(m Manifest) string {
 		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
 	case h.NoRollbackReason == goodWithdrawn:
 		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
-	case h.KeepsRepair():
-		return "not rolled back, because it may be a repair: the command of a container with data has changed, and the pod opened no port; " +
-			"to go back, " + h.wayBack(m) + ", or set " + apps.OnFailureAnnotation + ": Rollback"
 	case h.dropsNewSet():
-		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because it may have migrated data"
+		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData()
+	case h.keepsEndOfRepair():
+		return "not rolled back, because " + h.describeRiskToData() + "; the pods keep trying"
+	case h.NoRollbackReason == underRepair:
+		return "not rolled back, because " + h.describeRiskToData() + "; to go back, " + h.wayBack(m) + orSetRollback
 	}
-	return "not rolled back, because it may have migrated data; go back only if the previous version can read that data: " +
-		h.wayBack(m) + ", or set " + apps.OnFailureAnnotation + ": Rollback"
+	return "not rolled back, because " + migratedText + "; go back only if the previous version can read that data: " +
+		h.wayBack(m) + orSetRollback
+}
+
+// describeRiskToData says why the data keeps a release from going back.
+func (h *History) describeRiskToData() string {
+	switch {
+	case h.Repair.Ends:
+		return "the last good revision is a repair, in which container " + h.Repair.Container + " only waits"
+	case h.Repair.Exists():
+		return "it is a repair, in which container " + h.Repair.Container + " only waits"
+	case h.NoRollbackReason == underRepair: // see [Failure.IsRepair]
+		return "it may be a repair"
+	}
+	return migratedText
 }
 
 func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnly) + " UTC" }
@@ -214,8 +232,13 @@ func (h *History) KeepsFailedPods() bool {
 // FailedOnlyInSurgePod reports whether the release has failed before any regular pod got it.
 func (h *History) FailedOnlyInSurgePod() bool { return h.NoRollbackReason == onlySurgePod }
 
-// KeepsRepair reports whether the pods keep a failed release because the user may be repairing their data.
-func (h *History) KeepsRepair() bool { return h.NoRollbackReason == underRepair }
+// keepsOngoingRepair reports whether the pods keep a failed release because the user is repairing their data.
+func (h *History) keepsOngoingRepair() bool {
+	return h.NoRollbackReason == underRepair && !h.Repair.Ends
+}
+
+// keepsEndOfRepair reports whether the pods keep a failed release because the good revision only waits.
+func (h *History) keepsEndOfRepair() bool { return h.NoRollbackReason == underRepair && h.Repair.Ends }
 
 // LacksRoom reports whether the pods run the good revision because the copy of their claim had no room.
 func (h *History) LacksRoom() bool {

@@ -76,6 +76,8 @@
 //     image may have migrated the data, which web:1 may be unable to read. The event is releaseFailedWithoutRollback, and the state
 //     is [NoRollback]. The pod keeps restarting with web:2. An init container that completes counts in the same way, however short
 //     its run. A container whose image is unchanged never counts, so a release that changes only a command is rolled back.
+//   - The container can write to such a volume, and its command is sleep in only one of the two revisions. The release then begins
+//     or ends a repair of the data, and the state is NoRollback too.
 //   - The Deployment first tries the release in an extra pod, the surge pod. Then only that pod has web:2, and web:1 never stops
 //     serving. There is nothing to roll back, so the state is NoRollback too, and the surge pod keeps restarting.
 //   - web:2 is not on the node, and the pod is down while it waits for that image. This is not the fault of the release. After

@@ -132,7 +132,8 @@ func (j *judge) noRollbackEvent() event {
 // hasMigratedLate reports whether a pod that should go back still runs the release, and may have migrated its data by now. It also
 // applies if the migrated data should have gone back with the pod, and does not.
 func (j *judge) hasMigratedLate() bool {
-	return j.findNoRollbackReason() == dataMigrated && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated))
+	keepsMigration := j.findNoRollbackReason().concernsData() && len(j.heldByMigration()) > 0
+	return keepsMigration && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated))
 }
 
 // postponedEvent tries the release again after a waiting time. The release stays postponed while a ConfigMap or a Secret that it

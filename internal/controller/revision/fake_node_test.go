@@ -87,7 +87,7 @@ func (n *fakeNode) judge() {
 	require.Equal(n.t, before, n.encode(n.history), "Judge does not modify its argument")
 	n.history = revision.History{}
 	require.NoError(n.t, json.Unmarshal([]byte(n.encode(result.History)), &n.history))
-	n.history.SinceFailure = result.SinceFailure // only messages read it
+	n.history.SinceFailure, n.history.Repair = result.SinceFailure, result.Repair // only messages read them
 }
 
 func (n *fakeNode) encode(h revision.History) string {

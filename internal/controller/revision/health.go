@@ -204,7 +204,6 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
-	failure.MayBeRepair = failure.Overdue && p.LooksLikeRepair
 	if failure.Overdue && p.AwaitsListener {
 		failure.DidNotListen, failure.ListenedElsewhere = true, p.ListensElsewhere
 	}

@@ -43,6 +43,8 @@ type History struct {
 	Failure *Failure `json:"failure,omitempty"`
 	// SinceFailure is observed again in each call of Judge.
 	SinceFailure sinceFailure `json:"-"`
+	// Repair is the repair that the release begins or ends. It only serves messages, and each call of Judge finds it again.
+	Repair pod.Repair `json:"-"`
 	// CrashedLate has the revisions that have failed by crashing after a pod had been available with them. Such a pod may be
 	// available again just when its correction arrives, which must not make the revision good. The list has at most one revision for
 	// each template that is desired or that a pod has, and is cleared when a release settles.
@@ -163,9 +165,9 @@ type Failure struct {
 	At pod.Timestamp `json:"at"`
 	// Overdue means that the revision missed its deadline without crashing.
 	Overdue bool `json:"overdue,omitempty"`
-	// MayBeRepair means that the pod of an Overdue revision had [Pod.LooksLikeRepair] at the deadline.
-	// The flag stays if the pod opens a port later, because a repair may need a temporary server.
-	MayBeRepair bool `json:"mayBeRepair,omitempty"`
+	// IsRepair means that the release begins or ends a repair. Nodelet 0.4.0 also set it for commands that are not idle. Such a
+	// release stays too, so that neither an upgrade nor a downgrade starts the good revision on half-repaired data.
+	IsRepair bool `json:"mayBeRepair,omitempty"`
 	// DidNotListen means that the pod of an Overdue revision was ready, but did not listen on a target port of its Service.
 	// ListenedElsewhere lists the addresses on which it did listen.
 	DidNotListen      bool   `json:"didNotListen,omitempty"`

@@ -31,6 +31,9 @@ type Input struct {
 	Neighbours func(of types.NamespacedName) Neighbours
 	// SetVersion returns a value that changes with every edit of the named SidecarSet. It may be nil.
 	SetVersion func(name string) string
+	// RepairSince returns the repair that the desired template begins or ends, compared with the template of the given ID. It is a
+	// function because a call of Judge may change the good revision. It may be nil.
+	RepairSince func(template string) pod.Repair
 
 	Now pod.Timestamp
 }
@@ -81,9 +84,6 @@ type Pod struct {
 	Listens, AwaitsListener bool
 	// ListensElsewhere is [pod.Listening.Elsewhere].
 	ListensElsewhere string
-	// LooksLikeRepair means that the pod listens on no port, and that a container with HasData has another command or other
-	// arguments than in the good revision.
-	LooksLikeRepair bool
 	// StoppedByUser means that `nodelet stop` or an annotation keeps a workload's pod from running.
 	StoppedByUser bool
 	// Surge marks the extra pod in which a workload tries a release before it updates the regular pods.

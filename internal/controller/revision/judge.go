@@ -41,6 +41,7 @@ func Judge(h History, in Input, requeue *minready.Requeue) Result {
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
 	}
+	j.Repair = j.findRepair()
 	leftGoodRevision := h.StartsFromGood() && !j.StartsFromGood()
 	resumed := h.Failure != nil && (j.Since != h.Since || leftGoodRevision)
 	return Result{History: j.History, Failed: j.cause != nil && j.Failure != nil, Resumed: resumed}
@@ -158,7 +159,7 @@ func (j *judge) do(s step, ended observation) {
 // recordFailure stores the cause that this call has found. The release is no longer a candidate, even if it had been available.
 func (j *judge) recordFailure(ended observation) {
 	failure, good := j.cause, j.LastGood()
-	failure.At = j.in.Now
+	failure.At, failure.IsRepair = j.in.Now, j.findRepair().Exists()
 	if j.Failure != nil {
 		failure.At = j.Failure.At
 	}

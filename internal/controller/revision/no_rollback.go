@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"cmp"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -24,9 +23,13 @@ const (
 	onlySurgePod noRollbackReason = "Surge"
 	// dataMigrated means that the release may have migrated data, which the good revision may be unable to read.
 	dataMigrated noRollbackReason = "Data"
-	// underRepair means that the user may be repairing the data in the pod, so that the good revision must not start on it.
+	// underRepair means that the release begins or ends a repair. A rollback would start the server on half-repaired data, or would
+	// return to a container that only waits.
 	underRepair noRollbackReason = "Repair"
 )
+
+// concernsData reports whether the reason is the state of the pod's data.
+func (r noRollbackReason) concernsData() bool { return r == dataMigrated || r == underRepair }
 
 // findNoRollbackReason returns why the pods must keep the release if it fails now, or rollbackAllowed. The first reason that
 // applies is returned.
@@ -44,10 +47,10 @@ func (j *judge) findNoRollbackReason() noRollbackReason {
 		return goodWithdrawn
 	case j.reachedOnlySurgePod(onTrial):
 		return onlySurgePod
-	case len(j.heldByMigration()) > 0:
-		return dataMigrated
 	case j.keepsRepair():
 		return underRepair
+	case len(j.heldByMigration()) > 0:
+		return dataMigrated
 	}
 	return rollbackAllowed
 }
@@ -61,10 +64,19 @@ func (j *judge) reachedOnlySurgePod(onTrial []*Pod) bool {
 	return len(onTrial) > 0 || j.NoRollbackReason == onlySurgePod
 }
 
-// keepsRepair reports whether the reason underRepair applies to the present or the recorded failure.
+// keepsRepair reports whether the reason underRepair applies.
 func (j *judge) keepsRepair() bool {
-	failure := cmp.Or(j.cause, j.Failure)
-	return failure != nil && failure.MayBeRepair && j.protectsData()
+	failedAsRepair := j.Failure != nil && j.Failure.IsRepair
+	return j.protectsData() && (failedAsRepair || j.findRepair().Exists())
+}
+
+// findRepair returns the repair that the release begins or ends.
+func (j *judge) findRepair() pod.Repair {
+	good := j.LastGood().Template
+	if j.in.RepairSince == nil || good == "" || good == j.Desired.Template {
+		return pod.Repair{}
+	}
+	return j.in.RepairSince(good)
 }
 
 // protectsData reports whether a possible migration or repair prevents a rollback. It does unless on-failure is Rollback.

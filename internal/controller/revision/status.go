@@ -57,13 +57,13 @@ func (h *History) howTrialPasses() string {
 func (h *History) howTrialFails(onFailure string) string {
 	switch {
 	case h.RecoversFrom() != nil && len(h.Migrated) > 0:
-		return "it may have migrated data, so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
+		return h.describeRiskToData() + ", so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
 	case onFailure == apps.OnFailureHold:
 		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
 	case h.goodIsWithdrawn(onFailure):
 		return "if it fails before, it is not rolled back, because " + withdrawnText
-	case len(h.Migrated) > 0:
-		return "if it fails before, it is not rolled back, because it may have migrated data"
+	case len(h.Migrated) > 0, h.Repair.Exists() && onFailure != apps.OnFailureRollback:
+		return "if it fails before, it is not rolled back, because " + h.describeRiskToData()
 	}
 	return "if it fails before, the last good revision serves instead"
 }

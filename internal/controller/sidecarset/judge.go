@@ -84,7 +84,8 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 		Deadline:  d.options.Deadline,
 		Now:       d.Now,
 
-		Neighbours: d.Neighbours,
+		Neighbours:  d.Neighbours,
+		RepairSince: func(name string) pod.Repair { return d.repairSince(name, members[0].Pod) },
 	}
 	for _, p := range members {
 		in.Pods = append(in.Pods, d.podToJudge(p))
@@ -113,6 +114,15 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 		d.notAvailableYet = hasNoGoodRevision || result.ActionFor(p.Key.Name, "", revision.Reached).Unproven
 	}
 	return result
+}
+
+// repairSince returns the repair that the latest revision begins or ends in a pod, compared with the named revision.
+func (d *decider) repairSince(name string, p *corev1.Pod) pod.Repair {
+	earlier := d.Revisions[name]
+	if earlier == nil {
+		return pod.Repair{}
+	}
+	return pod.RepairBetween(&injection.OnlySidecars(earlier, p).Spec, &injection.OnlySidecars(d.latest.Set, p).Spec)
 }
 
 // desiredValues returns the current ConfigMap and Secret values that the containers of the latest revision would read in a pod.

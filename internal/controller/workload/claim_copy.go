@@ -43,7 +43,7 @@ func couldCopyClaim(o apps.Object) bool {
 	return len(volumes) == 1 && volumes[0].PersistentVolumeClaim != nil
 }
 
-// specOf returns the spec of the workload's only pod in a revision.
+// specOf returns the spec of the workload's first pod in a revision.
 func (r *reconciler) specOf(v version) *corev1.PodSpec { return &v.pod(r.firstOrdinal).Spec }
 
 // abandonUnwantedCopy ends a copy that the manifest no longer asks for. A revert may go back to a manifest from before the
@@ -97,7 +97,7 @@ func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
 	}
 	if len(r.rollout.History.Good) > 0 {
 		good := r.specOf(r.good)
-		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.BeginsOrEndsRepair(good, &rep.Pod.Spec)
+		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.RepairBetween(good, &rep.Pod.Spec).Exists()
 		for c := range pod.Containers(good) {
 			next.GoodImages = append(next.GoodImages, c.Image)
 		}

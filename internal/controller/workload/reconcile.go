@@ -66,7 +66,7 @@ func decideReplicas(in Input) Decision {
 	out.Status = r.status()
 	out.FirstReplica = r.firstReplica()
 	out.Disruption = r.disruption()
-	out.ListenerCheck = max(r.listenerCheck(), r.repairCheck())
+	out.ListenerCheck = r.listenerCheck()
 	out.Paused = r.paused || r.onDelete || r.partition >= r.replicas
 	r.recordEvents()
 	return out

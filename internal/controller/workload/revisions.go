@@ -57,11 +57,25 @@ func (r *reconciler) judgeInput() revision.Input {
 		Now:        r.in.Now,
 		Neighbours: r.in.Neighbours,
 		SetVersion: r.in.SetVersion,
+
+		RepairSince: r.repairSince,
 	}
 	if r.paused {
 		in.Deadline = 0
 	}
 	return in
+}
+
+// repairSince returns the repair that the manifest begins or ends, compared with the template of the given ID.
+func (r *reconciler) repairSince(id string) pod.Repair {
+	template := r.current.spec
+	if id != r.current.id {
+		template = r.findTemplate(id)
+	}
+	if template == nil {
+		return pod.Repair{}
+	}
+	return pod.RepairBetween(r.specOf(r.in.version(template)), r.specOf(r.declared))
 }
 
 func (r *reconciler) desired() revision.Desired {
@@ -105,7 +119,6 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			Listens:          rep.Listening.WasOpen && rep.RunsCurrentSpec,
 			AwaitsListener:   rep.awaitsListener,
 			ListensElsewhere: rep.Listening.Elsewhere,
-			LooksLikeRepair:  rep.Listening.IsSilent && r.changesCommandOnData(rep),
 			StoppedByUser:    rep.StoppedByUser,
 			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
 		}
