@@ -67,6 +67,11 @@ func (r *leftoverFixture) creation(uid string, attempt uint32) *runtimeapi.Creat
 
 func (r *leftoverFixture) sandboxes() int { return len(r.calls("RunPodSandbox", "web-0")) }
 
+// delaySandboxes makes a new sandbox take time, as in a real runtime. Otherwise the next start overtakes the rollout's decision.
+func delaySandboxes(s *testAgent) {
+	s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Mode: fakecri.Slow, Delay: 100 * time.Millisecond, Times: -1})
+}
+
 func TestFailedStartInPlaceGetsNewSandbox(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
@@ -111,10 +116,11 @@ func TestFailedStartInPlaceGetsNewSandbox(t *testing.T) {
 	}
 }
 
-// One crash ends a retry, so a leftover would otherwise keep a correct release from ever passing.
-func TestLeftoversFailNeitherRollbackNorRetry(t *testing.T) {
+// A leftover cannot be told from a fault of the release, and a second crash would double the outage of each retry.
+func TestLeftoverFailsARetryButNoRollback(t *testing.T) {
 	needs.Long(t)
 	withLeftovers(t, func(r *leftoverFixture) {
+		delaySandboxes(r.testAgent)
 		r.apply()
 		r.dependencyDown.Store(true)
 		r.applyImage("2")
@@ -122,9 +128,24 @@ func TestLeftoversFailNeitherRollbackNorRetry(t *testing.T) {
 		require.Equal(r, 3, r.sandboxes(), "the release and the rollback each get one new sandbox")
 
 		r.dependencyDown.Store(false)
-		require.Equal(r, "-web-0 +web-0=2", r.applyFor(2*time.Minute))
-		r.expect(apps.ReasonAvailable, "web-0=2")
-		require.Equal(r, 4, r.sandboxes())
+		require.Equal(r, "-web-0 +web-0=1", r.applyFor(2*time.Minute))
+		r.expect(apps.ReasonRolledBack, "web-0=1")
+
+		_, err := r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+		require.NoError(r, err)
+		require.Equal(r, "-web-0 +web-0=2", r.apply(), "an ordinary trial survives the leftover")
+	})
+}
+
+func TestRetryEndsAtTheCrashBeforeANewSandbox(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		delaySandboxes(r.testAgent)
+		r.setMaxUnavailable(1)
+		r.apply()
+		r.applyImage("bad")
+		before := len(r.calls("StartContainer", "web-0"))
+		require.Equal(r, "-web-0 +web-0=1", r.applyFor(2*time.Minute))
+		require.Len(r, r.calls("StartContainer", "web-0")[before:], 2, "the release starts once, and then the good revision")
 	})
 }
 

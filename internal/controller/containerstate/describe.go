@@ -132,9 +132,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}
 		if r.isCrash(exit, spec) {
-			crash := describeCrash(exit, spec)
-			crash.GotNewSandbox = r.inAbandonedSandbox(exit)
-			out.Crashes = append(out.Crashes, crash)
+			out.Crashes = append(out.Crashes, describeCrash(exit, spec))
 		}
 	}
 }

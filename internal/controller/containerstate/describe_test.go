@@ -47,7 +47,7 @@ func TestDescribeCrashes(t *testing.T) {
 		"killed":          {pod.Exit{ExitCode: 137}, []revision.Crash{{Reason: "code 137 (Error)"}}, time.Minute},
 		"replaced":        {pod.Exit{ExitCode: 1, Replaced: true}, nil, time.Minute},
 		"earlier sandbox": {pod.Exit{ExitCode: 1, SandboxID: "dead"}, nil, time.Minute},
-		"failed in place": {pod.Exit{ExitCode: 1, SandboxID: "abandoned"}, []revision.Crash{{GotNewSandbox: true, Reason: "code 1 (Error)"}}, time.Minute},
+		"failed in place": {pod.Exit{ExitCode: 1, SandboxID: "abandoned"}, []revision.Crash{{Reason: "code 1 (Error)"}}, time.Minute},
 		"reboot":          {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, nil, 0},
 		"earlier build":   {pod.Exit{ExitCode: 1, Inputs: pod.Inputs{ImageID: "old"}}, nil, 0},
 		"earlier spec":    {pod.Exit{ExitCode: 1, Hash: pod.ContainerHash(&corev1.Container{Name: "main", Image: "app:1"})}, nil, 0},

@@ -91,14 +91,12 @@ func (j *judge) countCrashes(pods []*Pod) {
 //
 //   - an exit from before the state began, unless the start of that very container has begun the trial;
 //   - an exit with code 0, if a pod has been available in this trial, or if the container runs the good revision;
-//   - the exit of a container that is Outdated, and so was stopped for a restart;
-//   - in a Retry, an exit after which the container got a new sandbox, because one crash would end the retry of a correct release.
+//   - the exit of a container that is Outdated, and so was stopped for a restart.
 func (j *judge) isNewCrash(c Container, crash Crash) bool {
 	beforeState := crash.At.BootID == j.Observed.Since.BootID && crash.At.Before(j.Observed.Since)
 	beganTrial := j.newStart && c.differs(j.LastGood().Containers[c.Name])
 	byDesign := crash.Clean && (j.Candidate != nil || j.StartsFromGood())
-	lostSandboxInRetry := j.State == Retry && crash.GotNewSandbox
-	isExcused := byDesign || slices.Contains(j.Outdated, crash.ContainerID) || lostSandboxInRetry
+	isExcused := byDesign || slices.Contains(j.Outdated, crash.ContainerID)
 	return (!beforeState || beganTrial) && !isExcused
 }
 

@@ -173,8 +173,6 @@ type Crash struct {
 	Clean bool
 	// ByProbe means that the container was stopped after a failed liveness or startup probe.
 	ByProbe bool
-	// GotNewSandbox means that the container had started in place, and that its next start is in a new sandbox.
-	GotNewSandbox bool
 	// Reason is, for example, "code 1 (Error)". Quote is the runtime's message, if the command could not be started.
 	Reason, Quote string
 }
