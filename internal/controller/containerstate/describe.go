@@ -110,7 +110,8 @@ func (r *Report) NextInputs(spec *corev1.Container) pod.Inputs {
 }
 
 // addExits adds to out what the container's last two recorded exits show. It skips an exit whose instance had another spec than
-// the present spec. Of an instance with other inputs than the latest instance, it adds only ExitedID and ExitedInputs.
+// the present spec. Of an instance that belongs to an earlier release, it adds only ExitedID and ExitedInputs: that instance has
+// other inputs than the latest instance, or another version has run since, as when a swap is undone.
 func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 	record := r.Record.Container(spec.Name)
 	latest, _ := r.latestInstance(spec.Name)
@@ -119,7 +120,9 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			continue
 		}
 		out.ExitedID, out.ExitedInputs = exit.ContainerID, exit.Inputs
-		if exit.Inputs.Differs(latest.Inputs) {
+		last := record.Exit
+		otherVersionRanSince := last != nil && (!r.hasSpec(last.Hash, spec) || last.Inputs.Differs(exit.Inputs))
+		if exit.Inputs.Differs(latest.Inputs) || otherVersionRanSince {
 			continue
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs

@@ -63,6 +63,23 @@ func TestDescribeCrashes(t *testing.T) {
 	}
 }
 
+func TestRunBeforeAnotherVersionBelongsToAnEarlierRelease(t *testing.T) {
+	otherSpec := pod.ContainerHash(&corev1.Container{Name: "main", Image: "app:1"})
+	for name, tt := range map[string]struct {
+		since pod.Exit
+		want  time.Duration
+	}{
+		"same version":  {pod.Exit{}, time.Minute},
+		"another spec":  {pod.Exit{Hash: otherSpec}, 0},
+		"another build": {pod.Exit{Inputs: pod.Inputs{ImageID: "other"}}, 0},
+	} {
+		r := newReport()
+		first := pod.Exit{ContainerID: "c0", StartedAt: startedAt, FinishedAt: startedAt.Add(time.Minute), Inputs: pod.Inputs{ImageID: "new"}}
+		r.Record.SetContainer("main", pod.ContainerRecord{Previous: &first, Exit: &tt.since})
+		assert.Equal(t, tt.want, r.Describe("main").LongestRun, name)
+	}
+}
+
 func TestDescribeCompletedInitContainer(t *testing.T) {
 	r := newReport()
 	r.Record.SetContainer("init", pod.ContainerRecord{Previous: &pod.Exit{SandboxID: "live", ExitCode: 1}, Exit: &pod.Exit{SandboxID: "live", Attempt: 1}})
