@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -127,6 +128,60 @@ func restartApplication(cmd *cobra.Command, f *lifecycleFlags, t target.Target) 
 		return nil
 	}
 	return restartPods(cmd, f, t, nil)
+}
+
+// restartWorkload restarts the pods of a workload, and waits until they are available again. It does not wait for stopped pods.
+func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
+	out, key := cmd.OutOrStdout(), apps.Key{Kind: q.Kind, NamespacedName: q.Key()}
+	token, err := clientFor(cmd).RestartWorkload(cmd.Context(), key)
+	if err != nil {
+		return err
+	}
+	stoppedNote := fmt.Sprintf("%s has stopped pods; the restart takes effect at nodelet start %s", q, key)
+	if f.noWait {
+		fmt.Fprintf(out, "restart of %s requested (request %s)\n", q, token)
+		if awaitsStart(cmd, q) {
+			fmt.Fprintln(out, stoppedNote)
+		}
+		return nil
+	}
+	switch s, err := awaitWorkloadRestart(cmd, q, token, f.timeout); {
+	case err != nil:
+		return err
+	case apps.RolloutPhase(q.Kind, &s) == apps.RolloutComplete:
+		fmt.Fprintf(out, "%s restarted\n", q)
+	case s.Reason == apps.ReasonStopped && awaitsStart(cmd, q):
+		fmt.Fprintln(out, stoppedNote)
+	default:
+		return fmt.Errorf("cannot finish the restart of %s: %s", q, withDetail(s.Reason, s.Message))
+	}
+	return nil
+}
+
+// awaitWorkloadRestart returns the status of a workload once the restart with the given token makes no further progress.
+func awaitWorkloadRestart(cmd *cobra.Command, q target.Query, token string, timeout time.Duration) (s apps.Status, err error) {
+	err = awaitRequest(cmd.Context(), timeout, "the restart of "+q.String(), func(ctx context.Context) (bool, string, error) {
+		st, err := clientFor(cmd).Status(ctx)
+		if err != nil {
+			return false, "", err
+		}
+		t, err := q.Resolve(target.Objects{Workloads: st.Workloads})
+		if err != nil {
+			return false, "", err
+		}
+		s = t.Workloads[0].Status
+		return s.Restart == token && apps.RolloutPhase(q.Kind, &s) != apps.RolloutProgressing, s.Message, nil
+	})
+	return s, err
+}
+
+// awaitsStart reports whether a workload is known to have a pod that nodelet stop has stopped. A drain and the annotation also stop
+// pods, but nodelet start does not undo those.
+func awaitsStart(cmd *cobra.Command, q target.Query) bool {
+	t, err := clientFor(cmd).Resolve(cmd.Context(), q)
+	return err == nil && slices.ContainsFunc(t.Pods, func(p corev1.Pod) bool {
+		return p.Status.Reason == podmanager.ReasonStopped && !pod.Stopped(&p)
+	})
 }
 
 // restartSidecarSet restarts the sidecars of a set and waits for the rollout.

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -73,7 +74,8 @@ func startCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start TARGET",
 		Short: "Start stopped pods",
-		Long:  "Start pods that nodelet stop has stopped.",
+		Long: `Start pods that nodelet stop has stopped. After a rollback they start with the previous version,
+and nodelet restart tries the release again.`,
 		Example: `  nodelet start web
   nodelet start deploy/web -n shop --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -103,7 +105,11 @@ func (f *lifecycleFlags) stopOrStart(
 		return err
 	}
 	changing, failures := requestAll(cmd, t, send)
-	if len(changing) > 0 && cmd.Name() == "start" && isDrained(cmd) {
+	starts := len(changing) > 0 && cmd.Name() == "start"
+	if starts {
+		warnOfRollbacks(cmd, t.Pods, changing)
+	}
+	if starts && isDrained(cmd) {
 		err := errors.New("the node is drained, so the pods will start only after nodelet undrain")
 		if !f.noWait {
 			return errors.Join(failures, err)
@@ -209,6 +215,34 @@ func checkCommandJobs(cmd *cobra.Command, selected []corev1.Pod) error {
 		}
 	}
 	return err
+}
+
+// warnOfRollbacks names each workload whose started pods get the good revision instead of the manifests. The user may have
+// converted its data for the release meanwhile.
+func warnOfRollbacks(cmd *cobra.Command, selected []corev1.Pod, started []types.NamespacedName) {
+	owners := map[apps.Key]bool{}
+	for i := range selected {
+		if owner, owned := apps.OwnerOf(&selected[i]); owned && slices.Contains(started, pod.KeyOf(&selected[i])) {
+			owners[owner] = true
+		}
+	}
+	if len(owners) == 0 {
+		return
+	}
+	st, _ := clientFor(cmd).Status(cmd.Context()) // the pods start in any case
+	for i := range st.Workloads {
+		key, s := target.KeyOf(&st.Workloads[i]), &st.Workloads[i].Status
+		if !owners[key] || s.Rollback.State != revision.Restored.String() {
+			continue
+		}
+		tryAgain := "edit its manifest"
+		if s.Rollback.Restart != "" {
+			tryAgain = "run " + s.Rollback.Restart
+		}
+		printWarnings(cmd, []string{
+			key.String() + " starts with the previous version, because its release has failed; to try the release again, " + tryAgain,
+		})
+	}
 }
 
 // isDrained reports whether the node is known to be drained.

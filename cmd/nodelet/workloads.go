@@ -1,14 +1,12 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
@@ -107,39 +105,4 @@ func workloadRow(state *agentapi.WorkloadState) string {
 		ready = "-"
 	}
 	return fmt.Sprintf("%s\t%s/%s\t%s\t%s\t-\t-", state.Namespace, strings.ToLower(state.Kind), state.Name, ready, s.Reason)
-}
-
-// restartWorkload restarts the pods of a workload and waits until they are available again.
-func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
-	c, name := clientFor(cmd), q.String()
-	token, err := c.RestartWorkload(cmd.Context(), apps.Key{Kind: q.Kind, NamespacedName: q.Key()})
-	if err != nil {
-		return err
-	}
-	if f.noWait {
-		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", name, token)
-		return nil
-	}
-	err = awaitRequest(cmd.Context(), f.timeout, "the restart of "+name, func(ctx context.Context) (bool, string, error) {
-		st, err := c.Status(ctx)
-		if err != nil {
-			return false, "", err
-		}
-		t, err := q.Resolve(target.Objects{Workloads: st.Workloads})
-		if err != nil {
-			return false, "", err
-		}
-		s := &t.Workloads[0].Status
-		switch phase := apps.RolloutPhase(q.Kind, s); {
-		case s.Restart != token || phase == apps.RolloutProgressing:
-			return false, s.Message, nil
-		case phase != apps.RolloutComplete:
-			return false, "", fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
-		}
-		return true, "", nil
-	})
-	if err == nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s restarted\n", name)
-	}
-	return err
 }

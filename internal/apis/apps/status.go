@@ -50,6 +50,8 @@ type RollbackStatus struct {
 	Since time.Time `json:"since,omitzero"`
 	// Next says what happens next, as a sentence for users.
 	Next string `json:"next"`
+	// Restart is the command that tries a failed release again. It is empty without a failure, and if the workload cannot be restarted.
+	Restart string `json:"restart,omitempty"`
 }
 
 // RevisionFailure describes the failure of a revision of a workload or a SidecarSet. It outlasts the failed pod.

@@ -30,6 +30,8 @@ type sinceFailure struct {
 	GoodIsAvailable bool
 	// GoodHasCrashed means that a container of a good revision has crashed since the state began.
 	GoodHasCrashed bool
+	// GoodIsStuck means that a pod which went back cannot start, or has missed the deadline.
+	GoodIsStuck bool
 	// StillRuns means that the pod which has missed the deadline keeps the release, and that it has not crashed.
 	StillRuns bool
 }
@@ -45,8 +47,12 @@ func (j *judge) observeSinceFailure() (out sinceFailure) {
 		crashed := slices.ContainsFunc(p.Containers, hasCrashed)
 		switch {
 		case j.RunsGood(p):
-			out.GoodIsAvailable = out.GoodIsAvailable || (j.State == Restored && j.isAvailable(p))
 			out.GoodHasCrashed = out.GoodHasCrashed || crashed
+			if j.State == Restored {
+				v, _ := j.healthOf(p)
+				out.GoodIsAvailable = out.GoodIsAvailable || j.isAvailable(p)
+				out.GoodIsStuck = out.GoodIsStuck || v == blocked || v == broken || v == overdue
+			}
 		case j.State == NoRollback && j.Failure.Overdue && p.name() == j.Failure.Pod:
 			out.StillRuns = !crashed && slices.ContainsFunc(p.Containers, isRunning)
 		}

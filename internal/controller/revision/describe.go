@@ -196,19 +196,28 @@ func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnl
 
 func (h *History) nextTry(m Manifest) string {
 	delay, left := h.retryDelay()
+	tryAgain := "edit the manifests"
+	if m.Restart != "" {
+		tryAgain += " or run `" + m.Restart + "`"
+	}
 	switch {
 	case h.LacksRoom():
 		return "there is no retry, so " + waysToMakeRoom(m)
-	case !left && m.Restart == "":
-		return "no retry is left, so edit the manifests"
 	case !left:
-		return "no retry is left, so edit the manifests or run `" + m.Restart + "`"
+		return "no retry is left, so " + tryAgain
+	case h.goodIsDown(): // it may never serve again, as after a conversion of its data
+		return "that revision is not serving, so to try the release now, " + tryAgain
 	case h.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
-	case !h.SinceFailure.GoodIsAvailable: // the time of the retry may pass meanwhile
-		return "the next try waits until that revision is available again"
 	}
 	return "the next try comes at " + clockTime(h.Observed.AvailableSince.Add(delay))
+}
+
+// goodIsDown reports whether the good revision does not serve after a rollback, and is not merely starting for the first time.
+func (h *History) goodIsDown() bool {
+	seen := h.SinceFailure
+	hasServed := !h.Observed.AvailableSince.IsZero()
+	return !seen.GoodIsAvailable && (hasServed || seen.GoodHasCrashed || seen.GoodIsStuck)
 }
 
 // UncountedCrashNote returns a clause for the status message while crashes do not count, or "".

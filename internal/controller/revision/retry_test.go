@@ -34,6 +34,26 @@ func (n *fakeNode) expectAfter(d time.Duration, next revision.State) {
 	require.Equal(n.t, next, n.history.State)
 }
 
+func TestStatusNamesTheRestartWhileTheGoodRevisionIsDown(t *testing.T) {
+	for name, goDown := range map[string]func(n *fakeNode){
+		"it crashes":                    func(n *fakeNode) { n.crash(1) },
+		"it crashes after it served":    func(n *fakeNode) { n.serve(n.a); n.crash(1) },
+		"it is unready after it served": func(n *fakeNode) { n.serve(n.a); n.restore() },
+		"it misses the deadline": func(n *fakeNode) {
+			n.history.Release.TrialIsCostly = true
+			n.wait(deadline)
+		},
+	} {
+		n := restoredNode(t)
+		n.b.Suspended, n.b.ReadySince = true, pod.Timestamp{}
+		goDown(n)
+		require.Equal(t, revision.Restored, n.history.State, name)
+		next := n.history.WhatHappensNext(revision.Manifest{Restart: "nodelet restart x"})
+		require.Contains(t, next, "run `nodelet restart x`", name)
+		require.NotContains(t, next, "next try", name)
+	}
+}
+
 func TestReleaseGetsTwoRetries(t *testing.T) {
 	n := restoredNode(t)
 	for _, delay := range []time.Duration{time.Minute, 10 * time.Minute} {

@@ -20,7 +20,7 @@ func (h *History) Status(onFailure string, m Manifest) apps.RollbackStatus {
 			next += h.Copy.adviceForNewerData()
 		}
 	}
-	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next}
+	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next, Restart: m.Restart}
 }
 
 func (h *History) next(onFailure string, m Manifest) string {
