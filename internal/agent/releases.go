@@ -51,7 +51,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	}
 	l.recordOutcomes()
 	l.resumeReleases() // hooks that have just succeeded still count for the release that this set replaces
-	l.applyReleases(l.releases.Accept(set, l.Now().Wall))
+	l.applyReleases(l.releases.Accept(set, l.Now().Wall)...)
 	l.resumeReleases()
 }
 
@@ -113,6 +113,15 @@ func (l *syncLoop) applyReleases(sets ...objects.Set) {
 	for _, set := range sets {
 		l.applySet(set)
 	}
+}
+
+// survivingSecrets returns the Secrets that have survived their applications, for callers outside the sync loop.
+func (l *syncLoop) survivingSecrets(ctx context.Context) ([]objects.Ref, error) {
+	secrets := make(chan []objects.Ref, 1)
+	if err := l.call(ctx, func() error { secrets <- l.releases.SurvivingSecrets(); return nil }); err != nil {
+		return nil, err
+	}
+	return <-secrets, nil
 }
 
 // Releases implements server.Workloads.

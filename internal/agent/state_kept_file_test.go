@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -170,4 +171,34 @@ func TestUpgradeWritesTheKeptFile(t *testing.T) {
 		require.NotContains(s, s.keptNames(), "shop/secret/pruned")
 		require.NotContains(s, s.keptNames(), "shop/secret/database", "its manifest has it")
 	})
+}
+
+func TestSurvivingSecretMovesToTheURL(t *testing.T) {
+	const manifest = "{apiVersion: v1, kind: Secret, metadata: {name: db, annotations: {helm.sh/resource-policy: keep, %s}}, " +
+		"stringData: {k: %s}}\n---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, " +
+		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}"
+	for hook, want := range map[string]string{"": "second", "helm.sh/hook: pre-install": "first"} {
+		withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
+			send := func(name, origin, value string) {
+				list := source.Parse(origin, fmt.Appendf(nil, manifest, hook, value)).Objects
+				for _, o := range list {
+					o.GetAnnotations()[pod.SourceAnnotation] = name
+				}
+				s.sendSet(objects.Set{Source: name, Objects: list})
+			}
+			send(objects.FileSource, "/m/shop.yaml", "first")
+			s.send(objects.FileSource)
+			s.restart()
+			s.send(objects.FileSource)
+			require.Equal(s, "first", s.secretValue("db"))
+
+			send(source.HTTPName, "http://site/shop.yaml", "second")
+			require.Equal(s, want, s.secretValue("db"))
+			s.restart()
+			s.send(objects.FileSource)
+			require.Equal(s, want, s.secretValue("db"), "while the URL is unreachable")
+			send(source.HTTPName, "http://site/shop.yaml", "second")
+			require.Equal(s, want, s.secretValue("db"))
+		})
+	}
 }

@@ -67,7 +67,7 @@ func (s *Stage) Delete(deletions []apps.Deletion, now time.Time) (changed []obje
 			changed = append(changed, s.applyDeletions(src, sets.New(keepers[name]...), now))
 		}
 	}
-	return changed
+	return append(changed, s.handOver(now)...)
 }
 
 // applyDeletions updates and returns the objects in force of a source, after deletions from some origins. A deletion waits for no

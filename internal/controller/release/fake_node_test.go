@@ -37,17 +37,24 @@ func newNode() *node {
 	return n
 }
 
-// deliver accepts the given files, and returns the hooks in force with their releases.
-func (n *node) deliver(files map[string]string) (hooks string) {
-	set := objects.Set{Source: objects.FileSource}
-	for _, origin := range slices.Sorted(maps.Keys(files)) {
-		m := source.Parse(origin, []byte(files[origin]))
-		set.UpgradeHooks = append(set.UpgradeHooks, m.UpgradeHooks...)
+// parseSet returns the set that a source delivers for some manifests by origin.
+func parseSet(name string, manifests map[string]string) objects.Set {
+	set := objects.Set{Source: name}
+	for _, origin := range slices.Sorted(maps.Keys(manifests)) {
+		m := source.Parse(origin, []byte(manifests[origin]))
+		for _, o := range m.UpgradeHooks {
+			set.UpgradeHooks = append(set.UpgradeHooks, assignedTo(o, name, origin))
+		}
 		for _, o := range m.Objects {
-			put(&set, o)
+			put(&set, assignedTo(o, name, origin))
 		}
 	}
-	n.inForce = n.Accept(set, time.Unix(1, 0))
+	return set
+}
+
+// deliver accepts the given files, and returns the hooks in force with their releases.
+func (n *node) deliver(files map[string]string) (hooks string) {
+	n.inForce = n.Accept(parseSet(objects.FileSource, files), time.Unix(1, 0))[0]
 	for _, n.inForce = range n.Resume() {
 	}
 	var stamps []string

@@ -25,6 +25,9 @@ func (s *Stage) Observe(outcomes map[string]apps.Outcome) {
 	}
 }
 
+// SurvivingSecrets returns the sorted Secrets that have survived the removal of their applications.
+func (s *Stage) SurvivingSecrets() []apps.Key { return refsOf(s.survivors()) }
+
 // Histories returns the history of each application, sorted by origin.
 func (s *Stage) Histories() (out []apps.History) {
 	inForce := map[string][]objects.Object{} // by origin

@@ -44,14 +44,17 @@ func (s *Stage) amend(d *delivery, origin string, installed []objects.Object) []
 	}
 	next, _ := objects.Diff(manifest, repeated)
 
+	// Restored objects count as installed, so that they keep their versions.
+	restored := s.restoredFor(d, origin)
+	installed = withoutHidden(installed, restored)
+	restored = without(restored, installed)
+
 	// A correction may change the install hooks on which no data depends yet.
 	var unused []objects.Ref
 	if correctsInstall {
 		unused = s.unusedHooks(installed, d.inForce)
 	}
 
-	// Restored objects count as installed, so that they keep their versions.
-	restored := without(s.restoredFor(d, origin), installed)
 	continuesRestore := app.IsRestoring && correctsInstall
 	app.IsRestoring = len(restored) > 0 || continuesRestore
 	previous := d.withMoves(origin, slices.Concat(installed, restored))
@@ -81,10 +84,10 @@ func (s *Stage) amend(d *delivery, origin string, installed []objects.Object) []
 	return amended
 }
 
-// members describes objects for an upgrade, and assigns them to an origin, because their file may have been renamed.
+// members describes objects for an upgrade, and assigns them to an origin, because they may come from a renamed file or another source.
 func (s *Stage) members(list []objects.Object, origin string, unused []objects.Ref) (out []objects.Member[objects.Object]) {
 	for _, o := range list {
-		ref, value := declaredRef(o), withOrigin(o, origin)
+		ref, value := declaredRef(o), assignedTo(o, s.apps[origin].Source, origin)
 		out = append(out, objects.Member[objects.Object]{
 			Ref: ref, Annotations: value.GetAnnotations(), Value: value,
 			IsPending: s.isPending(s.apps[origin], o), IsUnused: slices.Contains(unused, ref),

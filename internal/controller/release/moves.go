@@ -110,12 +110,12 @@ func (d *delivery) withMoves(origin string, installed []objects.Object) []object
 	return slices.DeleteFunc(installed, hasMovedAway)
 }
 
-// withOrigin returns an object with the annotation that assigns it to an origin. It copies the object only if the origin changes.
-func withOrigin(o objects.Object, origin string) objects.Object {
-	if pod.Origin(o) == origin {
+// assignedTo returns an object with the annotations that assign it to a source and an origin. It copies the object only if they change.
+func assignedTo(o objects.Object, source, origin string) objects.Object {
+	if sourceOf(o) == source && pod.Origin(o) == origin {
 		return o
 	}
 	moved := objects.Copy(o)
-	moved.SetAnnotations(apps.Merge(moved.GetAnnotations(), map[string]string{pod.OriginAnnotation: origin}))
+	moved.SetAnnotations(apps.Merge(moved.GetAnnotations(), map[string]string{pod.SourceAnnotation: source, pod.OriginAnnotation: origin}))
 	return moved
 }

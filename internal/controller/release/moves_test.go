@@ -54,7 +54,7 @@ func TestKeptObjectMovesToAnotherFile(t *testing.T) {
 	require.Equal(t, "/m:db=a", n.secrets())
 	set := n.sources[objects.FileSource].declared // the first file does not change
 	put(&set, source.Parse("/other", []byte(secret("db", "", "b"))).Objects[0])
-	n.inForce = n.Accept(set, time.Unix(1, 0))
+	n.inForce = n.Accept(set, time.Unix(1, 0))[0]
 	require.Equal(t, "/other:db=b", n.secrets())
 	n.deliver(map[string]string{"/m": web("a")})
 	require.Empty(t, n.secrets())

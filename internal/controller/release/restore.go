@@ -21,7 +21,7 @@ func (s *Stage) Backup() (b objects.Backup) {
 	}
 	b.Installed = append(b.Installed, s.unownedInForce(func(u Unowned) bool { return u.IsRestored })...)
 	slices.SortFunc(b.Installed, objects.Compare)
-	b.Uninstalled = s.unownedInForce(func(u Unowned) bool { return !u.IsRestored })
+	b.Uninstalled = s.survivors()
 	return b
 }
 
@@ -43,23 +43,28 @@ func Restored(b objects.Backup) (list []Unowned) {
 	return list
 }
 
-// restoredFor returns the restored objects that belong to a manifest. Its file may have got another name since the backup.
+// restoredFor returns the restored objects that belong to a manifest. Its file may have got another name since the backup. From
+// another source, a manifest gets only the objects that it declares, because that source may yet deliver the manifest of the others.
 //
 // An install hook that has survived its application counts as restored if the manifest declares that hook again. A chart generates
 // another key for each install, and the data of the claim needs the first key.
 func (s *Stage) restoredFor(d *delivery, origin string) []objects.Object {
-	isCandidate := func(u Unowned) bool { return u.IsRestored && u.source() == d.set.Source }
+	isRestoredHere := func(u Unowned) bool { return u.IsRestored && u.source() == d.set.Source }
 	origins := []string{origin}
 	for _, o := range d.manifests[origin] {
-		if u := s.unowned[objects.RefOf(o)]; isCandidate(u) && identifiesApplication(o) && !d.hasManifest(pod.Origin(u.Object)) {
+		if u := s.unowned[objects.RefOf(o)]; isRestoredHere(u) && identifiesApplication(o) && !d.hasManifest(pod.Origin(u.Object)) {
 			origins = append(origins, pod.Origin(u.Object))
 		}
 	}
 	return s.unownedInForce(func(u Unowned) bool {
 		i := indexOf(d.manifests[origin], u.Object)
-		if !u.IsRestored {
-			return i >= 0 && u.source() == d.set.Source && objects.ReinstallKeeps(u.Object, d.manifests[origin][i])
+		switch {
+		case u.IsRestored:
+			return i >= 0 || slices.Contains(origins, pod.Origin(u.Object))
+		case i >= 0:
+			return objects.ReinstallKeeps(u.Object, d.manifests[origin][i])
+		default: // only a declared value may replace a survivor, and not a value that the application merely keeps
+			return indexOf(d.installed[origin], u.Object) >= 0
 		}
-		return isCandidate(u) && (slices.Contains(origins, pod.Origin(u.Object)) || i >= 0)
 	})
 }

@@ -54,6 +54,8 @@ type sourceState struct {
 	deferred []string
 	// finishing has the hooks that a return has removed. They stay in force until their current runs end.
 	finishing []apps.Key
+	// withdrawn has the unowned objects of inForce that another source has just taken; see handover.go.
+	withdrawn []objects.Object
 }
 
 // NewStage returns a Stage with the stored applications, and the stored objects by source and origin.
@@ -76,13 +78,14 @@ func NewStage(w Workloads, applications map[string]Application, stored map[strin
 	return s
 }
 
-// Accept records the releases in the objects that a source has delivered, and returns the objects to put into force. The package
-// comment explains the steps.
+// Accept records the releases in the objects that a source has delivered, and returns the sets to put into force, in order. The
+// first set belongs to that source. More sets follow only if an unowned object changes its source. The package comment explains the
+// steps.
 //
 // Whether a release waits for its hooks is known only after the workloads have received those objects. So Accept assumes that every
 // release with a pre-install or pre-upgrade hook waits, and defers its other changes. The caller must call [Stage.Resume]
 // afterwards.
-func (s *Stage) Accept(set objects.Set, now time.Time) objects.Set {
+func (s *Stage) Accept(set objects.Set, now time.Time) []objects.Set {
 	src, hasSynced := s.sources[set.Source]
 	if !hasSynced {
 		src = &sourceState{}
@@ -109,7 +112,8 @@ func (s *Stage) Accept(set objects.Set, now time.Time) objects.Set {
 
 	// Steps 4 and 5: prepare the hooks, and defer the changes that must wait for them.
 	s.updateInForce(src, before, assumeWaiting)
-	return src.inForce
+	accepted := []objects.Set{src.inForce}
+	return append(accepted, s.handOver(now)...)
 }
 
 // updateInForce derives the objects in force of a source from its declared objects. before has the objects that were in force until

@@ -23,7 +23,7 @@ type Unowned struct {
 	Object objects.Object `json:"-"`
 }
 
-func (u Unowned) source() string { return u.Object.GetAnnotations()[pod.SourceAnnotation] }
+func (u Unowned) source() string { return sourceOf(u.Object) }
 
 // SeparateUnowned moves the objects of some stored records out of the stored objects, and returns the complete records. A source must
 // not get those objects, because it would deliver them in place of a broken manifest.
@@ -77,6 +77,11 @@ func (s *Stage) unownedInForce(matches func(Unowned) bool) (list []objects.Objec
 	return list
 }
 
+// survivors returns the unowned objects that have survived the removal of their applications.
+func (s *Stage) survivors() []objects.Object {
+	return s.unownedInForce(func(u Unowned) bool { return !u.IsRestored })
+}
+
 // unownedFrom returns the unowned objects that last belonged to an origin.
 func (s *Stage) unownedFrom(origin string) []objects.Object {
 	return s.unownedInForce(func(u Unowned) bool { return pod.Origin(u.Object) == origin })
@@ -93,14 +98,26 @@ func (s *Stage) keepSurvivors(app *Application, installed []objects.Object) {
 	}
 }
 
-// takeOver ends the unowned objects that the amended manifest of an application replaces. As with Helm, the manifest's version wins.
+// takeOver ends the unowned objects that the amended manifest of an application replaces, whichever source they come from. As with
+// Helm, the manifest's version wins.
 func (s *Stage) takeOver(app *Application, manifest []objects.Object) {
 	for _, o := range manifest {
 		u, isUnowned := s.unowned[objects.RefOf(o)]
+		if !isUnowned {
+			continue
+		}
+		changesSource := u.source() != app.Source
+		if changesSource {
+			s.withdraw(u)
+		}
 		mayStayOutOfForce := apis.IsUpgradeHook(o.GetAnnotations()) && !slices.Contains(app.added, o)
-		if isUnowned && u.source() == app.Source && !mayStayOutOfForce {
+		switch {
+		case !mayStayOutOfForce:
 			delete(s.unowned, u.Ref)
 			s.unownedChanged = true
+		case changesSource: // the object stays until the hook is due, and a hook replaces only an object of its own source
+			u.Object = assignedTo(u.Object, app.Source, pod.Origin(u.Object))
+			s.unowned[u.Ref], s.unownedChanged = u, true
 		}
 	}
 }
@@ -115,10 +132,15 @@ func (s *Stage) deleteUnowned(o objects.Object) (source string) {
 	u := s.unowned[objects.RefOf(o)]
 	u.IsDeleted = true
 	s.unowned[u.Ref], s.unownedChanged = u, true
-	if app := s.apps[pod.Origin(o)]; app != nil { // the object must not return with its file
+	s.preventReturn(o)
+	return u.source()
+}
+
+// preventReturn keeps an unowned object from returning with its file.
+func (s *Stage) preventReturn(o objects.Object) {
+	if app := s.apps[pod.Origin(o)]; app != nil {
 		app.lastObjects = without(app.lastObjects, []objects.Object{o})
 	}
-	return u.source()
 }
 
 // forgetDeletedUnowned drops the records of a source's deleted objects, once its new objects in force lack them.

@@ -110,6 +110,15 @@ func (s *Store) putRetired(ref objects.Ref, r retiredObject) {
 	}
 }
 
+// declaredLocally returns the objects and Secret keys of all local sources. An object that moves to another source is not removed.
+func (s *Store) declaredLocally() map[objects.Ref]objects.Object {
+	var all []objects.Object
+	for _, set := range s.localSets {
+		all = append(all, set.Objects...)
+	}
+	return withSecretKeys(all)
+}
+
 // withSecretKeys is like byRef, but also lists each Secret under the [values.KeyName] of its keys.
 func withSecretKeys(list []objects.Object) map[objects.Ref]objects.Object {
 	out := byRef(list)

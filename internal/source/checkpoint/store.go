@@ -220,7 +220,7 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 		c.classify(&before, &set)
 		s.saveOmissions(&before, &set)
 		if !known || len(s.retired) > 0 || removesRetainable(removed, added) {
-			declared := withSecretKeys(set.Objects)
+			declared := s.declaredLocally()
 			c.Objects = s.retire(set.Source, declared, needed())
 			defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
 		}

@@ -105,3 +105,18 @@ func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
 }
 
 func nothingInUse() objects.InUse { return objects.InUse{} }
+
+func TestSecretThatMovesToAnotherSourceIsStoredAndNotRetired(t *testing.T) {
+	disk, old, moved := newDisk(t), newObject("Secret", "file"), newObject("Secret", "http")
+	inUse := func() objects.InUse {
+		return objects.InUse{Objects: map[objects.Ref][]objects.Referrer{objects.RefOf(old): {{Superseded: true}}}}
+	}
+	s := Open(disk, objects.NewCache())
+	s.Update(objects.Set{Source: "file", Objects: []objects.Object{old}}, true, inUse)
+	s.Update(objects.Set{Source: "http", Objects: []objects.Object{moved}}, true, inUse)
+	s.Update(objects.Set{Source: "file"}, true, inUse)
+	require.Empty(t, s.retired, "the old value would return if the new source removed the Secret")
+	stored := Open(disk, objects.NewCache()).LastGood(nil)
+	require.Empty(t, stored["file"])
+	require.Len(t, stored["http"], 1)
+}
