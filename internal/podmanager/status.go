@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,6 +25,8 @@ type Status struct {
 	Namespaces injection.Namespaces
 	// Problems are the reasons why manifests were rejected.
 	Problems []objects.Problem
+	// Heirs has the [objects.Set.Heirs] of all sources.
+	Heirs map[objects.Ref]string
 }
 
 // Apply applies a result of [Manager.TakeStatus]. It modifies the map s.BarePods.
@@ -64,6 +67,7 @@ func (m *Manager) TakeStatus() Status {
 		DesiredPods:      map[string]int{},
 		Namespaces:       m.Node.Namespaces,
 		Problems:         m.Problems(),
+		Heirs:            map[objects.Ref]string{},
 	}
 	for key := range TakeAll(&m.Pods.toPublish) {
 		if e := m.Pods.Entries[key]; e != nil && e.isBarePod() {
@@ -74,6 +78,7 @@ func (m *Manager) TakeStatus() Status {
 	}
 	for source, snapshot := range m.Sources.latest {
 		out.DesiredPods[source] = len(snapshot.pods)
+		maps.Copy(out.Heirs, snapshot.Heirs)
 	}
 	return out
 }

@@ -56,6 +56,7 @@ func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	}
 	s.apply(next)
 	s.addUpgradeHooks(&set)
+	set.Heirs = s.heirs()
 	set.Pods, set.Objects, set.SidecarSets, set.Workloads = s.last.Pods, s.last.Objects, s.last.SidecarSets, s.last.Workloads
 	_, conflicts := objects.NamespaceLabels(set.Objects)
 	set.Problems = slices.Concat(set.Problems, conflicts, s.compat.warnings())

@@ -4,6 +4,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // An object that leaves its origin is normally deleted. But the object may have moved to a file that is invalid, as when a rename
@@ -72,6 +75,26 @@ func (s *lastGoodStore) heirOf(object id, from string) string {
 		}
 	}
 	return firstPossible
+}
+
+// heirs returns [objects.Set.Heirs].
+func (s *lastGoodStore) heirs() (byObject map[objects.Ref]string) {
+	for name, o := range s.withProblems {
+		if o.invalid == nil {
+			continue
+		}
+		for _, value := range valuesOf(slices.AppendSeq(slices.Clone(o.upgradeHooks), maps.Values(o.items))) {
+			ref := objects.RefOf(value)
+			isUsed := s.owner[id(ref)] == name || s.hookOwners[id(ref)] == name
+			if isUsed && pod.Origin(value) != name {
+				if byObject == nil {
+					byObject = map[objects.Ref]string{}
+				}
+				byObject[ref] = name
+			}
+		}
+	}
+	return byObject
 }
 
 // confirmRemovals forgets the objects that a command has removed from an origin, so that no invalid origin keeps them in force.

@@ -177,7 +177,7 @@ func (s *scanner) pathProblems(w *watchSet, err error, delivered bool) []objects
 	if err != nil {
 		p := objects.Problem{Origin: s.path, Reason: objects.ReasonUnreadable, Message: err.Error()}
 		if delivered {
-			p.KeptLastGood = true
+			p.KeptLastGood, p.HoldsOrigin = true, true
 			p.Message += "; the last good set stays in force"
 		}
 		out = append(out, p)

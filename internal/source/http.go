@@ -138,7 +138,7 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 	if err != nil {
 		p := objects.Problem{Origin: f.origin, Reason: objects.ReasonUnreachable, Message: err.Error()}
 		if delivered {
-			p.KeptLastGood = true
+			p.KeptLastGood, p.HoldsOrigin = true, true
 			p.Message += "; the last good set stays in force"
 		}
 		return f.lastGood.buildSet(p), delivered

@@ -16,6 +16,9 @@ import (
 // keptNamesMax is how many objects the message of a rejected origin names.
 const keptNamesMax = 5
 
+// reasonHeldBack is the reason of the problem that a valid PersistentVolume is part of rejected content.
+const reasonHeldBack = "HeldBack"
+
 // mustRejectAll reports whether invalid content endangers an object that is in force, so that none of the content may be accepted.
 func (s *lastGoodStore) mustRejectAll(name string, c *invalidContent) bool {
 	replaced := s.replacedOrigins(name, c)
@@ -56,6 +59,7 @@ func (s *lastGoodStore) rejectAll(name string, o *origin) {
 	for i := range o.problems {
 		if p := &o.problems[i]; causesRejection(p) {
 			p.KeptLastGood = !s.isNewVolume(id{Kind: p.Kind, NamespacedName: p.Object})
+			p.HoldsOrigin = p.Reason != reasonHeldBack // that problem is a result of the rejection
 			p.Message += whatStays
 		}
 	}
@@ -94,7 +98,7 @@ func (s *lastGoodStore) rejectedVolumes(name string, items []item) (out []object
 	for _, it := range items {
 		if s.isNewVolume(it.id) {
 			out = append(out, objects.Problem{
-				Origin: name, Line: it.line, Object: it.NamespacedName, Kind: it.Kind, Reason: "HeldBack",
+				Origin: name, Line: it.line, Object: it.NamespacedName, Kind: it.Kind, Reason: reasonHeldBack,
 				Message: fmt.Sprintf("%s: %s waits until the manifest is corrected", name, it.id),
 			})
 		}

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,5 +86,40 @@ func TestRejectionNamesTheObjectsThatStay(t *testing.T) {
 		problem := deliver(h, files{"f": "a=typo " + others}, 0).Problems[0]
 		require.True(t, problem.KeptLastGood)
 		require.True(t, strings.HasSuffix(problem.Message, want), problem.Message)
+	}
+}
+
+func TestProblemsSayWhetherTheyHoldTheWholeOrigin(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after files
+		held          []string
+		heirs         map[string]string
+	}{
+		"edit":          {files{"f": "a=1 b=1", "g": "c=1"}, files{"f": "a=2 b=typo", "g": "c=2"}, []string{"f"}, nil},
+		"new object":    {files{"f": "a=1"}, files{"f": "a=2 b=typo"}, []string{"f"}, nil},
+		"syntax":        {files{"f": "a=1"}, files{"f": "a=2 garbage"}, []string{"f"}, nil},
+		"rename":        {files{"f": "a=1 b=1"}, files{"g": "a=2 b=typo"}, []string{"g"}, map[string]string{"a": "g", "b": "g"}},
+		"split off":     {files{"f": "a=1 b=1"}, files{"f": "a=2", "g": "b=1 c=typo"}, []string{"g"}, map[string]string{"b": "g"}},
+		"first install": {files{}, files{"f": "a=1 b=typo"}, nil, nil},
+		"never valid":   {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, nil, nil},
+		"duplicate":     {files{"f": "a=1", "g": "b=1"}, files{"f": "a=1", "g": "a=2 b=2"}, nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newLastGoodStore(objects.FileSource, nil)
+			deliver(h, c.before, 0)
+			set := deliver(h, c.after, 0)
+			require.NotEmpty(t, set.Problems)
+			var held []string
+			for _, p := range set.Problems {
+				if p.HoldsOrigin {
+					held = append(held, p.Origin)
+				}
+			}
+			require.Equal(t, c.held, slices.Compact(held))
+			require.Len(t, set.Heirs, len(c.heirs))
+			for ref, heir := range set.Heirs {
+				require.Equal(t, c.heirs[ref.Name], heir, ref)
+			}
+		})
 	}
 }

@@ -35,24 +35,28 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	isServing := problems.Serving(v.servingState(snapshot, pods))
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
-	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely
-	add := func(kind string, key types.NamespacedName, origin string, r agentapi.Rollout) {
-		if id := (apps.Key{Kind: kind, NamespacedName: key}); !listed[id] {
-			if rejection, found := rejected[origin]; found {
-				r = rejection
-			}
-			r.Kind, r.Namespace, r.Name, r.Origin = kind, key.Namespace, key.Name, origin
+	list := func(id apps.Key, origin string, r agentapi.Rollout) {
+		if !listed[id] {
+			r.Kind, r.Namespace, r.Name, r.Origin = id.Kind, id.Namespace, id.Name, origin
 			r.Serving = r.Phase != apps.RolloutComplete && isServing(id)
 			out, listed[id] = append(out, r), true
 		}
 	}
-	for _, p := range snapshot.Problems { // first, because a rejected object still has the progress of its previous version
-		r := agentapi.Rollout{Phase: apps.RolloutFailed, Reason: p.Reason, Message: p.Message}
+	rejections := map[string]objects.Problem{} // the first error of each origin that is rejected whole
+	for _, p := range snapshot.Problems {      // first, because a rejected object still has the progress of its previous version
 		if p.Object.Name != "" {
-			add(p.Kind, p.Object, p.Origin, r)
-		} else if p.KeptLastGood {
-			rejected[p.Origin] = r
+			list(apps.Key{Kind: p.Kind, NamespacedName: p.Object}, p.Origin, rejectedRollout(p))
 		}
+		if _, found := rejections[p.Origin]; p.HoldsOrigin && !found {
+			rejections[p.Origin] = p
+		}
+	}
+	add := func(kind string, key types.NamespacedName, origin string, r agentapi.Rollout) {
+		id := apps.Key{Kind: kind, NamespacedName: key}
+		if p, isRejected := rejections[cmp.Or(snapshot.Heirs[id], origin)]; isRejected {
+			r = rejectedRollout(p)
+		}
+		list(id, origin, r)
 	}
 	for _, w := range snapshot.Workloads {
 		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), workloadRollout(w, pods, failures))
@@ -68,6 +72,10 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 		add("Pod", key.NamespacedName, p.Origin, podRollout(key.NamespacedName, p, pods))
 	}
 	return out
+}
+
+func rejectedRollout(p objects.Problem) agentapi.Rollout {
+	return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: p.Reason, Message: p.Message}
 }
 
 func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.Failures) agentapi.Rollout {

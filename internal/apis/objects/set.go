@@ -2,6 +2,7 @@ package objects
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -47,6 +48,8 @@ type Set struct {
 	// IncompleteOrigins are files or URLs that could not be read in full. They may declare more pods, so their running
 	// pods must not be removed.
 	IncompleteOrigins []string
+	// Heirs has the rejected origin of each object that has moved there. Such an object is in force as its previous origin defined it.
+	Heirs map[Ref]string
 	// Omissions changes only together with Problems. It is nil for the cluster.
 	Omissions Omissions
 	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
@@ -61,7 +64,7 @@ func (s *Set) Equal(other *Set) bool {
 	return s.Source == other.Source && slices.Equal(s.Pods, other.Pods) && slices.Equal(s.Objects, other.Objects) &&
 		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
 		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.IncompleteOrigins, other.IncompleteOrigins) &&
-		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks)
+		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks) && maps.Equal(s.Heirs, other.Heirs)
 }
 
 // Omissions has an entry for each file or URL that was accepted without its invalid objects. It is stored.
@@ -135,6 +138,8 @@ type Problem struct {
 	Message string               // a sentence with all of the above
 	// KeptLastGood is set if the last valid version remains active.
 	KeptLastGood bool
+	// HoldsOrigin is set if the problem keeps the whole origin at its last good version, and not only one object.
+	HoldsOrigin bool
 }
 
 // IsInformational reports whether the problem is only informational.
