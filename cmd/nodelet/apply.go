@@ -87,7 +87,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		warnUnservedHostPorts(cmd.Context(), &l.Config, plan)
-		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory))
+		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory), f.app)
 		printNotes(cmd, plan.Notes...)
 		if f.notesRestarts {
 			printNotes(cmd, restarts.Notes(plan.Installed, slices.Concat(plan.Inputs, plan.Kept), l.Config.NamespaceLabels)...)

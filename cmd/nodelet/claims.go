@@ -12,7 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 func claimsCommand() *cobra.Command {
@@ -37,6 +39,7 @@ see nodelet help rollbacks.`,
 			return err
 		}
 		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return filter.excludes(c.Namespace) })
+		list.SurvivingSecrets = slices.DeleteFunc(list.SurvivingSecrets, func(s apps.Key) bool { return filter.excludes(s.Namespace) })
 		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
@@ -104,6 +107,7 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
 		noteKeptCopies(cmd, list.Items, selected)
+		printNotes(cmd, survivingSecretNotes(list.SurvivingSecrets, selected)...)
 		return deleteClaims(cmd, selected, yes)
 	}
 	return cmd
@@ -119,6 +123,24 @@ func noteKeptCopies(cmd *cobra.Command, all []agentapi.ClaimState, selected []*a
 			printNotes(cmd, fmt.Sprintf("data of claim %s stays in %s; nodelet claims delete %s/%s erases it", c.Of, c.Path, c.Namespace, c.Name))
 		}
 	}
+}
+
+// survivingSecretsMax is how many surviving Secrets claims delete names.
+const survivingSecretsMax = 20
+
+// survivingSecretNotes names the surviving Secrets in the namespaces of the selected claims. They stay although the data is erased,
+// because it may yet be restored. No record says which claim needs which Secret.
+func survivingSecretNotes(secrets []apps.Key, selected []*agentapi.ClaimState) (notes []string) {
+	for _, secret := range secrets {
+		if slices.ContainsFunc(selected, func(c *agentapi.ClaimState) bool { return c.Namespace == secret.Namespace }) {
+			notes = append(notes, fmt.Sprintf("%[1]s stays from a deleted application, and a reinstall finds it; "+
+				"if no data or backup needs its value, run nodelet delete %[1]s", manifests.Ref(secret)))
+		}
+	}
+	if more := len(notes) - survivingSecretsMax; more > 0 {
+		notes = append(notes[:survivingSecretsMax], fmt.Sprintf("and %d more; nodelet claims -o yaml lists all surviving Secrets", more))
+	}
+	return notes
 }
 
 // selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.

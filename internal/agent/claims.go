@@ -148,6 +148,9 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 	if err != nil {
 		return out, err
 	}
+	if out.SurvivingSecrets, err = a.loop.survivingSecrets(ctx); err != nil {
+		return out, err
+	}
 	if why := unsyncedSourceReason(references); why != "" {
 		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
 	}

@@ -159,6 +159,8 @@ type ClaimList struct {
 	// Warning applies to all claims.
 	Warning string       `json:"warning,omitempty"`
 	Items   []ClaimState `json:"items"`
+	// SurvivingSecrets are the Secrets that have stayed after the deletion of their applications, because a claim's data may need them.
+	SurvivingSecrets []apps.Key `json:"survivingSecrets,omitempty"`
 }
 
 // ClaimState is a PersistentVolumeClaim and its storage.

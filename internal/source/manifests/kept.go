@@ -19,8 +19,8 @@ func survivorsOf(f *Manifest) (refs []Ref) {
 }
 
 // WarnReplacedSurvivors warns if an apply changes or drops a value of a Secret that has survived the deletion of its application.
-// No file has that value, so no undo can bring it back.
-func (p *Plan) WarnReplacedSurvivors(survivors []*corev1.Secret) {
+// No file has that value, so no undo can bring it back. app is [ApplyOptions.App].
+func (p *Plan) WarnReplacedSurvivors(survivors []*corev1.Secret, app string) {
 	inputs := objects.OfType[*corev1.Secret](p.Inputs)
 	for _, old := range survivors {
 		i := slices.IndexFunc(inputs, func(s *corev1.Secret) bool { return refOf(s) == refOf(old) })
@@ -35,12 +35,26 @@ func (p *Plan) WarnReplacedSurvivors(survivors []*corev1.Secret) {
 		switch keys := changed + dropped; {
 		case keys == "":
 		case objects.ReinstallKeeps(old, inputs[i]):
-			p.Notes = append(p.Notes, fmt.Sprintf("%[1]s keeps its value from before the deletion of its application, which the data of a claim "+
-				"may need; to get the new value, run nodelet delete %[1]s before the install", refOf(old)))
+			p.Notes = append(p.Notes, fmt.Sprintf("%s keeps its value from before the deletion of its application, which the data of a claim "+
+				"may need; to get the new value after this install, run %s, erase the data that needs the old value with nodelet claims delete, "+
+				"and apply again", refOf(old), p.uninstallCommands(app, inputs[i])))
 		default:
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s was kept when its application was deleted, and now loses its value for %.1000s, "+
 				"which the data of a claim may need; if a chart generated it, see nodelet help helm", refOf(old), keys))
 		}
+	}
+}
+
+// uninstallCommands returns the commands that delete the applied objects together with one of their Secrets. Deleting only that Secret
+// would not help, because an upgrade does not create an install hook.
+func (p *Plan) uninstallCommands(app string, secret objects.Object) string {
+	switch {
+	case app == "":
+		return "nodelet delete -f with the same input"
+	case slices.Contains(objects.SurvivorsOfUninstall(p.Inputs), secret):
+		return fmt.Sprintf("nodelet delete --name %s and then nodelet delete %s", app, refOf(secret))
+	default:
+		return "nodelet delete --name " + app
 	}
 }
 
