@@ -159,6 +159,16 @@ func TestApplicationArrivesInItsNewSourceBeforeItLeavesTheOldSource(t *testing.T
 	}
 }
 
+func TestDeletionHandsOverASurvivorBeforeItsSourceSeesTheRemoval(t *testing.T) {
+	n := newTwoSources(t)
+	n.send(fromFile, shop(keptHook, "a"))
+	n.send(fromURL, shop(keptHook, "b"))
+	n.apply(n.Delete([]apps.Deletion{{Origin: originOf[fromFile]}}, time.Unix(1, 0)))
+	require.Contains(t, n.values(), "http=a")
+	n.send(fromFile, "")
+	require.Equal(t, []string{"http=a"}, n.values())
+}
+
 func TestSurvivorWaitsForARejectedManifest(t *testing.T) {
 	n, set := newTwoSources(t), parseSet(fromURL, map[string]string{originOf[fromURL]: shop(keptHook, "b")})
 	n.send(fromFile, shop(keptHook, "a"))
@@ -203,6 +213,7 @@ func TestSurvivorYieldsToTheUpgradeHookOfAnotherSource(t *testing.T) {
 	n, upgradeHook := newTwoSources(t), secret("db", "helm.sh/hook: pre-upgrade", "b")
 	n.send(fromFile, shop(keep, "a"))
 	n.uninstall(fromFile)
+	n.send(fromFile, claim) // this install must not adopt the Secret as it leaves
 	n.send(fromURL, web("a")+upgradeHook)
 	require.Equal(t, []string{"http=a"}, n.values())
 	n.send(fromURL, web("b")+upgradeHook)
