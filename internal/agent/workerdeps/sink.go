@@ -75,12 +75,15 @@ func (s Sink) Finished(p *corev1.Pod) {
 // routed away from a pod before one of its containers is stopped.
 func (s Sink) BeginAction(p *corev1.Pod, a plan.Action) (done func()) {
 	ended := s.Activity.BeginCall(p, a)
-	if a.Op != plan.OpPreStop && a.Op != plan.OpStopContainer {
-		return ended
+	stopped := func() {}
+	if a.Op == plan.OpPreStop {
+		stopped = s.Services.BeginPreStopHook(p.UID)
 	}
-	// A sidecar may take long to stop while the app containers keep serving.
-	isApp := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
-	grace := time.Duration(min(a.GraceSeconds, math.MaxInt32)) * time.Second
-	stopped := s.Services.BeginContainerStop(p.UID, isApp && a.Op == plan.OpStopContainer, grace)
+	if a.Op == plan.OpStopContainer {
+		// A sidecar may take long to stop while the app containers keep serving.
+		isApp := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
+		grace := time.Duration(min(a.GraceSeconds, math.MaxInt32)) * time.Second
+		stopped = s.Services.BeginContainerStop(p.UID, isApp, grace)
+	}
 	return func() { stopped(); ended() }
 }

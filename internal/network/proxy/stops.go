@@ -17,6 +17,9 @@ const (
 	applyTimeout = 2 * nftTimeout
 	// stalledApplyTimeout replaces applyTimeout after nft has timed out, so that an nft which hangs does not hold up every stop.
 	stalledApplyTimeout = time.Second
+	// hookApplyTimeout replaces applyTimeout before a preStop hook, because that wait counts against the container's grace period.
+	// The stop signal after the hook waits again.
+	hookApplyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
 	// lingerDelay is how long after the stop signal a pod gets no connections. A program that exits at once would break them.
@@ -76,13 +79,23 @@ func newStopTracker() *stopTracker {
 // then wait, either for a new endpoint or for lingerDelay. It does not block for a pod that no Service selects. grace is the
 // time until the container is killed.
 func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.Duration) (done func()) {
+	return p.beginStop(uid, terminating, grace, applyTimeout)
+}
+
+// BeginPreStopHook is BeginContainerStop for a preStop hook. It waits only briefly for the rules, and a Service's last endpoint
+// keeps its traffic.
+func (p *Proxy) BeginPreStopHook(uid types.UID) (done func()) {
+	return p.beginStop(uid, false, 0, hookApplyTimeout)
+}
+
+func (p *Proxy) beginStop(uid types.UID, terminating bool, grace, maxWait time.Duration) (done func()) {
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}
 	report, _ := p.Pods.Get(uid)
 	wasReady := p.containerStops.begin(uid, terminating, isReady(report.Status))
 	began := time.Now()
-	p.awaitRules(uid)
+	p.awaitRules(uid, maxWait)
 	margin := killMargin + min(killMarginSyncs*time.Since(began), applyTimeout)
 	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
 	mayLinger := terminating && wasReady
@@ -93,7 +106,7 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.D
 	return func() {
 		if mayLinger {
 			p.containerStops.exited(uid)
-			p.awaitRules(uid) // a connection to the address of a removed sandbox would never reach the next pod
+			p.awaitRules(uid, maxWait) // a connection to the address of a removed sandbox would never reach the next pod
 		}
 		p.containerStops.end(uid)
 		p.Wake()
@@ -102,12 +115,12 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool, grace time.D
 
 // awaitRules waits for the next sync if a pod is an endpoint. Even a sole endpoint waits, because another pod may have just become
 // ready.
-func (p *Proxy) awaitRules(uid types.UID) {
+func (p *Proxy) awaitRules(uid types.UID, maxWait time.Duration) {
 	if applied, timeout := p.containerStops.nextSync(uid); applied != nil {
 		p.Wake()
 		select {
 		case <-applied:
-		case <-time.After(timeout):
+		case <-time.After(min(timeout, maxWait)):
 		}
 	}
 }
