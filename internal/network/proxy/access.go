@@ -96,9 +96,11 @@ func (a Access) writePodIsolation(tx *tableContents) {
 // a packet, which is after a host port on 127.0.0.1 has translated it, and not at all on the pods' bridge, where the portmap plug-in
 // sets route_localnet. The rule runs before NAT, so it passes the replies of a pod to a client on 127.0.0.1: they still have the
 // masqueraded address.
+//
+// In the mirrored network of WSL2, Windows shares 127.0.0.1 with the node, and its packets arrive on loopback0.
 func writeLoopbackProtection(tx *tableContents) {
 	tx.addBaseChain("loopback-prerouting", knftables.FilterType, knftables.PreroutingHook, knftables.RawPriority,
-		`ip daddr 127.0.0.0/8 iifname != "lo" drop`)
+		`ip daddr 127.0.0.0/8 iifname != { "lo", "loopback0" } drop`)
 }
 
 // clientNetworks returns the prefixes that cover the pod IPs. A bridge's whole subnet is included, and retained from

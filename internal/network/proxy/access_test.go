@@ -109,3 +109,30 @@ func TestRealLoopbackIsPrivate(t *testing.T) {
 		})
 	}
 }
+
+// In WSL2's mirrored network, the packets of Windows for 127.0.0.1 arrive on loopback0.
+func TestRealLoopbackIsOpenToWindows(t *testing.T) {
+	needs.Isolation(t)
+	for name, isOpen := range map[string]bool{"loopback0": true, "loopback01": false, "loopback1": false} {
+		t.Run(name, func(t *testing.T) {
+			l := newTestNetwork(t)
+			windows := l.addPeer(name, "169.254.73.154", "169.254.73.153", nil)
+			l.addAddress(name, "169.254.73.153/24")
+			require.NoError(t, os.WriteFile("/proc/sys/net/ipv4/conf/"+name+"/route_localnet", []byte("1"), 0o600))
+			l.nft(loopbackHostPort)
+			l.serve(l.a.ns, "pod", "tcp", 80)
+			l.serve(l.node, "host", "tcp", 22)
+			l.routeLoopbackToNode(windows, "169.254.73.153")
+
+			table := NewTable("nodelet")
+			table.SetAccess(Access{ProtectLoopback: true})
+			require.NoError(t, table.Apply(t.Context(), nil))
+			for address, want := range map[string]string{"127.0.0.1:22": "^host ", "127.0.0.1:8080": "^pod "} {
+				if !isOpen {
+					want = "timeout"
+				}
+				require.Regexp(t, want, l.request(windows.ns, address))
+			}
+		})
+	}
+}
