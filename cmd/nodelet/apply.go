@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
-	"nodelet.dev/nodelet/cmd/nodelet/internal/restarts"
 	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/agent/restarts"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"

@@ -10,6 +10,7 @@
 //   - storage finds read-only disks, and the volumes of images that hide a part of a claim.
 //   - apiview projects the state into the objects of the read-only Kubernetes API.
 //   - activity turns the workers' actions into metrics and traces.
+//   - restarts predicts which containers an apply restarts, for apply --dry-run.
 //
 // # Tests
 //
