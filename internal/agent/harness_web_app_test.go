@@ -224,6 +224,12 @@ type webFixture struct {
 // withWebApp starts the app on a new agent. Memory emptyDirs and subPaths need unshare.Require.
 func withWebApp(t *testing.T, app *webApp, test func(r *webFixture)) {
 	t.Helper()
+	withWebAppFrom(t, app, app.manifests, test)
+}
+
+// withWebAppFrom is withWebApp for a test that extends the app's first manifests.
+func withWebAppFrom(t *testing.T, app *webApp, manifests func(*testAgent) objects.Set, test func(r *webFixture)) {
+	t.Helper()
 	r := &webFixture{app: app}
 	programs := map[string]fakecri.Program{"init": r.program, "proxy": r.program, "main": r.program, "helper": r.program, "log": r.program}
 	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) {
@@ -232,7 +238,7 @@ func withWebApp(t *testing.T, app *webApp, test func(r *webFixture)) {
 		if app.Spec.RuntimeClassName != nil {
 			r.configureRuntimeClass()
 		}
-		r.sendSet(app.manifests(s))
+		r.sendSet(manifests(s))
 		r.advance(20 * time.Second)
 		test(r)
 	})

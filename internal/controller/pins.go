@@ -103,13 +103,10 @@ func (w *workloads) containersWithOldValues(instance *podmanager.Instance, next 
 	report.Pod = next
 	for _, c := range ownContainers(instance.Desired, next) {
 		latest, exists := report.Observed.Latest(c.Name)
-		started := latest.Inputs
-		if started.ConfigMaps == "" && started.SecretsHash == "" { // an earlier nodelet version may have created the container
-			started = history.InputsOf(apps.RevisionOf(instance.Desired), c.Name)
+		if latest.Inputs.ConfigMaps == "" && latest.Inputs.SecretsHash == "" { // an earlier nodelet version may have created the container
+			latest.Inputs = history.InputsOf(apps.RevisionOf(instance.Desired), c.Name)
 		}
-		assigned, watched := pod.RolloutConfigHash(next, c.Name)
-		restartsOnChange := watched && !pod.SameHash(latest.Uses, assigned)
-		if exists && latest.Kind != pod.KindInit && !restartsOnChange && started.ValuesDiffer(report.NextInputs(c)) {
+		if exists && latest.HasOldValues(next, report.NextInputs(c)) {
 			ids = append(ids, latest.ID)
 		}
 	}

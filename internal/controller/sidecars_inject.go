@@ -56,20 +56,9 @@ func (s *sidecars) SidecarsFor(desired *corev1.Pod, now pod.Timestamp) (pod.Side
 // SidecarDrift describes how the sidecars of a running pod (injections) differ from the sidecars that a new pod would get
 // (fresh). It ignores differences that a SidecarSet rollout will resolve, and returns "" if no difference remains.
 func (s *sidecars) SidecarDrift(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
-	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
-		running, had := injections[name]
-		injected, willHave := fresh[name]
-		switch {
-		case !had:
-			return "SidecarSet " + name + " is injected now"
-		case !willHave:
-			return "SidecarSet " + name + " is no longer injected"
-		case running.Revision.Name != injected.Revision.Name &&
-			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision), s.pendingRelease(desired)):
-			return "a new pod gets another revision of SidecarSet " + name
-		}
-	}
-	return ""
+	return injection.Drift(injections, fresh, func(set string) bool {
+		return s.histories[set].WillUpdate(desired, s.revisions.Of(injections[set].Revision), s.pendingRelease(desired))
+	})
 }
 
 // SidecarsOfOrphan reconstructs the sidecars of a running pod whose checkpoint is lost. It returns an injection for each set

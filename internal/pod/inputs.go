@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // Inputs is what a container starts from besides its spec. An empty field is unknown or does not apply.
@@ -45,6 +47,14 @@ func (in Inputs) ImageDiffers(other Inputs) bool {
 // ValuesDiffer reports whether two inputs are known to have different values from ConfigMaps or Secrets.
 func (in Inputs) ValuesDiffer(other Inputs) bool {
 	return len(in.ChangedConfigMaps(other)) > 0 || !SameHash(in.SecretsHash, other.SecretsHash)
+}
+
+// HasOldValues reports whether an update in place to next must restart a container because a new container would get other values,
+// which are in fresh. It is false for a container that restarts on changes anyway.
+func (c Container) HasOldValues(next *corev1.Pod, fresh Inputs) bool {
+	assigned, watched := RolloutConfigHash(next, c.Name)
+	restartsOnChange := watched && !SameHash(c.Uses, assigned)
+	return c.Kind != KindInit && !restartsOnChange && c.Inputs.ValuesDiffer(fresh)
 }
 
 // ChangedConfigMaps returns the sorted names of the ConfigMaps whose versions differ, unless the container gets the same

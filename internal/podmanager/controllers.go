@@ -16,24 +16,15 @@ import (
 // this file, [Sources.ReplacePods], [Table.RequestInspections] and [Manager.RetryPostponedUpdates].
 type Controllers interface {
 	Watcher
+	UpdateControllers
 
-	// SidecarsFor chooses the sidecars of a new pod, and SidecarsOfOrphan finds those of a pod that runs without a record.
-	SidecarsFor(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error)
+	// SidecarsOfOrphan finds the sidecars of a pod that runs without a record.
 	SidecarsOfOrphan(desired *corev1.Pod, observed pod.Observation, now pod.Timestamp) pod.Sidecars
-	// SidecarRevisions has the revisions that these name. stored is false if a restarted agent might not find them.
-	SidecarRevisions() (revisions injection.RevisionIndex, stored bool)
-	// SidecarDrift says how the sidecars of a running pod will keep differing from those of a new one, or returns "".
-	SidecarDrift(desired *corev1.Pod, running, fresh pod.Sidecars) string
-
 	// PinsFor returns the images and ConfigMap versions that a new pod starts from instead of today's, as after a rollback.
-	// WithPins adds them to next, which is the version of a running pod for desired and sidecars.
 	PinsFor(desired *corev1.Pod, sidecars pod.Sidecars) pod.Pins
-	WithPins(next *corev1.Pod, instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) *corev1.Pod
 
-	// ClaimWait returns why a workload's pod must wait for a copy or a restore of its claim, or nil. That takes a new pod, not an
-	// update in place. RequestClaims announces that admission has accepted a pod, and returns why that pod must wait for the claim of
-	// another workload, or nil.
-	ClaimWait(desired *corev1.Pod) *pod.Wait
+	// RequestClaims announces that admission has accepted a pod, and returns why that pod must wait for the claim of another
+	// workload, or nil.
 	RequestClaims(effective *corev1.Pod) *pod.Wait
 	// WaitBeforeCopy returns why the claim of a workload's pod could not be copied if the running pod stopped now, but can be later, or
 	// nil.
@@ -43,6 +34,21 @@ type Controllers interface {
 	HasServed(desired *corev1.Pod) bool
 	// JobFailure returns how to stop a pod if its Job has failed.
 	JobFailure(desired *corev1.Pod) (request pod.StopRequest, failed bool)
+}
+
+// UpdateControllers is the part of [Controllers] that the choice between an update in place and a replacement depends on.
+type UpdateControllers interface {
+	// SidecarsFor chooses the sidecars of a new pod.
+	SidecarsFor(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error)
+	// SidecarRevisions has the revisions that sidecars name. stored is false if a restarted agent might not find them.
+	SidecarRevisions() (revisions injection.RevisionIndex, stored bool)
+	// SidecarDrift says how the sidecars of a running pod will keep differing from those of a new one, or returns "".
+	SidecarDrift(desired *corev1.Pod, running, fresh pod.Sidecars) string
+	// WithPins adds the pins to next, which is the version of a running pod for desired and sidecars.
+	WithPins(next *corev1.Pod, instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) *corev1.Pod
+	// ClaimWait returns why a workload's pod must wait for a copy or a restore of its claim, or nil. That takes a new pod, not an
+	// update in place.
+	ClaimWait(desired *corev1.Pod) *pod.Wait
 }
 
 // Watcher is told of each change as it happens, like the event handler of an informer. It must not modify the Manager.

@@ -16,7 +16,8 @@
 //  5. An update that has to wait is repeated by [Manager.RetryPostponedUpdates], which a rollout step of the controllers calls.
 //     That step also requests the missing images with [PullImages].
 //
-// static.go has the rules for static pods, which exist only when the agent runs as the kubelet.
+// static.go has the rules for static pods, which exist only when the agent runs as the kubelet. [Preview] predicts step 4 without
+// an agent.
 //
 // # How changes propagate
 //

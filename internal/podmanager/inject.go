@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
@@ -84,11 +83,5 @@ func (in *injector) restore(stored pod.Instance, now pod.Timestamp) pod.Instance
 
 // renderUpdate returns the pod after an in-place update to the given spec and sidecars.
 func (in *injector) renderUpdate(instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
-	injected, err := in.inject(desired, sidecars)
-	if err != nil {
-		return nil, err
-	}
-	next := specdiff.Apply(instance.Pod, injected, instance.Pod.UID)
-	instance.keepDebugContainers(next)
-	return in.controllers.WithPins(in.node.bind(next), instance, desired, sidecars), nil
+	return updateRules{node: in.node, controllers: in.controllers}.render(instance, desired, sidecars)
 }

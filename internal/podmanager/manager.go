@@ -82,7 +82,7 @@ func New(settings Settings) *Manager {
 	m.suspensions = newSuspensions(m.Pods)
 	m.injector = &injector{node: m.Node}
 	m.queue = newQueue(m.Node, m.Sources, m.Pods, m.suspensions, m.injector)
-	m.updatePlanner = &updatePlanner{node: m.Node, sources: m.Sources, pods: m.Pods, injector: m.injector, queue: m.queue}
+	m.updatePlanner = &updatePlanner{node: m.Node, sources: m.Sources, pods: m.Pods, queue: m.queue}
 	return m
 }
 

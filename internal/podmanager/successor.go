@@ -23,7 +23,6 @@ type updatePlanner struct {
 	node        *Node
 	sources     *Sources
 	pods        *Table
-	injector    *injector
 	queue       *queue
 	controllers Controllers
 }
@@ -50,17 +49,26 @@ func (u *updatePlan) replaces() bool { return u.class == specdiff.Replace }
 // disrupts reports whether the plan stops a container because its definition changes.
 func (u *updatePlan) disrupts() bool { return u.replaces() || len(u.recreated) > 0 }
 
+func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Timestamp) *updatePlan {
+	return updateRules{node: p.node, controllers: p.controllers}.plan(instance, p.sources.ownerOf(desired), desired, now)
+}
+
+// updateRules choose between an update in place and a replacement. They read no other pod, so that a [Preview] can apply them too.
+type updateRules struct {
+	node        *Node
+	controllers UpdateControllers
+}
+
 // plan compares a running pod with its desired version. A workload's pod must end up equal to a new pod. Other pods
 // follow the rules of Kubernetes for updates, which compare only declared fields.
-func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Timestamp) *updatePlan {
+func (r updateRules) plan(instance *Instance, owner apps.Object, desired *corev1.Pod, now pod.Timestamp) *updatePlan {
 	update := &updatePlan{class: specdiff.Classify(instance.Desired, desired), sidecars: instance.Sidecars}
-	owner := p.sources.ownerOf(desired)
 	changesInPlace := update.class != specdiff.None && !update.replaces()
-	claimWait := p.controllers.ClaimWait(desired)
+	claimWait := r.controllers.ClaimWait(desired)
 	switch {
 	case update.replaces() && pod.FromCluster(instance.Pod):
 		update.class = specdiff.ImageUpdate // the API server allows only in-place changes
-	case changesInPlace && p.node.annotationsReplace(instance.Desired, desired):
+	case changesInPlace && r.node.annotationsReplace(instance.Desired, desired):
 		update.class = specdiff.Replace
 	case owner == nil:
 		// The classification of a bare pod is final.
@@ -71,11 +79,11 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 	case claimWait != nil:
 		update.replaceReason = claimWait.Message
 	case !apps.TemplateChanged(instance.Desired, desired):
-		p.planRestart(update, instance, desired, now)
+		r.planRestart(update, instance, desired, now)
 	case !instance.IsObserved():
 		update.unobserved = true
 	default:
-		p.compareWithNew(update, instance, desired, now)
+		r.compareWithNew(update, instance, desired, now)
 	}
 	// Recreate promises that two versions never run together, so it cannot restart containers pod by pod.
 	recreates := apps.UsesRecreateStrategy(owner) && update.disrupts()
@@ -88,55 +96,72 @@ func (p *updatePlanner) plan(instance *Instance, desired *corev1.Pod, now pod.Ti
 // planRestart plans an update that keeps the template: a restart for new values, or on request. It fills in replaceReason if the
 // restart for new values would not equal a new pod, or if a request finds that a new pod would get other sidecars or initialize
 // itself from other values.
-func (p *updatePlanner) planRestart(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
+func (r updateRules) planRestart(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
 	changed := func(key string) bool { return desired.Annotations[key] != instance.Desired.Annotations[key] }
 	if changed(pod.ConfigHashAnnotation) {
 		update.unobserved = !instance.IsObserved()
-		if next, err := p.injector.renderUpdate(instance, desired, update.sidecars); err == nil { // updateInPlace reports an error
-			update.replaceReason = specdiff.SwapDrift(desired, p.runningPod(instance).SwappedContainers(next))
+		if next, err := r.render(instance, desired, update.sidecars); err == nil { // updateInPlace reports an error
+			update.replaceReason = specdiff.SwapDrift(desired, r.runningPod(instance).SwappedContainers(next))
 		}
 	}
 	if update.replaceReason != "" || !changed(pod.RestartAnnotation) {
 		return
 	}
-	if fresh, err := p.controllers.SidecarsFor(desired, now); err != nil {
+	if fresh, err := r.controllers.SidecarsFor(desired, now); err != nil {
 		update.replaceReason = err.Error() // admission reports it for the replacement
 	} else {
 		update.replaceReason = cmp.Or(
-			p.controllers.SidecarDrift(desired, instance.Sidecars, fresh), p.runningPod(instance).RestartDrift(desired))
+			r.controllers.SidecarDrift(desired, instance.Sidecars, fresh), r.runningPod(instance).RestartDrift(desired))
 	}
 }
 
 // compareWithNew plans an update in place, and fills in replaceReason if its result would differ from a new pod.
-func (p *updatePlanner) compareWithNew(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
+func (r updateRules) compareWithNew(update *updatePlan, instance *Instance, desired *corev1.Pod, now pod.Timestamp) {
 	if instance.isSuspendedFor(ReasonEvicted) {
 		update.replaceReason = "it was evicted"
 		return
 	}
-	update.sidecars = injection.RecomputeResourcesAndEnv(desired, instance.Sidecars, p.injector.revisions())
+	revisions, _ := r.controllers.SidecarRevisions()
+	update.sidecars = injection.RecomputeResourcesAndEnv(desired, instance.Sidecars, revisions)
 	var fresh *corev1.Pod
-	freshSidecars, err := p.controllers.SidecarsFor(desired, now)
+	freshSidecars, err := r.controllers.SidecarsFor(desired, now)
 	if err == nil {
-		fresh, err = p.injector.inject(desired, freshSidecars)
+		fresh, err = r.inject(desired, freshSidecars)
 	}
 	if err == nil {
-		update.next, err = p.injector.renderUpdate(instance, desired, update.sidecars)
+		update.next, err = r.render(instance, desired, update.sidecars)
 	}
 	if err != nil {
 		update.replaceReason = err.Error() // admission reports it for the replacement
 		return
 	}
-	running := p.runningPod(instance)
+	running := r.runningPod(instance)
 	update.recreated = running.RecreatedContainers(update.next)
 	update.replaceReason = cmp.Or(
-		p.controllers.SidecarDrift(desired, instance.Sidecars, freshSidecars),
-		running.Drift(update.next, apis.Default(p.node.withClasses(fresh))),
+		r.controllers.SidecarDrift(desired, instance.Sidecars, freshSidecars),
+		running.Drift(update.next, apis.Default(r.node.withClasses(fresh))),
 		specdiff.SwapDrift(desired, running.SwappedContainers(update.next)),
 	)
 }
 
-func (p *updatePlanner) runningPod(instance *Instance) specdiff.RunningPod {
-	return specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.Report.Observed, ConfigHash: p.node.ConfigHash}
+func (r updateRules) runningPod(instance *Instance) specdiff.RunningPod {
+	return specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.Report.Observed, ConfigHash: r.node.ConfigHash}
+}
+
+func (r updateRules) inject(desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
+	revisions, _ := r.controllers.SidecarRevisions()
+	return injection.InjectValid(desired, sidecars, revisions)
+}
+
+// render returns the pod after an in-place update to the given spec and sidecars.
+func (r updateRules) render(instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
+	injected, err := r.inject(desired, sidecars)
+	if err != nil {
+		return nil, err
+	}
+	next := specdiff.Apply(instance.Pod, injected, instance.Pod.UID)
+	instance.keepDebugContainers(next)
+	return r.controllers.WithPins(r.node.bind(next), instance, desired, sidecars), nil
 }
 
 // RestartsContainers reports whether an update of the running pod to next would stop a container.

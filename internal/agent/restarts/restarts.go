@@ -1,11 +1,10 @@
 // Package restarts predicts which containers an apply restarts, from the objects before and after it. It is pure.
 //
-// It assumes that every pod runs what the installed manifests declare, and then asks package specdiff the questions that the pod
-// manager asks about a running pod.
+// It assumes that every pod runs what the installed manifests declare, and then applies the pod manager's own rules for updates,
+// through [podmanager.Preview].
 package restarts
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -86,53 +86,50 @@ func updatesPods(o objects.Object) bool {
 
 // update returns the containers that restart in place, each with its cause, or else why the pod is replaced.
 func (c change) update(running, desired *corev1.Pod) (swapped []string, whyReplaced string) {
-	isWorkload := pod.FromWorkload(desired)
-	if specdiff.Classify(running, desired) == specdiff.Replace {
-		return nil, "a field changes that only a new pod can get"
+	var owner apps.Object
+	if pod.FromWorkload(desired) {
+		owner = c.next
 	}
-	if isWorkload && running.Annotations[pod.InitFilesAnnotation] != desired.Annotations[pod.InitFilesAnnotation] {
-		return nil, "its init containers must read their ConfigMaps again"
-	}
-	if isWorkload && apps.NeedsReplacement(c.next, running, desired) {
-		return nil, c.whyNeedsReplacement(running, desired)
-	}
-	templateChanges := apps.TemplateChanged(running, desired)
-	running, desired = apis.Default(running), apis.Default(desired) // containers are created from the pod with its defaults
-	if isWorkload && pod.LowersMemoryLimit(running, desired) {
+	if owner != nil && pod.LowersMemoryLimit(running, desired) { // as the rollout does for its first pod
 		desired.Annotations[pod.RestartOnLowerMemoryLimitAnnotation] = "true"
 	}
-	r := specdiff.RunningPod{Pod: running, Observed: c.before.observe(running), ConfigHash: c.after.configHash}
-	names := r.SwappedContainers(desired)
-	if isWorkload && templateChanges {
-		whyReplaced = c.drift(r, desired)
+	preview := podmanager.Preview{
+		Owner: owner, Before: c.before.versionOf(running), After: c.after.versionOf(desired), Sidecars: c.before.sidecarsFor(running),
+		Controllers: &controllers{change: c, owner: owner, running: running},
 	}
-	if isWorkload {
-		whyReplaced = cmp.Or(whyReplaced, specdiff.SwapDrift(desired, names))
+	switch prediction, err := preview.Predict(); {
+	case err != nil:
+		return nil, "" // the pod does not run, or keeps its version
+	case prediction.Reason != "":
+		return nil, prediction.Reason
+	case prediction.Replaces:
+		return nil, c.describeReplacingEdit(running, desired)
+	default:
+		return describeSwaps(prediction.Running, prediction.Next), ""
 	}
-	return describeSwaps(r, desired, names), whyReplaced
 }
 
-func (c change) whyNeedsReplacement(running, desired *corev1.Pod) string {
-	if !apps.UsesRecreateStrategy(c.next) {
-		return "an annotation of its template changes"
+// describeReplacingEdit names the part of an edit that requires a new pod by itself.
+func (c change) describeReplacingEdit(running, desired *corev1.Pod) string {
+	changed := func(annotation string) bool {
+		return running.Annotations[annotation] != desired.Annotations[annotation]
 	}
-	if apiequality.Semantic.DeepEqual(apis.TemplateOf(c.old), apis.TemplateOf(c.next)) &&
-		running.Annotations[pod.ConfigHashAnnotation] != desired.Annotations[pod.ConfigHashAnnotation] {
+	switch {
+	case specdiff.Classify(running, desired) == specdiff.Replace:
+		return "a field changes that only a new pod can get"
+	case changed(pod.InitFilesAnnotation):
+		return "its init containers must read their ConfigMaps again"
+	case !apps.UsesRecreateStrategy(c.next):
+		return "an annotation of its template changes"
+	case changed(pod.ConfigHashAnnotation) && apiequality.Semantic.DeepEqual(apis.TemplateOf(c.old), apis.TemplateOf(c.next)):
 		return "a ConfigMap or Secret value changes, and its strategy is Recreate"
 	}
 	return "its template changes, and its strategy is Recreate"
 }
 
-// drift returns why a workload's pod cannot get its new template in place, or "".
-func (c change) drift(r specdiff.RunningPod, desired *corev1.Pod) string {
-	if apps.UsesRecreateStrategy(c.next) && len(r.RecreatedContainers(desired)) > 0 {
-		return c.whyNeedsReplacement(r.Pod, desired)
-	}
-	return cmp.Or(c.sidecarDrift(r.Pod, desired), r.Drift(desired, desired))
-}
-
 // describeSwaps adds the cause to each swapped container, and adds the containers that the annotation for restarts names.
-func describeSwaps(r specdiff.RunningPod, desired *corev1.Pod, swapped []string) (out []string) {
+func describeSwaps(r specdiff.RunningPod, desired *corev1.Pod) (out []string) {
+	swapped := r.SwappedContainers(desired)
 	request, err := pod.ParseRestart(desired.Annotations[pod.RestartAnnotation])
 	earlier, _ := pod.ParseRestart(r.Pod.Annotations[pod.RestartAnnotation])
 	hasRequest := err == nil && request.Token != earlier.Token
@@ -148,7 +145,7 @@ func describeSwaps(r specdiff.RunningPod, desired *corev1.Pod, swapped []string)
 			continue
 		case old.Image != c.Image:
 			cause = "a new image"
-		case !pod.SameHash(status.Uses, r.ConfigHash(desired, c.Name)):
+		case pod.IsOutdated(desired, status.ID), !pod.SameHash(status.Uses, r.ConfigHash(desired, c.Name)):
 			cause = "a new ConfigMap or Secret value"
 		case !apiequality.Semantic.DeepEqual(old.Resources, c.Resources):
 			cause = "new resources"

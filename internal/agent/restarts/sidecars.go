@@ -46,22 +46,6 @@ func (s *snapshot) revisionOf(set *kruise.SidecarSet, p *corev1.Pod, index injec
 	return pod.SidecarRevision{Name: version.Revision}.WithConfigHashes(injection.ConfigHashesFor(p, nil, version, index, s.configHash))
 }
 
-// sidecarDrift returns how the sidecars of a running pod would differ from the sidecars of a new pod, or "".
-func (c change) sidecarDrift(running, desired *corev1.Pod) string {
-	had, fresh := c.before.setsFor(running), c.after.setsFor(desired)
-	for _, set := range slices.Concat(had, fresh) {
-		switch old, next := named(had, set.Name), named(fresh, set.Name); {
-		case old == nil:
-			return "SidecarSet " + set.Name + " is injected now"
-		case next == nil:
-			return "SidecarSet " + set.Name + " is no longer injected"
-		case injection.RevisionName(old) != injection.RevisionName(next) && !c.rollsOut(old, next, desired):
-			return "a new pod gets another revision of SidecarSet " + set.Name
-		}
-	}
-	return ""
-}
-
 func named(sets []*kruise.SidecarSet, name string) *kruise.SidecarSet {
 	if i := slices.IndexFunc(sets, func(s *kruise.SidecarSet) bool { return s.Name == name }); i >= 0 {
 		return sets[i]

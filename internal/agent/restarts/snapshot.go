@@ -2,6 +2,7 @@ package restarts
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -12,17 +13,20 @@ import (
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // snapshot has the objects of the manifest directory before or after an apply, with their defaults.
 type snapshot struct {
 	// owners are the workloads and Pods, except Helm hooks, which run for a release and not for an edit of their own.
-	owners     []objects.Object
-	byRef      map[objects.Ref]objects.Object
-	sets       []*kruise.SidecarSet
-	values     values.Objects
-	namespaces injection.Namespaces
+	owners          []objects.Object
+	byRef           map[objects.Ref]objects.Object
+	sets            []*kruise.SidecarSet
+	revisions       injection.RevisionIndex // of sets
+	priorityClasses []*schedulingv1.PriorityClass
+	values          values.Objects
+	namespaces      injection.Namespaces
 	// matched counts the pods that each SidecarSet selects.
 	matched map[string]int
 }
@@ -30,12 +34,14 @@ type snapshot struct {
 func newSnapshot(all []objects.Object, namespaceLabels map[string]map[string]string) *snapshot {
 	s := &snapshot{
 		byRef: map[objects.Ref]objects.Object{}, values: manifests.ValuesIn(all), namespaces: injection.Namespaces{}, matched: map[string]int{},
+		revisions: injection.RevisionIndex{}, priorityClasses: objects.OfType[*schedulingv1.PriorityClass](all),
 	}
 	declaredLabels, _ := objects.NamespaceLabels(all) // the plan reports conflicts
 	for _, o := range all {
 		_, isPod := o.(*corev1.Pod)
 		if set, isSet := o.(*kruise.SidecarSet); isSet {
-			s.sets = append(s.sets, kruise.WithDefaults(set))
+			set = kruise.WithDefaults(set)
+			s.sets, s.revisions[injection.RevisionName(set)] = append(s.sets, set), set
 		} else if (isPod || apis.TemplateOf(o) != nil) && !apis.IsHook(o.GetAnnotations()) {
 			full, _ := apis.DefaultObject(o).(objects.Object)
 			s.owners, s.byRef[objects.RefOf(full)] = append(s.owners, full), full
@@ -91,12 +97,17 @@ func (s *snapshot) configHash(p *corev1.Pod, container string) string {
 	return values.Key(nil).StartupHash(p, c, s.values, "")
 }
 
-// observe returns what the runtime would report about a pod that has started from these objects.
-func (s *snapshot) observe(p *corev1.Pod) (o pod.Observation) {
-	for c := range pod.Containers(&p.Spec) {
-		o.Containers = append(o.Containers, pod.Container{Name: c.Name, Hash: pod.ContainerSpecHash(p, c), Uses: s.configHash(p, c.Name)})
+func (s *snapshot) versionOf(p *corev1.Pod) podmanager.DeclaredVersion {
+	return podmanager.DeclaredVersion{Pod: p, PriorityClasses: s.priorityClasses, Values: s.values, ConfigHash: s.configHash}
+}
+
+// sidecarsFor returns the sidecars of a pod that starts from these objects.
+func (s *snapshot) sidecarsFor(p *corev1.Pod) pod.Sidecars {
+	var versions []injection.Version
+	for _, set := range s.setsFor(p) {
+		versions = append(versions, injection.Version{Set: set, Revision: injection.RevisionName(set)})
 	}
-	return o
+	return injection.DeriveResourcesAndEnv(p, injection.NewInjections(versions, pod.Timestamp{}), s.revisions)
 }
 
 func (s *snapshot) setsFor(p *corev1.Pod) []*kruise.SidecarSet {

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -23,6 +24,24 @@ type ClaimTask struct {
 
 // MayCopy reports whether the task is a copy, or a check that may lead to a copy.
 func (t ClaimTask) MayCopy() bool { return t.Kind == claims.Check || t.Kind == claims.Copy }
+
+// ClaimTaskOfRelease returns the task that precedes the pod next, if the workload's pod runs the good revision and the claim has no
+// copy yet. It is zero if there is none.
+func ClaimTaskOfRelease(o apps.Object, good, next *corev1.PodSpec) ClaimTask {
+	volume, _ := apps.RollbackVolume(o) // an annotation with an error has no effect
+	claim := apps.ClaimOfVolume(next, volume)
+	if claim == "" {
+		return ClaimTask{}
+	}
+	_, kind := new(revision.History).PrepareClaim(revision.NextPod{
+		Writers:    revision.ClaimWriters{Claim: claim, Images: pod.ImagesWritingTo(next, claim)},
+		GoodImages: allImages(good), GoodUsesClaim: pod.MountsClaim(good, claim),
+	}, time.Time{})
+	if kind == "" {
+		return ClaimTask{}
+	}
+	return ClaimTask{Kind: kind, Claim: claim}
+}
 
 // annotatedClaim returns the claim that the workload's annotation names, or "" if there is none or the workload has no pod.
 func (r *reconciler) annotatedClaim() string {
@@ -98,14 +117,19 @@ func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
 	if len(r.rollout.History.Good) > 0 {
 		good := r.specOf(r.good)
 		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.RepairBetween(good, &rep.Pod.Spec).Exists()
-		for c := range pod.Containers(good) {
-			next.GoodImages = append(next.GoodImages, c.Image)
-		}
+		next.GoodImages = allImages(good)
 	}
 	if newImages := next.NewImages(); len(newImages) > 0 {
 		next.OtherWriter = r.in.OtherWriter(claim, newImages)
 	}
 	return next
+}
+
+func allImages(spec *corev1.PodSpec) (images []string) {
+	for c := range pod.Containers(spec) {
+		images = append(images, c.Image)
+	}
+	return images
 }
 
 // holdsBackSuccessor reports whether a pod runs, is stopping, or is suspended.
