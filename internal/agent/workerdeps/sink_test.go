@@ -92,6 +92,7 @@ func TestOnlyTheStopSignalWaitsLongForSlowRules(t *testing.T) {
 		for _, container := range []string{"main", "log"} {
 			rules := &slowRules{latency: latency}
 			withEndpoint(t, rules, func(t *testing.T, sink Sink, p *corev1.Pod) {
+				t.Helper()
 				began := time.Now()
 				sink.BeginAction(p, plan.Action{Op: plan.OpPreStop, Container: container})()
 				require.GreaterOrEqual(t, time.Since(began), min(latency, time.Second), "the hook of %s with a latency of %s", container, latency)
