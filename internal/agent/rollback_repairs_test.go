@@ -190,7 +190,8 @@ func TestEndOfARepairLosesOnlyItsFailedNewSidecar(t *testing.T) {
 		r.apply()
 		r.mainContainer().Command = nil
 		r.setSidecarSet("logs", coldUpgradeSpec("app:bad"))
-		r.applyFor(time.Minute)
+		r.applyFor(3 * time.Minute)
+		require.True(r, r.ready("web-0"))
 		require.Equal(r, "main=app:1", r.images("web-0"))
 		require.Empty(r, r.getPod("web-0").Spec.Containers[0].Command)
 	})

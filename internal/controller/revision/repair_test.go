@@ -41,3 +41,17 @@ func TestRepairIsComparedWithThePromotedCandidate(t *testing.T) {
 	n.crash(3)
 	require.Equal(t, revision.NoRollback, n.history.State)
 }
+
+func TestRepairThatHasYetToGoBackIsKeptByItsMigration(t *testing.T) {
+	n := settledNode(t)
+	n.a.Containers[0].HasData = true
+	n.RepairSince = func(string) pod.Repair { return pod.Repair{Container: "main"} }
+	n.OnFailure = apps.OnFailureRollback
+	n.release("v2")
+	n.wait(deadline)
+	require.Equal(t, revision.Restored, n.history.State)
+
+	n.OnFailure = ""
+	n.judge()
+	require.Equal(t, revision.NoRollback, n.history.State)
+}
