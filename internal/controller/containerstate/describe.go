@@ -120,9 +120,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			continue
 		}
 		out.ExitedID, out.ExitedInputs = exit.ContainerID, exit.Inputs
-		last := record.Exit
-		otherVersionRanSince := last != nil && (!r.hasSpec(last.Hash, spec) || last.Inputs.Differs(exit.Inputs))
-		if exit.Inputs.Differs(latest.Inputs) || otherVersionRanSince {
+		if exit.Inputs.Differs(latest.Inputs) || r.otherVersionRanSince(exit, spec) {
 			continue
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
@@ -138,6 +136,12 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 			out.Crashes = append(out.Crashes, describeCrash(exit, spec))
 		}
 	}
+}
+
+// otherVersionRanSince reports whether a container has run with another spec or other inputs after an exit with the present spec.
+func (r *Report) otherVersionRanSince(exit *pod.Exit, spec *corev1.Container) bool {
+	last := r.Record.Container(spec.Name).Exit
+	return last != nil && (!r.hasSpec(last.Hash, spec) || last.Inputs.Differs(exit.Inputs))
 }
 
 // latestInstance returns the latest instance of a container, if the runtime still has it. After a power failure, the runtime may

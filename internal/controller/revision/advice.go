@@ -75,6 +75,12 @@ func (h *History) SpecialAdvice(m Manifest) string {
 	case !f.Overdue:
 		return ""
 	}
+	return h.adviceAfterDeadline(m)
+}
+
+// adviceAfterDeadline returns the SpecialAdvice for a release that has missed its deadline without crashing.
+func (h *History) adviceAfterDeadline(m Manifest) string {
+	f := h.Failure
 	retry := "" // an edit of the deadline or of a Service begins no release
 	if h.State == Restored && m.Restart != "" {
 		retry = " and run " + m.Restart
