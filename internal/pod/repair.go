@@ -40,17 +40,26 @@ func writerIdleOnlyIn(spec, other *corev1.PodSpec) string {
 		if !WritesDurableVolume(spec, c) || !isIdle(c) {
 			continue
 		}
-		if same, _ := Find(other, c.Name); same == nil || !isIdle(same) {
+		same, _ := Find(other, c.Name)
+		if (same != nil && !isIdle(same)) || (same == nil && !isToolbox(spec, c)) {
 			return c.Name
 		}
 	}
 	return ""
 }
 
+// isToolbox reports whether an idle container runs beside a server that writes to a durable volume. Adding or removing such a
+// container repairs nothing, and must not keep a bad release of the server from going back.
+func isToolbox(spec *corev1.PodSpec, idle *corev1.Container) bool {
+	isServer := func(c corev1.Container) bool { return WritesDurableVolume(spec, &c) && !isIdle(&c) }
+	return KindOf(spec, idle.Name) != KindInit && slices.ContainsFunc(spec.Containers, isServer)
+}
+
 var (
 	shellName = regexp.MustCompile(`^(a|ba|da)?sh$`)
 	// scriptOption is -c, alone or among other options, as in -ec.
 	scriptOption = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+	commentLine  = regexp.MustCompile(`(?m)^\s*#.*$`)
 	sleepTime    = regexp.MustCompile(`^(inf|infinity|[0-9.]+[smhd]?)$`)
 )
 
@@ -63,6 +72,7 @@ func isIdle(c *corev1.Container) bool {
 		if script == "--" && len(words) > 3 {
 			script = words[3]
 		}
+		script = commentLine.ReplaceAllString(script, "")
 		words = strings.FieldsFunc(script, func(r rune) bool { return strings.ContainsRune(" \t\r\n;&\"'", r) })
 	}
 	waits := false
@@ -81,12 +91,13 @@ func isIdle(c *corev1.Container) bool {
 	return waits
 }
 
-// isWordOfIdleScript reports whether a word does no work: it is an argument of sleep or tail, or belongs to a loop or to the handling of
-// a signal.
+// isWordOfIdleScript reports whether a word does no work: it is an argument of sleep or tail, or belongs to a loop, to the shell's
+// options or to the handling of a signal.
 func isWordOfIdleScript(word string) bool {
 	switch word {
 	case "exec", "-f", "-F", "/dev/null",
 		"while", "true", ":", "[", "]", "do", "done",
+		"set", "-e", "-eu", "-ex", "-eux",
 		"trap", "TERM", "INT", "SIGTERM", "SIGINT", "wait", "$!":
 		return true
 	}

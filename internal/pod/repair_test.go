@@ -17,6 +17,7 @@ func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
 			{"tail", "-f", "/dev/null"},
 			script("exec sleep inf"), script("while true; do sleep 30; done"), script("while :\ndo\n  sleep 0.5\ndone\n"),
 			script("trap : TERM INT; sleep infinity & wait"), script("tail -F /dev/null"),
+			script("#!/bin/sh\n  # repair the index\nset -eu\nsleep infinity\n"),
 			{"bash", "-ec", "--", "while [ 1 ]; do sleep 5; done;"},
 		},
 		false: {
@@ -29,6 +30,7 @@ func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
 			{"tail", "-F", "app.log"},
 			{"tail", "-f"},
 			script(""), script("sleep 5; exec server"), script("sleep 5 && server"), script("sleep 12; exit 1"), script("sleep $(migrate)"),
+			script("# sleep 5\nserver"), script("set -e; sleep 5; server"),
 			script("server & tail -f /dev/null"), script("while true; do backup; sleep 1d; done"), script("sleep 1 > /data/file"),
 		},
 	} {
@@ -55,10 +57,16 @@ func TestOnlyAWriterThatBecomesIdleBeginsARepair(t *testing.T) {
 	withToolbox := spec(claim, false, "server")
 	withToolbox.Containers = append(withToolbox.Containers, repair.Containers[0])
 	withToolbox.Containers[1].Name = "toolbox"
+	onlyToolbox, blocked := withToolbox.DeepCopy(), server.DeepCopy()
+	onlyToolbox.Containers, blocked.InitContainers = withToolbox.Containers[1:], withToolbox.Containers[1:]
 
 	assert.Equal(t, Repair{Container: "c"}, RepairBetween(server, repair))
 	assert.Equal(t, Repair{Container: "c", Ends: true}, RepairBetween(repair, server))
-	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, withToolbox))
+	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, onlyToolbox))
+	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, blocked))
+	assert.Equal(t, Repair{Container: "toolbox", Ends: true}, RepairBetween(blocked, server))
+	assert.Zero(t, RepairBetween(server, withToolbox))
+	assert.Zero(t, RepairBetween(withToolbox, server))
 	assert.Zero(t, RepairBetween(withToolbox, withToolbox))
 	assert.Zero(t, RepairBetween(repair, spec(claim, false, "sleep", "2")))
 	assert.Zero(t, RepairBetween(spec(emptyDir, false, "sleep", "1"), repair), "idle in both")
