@@ -170,8 +170,6 @@ func (h *History) whatPodsDoNext(m Manifest) string {
 		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
 	case h.dropsNewSet():
 		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData()
-	case h.keepsEndOfRepair():
-		return "not rolled back, because " + h.describeRiskToData() + "; the pods keep trying"
 	case h.NoRollbackReason == underRepair:
 		return "not rolled back, because " + h.describeRiskToData() + "; to go back, " + h.wayBack(m) + orSetRollback
 	}
@@ -206,7 +204,7 @@ func (h *History) nextTry(m Manifest) string {
 	case !left:
 		return "no retry is left, so " + tryAgain
 	case h.goodIsDown(): // it may never serve again, as after a conversion of its data
-		return "that revision is not serving, so to try the release now, " + tryAgain
+		return "that revision is not available, so to try the release again, " + tryAgain
 	case h.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
 	}
@@ -245,9 +243,6 @@ func (h *History) FailedOnlyInSurgePod() bool { return h.NoRollbackReason == onl
 func (h *History) keepsOngoingRepair() bool {
 	return h.NoRollbackReason == underRepair && !h.Repair.Ends
 }
-
-// keepsEndOfRepair reports whether the pods keep a failed release because the good revision only waits.
-func (h *History) keepsEndOfRepair() bool { return h.NoRollbackReason == underRepair && h.Repair.Ends }
 
 // LacksRoom reports whether the pods run the good revision because the copy of their claim had no room.
 func (h *History) LacksRoom() bool {
