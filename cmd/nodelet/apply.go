@@ -13,6 +13,8 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/agent/restarts"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -90,7 +92,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory), f.app)
 		printNotes(cmd, plan.Notes...)
 		if f.notesRestarts {
-			printNotes(cmd, restarts.Notes(plan.Installed, slices.Concat(plan.Inputs, plan.Kept), l.Config.NamespaceLabels)...)
+			noteRestarts(cmd, plan, l.Config.NamespaceLabels, rollouts)
 		}
 		printWarnings(cmd, plan.Warnings)
 		if n := len(warnings) + len(plan.Warnings); f.strict && n > 0 {
@@ -98,6 +100,22 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		}
 		return fn(cmd, plan)
 	})
+}
+
+// noteRestarts names the workloads that an apply would restart. The prediction assumes that the pods run the installed manifests, so
+// it also names the applied workloads that are known to run something else.
+func noteRestarts(cmd *cobra.Command, plan *manifests.Plan, namespaceLabels map[string]map[string]string, rollouts installedRollouts) {
+	notes := restarts.Notes(plan.Installed, slices.Concat(plan.Inputs, plan.Kept), namespaceLabels)
+	if len(notes) == 0 {
+		return
+	}
+	for _, o := range plan.Inputs {
+		if ref := manifests.Ref(objects.RefOf(o)); rollouts()[ref].Reason == apps.ReasonRolledBack {
+			notes = append(notes, ref.String()+" is rolled back, but the prediction starts from its installed manifest; "+
+				"a revert restarts no pod that runs the previous version")
+		}
+	}
+	printNotes(cmd, notes...)
 }
 
 // printProblems prints the notes and warnings of the inputs, and returns the warnings.
