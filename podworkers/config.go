@@ -52,6 +52,11 @@ type Config struct {
 	Volumes Volumes
 	// ResetEmptyDir empties an unused emptyDir volume. It is optional, and applies only if the caller also sets Volumes.
 	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
+	// ResetHosts writes the whole hosts file of a pod before a container starts. It is optional, and applies only if the caller also
+	// sets Volumes.
+	ResetHosts func(ctx context.Context, p *corev1.Pod, ips []string) error
+	// ResetResolvConf undoes the edits of a sandbox's resolv.conf before the only container of a pod starts in place. It is optional.
+	ResetResolvConf func(ctx context.Context, p *corev1.Pod, sandboxID string, ips []string)
 	// Messages defaults to reading termination messages from the files of the default volumes and from container logs. With
 	// this default, a pod's logs are removed with the pod. A caller that replaces Volumes must also mount and read the
 	// termination message files.

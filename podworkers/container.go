@@ -72,11 +72,7 @@ func (s *podSync) createContainer(ctx context.Context, a Action) error {
 		return err
 	}
 	r := runtime.ContainerRequest{Pod: a.PodFor(s.pod), Name: a.Container, Attempt: a.Attempt, ImageRef: a.Image, SpecHash: s.specHash}
-	for _, sandbox := range s.status.Sandboxes {
-		if sandbox.ID == a.ID {
-			r.Sandbox = sandbox
-		}
-	}
+	r.Sandbox = s.sandboxByID(a.ID)
 	var err error
 	if r.Mounts, err = s.config.Volumes.Mounts(ctx, r.Pod, r.Name, r.Attempt, r.Sandbox.IPs); err != nil {
 		return err
@@ -89,7 +85,33 @@ func (s *podSync) startContainer(ctx context.Context, a Action) error {
 	if err := s.resetEmptyDirs(ctx, a); err != nil {
 		return err
 	}
+	if err := s.resetNetworkFiles(ctx, a); err != nil {
+		return err
+	}
 	return s.config.Runtime.StartContainer(ctx, a.ID)
+}
+
+// sandboxByID returns a sandbox of the pod, or the zero value.
+func (s *podSync) sandboxByID(id string) runtime.Sandbox {
+	for _, sandbox := range s.status.Sandboxes {
+		if sandbox.ID == id {
+			return sandbox
+		}
+	}
+	return runtime.Sandbox{}
+}
+
+// resetNetworkFiles undoes the edits of /etc/hosts and /etc/resolv.conf if the action requires it.
+func (s *podSync) resetNetworkFiles(ctx context.Context, a Action) error {
+	container, _ := s.status.ByID(a.ID)
+	sandbox := s.sandboxByID(container.SandboxID)
+	if a.ResetResolvConf && s.config.ResetResolvConf != nil {
+		s.config.ResetResolvConf(ctx, s.pod, sandbox.ID, sandbox.IPs)
+	}
+	if a.ResetHosts && s.config.ResetHosts != nil {
+		return s.config.ResetHosts(ctx, s.pod, sandbox.IPs)
+	}
+	return nil
 }
 
 // resetEmptyDirs empties the volumes of a container if the action requires it.

@@ -122,8 +122,8 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 		},
 	})
 	if c.Volumes == nil {
-		c.Volumes = volumes.Mounter{Manager: manager, SubPaths: client.SubPaths, ClusterDomain: info.ClusterDomain}
-		c.ResetEmptyDir, d.volumes = manager.ResetEmptyDir, true
+		mounter := volumes.Mounter{Manager: manager, SubPaths: client.SubPaths, ClusterDomain: info.ClusterDomain}
+		c.Volumes, c.ResetEmptyDir, c.ResetHosts, d.volumes = mounter, manager.ResetEmptyDir, mounter.ResetHosts, true
 	}
 	if c.Messages == nil {
 		d.logs = logs.New(info.PodLogsDir, cache.New(), manager, true)

@@ -261,21 +261,21 @@ func (c *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 		Pods: c.Pods, Activity: c.Activity, Services: c.Services, Events: c.Events, Logs: c.Logs, UserNamespaces: c.UserNamespaces,
 		Devices: c.Devices, Ports: ports,
 	}
+	podVolumes := workerdeps.Volumes{
+		Mounter: volumes.Mounter{Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain},
+		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, DNS: c.PodDNS,
+	}
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: c.Client, Cgroups: c.Cgroups, Images: c.Images, Events: c.Events, Services: c.Services, Objects: c.Objects, Volumes: c.Volumes,
 			Devices: c.Devices, DNS: c.PodDNS, Names: c.Names, PodAPI: c.PodAPI, PLEG: c.PLEG, InitialListing: c.InitialListing,
 		},
-		Volumes: workerdeps.Volumes{
-			Mounter: volumes.Mounter{Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain},
-			Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, DNS: c.PodDNS,
-		},
+		Volumes: podVolumes, ResetEmptyDir: c.Volumes.ResetEmptyDir, ResetHosts: podVolumes.ResetHosts, ResetResolvConf: c.PodDNS.Reset,
 		Hooks: &podworkers.HookRunner{Execer: c.Client, Event: func(p *corev1.Pod, e podworkers.Event) {
 			c.Metrics.HookFellBack()
 			sink.Event(p, e)
 		}},
-		ResetEmptyDir: c.Volumes.ResetEmptyDir,
-		Messages:      c.Logs, Ports: ports, Store: c.Store.Async(), Sink: sink, Prober: c.Prober, Now: c.Now,
+		Messages: c.Logs, Ports: ports, Store: c.Store.Async(), Sink: sink, Prober: c.Prober, Now: c.Now,
 		OnBatch: c.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: c.StartupConfig.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
 			Limits: func() plan.Limits { return planLimits(c.Current.Load()) }, Uses: c.hashContainerConfig, CurrentHostIPs: c.Network.NodeIPs,

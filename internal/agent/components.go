@@ -147,13 +147,7 @@ func (c *components) newClient(overrides hostOverrides, sources *images.PullHook
 func (c *components) newServices(overrides hostOverrides) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: c.StartupConfig.ClusterDomain, Config: c.Current, Host: c.Network, Pods: c.Pods, Store: c.Store, Events: c.Events,
-		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := volumes.HostsText(c.Names.WithInContainerName(p), ips, names, c.StartupConfig.ClusterDomain)
-			if err != nil {
-				return err
-			}
-			return c.Volumes.UpdateHosts(p.UID, text)
-		},
+		UpdateHosts: c.Volumes.UpdateHosts,
 	}
 	if c.PodAPI != nil {
 		o.APIPort = c.StartupConfig.Port

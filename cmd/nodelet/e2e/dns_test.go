@@ -336,3 +336,36 @@ func TestRealDNSWithoutGateway(t *testing.T) {
 		require.Equal(t, "192.0.2.2", podShell{t, pidOf(t, c, containerID(&p, "main"))}.nameserver())
 	})
 }
+
+// A start script that edits both files, as a VPN client's script does, must find them as in a new pod after a swap.
+func TestRealSwapUndoesEditsOfNetworkFiles(t *testing.T) {
+	needs.Isolation(t)
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		importImageTwo(t, c)
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1,
+  dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.53]}, containers: [{name: main, image: %q, command: [sh, -c,
+    "echo options rotate >> /etc/resolv.conf; echo 192.0.2.9 mine >> /etc/hosts; cat /etc/resolv.conf /etc/hosts; echo end; sleep 9999"]}, %s]}}`
+		others := map[string]string{"alone": "", "shared": fmt.Sprintf(`{name: vpn, image: %q, command: [sleep, "9999"]}`, imageOne)}
+		for name, edits := range map[string]int{"alone": 1, "shared": 2} {
+			var log string
+			for restarts, image := range []string{imageOne, imageTwo} {
+				n.apply(name, fmt.Sprintf(manifest, name, image, others[name]))
+				n.await(name, "the container runs", func(p *corev1.Pod) bool {
+					return statusOf(p, "main").State.Running != nil && int(statusOf(p, "main").RestartCount) == restarts
+				})
+				n.eventually("the script has ended", func() bool { log = n.output("logs", name, "-c", "main"); return strings.HasSuffix(log, "end\n") })
+			}
+			require.Contains(t, log, "nameserver 192.0.2.53")
+			require.Equal(t, edits, strings.Count(log, "options rotate"), log)
+			require.Equal(t, 1, strings.Count(log, "mine"), log)
+		}
+		n.removeAllPods()
+	})
+}

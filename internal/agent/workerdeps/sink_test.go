@@ -60,7 +60,7 @@ func withEndpoint(t *testing.T, rules *slowRules, test func(t *testing.T, sink S
 		sink.Services = proxy.New(proxy.Options{
 			Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""), Rules: rules,
 			ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: sink.Pods, Store: db, Events: events.NewLog("nodelet", "edge"),
-			UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
+			UpdateHosts: func(*corev1.Pod, string) error { return nil },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)

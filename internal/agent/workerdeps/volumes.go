@@ -37,12 +37,38 @@ func (v Volumes) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 		return v.Mounter.Mounts(ctx, p, container, attempt, ips)
 	}
 	v.Services.AwaitDNS(ctx, p, ips) // the container's first query must not be rejected
-	for mounter := v.Mounter; ; {
-		mounter.ServiceHosts = v.Services.Hosts(p.Namespace)
-		mounts, err := mounter.Mounts(ctx, p, container, attempt, ips)
-		// Retry if the Service host entries changed, because updates are dropped until the hosts file exists.
-		if err != nil || mounter.ServiceHosts == v.Services.Hosts(p.Namespace) {
-			return mounts, err
+	mounter := v.withServicesOf(p)
+	mounts, err := mounter.Mounts(ctx, p, container, attempt, ips)
+	if err != nil {
+		return nil, err
+	}
+	return mounts, v.catchUpHosts(p, mounter.ServiceHosts)
+}
+
+// ResetHosts writes the whole hosts file of a pod.
+func (v Volumes) ResetHosts(ctx context.Context, p *corev1.Pod, ips []string) error {
+	mounter := v.withServicesOf(p)
+	if err := mounter.ResetHosts(ctx, p, ips); err != nil {
+		return err
+	}
+	return v.catchUpHosts(p, mounter.ServiceHosts)
+}
+
+func (v Volumes) withServicesOf(p *corev1.Pod) volumes.Mounter {
+	v.ServiceHosts = v.Services.Hosts(p.Namespace)
+	return v.Mounter
+}
+
+// catchUpHosts repeats an update of the Services that has come just before the whole hosts file was written.
+func (v Volumes) catchUpHosts(p *corev1.Pod, written string) error {
+	for {
+		current := v.Services.Hosts(p.Namespace)
+		if current == written {
+			return nil
 		}
+		if err := v.UpdateHosts(p, current); err != nil {
+			return pod.Errorf(pod.ClassUnknown, volumes.ReasonFailedMount, "cannot update the hosts file of pod %s: %w", pod.KeyOf(p), err)
+		}
+		written = current
 	}
 }

@@ -23,23 +23,30 @@ func header(text string) string {
 	return fmt.Sprintf("# Updated by nodelet until it is edited (%08x).\n", crc32.ChecksumIEEE([]byte(text)))
 }
 
-// rewrite sets the content of a sandbox's resolv.conf, unless a container has edited it, as VPN clients do.
-// original is the content that the runtime wrote.
-func rewrite(path, original, text string) error {
+// editPolicy says what happens to a resolv.conf that a container has edited, as VPN clients do.
+type editPolicy int
+
+const (
+	keepEdits editPolicy = iota
+	undoEdits
+)
+
+// rewrite sets the content of a sandbox's resolv.conf. original is the content that the runtime wrote.
+func rewrite(path, original, text string, policy editPolicy) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
 	old, err := readlimit.All(f, maxFileBytes)
-	if _, edited := errors.AsType[*readlimit.TooLargeError](err); edited {
-		return nil
-	} else if err != nil {
+	_, isTooLarge := errors.AsType[*readlimit.TooLargeError](err)
+	if err != nil && !isTooLarge {
 		return err
 	}
 	current := normalize(string(old))
-	unedited := current == normalize(original) || strings.HasPrefix(string(old), header(current))
-	if current == normalize(text) || !unedited {
+	isEdited := isTooLarge || (current != normalize(original) && !strings.HasPrefix(string(old), header(current)))
+	isUpToDate := !isTooLarge && current == normalize(text)
+	if isUpToDate || (isEdited && policy == keepEdits) {
 		return nil
 	}
 	return host.Overwrite(f, len(old), []byte(header(normalize(text))+text))

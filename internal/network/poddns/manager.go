@@ -75,8 +75,15 @@ func (m *Manager) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (
 // Prepare updates a sandbox before a container starts in it. Only now are the pod's address families known.
 // A failure is retried in the background and does not stop the container.
 func (m *Manager) Prepare(ctx context.Context, p *corev1.Pod, id string, ips []string) {
-	if m.sync(ctx, p, id, ips) != nil {
+	if m.sync(ctx, p, id, ips, keepEdits) != nil {
 		host.Notify(m.changed)
+	}
+}
+
+// Reset undoes the edits that containers have made to the resolv.conf of a sandbox. A failure does not stop the next container.
+func (m *Manager) Reset(ctx context.Context, p *corev1.Pod, id string, ips []string) {
+	if err := m.sync(ctx, p, id, ips, undoEdits); err != nil {
+		klog.ErrorS(err, "Cannot restore the resolv.conf of a pod")
 	}
 }
 
@@ -103,7 +110,7 @@ func (m *Manager) Run(ctx context.Context) error {
 			runtimeStatus, checkpoint := &r.Observed, &r.Record
 			statusUnknown = statusUnknown || runtimeStatus.TakenAt.IsZero()
 			if s, found := runtimeStatus.Newest(); found && s.Ready && r.Deletion == nil {
-				failure = cmp.Or(failure, m.sync(ctx, r.Pod, s.ID, checkpoint.Sandbox.IPs))
+				failure = cmp.Or(failure, m.sync(ctx, r.Pod, s.ID, checkpoint.Sandbox.IPs, keepEdits))
 			}
 		}
 		if ctx.Err() == nil {
@@ -123,13 +130,13 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []string) error {
+func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []string, policy editPolicy) error {
 	s := m.sandboxOf(ctx, p, id)
 	r := m.withNameserver(ctx, runtime.SandboxRequest{Pod: p}, s, ips)
 	m.mu.Lock()
 	applied := s.applied
 	m.mu.Unlock()
-	if m.desiredResolvConf(r, ips) == applied {
+	if policy == keepEdits && m.desiredResolvConf(r, ips) == applied {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
@@ -142,7 +149,7 @@ func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []stri
 	defer m.mu.Unlock()
 	text := m.desiredResolvConf(r, ips) // again, so that a slow caller does not overwrite a later result
 	if path != "" && text != "" {
-		if err := rewrite(path, convert.FormatResolvConf(created), text); err != nil {
+		if err := rewrite(path, convert.FormatResolvConf(created), text, policy); err != nil {
 			return fmt.Errorf("pod %s: %w", pod.KeyOf(p), err)
 		}
 	}

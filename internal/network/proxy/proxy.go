@@ -54,7 +54,7 @@ type Options struct {
 	// IsStarting reports whether a rollout waits for a pod to listen. It may be nil, and must not change once the Proxy runs.
 	IsStarting func(*corev1.Pod, pod.Observation) bool
 	// UpdateHosts writes the names of Services into the hosts file of a pod, if it has one.
-	UpdateHosts func(p *corev1.Pod, ips []string, names string) error
+	UpdateHosts func(p *corev1.Pod, names string) error
 }
 
 // Proxy reconciles rules and names with the node's Services. Its methods are safe for concurrent use, except Set and

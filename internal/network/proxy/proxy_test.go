@@ -95,7 +95,7 @@ func (b *fixture) start() (stop func()) {
 	b.Proxy = New(Options{
 		DisabledReason: b.disabledReason, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
-		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil }, APIPort: b.apiPort,
+		UpdateHosts: func(*corev1.Pod, string) error { return nil }, APIPort: b.apiPort,
 	})
 	ctx, cancel := context.WithCancel(b.t.Context())
 	ended := make(chan error)

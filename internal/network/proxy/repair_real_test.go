@@ -45,7 +45,7 @@ func (l *testNetwork) proxy(affinity corev1.ServiceAffinity) (set func(ips ...st
 	p := New(withHost(Options{
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newFixture(l.t).store,
 		Events: events.NewLog("nodelet", "edge"), Rules: namespacedTable{NewTable("nodelet"), l},
-		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
+		UpdateHosts: func(*corev1.Pod, string) error { return nil },
 	}))
 	p.Pods.Put(podsync.Report{ // only pods and the node reach a ClusterIP
 		Pod: &corev1.Pod{}, Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: l.c.ip}}},

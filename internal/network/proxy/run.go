@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -68,7 +67,7 @@ type loop struct {
 	// states are those of the last sync, and nil before the first.
 	states []services.State
 	// hosts is the last content written to each pod's hosts file.
-	hosts map[types.UID]hostsLines
+	hosts map[types.UID]string
 	// emptySince records since when each Service has had no endpoints.
 	emptySince map[types.NamespacedName]time.Time
 	// reported are the problems that have been recorded as events, by Service.
@@ -307,13 +306,10 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	return err
 }
 
-// hostsLines is the variable part of a pod's hosts file. Pods in one namespace share names.
-type hostsLines struct{ addresses, names string }
-
-// updateHosts rewrites the hosts files whose names or addresses have changed.
+// updateHosts updates the hosts files whose Service names have changed. Pods in one namespace share those names.
 func (l *loop) updateHosts(states []services.State) {
 	names, lines := l.names(states), map[string]string{}
-	next := map[types.UID]hostsLines{}
+	next := map[types.UID]string{}
 	for _, r := range l.Pods.Started() {
 		if r.Status == nil || len(r.Status.PodIPs) == 0 {
 			continue // the file is written when its containers start
@@ -322,12 +318,11 @@ func (l *loop) updateHosts(states []services.State) {
 		if _, known := lines[ns]; !known {
 			lines[ns] = names.Hosts(ns)
 		}
-		ips := podIPs(r.Status)
-		next[uid] = hostsLines{strings.Join(ips, " "), lines[ns]}
-		if next[uid] == l.hosts[uid] {
+		next[uid] = lines[ns]
+		if written, known := l.hosts[uid]; known && written == lines[ns] {
 			continue
 		}
-		if err := l.UpdateHosts(r.Pod, ips, lines[ns]); err != nil {
+		if err := l.UpdateHosts(r.Pod, lines[ns]); err != nil {
 			klog.ErrorS(err, "Cannot update the hosts file of a pod", "pod", klog.KObj(r.Pod))
 			delete(next, uid)
 		}

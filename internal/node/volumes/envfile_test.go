@@ -116,7 +116,7 @@ func TestUsage(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, podFiles.Bytes, int64(2*len(data)))
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 1, HostsText: "x"})
-	require.NoError(t, err)
+	require.NoError(t, errors.Join(err, m.resetHosts(uid, "x")))
 	podFiles, err = m.UsageExcludingVolumes(t.Context(), uid)
 	require.NoError(t, err)
 	require.Less(t, podFiles.Bytes, int64(1<<20), "the previous message is truncated")

@@ -1,69 +1,66 @@
 package volumes
 
 import (
-	"bytes"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	hostos "nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// hostsEndMarker ends the managed part of a hosts file. Lines that containers append are preserved.
-const hostsEndMarker = "# End of what nodelet keeps up to date. Lines below this one stay.\n"
+// This file writes a pod's hosts file, which its containers share and may edit. hosts_text.go has the content.
 
-// Size limits for the file and its preserved lines, which containers control.
-const (
-	hostsMax         = 1 << 20
-	maxAppendedBytes = 64 << 10
-)
+// hostsMax limits how much of a hosts file is read, because containers control its size.
+const hostsMax = 4 << 20
 
 func (m *Manager) hostsFile(uid types.UID) string { return filepath.Join(m.PodDir(uid), "etc-hosts") }
 
-// UpdateHosts rewrites a pod's managed hosts file, if it has one.
-func (m *Manager) UpdateHosts(uid types.UID, text string) error {
+// createHosts creates a pod's hosts file. It leaves an existing file alone, because the new container's predecessor may still run.
+func (m *Manager) createHosts(uid types.UID, text string) error {
+	m.hostsMu.Lock()
+	defer m.hostsMu.Unlock()
+	if _, err := os.Lstat(m.hostsFile(uid)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return replaceFile(m.hostsFile(uid), []byte(text), 0o644)
+}
+
+// resetHosts replaces the whole content of a pod's hosts file, if it has such a file.
+func (m *Manager) resetHosts(uid types.UID, text string) error {
+	return m.editHosts(uid, func(string) string { return text })
+}
+
+// UpdateHosts replaces the block of Services in a pod's hosts file, if it has such a file, and keeps all other lines.
+func (m *Manager) UpdateHosts(p *corev1.Pod, services string) error {
+	return m.editHosts(p.UID, func(old string) string { return withServicesReplaced(old, p, services) })
+}
+
+// editHosts writes in place, because the file is bind-mounted. Readers never see an empty file or truncated lines. A file that is
+// larger than hostsMax is passed to edit as "", and stays if edit returns that unchanged.
+func (m *Manager) editHosts(uid types.UID, edit func(old string) string) error {
 	if err := checkUID(uid); err != nil {
 		return err
 	}
-	err := updateHosts(m.hostsFile(uid), text)
+	m.hostsMu.Lock()
+	defer m.hostsMu.Unlock()
+	f, err := os.OpenFile(m.hostsFile(uid), os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	}
-	return err
-}
-
-// setUpHosts is UpdateHosts for a pod that needs the file.
-func (m *Manager) setUpHosts(uid types.UID, text string) error {
-	err := updateHosts(m.hostsFile(uid), text)
-	if errors.Is(err, fs.ErrNotExist) {
-		return replaceFile(m.hostsFile(uid), []byte(text+hostsEndMarker), 0o644)
-	}
-	return err
-}
-
-// updateHosts writes in place, because the file is bind-mounted. Readers never see an empty file or truncated lines.
-func updateHosts(file, text string) error {
-	f, err := os.OpenFile(file, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
+	} else if err != nil {
 		return err
 	}
 	old, err := readlimit.All(f, hostsMax)
-	padTo := len(old)
-	if _, large := errors.AsType[*readlimit.TooLargeError](err); large {
-		padTo, err = 0, nil // padding could not cover the rest of the file
+	if _, isTooLarge := errors.AsType[*readlimit.TooLargeError](err); isTooLarge {
+		old, err = nil, nil
 	}
-	_, appended, _ := bytes.Cut(old, []byte(hostsEndMarker))
-	if len(appended) > maxAppendedBytes {
-		appended = nil
-	}
-	next := append([]byte(text+hostsEndMarker), appended...)
-	if err == nil && !bytes.Equal(old, next) {
-		err = hostos.Overwrite(f, padTo, next)
+	if next := edit(string(old)); err == nil && next != string(old) {
+		err = hostos.Overwrite(f, len(old), []byte(next))
 	}
 	return errors.Join(err, f.Close())
 }

@@ -1,39 +1,49 @@
 package volumes
 
 import (
+	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"k8s.io/apimachinery/pkg/types"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestUpdateHosts checks that the file keeps its inode and, up to a limit, the lines that containers added.
-func TestUpdateHosts(t *testing.T) {
-	m := New(Options{Root: t.TempDir()})
-	uid := types.UID("u")
-	require.NoError(t, m.UpdateHosts(uid, "a\n"), "a pod without a hosts file")
-	require.NoFileExists(t, m.hostsFile(uid))
-	require.NoError(t, os.MkdirAll(filepath.Dir(m.hostsFile(uid)), 0o700))
-	require.NoError(t, m.setUpHosts(uid, "first\n"))
-	mounted, err := os.OpenFile(m.hostsFile(uid), os.O_RDWR|os.O_APPEND, 0)
+// The file is bind-mounted, so the test reads it through a descriptor that stays open.
+func TestHostsFileIsWrittenInPlace(t *testing.T) {
+	const first = "first\n" + servicesBegin + servicesEnd
+	m, p := New(Options{Root: t.TempDir()}), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u"}}
+	require.NoError(t, m.UpdateHosts(p, "10.96.0.2\tdb\n"), "a pod without a hosts file")
+	require.NoError(t, m.resetHosts(p.UID, first))
+	require.NoFileExists(t, m.hostsFile(p.UID))
+	require.NoError(t, os.MkdirAll(filepath.Dir(m.hostsFile(p.UID)), 0o700))
+	require.NoError(t, m.createHosts(p.UID, first))
+	mounted, err := os.OpenFile(m.hostsFile(p.UID), os.O_RDWR|os.O_APPEND, 0)
 	require.NoError(t, err)
 	defer func() { _ = mounted.Close() }()
+	content := func() string {
+		text, err := io.ReadAll(io.NewSectionReader(mounted, 0, 1000))
+		require.NoError(t, err)
+		return string(text)
+	}
+
 	_, err = mounted.WriteString("192.0.2.1 mine\n")
 	require.NoError(t, err)
-	for _, text := range []string{"a much longer text than before\n", "short\n", ""} {
-		require.NoError(t, m.UpdateHosts(uid, text))
-		got := make([]byte, 1000)
-		n, _ := mounted.ReadAt(got, 0)
-		require.Equal(t, text+hostsEndMarker+"192.0.2.1 mine\n", string(got[:n]))
+	for _, services := range []string{"10.96.0.2\ta-long-name\n", "10.96.0.2\tdb\n", ""} {
+		require.NoError(t, m.UpdateHosts(p, services))
+		require.NoError(t, m.createHosts(p.UID, "second\n"))
+		require.Equal(t, "first\n"+servicesBegin+services+servicesEnd+"192.0.2.1 mine\n", content())
 	}
-	_, err = mounted.WriteString(strings.Repeat("x", maxAppendedBytes))
-	require.NoError(t, err)
-	require.NoError(t, m.UpdateHosts(uid, "a\n"))
-	info, err := mounted.Stat()
-	require.NoError(t, err)
-	require.EqualValues(t, len("a\n"+hostsEndMarker), info.Size())
-	require.Error(t, m.UpdateHosts("../x", ""))
+
+	// A container can enlarge the file; the agent must not read all 8 TiB.
+	require.NoError(t, mounted.Truncate(8<<40))
+	require.NoError(t, m.UpdateHosts(p, "10.96.0.2\tdb\n"))
+	require.Contains(t, content(), "mine")
+	require.NoError(t, m.resetHosts(p.UID, "second\n"))
+	require.Equal(t, "second\n", content())
+
+	p.UID = "../x"
+	require.Error(t, m.UpdateHosts(p, ""))
 }

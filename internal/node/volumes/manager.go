@@ -59,6 +59,8 @@ type Manager struct {
 	types []volumeType
 	// serviceAccountMu serializes MountServiceAccount, because the containers of a pod are created concurrently.
 	serviceAccountMu sync.Mutex
+	// hostsMu serializes the writes of hosts files, so that an update of the Services cannot undo a reset.
+	hostsMu sync.Mutex
 }
 
 // host is the state that the plugins share.

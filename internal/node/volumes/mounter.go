@@ -34,26 +34,38 @@ func (m Mounter) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 			return nil, err
 		}
 	}
-	if p.Spec.HostNetwork || len(ips) > 0 {
-		if r.HostsText, err = HostsText(m.withSandboxName(p), ips, m.ServiceHosts, m.ClusterDomain); err != nil {
-			return nil, err
-		}
+	if r.HostsText, err = m.hostsText(p, ips); err != nil {
+		return nil, err
 	}
 	return m.Manager.Mounts(ctx, r)
 }
 
-// HostsText returns the content of a pod's hosts file.
-func HostsText(p *corev1.Pod, ips []string, services, clusterDomain string) (string, error) {
+// ResetHosts writes the whole hosts file of a pod, and so undoes the edits of its containers.
+func (m Mounter) ResetHosts(_ context.Context, p *corev1.Pod, ips []string) error {
+	text, err := m.hostsText(p, ips)
+	if err != nil || text == "" {
+		return err
+	}
+	if err := m.resetHosts(p.UID, text); err != nil {
+		return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(p), err)
+	}
+	return nil
+}
+
+// hostsText returns the content of a pod's hosts file, or "" for a pod without an address.
+func (m Mounter) hostsText(p *corev1.Pod, ips []string) (string, error) {
 	var node []byte
 	if p.Spec.HostNetwork {
 		var err error
 		if node, err = readlimit.File("/etc/hosts", readlimit.System); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", pod.Errorf(pod.ClassUnknown, convert.ReasonContainerConfig, "cannot read the hosts file of the node: %w", err)
 		}
+	} else if len(ips) == 0 {
+		return "", nil
 	}
-	text := convert.HostsFile(p, ips, string(node), clusterDomain)
-	if services != "" {
-		text += "\n# Services.\n" + shuffleHosts(services, p.UID)
+	text := convert.HostsFile(m.withSandboxName(p), ips, string(node), m.ClusterDomain)
+	if block := servicesBlock(p, text, m.ServiceHosts); block != "" {
+		text += "\n" + block
 	}
 	return text, nil
 }

@@ -25,7 +25,7 @@ type Request struct {
 	Pod       *corev1.Pod
 	Container string
 	Attempt   uint32
-	// HostsText is the text of the pod's hosts file; "" mounts none.
+	// HostsText is the text of the pod's hosts file, if that file does not exist yet; "" mounts none.
 	HostsText string
 	// SubPaths has the expanded subPath of each volume mount. If nil, the spec's are used.
 	SubPaths []string
@@ -68,7 +68,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		mounts = append(mounts, device)
 	}
 	if r.HostsText != "" && !mountedPaths[hostsPath] {
-		if err := m.setUpHosts(r.Pod.UID, r.HostsText); err != nil {
+		if err := m.createHosts(r.Pod.UID, r.HostsText); err != nil {
 			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(r.Pod), err)
 		}
 		mounts = append(mounts, pod.Mount{HostPath: m.hostsFile(r.Pod.UID), ContainerPath: hostsPath, Propagation: corev1.MountPropagationNone})

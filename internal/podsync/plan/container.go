@@ -194,6 +194,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	reset := canPrecreate(&b.Pod.Spec, c) && inst.Matches(b.Pod, c) && b.shouldResetEmptyDirs(c)
 	b.addAction(Action{
 		Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.canFallBackToEntrypoint(c),
+		ResetHosts: b.shouldResetHosts(c), ResetResolvConf: b.shouldResetResolvConf(c, inst),
 	})
 }
 

@@ -33,17 +33,23 @@ func mayAbandonSandbox(p *corev1.Pod) bool {
 // recordStartInPlace notes that an instance is about to start after a swap or a requested restart.
 func (b *builder) recordStartInPlace(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
-	kind, last := pod.KindOf(&b.Pod.Spec, c.Name), cr.Exit
+	kind := pod.KindOf(&b.Pod.Spec, c.Name)
 	isCovered := mayAbandonSandbox(b.Pod) && !pod.Injected(c) && (kind == pod.KindNormal || kind == pod.KindSidecar)
-	if !isCovered || last == nil || last.SandboxID != inst.SandboxID {
-		return
-	}
-	// A predecessor in a crash loop was not stopped for replacement.
-	isOtherVersion := !pod.SameHash(last.Hash, inst.Hash) || last.Inputs.ImageDiffers(inst.Inputs) || last.Inputs.ValuesDiffer(inst.Inputs)
-	if last.Replaced || isOtherVersion || b.rec.Restart.InProgress(c.Name) {
+	if isCovered && b.startsInPlace(c, inst) {
 		cr.StartInPlace = pod.StartInPlace{SandboxID: inst.SandboxID, From: inst.Attempt}
 		b.rec.SetContainer(c.Name, cr)
 	}
+}
+
+// startsInPlace reports whether an instance follows a swap or a requested restart in its sandbox, and not merely a crash.
+func (b *builder) startsInPlace(c *corev1.Container, inst pod.Container) bool {
+	last := b.rec.Container(c.Name).Exit
+	if last == nil || last.SandboxID != inst.SandboxID {
+		return false
+	}
+	// A predecessor in a crash loop was not stopped for replacement.
+	isOtherVersion := !pod.SameHash(last.Hash, inst.Hash) || last.Inputs.ImageDiffers(inst.Inputs) || last.Inputs.ValuesDiffer(inst.Inputs)
+	return last.Replaced || isOtherVersion || b.rec.Restart.InProgress(c.Name)
 }
 
 // judgeStartsInPlace forgets the starts in place that have succeeded. If one has failed and no container runs, it abandons the

@@ -113,6 +113,8 @@ type Action struct {
 	PreviousImage string
 	// ResetEmptyDirs empties the container's exclusive emptyDir volumes before it is created or started.
 	ResetEmptyDirs bool
+	// ResetHosts and ResetResolvConf undo the edits of the pod's /etc/hosts and /etc/resolv.conf before the container is started.
+	ResetHosts, ResetResolvConf bool
 	// TriesCommand marks the start of a hot upgrade's placeholder container, whose image may lack the sidecar's command.
 	// ImageCommand creates it again with the image's own command.
 	TriesCommand, ImageCommand bool
