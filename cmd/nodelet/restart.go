@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
@@ -32,8 +33,9 @@ ready before the next restarts. The pod keeps its sandbox, addresses and volumes
 --container, sidecars restart first, then regular containers. The pods of a workload, such
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
 restart one after another. A SidecarSet restarts only its sidecars, as it would update them.
-A workload's pod with a privileged or NET_ADMIN container gets a new sandbox and address
-if all its containers restart. For a Helm hook that has failed, job/NAME runs the hook again.`,
+A workload's pod with a native sidecar, or with a privileged or NET_ADMIN container, gets a
+new sandbox and address if all its containers restart, and its sidecars then stop last.
+For a Helm hook that has failed, job/NAME runs the hook again.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web
@@ -68,44 +70,57 @@ if all its containers restart. For a Helm hook that has failed, job/NAME runs th
 	return cmd
 }
 
+// restartPods restarts the pods of a target one after another. Pods whose state conflicts with the request are skipped with a
+// warning; it is an error only if all of them do. Any other error ends the command, so that a restart that fails does not take the
+// next pod down too.
 func restartPods(cmd *cobra.Command, f *lifecycleFlags, t target.Target, containers []string) error {
-	c, token := clientFor(cmd), ""
-	send := func(ctx context.Context, key types.NamespacedName) (err error) {
-		token, err = c.RestartPod(ctx, key, containers)
-		return err
-	}
-	return requestEach(cmd, t, send, func(key types.NamespacedName) error {
-		if f.noWait {
-			fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", key, token)
-			return nil
-		}
-		return awaitRestart(cmd, key, token, f.timeout)
-	})
-}
-
-// requestEach sends a request for each pod of a target, and calls accepted after each. Pods whose state conflicts with
-// the request are skipped with a warning; it is an error only if all of them do. Any other error ends the
-// command, so that a restart that fails does not take the next pod down too.
-func requestEach(cmd *cobra.Command, t target.Target, send podRequest, accepted func(types.NamespacedName) error) error {
 	pods, err := t.CurrentPods()
 	if err != nil {
 		return err
 	}
 	changed := false
 	for i, p := range pods {
-		switch err := send(cmd.Context(), pod.KeyOf(p)); {
+		switch err := restartPod(cmd, f, p, containers); {
 		case client.IsConflict(err) && (changed || i < len(pods)-1):
 			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
 		case err != nil:
 			return err
 		default:
 			changed = true
-			if err := accepted(pod.KeyOf(p)); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
+}
+
+func restartPod(cmd *cobra.Command, f *lifecycleFlags, p *corev1.Pod, containers []string) error {
+	isSuspended := p.Status.Reason != "" // the agent refuses that restart, and says why
+	if len(containers) == 0 && !isSuspended && pod.RestartNeedsNewPod(p, nil) {
+		return replacePod(cmd, f, p)
+	}
+	key := pod.KeyOf(p)
+	token, err := clientFor(cmd).RestartPod(cmd.Context(), key, containers)
+	if err != nil {
+		return err
+	}
+	if f.noWait {
+		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", key, token)
+		return nil
+	}
+	return awaitRestart(cmd, key, token, f.timeout)
+}
+
+// replacePod makes a workload replace its pod, and waits until the new pod is ready.
+func replacePod(cmd *cobra.Command, f *lifecycleFlags, old *corev1.Pod) error {
+	c, key := clientFor(cmd), pod.KeyOf(old)
+	if err := c.DeleteOwned(cmd.Context(), apps.Key{Kind: apis.KindPod, NamespacedName: key}, false); err != nil {
+		return err
+	}
+	const why = "its sidecars must stop last, and an init container writes to an emptyDir"
+	fmt.Fprintf(cmd.OutOrStdout(), "pod %s is replaced, because %s\n", key, why)
+	if f.noWait {
+		return nil
+	}
+	return f.await(cmd, key, func(p *corev1.Pod) bool { return p.UID != old.UID && isReadyOrTerminal(p) }, "replaced")
 }
 
 // restartApplication restarts the workloads of an application one after another, and then its bare Pods. It skips those that run

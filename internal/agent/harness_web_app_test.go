@@ -136,6 +136,10 @@ func (w *webApp) editContainer(f []string) {
 		w.mount(c, f[2], f[3] == "ro")
 	case "probe":
 		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
+	case "regular": // it turns a native sidecar into a regular container
+		c.RestartPolicy = nil
+		w.Spec.Containers = append(w.Spec.Containers, *c)
+		w.Spec.InitContainers = slices.DeleteFunc(w.Spec.InitContainers, func(other corev1.Container) bool { return other.Name == f[1] })
 	case "netadmin":
 		c.SecurityContext = withNetAdmin()
 	case "resizerestart":

@@ -33,7 +33,7 @@ func TestRestartGivesPodsTheSidecarsOfANewPod(t *testing.T) {
 		}
 		for _, kind := range kinds {
 			t.Run(c.name+"/"+kind, func(t *testing.T) {
-				app := newWebApp(kind).edit("label logs v2")
+				app := newWebApp(kind).edit("label logs v2, regular proxy")
 				app.sidecarSet = c.before
 				var state map[string]string
 				withWebApp(t, app, func(r *webFixture) {

@@ -117,7 +117,7 @@ func TestInPlaceUpdateKeepsEmptyDirs(t *testing.T) {
 }
 
 func TestRestartKeepsEmptyDirs(t *testing.T) {
-	withWebApp(t, newWebApp("StatefulSet").edit("mount main disk, env main tier"), func(r *webFixture) {
+	withWebApp(t, newWebApp("StatefulSet").edit("mount main disk, env main tier, regular proxy"), func(r *webFixture) {
 		r.apply("image main 2")
 		r.touch("web-0", "main", "/disk/cache")
 		r.crash("web-0")

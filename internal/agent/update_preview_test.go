@@ -71,6 +71,7 @@ func previewCases() map[string]previewCase {
 
 		"request":                      {set, "env init config", request, ""},
 		"request, outdated init":       {set, "env init config", request + ", value b", "init has outdated values"},
+		"request, filled emptyDir":     {set, "mount init disk", request, "must stop last"},
 		"request, other sidecars":      {set, "label logs v2", request + ", sidecar-image NotUpdate", "another revision"},
 		"SidecarSet selects":           {set, "", "label logs v2", "is injected now"},
 		"SidecarSet deselects":         {set, "label logs v2", "label logs v1", "no longer injected"},
@@ -107,13 +108,19 @@ func TestPreviewPredictsWhetherThePodKeepsItsUID(t *testing.T) {
 				declared := app.edit(c.edit).manifests(r.testAgent)
 				note := strings.Join(restarts.Notes(allObjects(installed), allObjects(declared), nil), "\n")
 
-				action := r.actionsOf(func() { r.sendSet(declared); r.advance(90 * time.Second) })["web-0"]
+				earlierStarts := len(r.calls("StartContainer", "web-0"))
+				r.sendSet(declared)
+				r.advance(90 * time.Second)
+				started := map[string]bool{}
+				for _, call := range r.calls("StartContainer", "web-0")[earlierStarts:] {
+					started[call.Container] = true
+				}
 				isReplaced := uid != r.uid("web-0")
 				require.Equal(r, c.replaced != "", isReplaced, "the agent")
 				require.Equal(r, isReplaced, strings.Contains(note, "would restart in a new pod"), note)
 				require.Contains(r, note, c.replaced)
 				for _, container := range []string{"main", "helper", "proxy", "log"} {
-					require.Equal(r, strings.Contains(action, "start "+container), !isReplaced && strings.Contains(note, "container "+container), note)
+					require.Equal(r, started[container] && !isReplaced, !isReplaced && strings.Contains(note, "container "+container), note)
 				}
 			})
 		})

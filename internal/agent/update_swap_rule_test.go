@@ -78,10 +78,11 @@ func (r *webFixture) requestRestart() {
 	require.NoError(r, err)
 }
 
-func TestRestartRenewsOnlyChangeableNetwork(t *testing.T) {
+func TestWhichRestartsGetANewSandbox(t *testing.T) {
 	needs.Long(t)
 	for setup, sandboxes := range map[string]int{
-		"netadmin main": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init": 1, "probe helper": 1,
+		"netadmin main, regular proxy": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init, regular proxy": 1,
+		"probe helper, regular proxy": 1, "probe helper": 2, "mount init disk ro": 2, "netadmin main, mount init disk, regular proxy": 2,
 		"netadmin main, annotate " + pod.KeepEmptyDirsAnnotation + " true": 1,
 	} {
 		for name, disturb := range map[string]func(r *webFixture){
@@ -122,13 +123,58 @@ func TestRestartKeepsSandboxUntilImagesArePresent(t *testing.T) {
 
 func TestRestartEndsWithTheProbedContainer(t *testing.T) {
 	for _, probed := range []string{"main", "helper"} {
-		withWebApp(t, newWebApp("StatefulSet").edit("probe "+probed), func(r *webFixture) {
+		withWebApp(t, newWebApp("StatefulSet").edit("regular proxy, probe "+probed), func(r *webFixture) {
 			r.actionsOf(r.restartWorkload)
 			stops := r.calls("StopContainer", "web-0")
 			require.Len(r, stops, 3)
 			require.Equal(r, probed, stops[2].Container)
 		})
 	}
+}
+
+func TestRestartStopsNativeSidecarsAfterTheProgram(t *testing.T) {
+	needs.Long(t)
+	restartPod := func(containers ...string) func(*webFixture) {
+		return func(r *webFixture) {
+			_, err := r.a.Restart(r.Context(), "shop", "web-0", containers)
+			require.NoError(r, err)
+		}
+	}
+	for name, c := range map[string]struct {
+		setup, sidecar string
+		restart        func(*webFixture)
+		keepsPod       bool
+	}{
+		"workload":            {"", "proxy", (*webFixture).requestRestart, true},
+		"pod":                 {"", "proxy", restartPod(), true},
+		"injected":            {"regular proxy, label logs v2", "log", (*webFixture).requestRestart, true},
+		"init fills emptyDir": {"mount init disk", "proxy", (*webFixture).requestRestart, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			app := newWebApp("StatefulSet").edit(c.setup)
+			app.sidecarSet = "selector: {matchLabels: {logs: v2}}\ninitContainers: [{name: log, image: 'log:1', restartPolicy: Always}]" +
+				"\nupdateStrategy: {type: NotUpdate}"
+			withWebApp(t, app, func(r *webFixture) {
+				uid := r.uid("web-0")
+				c.restart(r)
+				r.advance(time.Second) // each program needs two seconds to stop
+				require.NotEmpty(r, r.calls("StopContainer", "web-0"))
+				for _, stop := range r.calls("StopContainer", "web-0") {
+					require.NotEqual(r, c.sidecar, stop.Container)
+				}
+				r.apply("")
+				stops := r.calls("StopContainer", "web-0")
+				require.Equal(r, c.sidecar, stops[len(stops)-1].Container)
+				require.Equal(r, c.keepsPod, uid == r.uid("web-0"))
+				require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+			})
+		})
+	}
+	withWebApp(t, newWebApp("StatefulSet"), func(r *webFixture) {
+		restartPod("proxy", "main")(r)
+		r.apply("")
+		require.Len(r, r.calls("RunPodSandbox", "web-0"), 1, "a restart of some containers stays in place")
+	})
 }
 
 func TestNativeSidecarIsNotSwappedTogetherWithItsProgram(t *testing.T) {
@@ -141,7 +187,7 @@ func TestRestartRunsInitContainerWithEditedValues(t *testing.T) {
 		"env init config": true, "env init secret": true, "mount init config": true, "image init 1, env main config": false,
 		"env init config, annotate " + pod.KeepEmptyDirsAnnotation + " true": false,
 	} {
-		withWebApp(t, newWebApp("StatefulSet").edit(setup), func(r *webFixture) {
+		withWebApp(t, newWebApp("StatefulSet").edit("regular proxy, "+setup), func(r *webFixture) {
 			require.NotEqual(r, "replace", r.actionsOf(r.restartWorkload)["web-0"], setup)
 			require.Empty(r, r.actions("value b"), setup)
 			require.Equal(r, replaces, r.actionsOf(r.restartWorkload)["web-0"] == "replace", setup)

@@ -16,12 +16,7 @@ const RestartOnChangeAnnotation = "nodelet.dev/restart-on-change"
 
 // ParseRestartOnChange parses the value of RestartOnChangeAnnotation.
 func ParseRestartOnChange(spec *corev1.PodSpec, text string) ([]string, error) {
-	var all []string
-	for c := range Containers(spec) {
-		if kind := KindOf(spec, c.Name); kind == KindNormal || kind == KindSidecar {
-			all = append(all, c.Name)
-		}
-	}
+	all := LongRunningContainers(spec)
 	switch text {
 	case "true":
 		return all, nil

@@ -30,6 +30,44 @@ func AlwaysSwaps(p *corev1.Pod) bool {
 	return !hasRollouts || p.Annotations[KeepEmptyDirsAnnotation] == "true" || HasInPlaceGate(p)
 }
 
+// RestartNeedsNewSandbox reports whether a requested restart gives a pod a new sandbox, which keeps its emptyDirs. A container that
+// restarted in place would find its old routes, or would lose its native sidecar before its last writes. containers is
+// [RestartRequest.Containers].
+func RestartNeedsNewSandbox(p *corev1.Pod, containers []string) bool {
+	changesNetwork := slices.ContainsFunc(LongRunningContainers(&p.Spec), func(name string) bool {
+		c, _ := Find(&p.Spec, name)
+		return CanChangePodNetwork(&p.Spec, c)
+	})
+	return mayLeaveSandbox(p, containers) && (changesNetwork || hasNativeSidecar(&p.Spec) && !InitFillsEmptyDir(&p.Spec))
+}
+
+// RestartNeedsNewPod reports whether a requested restart replaces a pod, because its native sidecar must stop last, and an init
+// container could fail in a new sandbox.
+func RestartNeedsNewPod(p *corev1.Pod, containers []string) bool {
+	return mayLeaveSandbox(p, containers) && hasNativeSidecar(&p.Spec) && InitFillsEmptyDir(&p.Spec)
+}
+
+// mayLeaveSandbox reports whether a restart concerns all containers of a pod that does not ask for swaps.
+func mayLeaveSandbox(p *corev1.Pod, containers []string) bool {
+	restartsAll := len(containers) == 0 || len(containers) == len(LongRunningContainers(&p.Spec))
+	return restartsAll && !AlwaysSwaps(p)
+}
+
+func hasNativeSidecar(spec *corev1.PodSpec) bool {
+	return slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool { return IsSidecar(&c) })
+}
+
+// InitFillsEmptyDir reports whether a regular init container can write to an emptyDir. Its second run on that emptyDir could overwrite
+// the program's data, or fail for good, as git clone does.
+func InitFillsEmptyDir(spec *corev1.PodSpec) bool {
+	writesEmptyDir := func(m corev1.VolumeMount) bool {
+		return !m.ReadOnly && slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name && IsEmptyDir(&v) })
+	}
+	return slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool {
+		return !IsSidecar(&c) && slices.ContainsFunc(c.VolumeMounts, writesEmptyDir)
+	})
+}
+
 // CanChangePodNetwork reports whether a container can leave routes, interfaces or firewall rules in the pod's own network namespace.
 func CanChangePodNetwork(spec *corev1.PodSpec, c *corev1.Container) bool {
 	security := c.SecurityContext

@@ -50,6 +50,20 @@ func ParseRestart(text string) (RestartRequest, error) {
 	return r, nil
 }
 
+// LongRunningContainers returns the names of the native sidecars and normal containers.
+func LongRunningContainers(spec *corev1.PodSpec) []string {
+	var names []string
+	for i := range spec.InitContainers {
+		if c := &spec.InitContainers[i]; IsSidecar(c) {
+			names = append(names, c.Name)
+		}
+	}
+	for i := range spec.Containers {
+		names = append(names, spec.Containers[i].Name)
+	}
+	return names
+}
+
 // UpdatesSerially reports whether a pod's containers are updated in place one at a time.
 func UpdatesSerially(p *corev1.Pod) bool {
 	return p.Annotations[UpdateOrderAnnotation] == UpdateOrderSerial

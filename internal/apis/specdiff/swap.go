@@ -37,11 +37,15 @@ func SwapDrift(declared *corev1.Pod, swapped []string) string {
 	return ""
 }
 
-// RestartDrift describes why a requested restart in place would keep what an init container has made from outdated ConfigMap or Secret
-// values, or returns "". Such a restart is how users release those values.
+// RestartDrift describes why a requested restart needs a new pod, or returns "". That includes a restart which would keep what an init
+// container has made from outdated ConfigMap or Secret values, because such a restart is how users release those values.
 func (r RunningPod) RestartDrift(declared *corev1.Pod) (drift string) {
 	if pod.AlwaysSwaps(declared) {
 		return ""
+	}
+	request, err := pod.ParseRestart(declared.Annotations[pod.RestartAnnotation])
+	if err == nil && pod.RestartNeedsNewPod(r.Pod, request.Containers) {
+		return "its sidecars must stop last, and an init container could fail on the emptyDir that it has filled"
 	}
 	for _, c := range regularInitContainers(&declared.Spec) {
 		status, _ := r.Observed.Latest(c.Name)

@@ -54,7 +54,7 @@ func (b *builder) updateBlocker(c *corev1.Container) string {
 	}
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	ownPriority, listedLater := b.updatePriority(c.Name), false
-	for _, name := range longRunningContainers(&b.Pod.Spec) {
+	for _, name := range pod.LongRunningContainers(&b.Pod.Spec) {
 		other, _ := pod.Find(&b.Pod.Spec, name)
 		pending, inProgress := b.updateState(other)
 		switch priority := b.updatePriority(name); {

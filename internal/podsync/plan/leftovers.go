@@ -20,14 +20,9 @@ const startupWithoutProbe = 10 * time.Second
 const reasonLeftovers = "a container has failed to start in place, and the cause may be something that its predecessor left there"
 
 // mayAbandonSandbox reports whether a failed start in place may give a pod a new sandbox. The cause of that failure may be a passing
-// outage, so the new sandbox must do no harm. An init container that ran again on a filled emptyDir could overwrite the program's
-// data, or fail for good, as git clone does.
+// outage, so the new sandbox must do no harm.
 func mayAbandonSandbox(p *corev1.Pod) bool {
-	fillsEmptyDir := func(c corev1.Container) bool {
-		exclusive, shared := pod.EmptyDirsToReset(p, &c)
-		return !pod.IsSidecar(&c) && len(exclusive)+len(shared) > 0
-	}
-	return !pod.AlwaysSwaps(p) && !slices.ContainsFunc(p.Spec.InitContainers, fillsEmptyDir)
+	return !pod.AlwaysSwaps(p) && !pod.InitFillsEmptyDir(&p.Spec)
 }
 
 // recordStartInPlace notes that an instance is about to start after a swap or a requested restart.

@@ -46,7 +46,7 @@ func RequestRestart(rec pod.Record, p *corev1.Pod, req pod.RestartRequest, now p
 // come last. Such a container may be a proxy, whose probe must pass again with the restarted program before the next pod restarts.
 func restartOrder(p *corev1.Pod) []string {
 	var first, last []string
-	for _, name := range longRunningContainers(&p.Spec) {
+	for _, name := range pod.LongRunningContainers(&p.Spec) {
 		c, kind := pod.Find(&p.Spec, name)
 		isProbedApp := kind == pod.KindNormal && c.ReadinessProbe != nil && !pod.Injected(c)
 		if isProbedApp && !pod.AlwaysSwaps(p) {
@@ -56,20 +56,6 @@ func restartOrder(p *corev1.Pod) []string {
 		}
 	}
 	return append(first, last...)
-}
-
-// longRunningContainers returns the names of the native sidecars and normal containers.
-func longRunningContainers(spec *corev1.PodSpec) []string {
-	var names []string
-	for i := range spec.InitContainers {
-		if c := &spec.InitContainers[i]; pod.IsSidecar(c) {
-			names = append(names, c.Name)
-		}
-	}
-	for i := range spec.Containers {
-		names = append(names, spec.Containers[i].Name)
-	}
-	return names
 }
 
 // CannotRestart returns the reason why a container cannot be restarted on request, or "" if it can.
@@ -83,7 +69,7 @@ func CannotRestart(spec *corev1.PodSpec, name string) string {
 		return "it is an ephemeral container, which runs once"
 	case pod.KindUnknown:
 	}
-	return "the pod has no such container; it has " + strings.Join(longRunningContainers(spec), ", ")
+	return "the pod has no such container; it has " + strings.Join(pod.LongRunningContainers(spec), ", ")
 }
 
 // messagePodTerminating explains why the restart of a terminating pod was skipped.
@@ -163,17 +149,16 @@ func (b *builder) restartOnRequest() {
 }
 
 // reasonRestart explains why a restart request replaces the sandbox.
-const reasonRestart = "a restart was requested, and a container may have changed the pod's network"
+const reasonRestart = "a restart was requested, and a container is a native sidecar or may have changed the pod's network"
 
-// restartNeedsNewSandbox reports whether a restart of all containers is about to begin, and a container would find the routes or
-// firewall rules of its previous instance. Unlike a new pod, a new sandbox keeps the emptyDirs.
+// restartNeedsNewSandbox reports whether a restart is about to begin, and must stop all containers together.
 func (b *builder) restartNeedsNewSandbox() bool {
-	spec, steps := &b.Pod.Spec, b.rec.Restart.Steps
-	beginsForAll := steps[0].State == pod.RestartPending && len(steps) == len(longRunningContainers(spec))
-	return beginsForAll && !pod.AlwaysSwaps(b.Pod) && slices.ContainsFunc(steps, func(s pod.RestartStep) bool {
-		c, _ := pod.Find(spec, s.Container)
-		return c != nil && pod.CanChangePodNetwork(spec, c)
-	})
+	steps := b.rec.Restart.Steps
+	var containers []string
+	for _, s := range steps {
+		containers = append(containers, s.Container)
+	}
+	return steps[0].State == pod.RestartPending && pod.RestartNeedsNewSandbox(b.Pod, containers)
 }
 
 // restartReplaces reports whether the latest restart request replaces an existing sandbox.
