@@ -89,6 +89,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		warnUnservedHostPorts(cmd.Context(), &l.Config, plan)
+		warnTakenPorts(cmd.Context(), clientFor(cmd), &l.Config, plan)
 		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory), f.app)
 		printNotes(cmd, plan.Notes...)
 		if f.notesRestarts {

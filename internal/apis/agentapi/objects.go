@@ -27,6 +27,10 @@ type ServiceState struct {
 	External string `json:"external,omitempty"`
 	// Ports have the form 80:30080/TCP.
 	Ports []string `json:"ports"`
+	// NodePorts has the node port of each port, by a key such as TCP/80. BalancerPorts lists the ports that a LoadBalancer also has on
+	// the machine, in the same form.
+	NodePorts     map[string]int32 `json:"nodePorts,omitempty"`
+	BalancerPorts []string         `json:"balancerPorts,omitempty"`
 	// Endpoints are the addresses and ports of the pods that receive traffic.
 	Endpoints []string `json:"endpoints"`
 	// Message explains why there are no endpoints.

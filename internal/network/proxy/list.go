@@ -38,6 +38,8 @@ func stateOf(s *services.State, nodeIPs []string) agentapi.ServiceState {
 		Namespace: s.Namespace, Name: s.Name, Type: string(s.Spec.Type), ClusterIP: s.Spec.ClusterIP, Ports: []string{}, Endpoints: []string{},
 		Message: s.NoEndpointsReason(), Problems: s.Problems,
 	}
+	allocation := s.Allocation()
+	out.NodePorts, out.BalancerPorts = allocation.NodePorts, allocation.BalancerPorts
 	switch s.Spec.Type {
 	case corev1.ServiceTypeLoadBalancer:
 		if ip := firstIPv4(nodeIPs); ip.IsValid() && !ip.IsLoopback() { // Services are served on neither IPv6 nor loopback

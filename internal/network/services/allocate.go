@@ -56,6 +56,8 @@ type Service struct {
 	Problems []string
 	// Outages are the Problems that keep connections from the endpoints.
 	Outages []Outage
+	// TakenPorts are the ports of the host that the Service asks for, and that another Service has.
+	TakenPorts []TakenPort
 	// IsAPIServer marks the Service for the agent's built-in Kubernetes API. It has no manifest.
 	IsAPIServer bool
 }
@@ -191,7 +193,7 @@ func (a *allocator) takeBalancerPort(s *Service, p *corev1.ServicePort) {
 	}
 	local := LocalPort{p.Protocol, p.Port}
 	if holder, taken := a.ports[local]; taken {
-		s.addOutage(fmt.Sprintf("host port %d is used by Service %s", p.Port, holder), "use another port")
+		s.addTakenPort(local, fmt.Sprintf("host port %d is used by Service %s", p.Port, holder), "use another port")
 		return
 	}
 	a.ports[local] = pod.KeyOf(s.Service)
@@ -240,8 +242,9 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 		if p.NodePort == 0 || !wantsNodePort(desired, p) || s.Spec.Ports[i].NodePort != 0 || a.takePort(s, i, p.NodePort) {
 			continue
 		}
-		if holder, taken := a.ports[LocalPort{p.Protocol, p.NodePort}]; taken {
-			s.addOutage(fmt.Sprintf("nodePort %d belongs to Service %s", p.NodePort, holder), "leave it out to get another one")
+		local := LocalPort{p.Protocol, p.NodePort}
+		if holder, taken := a.ports[local]; taken {
+			s.addTakenPort(local, fmt.Sprintf("nodePort %d belongs to Service %s", p.NodePort, holder), "leave it out to get another one")
 			continue
 		}
 		s.addOutage(outOfRange(p.NodePort), useLoadBalancer)
