@@ -10,9 +10,6 @@ import (
 	"time"
 
 	"github.com/google/nftables"
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/knftables"
 
@@ -186,27 +183,4 @@ func (t *Table) Check() (other string) {
 		t.applied = ""
 	}
 	return other
-}
-
-// Listening implements Rules. Errors are tolerated, because the rules themselves skip ports with a listening socket.
-func (*Table) Listening() map[services.LocalPort]bool {
-	out := map[services.LocalPort]bool{}
-	for protocol, list := range map[corev1.Protocol]func(family uint8) ([]*netlink.Socket, error){
-		corev1.ProtocolTCP: netlink.SocketDiagTCP, corev1.ProtocolUDP: netlink.SocketDiagUDP,
-	} {
-		for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-			sockets, err := list(family)
-			if err != nil {
-				klog.V(2).InfoS("Cannot list the host's sockets", "protocol", protocol, "err", err)
-				continue
-			}
-			for _, s := range sockets {
-				// An unconnected UDP socket counts as listening.
-				if (protocol == corev1.ProtocolUDP || s.State == netlink.TCP_LISTEN) && s.ID.DestinationPort == 0 && !s.ID.Source.IsLoopback() {
-					out[services.LocalPort{Protocol: protocol, Port: int32(s.ID.SourcePort)}] = true
-				}
-			}
-		}
-	}
-	return out
 }
