@@ -167,7 +167,7 @@ func (s *State) NoEndpointsReason() string {
 	case len(s.Spec.Selector) == 0:
 		return "no ready endpoint"
 	case len(s.SelectedPods) == 0:
-		return "no pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
+		return "no started pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
 	}
 	return "the selector matches " + printable.Count(len(s.SelectedPods), "pod") + ", but none is ready"
 }

@@ -132,7 +132,7 @@ func TestEndpoints(t *testing.T) {
 		why  string
 	}{
 		{name: "two ready pods", pods: []Pod{a, b, other, none}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "no matching pod", pods: []Pod{other}, why: "no pod in namespace shop has the labels app=web"},
+		{name: "no matching pod", pods: []Pod{other}, why: "no started pod in namespace shop has the labels app=web"},
 		{name: "not ready", pods: []Pod{with(a, unready), none}, why: "the selector matches 2 pods, but none is ready"},
 		{name: "publishNotReadyAddresses", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, unready)}, want: "10.1.0.1:1"},
 		{name: "one pod is stopping", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
