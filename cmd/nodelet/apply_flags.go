@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -116,7 +117,7 @@ func kustomizeError(cmd *cobra.Command, dir string) error {
 func (f *manifestFlags) load(
 	cmd *cobra.Command, parse func(name string, data []byte, namespace string) (*manifests.Manifest, error),
 ) (loaded []*manifests.Manifest, err error) {
-	r := inputReader{cmd: cmd, app: f.app, recursive: f.recursive, seen: map[string]bool{}}
+	r := inputReader{cmd: cmd, stderr: os.Stderr, app: f.app, recursive: f.recursive, seen: map[string]bool{}}
 	for _, arg := range f.files {
 		if err := r.read(arg); err != nil {
 			return nil, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
@@ -39,7 +40,8 @@ type input struct {
 // inputReader collects the manifests that the -f flags of a command name.
 type inputReader struct {
 	cmd       *cobra.Command
-	app       string // names standard input in messages
+	stderr    *os.File // the command's own writer hides the file
+	app       string   // names standard input in messages
 	recursive bool
 	seen      map[string]bool
 	bytes     int
@@ -52,7 +54,7 @@ func (r *inputReader) read(arg string) error {
 		return usageError(r.cmd, "-f has an empty value")
 	}
 	if arg == "-" {
-		return r.add(arg, cmp.Or(r.app, "stdin.yaml"), func() ([]byte, error) { return readlimit.All(r.cmd.InOrStdin(), source.BytesMax) })
+		return r.add(arg, cmp.Or(r.app, "stdin.yaml"), func() ([]byte, error) { return r.readStream(r.cmd.InOrStdin()) })
 	}
 	if u, err := url.Parse(arg); err == nil && (u.Scheme == "http" || u.Scheme == "https") {
 		// The name omits the user and the query, which may be credentials.
@@ -92,9 +94,19 @@ func (r *inputReader) readPath(path string) error {
 		if err != nil {
 			return nil, err
 		}
-		data, err := readlimit.All(file, source.BytesMax)
+		data, err := r.readStream(file)
 		return data, errors.Join(err, file.Close())
 	})
+}
+
+// readStream reads an input that may be a pipe, and refuses it if it may have been cut off.
+func (r *inputReader) readStream(in io.Reader) ([]byte, error) {
+	data, err := readlimit.All(in, source.BytesMax)
+	input, _ := in.(*os.File)
+	if err == nil && uploadHasBroken(input, r.stderr) {
+		return nil, errors.New("it may be incomplete, because standard error was closed together with it, as when an SSH connection breaks")
+	}
+	return data, err
 }
 
 // readDir reports whether it found a manifest. It does not follow symbolic links to directories.

@@ -232,3 +232,16 @@ func TestRealApplyOnFullDisk(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "nothing was changed: cannot write "+dir+"/m/b.yaml: no space left on device")
 }
+
+// sshd closes all streams of its command when the connection breaks.
+func TestApplyRefusesAFragmentAfterAHangUp(t *testing.T) {
+	dir := t.TempDir()
+	reader, stderr, err := os.Pipe()
+	require.NoError(t, err)
+	require.NoError(t, reader.Close())
+	defer func() { _ = stderr.Close() }()
+	apply := exec.CommandContext(t.Context(), binary(t), "apply", "--name", "shop", "-f", "-", "--static-pod-path", dir)
+	apply.Stdin, apply.Stderr = strings.NewReader("{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}\n"), stderr
+	require.Error(t, apply.Run())
+	require.NoFileExists(t, filepath.Join(dir, "shop.app.yaml"))
+}
