@@ -57,3 +57,26 @@ func TestKubeAPIOmitsUndecodableObjects(t *testing.T) {
 		}
 	})
 }
+
+func TestKubeAPIServesNetworkPoliciesWithTheirDefaults(t *testing.T) {
+	m := source.Parse("/m", []byte(`---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: empty}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: web},
+  spec: {ingress: [{ports: [{port: 80}]}], egress: [{ports: [{port: 53, protocol: UDP}, {port: 443}]}]}}
+`))
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.sendSet(objects.Set{Source: "file", Objects: m.StoredOnly})
+		api := r.a.newKubeAPI(r.Context())
+		policies := apiGet[networkingv1.NetworkPolicyList](r.testAgent, api, "/apis/networking.k8s.io/v1/networkpolicies").Items
+		require.Len(r, policies, 2)
+		empty, web := policies[0].Spec, policies[1].Spec
+		require.Equal(r, []networkingv1.PolicyType{"Ingress"}, empty.PolicyTypes)
+		require.Equal(r, []networkingv1.PolicyType{"Ingress", "Egress"}, web.PolicyTypes)
+		var protocols []corev1.Protocol
+		for _, port := range append(web.Ingress[0].Ports, web.Egress[0].Ports...) {
+			protocols = append(protocols, *port.Protocol)
+		}
+		require.Equal(r, []corev1.Protocol{"TCP", "UDP", "TCP"}, protocols)
+	})
+}

@@ -30,6 +30,9 @@ func (p *projection) addStoredOnly() {
 		if o = objects.Copy(o); clusterScoped[o.GroupKind()] {
 			o.Namespace = ""
 		}
+		if apis.KindOf(o) == apis.KindNetworkPolicy { // here, so that the stored object stays as declared
+			o.Fields = map[string]json.RawMessage{"spec": apis.DefaultNetworkPolicySpec(o.Fields["spec"])}
+		}
 		p.add(o.APIVersion, o.Kind, o)
 		if m := p.historyOf(o.UID); o.Fields["spec"] != nil { // controllers skip updates that keep the generation
 			if old, _ := m.spec.(json.RawMessage); !bytes.Equal(old, o.Fields["spec"]) {
