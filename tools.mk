@@ -23,6 +23,9 @@ SHIM_STAMP         := $(CONTAINERD_DIR)/.shim-$(SHIM_TAGS)
 KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
+# The version in testdata/examples/network-policy. Version 2.12 needs Go 1.27.
+KUBE_ROUTER_VERSION := v2.10.0
+KUBE_ROUTER_BINARY  := $(TOOLS)/kube-router-$(KUBE_ROUTER_VERSION)/kube-router
 # Debian 12's crun is too old for containerd 2.
 CRUN_VERSION       := 1.27
 CRUN_BINARY        := $(TOOLS)/crun-$(CRUN_VERSION)/bin/crun
@@ -135,6 +138,9 @@ $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D); mkdir -p $(TOOLS)
 	cp -r --no-preserve=mode $(call download,github.com/openkruise/kruise@$(OPENKRUISE_VERSION)) $(@D)
 	cd $(@D) && GOWORK=off go build -mod=mod -o manager .
+
+$(KUBE_ROUTER_BINARY):
+	GOBIN=$(@D) go install github.com/cloudnativelabs/kube-router/v2/cmd/kube-router@$(KUBE_ROUTER_VERSION)
 
 $(TOOLS)/golangci-lint:
 	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

@@ -65,6 +65,14 @@ func restricts(policy *apis.StoredOnlyObject, groups []podGroup) bool {
 	})
 }
 
+// enforcesPolicies reports whether the pods run kube-router's policy controller, as in the security guide. Kubernetes has no
+// object that announces such a controller, so other controllers are not recognized.
+func (g podGroup) enforcesPolicies() bool {
+	return g.template.Spec.HostNetwork && slices.ContainsFunc(g.template.Spec.Containers, func(c corev1.Container) bool {
+		return c.Name == "kube-router" && slices.Contains(slices.Concat(c.Command, c.Args), "--run-firewall=true")
+	})
+}
+
 func declaredPorts(groups []podGroup, namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
 	for _, g := range groups {
 		if g.owner.GetNamespace() == namespace && selector.Matches(labels.Set(g.template.Labels)) {

@@ -61,7 +61,7 @@ func (m *Manifest) hasEffect(ref Ref) bool {
 
 func (m *Manifest) isServedByAPI(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.Kind, ".")
-	return !m.isReconciled(ref) && kind != "NetworkPolicy" &&
+	return !m.isReconciled(ref) &&
 		apis.CanWorkStandalone(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
 		slices.ContainsFunc(m.StoredOnly, func(o objects.Object) bool { return o.GetName() == ref.Name })
 }

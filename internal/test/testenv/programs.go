@@ -53,6 +53,25 @@ func KubeProxy(ctx context.Context, version, program string) (v1.Image, error) {
 	return mutate.AppendLayers(image, layer)
 }
 
+// KubeRouter builds an image of a kube-router binary, with the host's ipset, iptables and iptables extensions.
+func KubeRouter(ctx context.Context, program string) (v1.Image, error) {
+	image, err := ImageWithPrograms(ctx, "1", program,
+		"/usr/sbin/ipset", "/usr/sbin/iptables", "/usr/sbin/iptables-save", "/usr/sbin/iptables-restore")
+	if err != nil {
+		return nil, err
+	}
+	extensions, _ := filepath.Glob("/usr/lib/*/xtables/*.so") // the pattern is valid
+	files, err := hostFiles(ctx, extensions)
+	if err != nil {
+		return nil, fmt.Errorf("cannot collect the extensions of iptables: %w", err)
+	}
+	layer, err := buildLayer(files)
+	if err != nil {
+		return nil, err
+	}
+	return mutate.AppendLayers(image, layer)
+}
+
 func programFiles(ctx context.Context, path string) ([]entry, error) {
 	program, err := elf.Open(path)
 	if err != nil {
