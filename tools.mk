@@ -52,6 +52,8 @@ SERVERS        := nginx haproxy docker-registry
 PROMETHEUS_DIR := $(BIN)/prometheus
 # Pebble is the ACME server that issues the certificates of the HTTPS guide.
 PEBBLE_DIR     := $(BIN)/pebble
+# Installing sshd would open this machine to logins.
+SSHD_DIR       := $(BIN)/sshd
 # Installing podman would enable services and add a CNI network, so only its dependencies are installed.
 PODMAN_DIR      := $(BIN)/podman
 PODMAN_PACKAGES := conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4
@@ -79,6 +81,9 @@ deps: ## install the Debian packages that are missing
 
 $(PROMETHEUS_DIR)/usr/bin/prometheus:
 	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
+
+$(SSHD_DIR)/usr/sbin/sshd:
+	@echo "==> unpacking sshd"; $(call unpack,openssh-server,$(SSHD_DIR))
 
 $(PEBBLE_DIR)/usr/bin/pebble:
 	@echo "==> unpacking Pebble"; $(call unpack,pebble,$(PEBBLE_DIR))

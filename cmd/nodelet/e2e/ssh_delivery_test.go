@@ -1,13 +1,19 @@
 package e2e
 
 import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // sshStandIn does what ssh and sshd do with a command: it joins the words, and runs them in a new shell, in another directory and
@@ -32,4 +38,56 @@ func TestRealDeliveryOverSSH(t *testing.T) {
 	cutUpload := strings.Replace(checkedUpload, "| ssh", "| head -c 400 | ssh", 1)
 	require.Equal(t, "gzip: stdin: unexpected end of file", strings.TrimSpace(n.mustRun("! { "+cutUpload+"; } 2>&1")), "apply does not run")
 	require.Equal(t, "Welcome to the shop\n", n.mustRun("curl http://192.0.2.7:8080"))
+}
+
+// sshAccounts gives the test's mount namespace the user deploy, who logs in with /run/ssh/key, and may run one program with sudo.
+const sshAccounts = `mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/sshd /run/ssh; mkdir -m 777 /run/ssh/out; cd /run/ssh
+	{ grep -v '^sshd:\|^deploy:' /etc/passwd; echo 'sshd:*:64001:65534::/run/sshd:/bin/false'; echo 'deploy:*:64002:65534::/:/bin/sh'; } > passwd
+	printf 'Defaults use_pty\ndeploy ALL=(ALL) NOPASSWD: %s\n' > sudoers; chmod 440 sudoers
+	mount --bind passwd /etc/passwd; mount --bind sudoers /etc/sudoers
+	ssh-keygen -q -t ed25519 -N '' -f key; ssh-keygen -q -t ed25519 -N '' -f host
+	printf 'HostKey /run/ssh/host\nAuthorizedKeysFile /run/ssh/key.pub\n' > config`
+
+// TestInteropBrokenUpload sends manifests through OpenSSH and sudo. The client runs sshd as its proxy, so no port is opened.
+func TestInteropBrokenUpload(t *testing.T) {
+	needs.Isolation(t)
+	sshd := os.Getenv("E2E_SSHD")
+	if sshd == "" {
+		t.Skip("run it with make test-interop")
+	}
+	if !unshare.Test(t, unshare.Mounts, binaryVariable+"="+binary(t)) {
+		return
+	}
+	dir := t.TempDir()
+	runShell(t, fmt.Sprintf(sshAccounts, binary(t)))
+	apply := fmt.Sprintf("sudo %s apply --name shop -f - --static-pod-path %s", binary(t), dir)
+	ssh := func(command string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), "ssh", "-F", os.DevNull, "-i", "/run/ssh/key", "-o", "BatchMode=yes",
+			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile="+os.DevNull, "-o", "ProxyCommand="+sshd+" -i -f /run/ssh/config",
+			"deploy@edge1", command)
+	}
+	awaitFile := func(name string) {
+		require.Eventually(t, func() bool { _, err := os.Stat("/run/ssh/out/" + name); return err == nil }, time.Minute, 10*time.Millisecond)
+	}
+	const fragment = "{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}\n"
+	whole := ssh(apply)
+	whole.Stdin = strings.NewReader(fragment + "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: second}}\n")
+	out, err := whole.CombinedOutput()
+	require.NoError(t, err, string(out))
+
+	// head takes the first line of the upload, which shows that the fragment has arrived with it.
+	broken := ssh("head -c 2 > /dev/null; touch /run/ssh/out/arrived; " + apply + "; touch /run/ssh/out/ended")
+	upload, err := broken.StdinPipe()
+	require.NoError(t, err)
+	require.NoError(t, broken.Start())
+	_, err = fmt.Fprint(upload, "#\n"+fragment)
+	require.NoError(t, err)
+	awaitFile("arrived")
+	require.NoError(t, broken.Process.Kill())
+	require.Error(t, broken.Wait())
+	awaitFile("ended")
+
+	installed, err := os.ReadFile(filepath.Join(dir, "shop.app.yaml"))
+	require.NoError(t, err)
+	require.Contains(t, string(installed), "second")
 }
