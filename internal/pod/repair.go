@@ -41,18 +41,21 @@ func writerIdleOnlyIn(spec, other *corev1.PodSpec) string {
 			continue
 		}
 		same, _ := Find(other, c.Name)
-		if (same != nil && !isIdle(same)) || (same == nil && !isToolbox(spec, c)) {
+		if (same != nil && !isIdle(same)) || (same == nil && !accompaniesServerEdit(c, spec, other)) {
 			return c.Name
 		}
 	}
 	return ""
 }
 
-// isToolbox reports whether an idle container runs beside a server that writes to a durable volume. Adding or removing such a
-// container repairs nothing, and must not keep a bad release of the server from going back.
-func isToolbox(spec *corev1.PodSpec, idle *corev1.Container) bool {
-	isServer := func(c corev1.Container) bool { return WritesDurableVolume(spec, &c) && !isIdle(&c) }
-	return KindOf(spec, idle.Name) != KindInit && slices.ContainsFunc(spec.Containers, isServer)
+// accompaniesServerEdit reports whether an idle container, which only spec has, runs beside a server that writes to a durable volume
+// and differs in other. Such an edit is a release of that server, which must be able to go back.
+func accompaniesServerEdit(idle *corev1.Container, spec, other *corev1.PodSpec) bool {
+	return KindOf(spec, idle.Name) != KindInit && slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
+		same, _ := Find(other, c.Name)
+		isServer := WritesDurableVolume(spec, &c) && !isIdle(&c)
+		return isServer && (same == nil || WholeContainerHash(same) != WholeContainerHash(&c))
+	})
 }
 
 var (
