@@ -340,7 +340,6 @@ func TestRealDNSWithoutGateway(t *testing.T) {
 // A start script that edits both files, as a VPN client's script does, must find them as in a new pod after a swap.
 func TestRealSwapUndoesEditsOfNetworkFiles(t *testing.T) {
 	needs.Isolation(t)
-	t.Parallel()
 	if !inPrivateNetns(t) {
 		return
 	}
