@@ -62,6 +62,8 @@ func TestKubeAPIServesNetworkPoliciesWithTheirDefaults(t *testing.T) {
 	m := source.Parse("/m", []byte(`---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: empty}}
 ---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: invalid}, spec: {ingress: [{ports: [{protocol: HTTP}]}]}}
+---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: web},
   spec: {ingress: [{ports: [{port: 80}]}], egress: [{ports: [{port: 53, protocol: UDP}, {port: 443}]}]}}
 `))

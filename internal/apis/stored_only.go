@@ -36,9 +36,9 @@ type StoredOnlyObject struct {
 	Typed runtime.Object
 	// Defines is the resource of a valid CustomResourceDefinition.
 	Defines *Resource
-	// Undecodable is why the Go type of a built-in kind cannot decode the object, or "". The API must not serve such an object: a
-	// client would fail to decode the whole list.
-	Undecodable string
+	// Unservable is why the API must not serve the object, or "". A client would fail to decode the whole list, or a policy controller
+	// would stop enforcing the other policies.
+	Unservable string
 }
 
 // The stored-only kinds that nodelet reads, as KindOf returns them.
@@ -90,7 +90,7 @@ func (o *StoredOnlyObject) UnmarshalJSON(data []byte) error {
 	for _, name := range []string{"apiVersion", "kind", "metadata"} {
 		delete(o.Fields, name)
 	}
-	o.Undecodable = o.whyUndecodable()
+	o.Unservable = o.whyUnservable()
 	if KindOf(o) == KindCRD {
 		o.Defines = definedResource(o.Fields["spec"])
 	}

@@ -44,9 +44,9 @@ func newBuiltin(kind schema.GroupVersionKind) runtime.Object {
 	return object
 }
 
-// whyUndecodable returns the value for StoredOnlyObject.Undecodable. It tries each version, because the API serves the same
+// whyUnservable returns the value for StoredOnlyObject.Unservable. It tries each version, because the API serves the same
 // fields in all of them.
-func (o *StoredOnlyObject) whyUndecodable() string {
+func (o *StoredOnlyObject) whyUnservable() string {
 	r, builtin := BuiltinResource(o.GroupKind())
 	if !builtin {
 		return ""
@@ -58,7 +58,12 @@ func (o *StoredOnlyObject) whyUndecodable() string {
 		err = kjson.UnmarshalCaseSensitivePreserveInts(body, newBuiltin(r.WithVersion(r.Versions[i])))
 	}
 	if err != nil {
-		return err.Error()
+		return "clients could not decode it: " + err.Error()
+	}
+	if KindOf(o) == KindNetworkPolicy {
+		if err := checkNetworkPolicySpec(o.Fields["spec"]); err != nil {
+			return "it is invalid: " + err.Error()
+		}
 	}
 	return ""
 }

@@ -17,7 +17,7 @@ func TestEachBuiltinKindIsDecodedWithItsGoType(t *testing.T) {
 				if err := o.UnmarshalJSON(fmt.Appendf(nil, `{"apiVersion": %q, "kind": %q, %q: 1.5}`, kind.GroupVersion(), kind.Kind, field)); err != nil {
 					return err.Error()
 				}
-				return o.Undecodable
+				return o.Unservable
 			}
 			field := jsonNames(reflect.TypeOf(newBuiltin(kind)).Elem())[3] // the first after the header
 			require.Contains(t, whyUndecodable(field), field, kind)

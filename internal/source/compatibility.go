@@ -80,8 +80,8 @@ func (c compatChecker) update(removed, added []objects.Object) {
 			return groups()
 		})
 		reason := apis.ReasonNeedsCluster
-		if stored, ok := o.(*apis.StoredOnlyObject); ok && stored.Undecodable != "" {
-			reason, difference = apis.ReasonMalformed, "not served, because clients could not decode it: "+stored.Undecodable
+		if stored, ok := o.(*apis.StoredOnlyObject); ok && stored.Unservable != "" {
+			reason, difference = apis.ReasonMalformed, "not served, because "+stored.Unservable
 		}
 		if difference != "" {
 			kind, _, _ := strings.Cut(apis.KindOf(o), ".")

@@ -24,7 +24,7 @@ func (p *projection) addStoredOnly() {
 		}
 	}
 	for _, o := range all {
-		if o.Undecodable != "" {
+		if o.Unservable != "" {
 			continue
 		}
 		if o = objects.Copy(o); clusterScoped[o.GroupKind()] {
