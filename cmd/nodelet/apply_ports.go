@@ -33,7 +33,7 @@ func warnTakenPorts(ctx context.Context, agent *client.Client, c *config.Configu
 	after := slices.Concat(defaultedServices(plan.Kept), fromURL, inputs)
 	clusterIPs, _ := netip.ParsePrefix(c.Services.ClusterIPRange) // it was validated
 	for _, p := range services.NewlyTakenPorts(before, after, stored, services.Ranges{ClusterIPs: clusterIPs}) {
-		plan.Warnings = append(plan.Warnings, fmt.Sprintf("Service %s: %s, which keeps it; %s", p.Service, p.Cause, p.Remedy))
+		plan.Warnings = append(plan.Warnings, fmt.Sprintf("Service %s would not get its port: %s; %s", p.Service, p.Cause, p.Remedy))
 	}
 }
 

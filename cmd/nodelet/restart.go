@@ -34,7 +34,9 @@ ready before the next restarts. The pod keeps its sandbox, addresses and volumes
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
 restart one after another. A SidecarSet restarts only its sidecars, as it would update them.
 A workload's pod with a native sidecar, or with a privileged or NET_ADMIN container, gets a
-new sandbox and address if all its containers restart, and its sidecars then stop last.
+new sandbox and address if all its containers restart, and its sidecars then stop last. If it has
+a native sidecar and an init container that writes to an emptyDir, it is replaced instead, and
+loses its emptyDirs. The pods of Jobs always restart in place.
 For a Helm hook that has failed, job/NAME runs the hook again.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
