@@ -262,7 +262,9 @@ func (c *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 		Devices: c.Devices, Ports: ports,
 	}
 	podVolumes := workerdeps.Volumes{
-		Mounter: volumes.Mounter{Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain},
+		Mounter: volumes.Mounter{
+			Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain, ServiceHosts: c.Services.Hosts,
+		},
 		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, DNS: c.PodDNS,
 	}
 	return podworkers.Config{

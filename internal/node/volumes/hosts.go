@@ -21,19 +21,23 @@ const hostsMax = 4 << 20
 
 func (m *Manager) hostsFile(uid types.UID) string { return filepath.Join(m.PodDir(uid), "etc-hosts") }
 
+// HostsText returns the content of a pod's hosts file. It is called while no other write can happen, so that the content cannot be
+// older than an update of the Services that it overwrites.
+type HostsText func() string
+
 // createHosts creates a pod's hosts file. It leaves an existing file alone, because the new container's predecessor may still run.
-func (m *Manager) createHosts(uid types.UID, text string) error {
+func (m *Manager) createHosts(uid types.UID, text HostsText) error {
 	m.hostsMu.Lock()
 	defer m.hostsMu.Unlock()
 	if _, err := os.Lstat(m.hostsFile(uid)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return replaceFile(m.hostsFile(uid), []byte(text), 0o644)
+	return replaceFile(m.hostsFile(uid), []byte(text()), 0o644)
 }
 
 // resetHosts replaces the whole content of a pod's hosts file, if it has such a file.
-func (m *Manager) resetHosts(uid types.UID, text string) error {
-	return m.editHosts(uid, func(string) string { return text })
+func (m *Manager) resetHosts(uid types.UID, text HostsText) error {
+	return m.editHosts(uid, func(string) string { return text() })
 }
 
 // UpdateHosts replaces the block of Services in a pod's hosts file, if it has such a file, and keeps all other lines.

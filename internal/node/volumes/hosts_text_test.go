@@ -14,14 +14,15 @@ import (
 func TestHostsTextHasServicesAfterThePodsOwnLines(t *testing.T) {
 	const services = "10.96.0.2\tdb.shop\tdb\n10.96.0.3\tweb\n10.96.0.4\tcache\n"
 	const withoutOwnNames = servicesBegin + "10.96.0.2\tdb.shop\n10.96.0.4\tcache\n" + servicesEnd
-	m := Mounter{Manager: New(Options{Root: t.TempDir()}), ClusterDomain: "cluster.local", ServiceHosts: services}
+	m := Mounter{Manager: New(Options{Root: t.TempDir()}), ClusterDomain: "cluster.local"}
+	m.ServiceHosts = func(string) string { return services }
 	textFor := func(policy corev1.DNSPolicy, hostNetwork bool) string {
 		text, err := m.hostsText(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{
 			Subdomain: "front", HostAliases: []corev1.HostAlias{{IP: "192.0.2.9", Hostnames: []string{"DB"}}},
 			DNSPolicy: policy, HostNetwork: hostNetwork,
 		}}, []string{"192.0.2.1"})
 		require.NoError(t, err)
-		return text
+		return text()
 	}
 	own := textFor(corev1.DNSNone, false)
 	require.Contains(t, own, "192.0.2.1\tweb.front.shop.svc.cluster.local\tweb\n")

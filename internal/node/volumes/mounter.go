@@ -19,8 +19,8 @@ type Mounter struct {
 	// SubPaths expands the subPathExpr of each volume mount of a container.
 	SubPaths      func(p *corev1.Pod, container string, podIPs []string) ([]string, error)
 	ClusterDomain string
-	// ServiceHosts are further lines for the hosts file.
-	ServiceHosts string
+	// ServiceHosts returns the lines of Services for the hosts files of a namespace. It may be nil.
+	ServiceHosts func(namespace string) string
 }
 
 // Mounts prepares and returns the mounts of a container.
@@ -43,7 +43,7 @@ func (m Mounter) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 // ResetHosts writes the whole hosts file of a pod, and so undoes the edits of its containers.
 func (m Mounter) ResetHosts(_ context.Context, p *corev1.Pod, ips []string) error {
 	text, err := m.hostsText(p, ips)
-	if err != nil || text == "" {
+	if err != nil || text == nil {
 		return err
 	}
 	if err := m.resetHosts(p.UID, text); err != nil {
@@ -52,20 +52,26 @@ func (m Mounter) ResetHosts(_ context.Context, p *corev1.Pod, ips []string) erro
 	return nil
 }
 
-// hostsText returns the content of a pod's hosts file, or "" for a pod without an address.
-func (m Mounter) hostsText(p *corev1.Pod, ips []string) (string, error) {
+// hostsText returns the content of a pod's hosts file, or nil for a pod without an address.
+func (m Mounter) hostsText(p *corev1.Pod, ips []string) (HostsText, error) {
 	var node []byte
 	if p.Spec.HostNetwork {
 		var err error
 		if node, err = readlimit.File("/etc/hosts", readlimit.System); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", pod.Errorf(pod.ClassUnknown, convert.ReasonContainerConfig, "cannot read the hosts file of the node: %w", err)
+			return nil, pod.Errorf(pod.ClassUnknown, convert.ReasonContainerConfig, "cannot read the hosts file of the node: %w", err)
 		}
 	} else if len(ips) == 0 {
-		return "", nil
+		return nil, nil
 	}
-	text := convert.HostsFile(m.withSandboxName(p), ips, string(node), m.ClusterDomain)
-	if block := servicesBlock(p, text, m.ServiceHosts); block != "" {
-		text += "\n" + block
-	}
-	return text, nil
+	ownLines := convert.HostsFile(m.withSandboxName(p), ips, string(node), m.ClusterDomain)
+	return func() string {
+		services := ""
+		if m.ServiceHosts != nil {
+			services = m.ServiceHosts(p.Namespace)
+		}
+		if block := servicesBlock(p, ownLines, services); block != "" {
+			return ownLines + "\n" + block
+		}
+		return ownLines
+	}, nil
 }

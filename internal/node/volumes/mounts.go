@@ -25,8 +25,8 @@ type Request struct {
 	Pod       *corev1.Pod
 	Container string
 	Attempt   uint32
-	// HostsText is the text of the pod's hosts file, if that file does not exist yet; "" mounts none.
-	HostsText string
+	// HostsText is the text of the pod's hosts file, if that file does not exist yet; nil mounts none.
+	HostsText HostsText
 	// SubPaths has the expanded subPath of each volume mount. If nil, the spec's are used.
 	SubPaths []string
 }
@@ -67,7 +67,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		}
 		mounts = append(mounts, device)
 	}
-	if r.HostsText != "" && !mountedPaths[hostsPath] {
+	if r.HostsText != nil && !mountedPaths[hostsPath] {
 		if err := m.createHosts(r.Pod.UID, r.HostsText); err != nil {
 			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(r.Pod), err)
 		}

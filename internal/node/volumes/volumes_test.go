@@ -243,7 +243,7 @@ func TestMounts(t *testing.T) {
 		corev1.VolumeMount{Name: "e", MountPath: "e/"},
 	)
 	require.NoError(t, m.SetUp(t.Context(), p))
-	got, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 3, HostsText: "127.0.0.1 localhost\n"})
+	got, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 3, HostsText: fixedHosts("127.0.0.1 localhost\n")})
 	require.NoError(t, err)
 	dir, none := m.PodDir(uid), corev1.MountPropagationNone
 	require.Equal(t, []pod.Mount{
@@ -255,7 +255,7 @@ func TestMounts(t *testing.T) {
 	require.Equal(t, fs.FileMode(0o644), modeOf(t, got[2].HostPath))
 	require.Equal(t, fs.FileMode(0o666), modeOf(t, got[3].HostPath))
 
-	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 4, HostsText: "new\n"})
+	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 4, HostsText: fixedHosts("new\n")})
 	require.NoError(t, err)
 	text, err := os.ReadFile(got[2].HostPath)
 	require.NoError(t, err)
@@ -267,7 +267,7 @@ func TestMounts(t *testing.T) {
 
 	p.Spec.Containers[0].VolumeMounts[0].MountPath = "/etc//hosts"
 	p.Spec.Containers[0].VolumeMounts[1].MountPath = "/dev/termination-log"
-	got, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", HostsText: "x"})
+	got, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", HostsText: fixedHosts("x")})
 	require.NoError(t, err)
 	require.Len(t, got, 2, "the container's mounts override the generated ones")
 
