@@ -11,26 +11,15 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// DefaultNetworkPolicySpec returns the spec of a NetworkPolicy with the defaults of the API server, on which policy controllers rely.
-// spec may be nil. A spec that cannot be decoded is returned as it is.
-func DefaultNetworkPolicySpec(spec json.RawMessage) json.RawMessage {
-	var policy networkingv1.NetworkPolicy
-	if spec != nil && kjson.UnmarshalCaseSensitivePreserveInts(spec, &policy.Spec) != nil {
-		return spec
-	}
-	networkingapi.SetObjectDefaults_NetworkPolicy(&policy)
-	defaulted, _ := json.Marshal(&policy.Spec) // API types always encode
-	return defaulted
-}
-
-// checkNetworkPolicySpec returns the first error for which the API server would reject a spec, which may be nil.
-func checkNetworkPolicySpec(spec json.RawMessage) error {
+// defaultNetworkPolicySpec returns the spec of a NetworkPolicy with the defaults of the API server, or the first error for which that
+// server would reject it. spec may be nil.
+func defaultNetworkPolicySpec(spec json.RawMessage) (json.RawMessage, error) {
 	var policy networkingv1.NetworkPolicy
 	if spec != nil {
 		if unknownFields, err := kjson.UnmarshalStrict(spec, &policy.Spec); err != nil {
-			return err
+			return nil, err
 		} else if len(unknownFields) > 0 {
-			return unknownFields[0]
+			return nil, unknownFields[0]
 		}
 	}
 	networkingapi.SetObjectDefaults_NetworkPolicy(&policy)
@@ -39,7 +28,7 @@ func checkNetworkPolicySpec(spec json.RawMessage) error {
 		return networkingvalidation.ValidateNetworkPolicySpec(&p.Spec, options, field.NewPath("spec"))
 	}
 	if errs := validateAs(&policy, networkingapi.Convert_v1_NetworkPolicy_To_networking_NetworkPolicy, validate); len(errs) > 0 {
-		return errs[0]
+		return nil, errs[0]
 	}
-	return nil
+	return json.Marshal(&policy.Spec)
 }

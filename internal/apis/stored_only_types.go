@@ -44,9 +44,9 @@ func newBuiltin(kind schema.GroupVersionKind) runtime.Object {
 	return object
 }
 
-// whyUnservable returns the value for StoredOnlyObject.Unservable. It tries each version, because the API serves the same
+// whyUndecodable returns a value for StoredOnlyObject.Unservable. It tries each version, because the API serves the same
 // fields in all of them.
-func (o *StoredOnlyObject) whyUnservable() string {
+func (o *StoredOnlyObject) whyUndecodable() string {
 	r, builtin := BuiltinResource(o.GroupKind())
 	if !builtin {
 		return ""
@@ -59,11 +59,6 @@ func (o *StoredOnlyObject) whyUnservable() string {
 	}
 	if err != nil {
 		return "clients could not decode it: " + err.Error()
-	}
-	if KindOf(o) == KindNetworkPolicy {
-		if err := checkNetworkPolicySpec(o.Fields["spec"]); err != nil {
-			return "it is invalid: " + err.Error()
-		}
 	}
 	return ""
 }

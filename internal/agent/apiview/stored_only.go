@@ -30,8 +30,8 @@ func (p *projection) addStoredOnly() {
 		if o = objects.Copy(o); clusterScoped[o.GroupKind()] {
 			o.Namespace = ""
 		}
-		if apis.KindOf(o) == apis.KindNetworkPolicy { // here, so that the stored object stays as declared
-			o.Fields = map[string]json.RawMessage{"spec": apis.DefaultNetworkPolicySpec(o.Fields["spec"])}
+		if o.DefaultedSpec != nil {
+			o.Fields = map[string]json.RawMessage{"spec": o.DefaultedSpec}
 		}
 		p.add(o.APIVersion, o.Kind, o)
 		if m := p.historyOf(o.UID); o.Fields["spec"] != nil { // controllers skip updates that keep the generation
