@@ -38,7 +38,8 @@ func RestartNeedsNewSandbox(p *corev1.Pod, containers []string) bool {
 		c, _ := Find(&p.Spec, name)
 		return CanChangePodNetwork(&p.Spec, c)
 	})
-	return mayLeaveSandbox(p, containers) && (changesNetwork || hasNativeSidecar(&p.Spec) && !InitFillsEmptyDir(&p.Spec))
+	needsNewSandbox := changesNetwork || (hasNativeSidecar(&p.Spec) && !InitFillsEmptyDir(&p.Spec))
+	return mayLeaveSandbox(p, containers) && needsNewSandbox
 }
 
 // RestartNeedsNewPod reports whether a requested restart replaces a pod, because its native sidecar must stop last, and an init
@@ -60,11 +61,9 @@ func hasNativeSidecar(spec *corev1.PodSpec) bool {
 // InitFillsEmptyDir reports whether a regular init container can write to an emptyDir. Its second run on that emptyDir could overwrite
 // the program's data, or fail for good, as git clone does.
 func InitFillsEmptyDir(spec *corev1.PodSpec) bool {
-	writesEmptyDir := func(m corev1.VolumeMount) bool {
-		return !m.ReadOnly && slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name && IsEmptyDir(&v) })
-	}
 	return slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool {
-		return !IsSidecar(&c) && slices.ContainsFunc(c.VolumeMounts, writesEmptyDir)
+		isWrittenEmptyDir := func(v corev1.Volume) bool { return IsEmptyDir(&v) && writesVolume(&c, v.Name) }
+		return !IsSidecar(&c) && slices.ContainsFunc(spec.Volumes, isWrittenEmptyDir)
 	})
 }
 

@@ -19,14 +19,8 @@ type injector struct {
 	controllers Controllers
 }
 
-func (in *injector) revisions() injection.RevisionIndex {
-	revisions, _ := in.controllers.SidecarRevisions()
-	return revisions
-}
-
-// inject returns the pod with the given sidecars, and validates the result.
-func (in *injector) inject(desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
-	return injection.InjectValid(desired, sidecars, in.revisions())
+func (in *injector) rules() updateRules {
+	return updateRules{node: in.node, controllers: in.controllers}
 }
 
 // injectNewPod injects the matching sets into a new pod, and also returns the versions that were chosen.
@@ -38,7 +32,7 @@ func (in *injector) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev
 	if _, stored := in.controllers.SidecarRevisions(); len(sidecars) > 0 && !stored {
 		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
 	}
-	out, err := in.inject(desired, sidecars)
+	out, err := in.rules().inject(desired, sidecars)
 	if err != nil {
 		return nil, sidecars, err
 	}
@@ -57,7 +51,7 @@ func (in *injector) injectOrphan(desired *corev1.Pod, o pod.Observation, now pod
 		out, sidecars, err = in.injectNewPod(desired, now)
 	} else {
 		sidecars = in.controllers.SidecarsOfOrphan(desired, o, now)
-		out, err = in.inject(desired, sidecars)
+		out, err = in.rules().inject(desired, sidecars)
 	}
 	if err != nil {
 		message := "Adopted the running pod without its sidecars: " + err.Error()
@@ -74,7 +68,8 @@ func (in *injector) restore(stored pod.Instance, now pod.Timestamp) pod.Instance
 	if request, failed := in.controllers.JobFailure(stored.Submitted); failed && stored.Record.Stop == nil {
 		stored.Record = plan.RequestStop(stored.Record, stored.Pod, request, now)
 	}
-	stored.Sidecars = injection.DeriveResourcesAndEnv(stored.Submitted, stored.Sidecars, in.revisions()) // older checkpoints lack these
+	// Older checkpoints lack these values.
+	stored.Sidecars = injection.DeriveResourcesAndEnv(stored.Submitted, stored.Sidecars, in.rules().revisions())
 	pins := in.controllers.PinsFor(stored.Submitted, stored.Sidecars)
 	pins.Outdated = pod.PinsOf(stored.Pod).Outdated
 	stored.Pod = pod.WithPins(stored.Pod, pins)
@@ -83,5 +78,5 @@ func (in *injector) restore(stored pod.Instance, now pod.Timestamp) pod.Instance
 
 // renderUpdate returns the pod after an in-place update to the given spec and sidecars.
 func (in *injector) renderUpdate(instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
-	return updateRules{node: in.node, controllers: in.controllers}.render(instance, desired, sidecars)
+	return in.rules().render(instance, desired, sidecars)
 }

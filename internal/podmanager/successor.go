@@ -121,8 +121,7 @@ func (r updateRules) compareWithNew(update *updatePlan, instance *Instance, desi
 		update.replaceReason = "it was evicted"
 		return
 	}
-	revisions, _ := r.controllers.SidecarRevisions()
-	update.sidecars = injection.RecomputeResourcesAndEnv(desired, instance.Sidecars, revisions)
+	update.sidecars = injection.RecomputeResourcesAndEnv(desired, instance.Sidecars, r.revisions())
 	var fresh *corev1.Pod
 	freshSidecars, err := r.controllers.SidecarsFor(desired, now)
 	if err == nil {
@@ -148,9 +147,14 @@ func (r updateRules) runningPod(instance *Instance) specdiff.RunningPod {
 	return specdiff.RunningPod{Pod: instance.resize.desired, Observed: instance.Report.Observed, ConfigHash: r.node.ConfigHash}
 }
 
-func (r updateRules) inject(desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
+func (r updateRules) revisions() injection.RevisionIndex {
 	revisions, _ := r.controllers.SidecarRevisions()
-	return injection.InjectValid(desired, sidecars, revisions)
+	return revisions
+}
+
+// inject returns the pod with the given sidecars, and validates the result.
+func (r updateRules) inject(desired *corev1.Pod, sidecars pod.Sidecars) (*corev1.Pod, error) {
+	return injection.InjectValid(desired, sidecars, r.revisions())
 }
 
 // render returns the pod after an in-place update to the given spec and sidecars.
