@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -34,7 +35,13 @@ func TestWhichStartsUndoAnEditOfTheHostsFile(t *testing.T) {
 		"swap":             {func(r *webFixture) { r.startRollout("image main 2") }, false},
 		"crash":            {crash("helper"), false},
 		"injected sidecar": {crash("log"), true},
-		"agent restart":    {func(r *webFixture) { r.restart() }, true},
+		"debug container": {func(r *webFixture) {
+			debugger := corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debugger", Image: "tools:1"}}
+			require.NoError(r, r.a.Inspection().AddDebugContainer(r.Context(), r.uid("web-0"), debugger))
+			r.advance(time.Minute)
+			require.Contains(r, r.images("web-0"), "debugger=")
+		}, true},
+		"agent restart": {func(r *webFixture) { r.restart() }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWebApp(t, newWebApp("StatefulSet").edit("label logs v2"), func(r *webFixture) {
