@@ -350,7 +350,8 @@ func TestRealSwapUndoesEditsOfNetworkFiles(t *testing.T) {
 		n.start()
 		const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1,
   dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.53]}, containers: [{name: main, image: %q, command: [sh, -c,
-    "echo options rotate >> /etc/resolv.conf; echo 192.0.2.9 mine >> /etc/hosts; cat /etc/resolv.conf /etc/hosts; echo end; sleep 9999"]}, %s]}}`
+    "echo options rotate >> /etc/resolv.conf; echo 192.0.2.9 mine >> /etc/hosts;
+    cat /etc/resolv.conf /etc/hosts; echo end; sleep 9999"]}, %s]}}`
 		others := map[string]string{"alone": "", "shared": fmt.Sprintf(`{name: vpn, image: %q, command: [sleep, "9999"]}`, imageOne)}
 		for name, edits := range map[string]int{"alone": 1, "shared": 2} {
 			var log string

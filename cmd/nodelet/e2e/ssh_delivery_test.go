@@ -42,7 +42,8 @@ func TestRealDeliveryOverSSH(t *testing.T) {
 
 // sshAccounts gives the test's mount namespace the user deploy, who logs in with /run/ssh/key, and may run one program with sudo.
 const sshAccounts = `mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/sshd /run/ssh; mkdir -m 777 /run/ssh/out; cd /run/ssh
-	{ grep -v '^sshd:\|^deploy:' /etc/passwd; echo 'sshd:*:64001:65534::/run/sshd:/bin/false'; echo 'deploy:*:64002:65534::/:/bin/sh'; } > passwd
+	{ grep -v '^sshd:\|^deploy:' /etc/passwd; echo 'sshd:*:64001:65534::/run/sshd:/bin/false'
+	  echo 'deploy:*:64002:65534::/:/bin/sh'; } > passwd
 	printf 'Defaults use_pty\ndeploy ALL=(ALL) NOPASSWD: %s\n' > sudoers; chmod 440 sudoers
 	mount --bind passwd /etc/passwd; mount --bind sudoers /etc/sudoers
 	ssh-keygen -q -t ed25519 -N '' -f key; ssh-keygen -q -t ed25519 -N '' -f host

@@ -18,7 +18,8 @@ func TestRealOnlySocketsThatReceiveIPv4TakeAPort(t *testing.T) {
 	if !unshare.Test(t, unshare.Network) {
 		return
 	}
-	out, err := exec.Command("sh", "-ec", "ip link set lo up; ip addr add 192.0.2.7 dev lo; ip addr add 2001:db8::7 dev lo nodad").CombinedOutput()
+	const addresses = "ip link set lo up; ip addr add 192.0.2.7 dev lo; ip addr add 2001:db8::7 dev lo nodad"
+	out, err := exec.Command("sh", "-ec", addresses).CombinedOutput()
 	require.NoError(t, err, string(out))
 	want := map[services.LocalPort]bool{}
 	// Go sets IPV6_V6ONLY for the networks tcp6 and udp6, and clears it for tcp and udp.

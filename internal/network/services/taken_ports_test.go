@@ -17,6 +17,9 @@ func TestOnlyANewRequestForATakenPortIsReported(t *testing.T) {
 		udp      = "{type: NodePort, ports: [{port: 80, nodePort: 30080, protocol: UDP}]}"
 		balancer = "{type: LoadBalancer, ports: [{port: 80}]}"
 		internal = "{ports: [{port: 80}]}"
+
+		bHoldsNodePort = "a: nodePort 30080 belongs to Service shop/b"
+		bHoldsHostPort = "a: host port 80 is used by Service shop/b"
 	)
 	list := func(specs [2]string) (out []*corev1.Service) {
 		for i, spec := range specs {
@@ -32,11 +35,11 @@ func TestOnlyANewRequestForATakenPortIsReported(t *testing.T) {
 		stored        map[types.NamespacedName]Allocation
 		want          string
 	}{
-		"node port":              {before: [2]string{"", fixed}, after: [2]string{fixed, fixed}, want: "a: nodePort 30080 belongs to Service shop/b"},
-		"LoadBalancer":           {before: [2]string{"", balancer}, after: [2]string{balancer, balancer}, want: "a: host port 80 is used by Service shop/b"},
+		"node port":              {before: [2]string{"", fixed}, after: [2]string{fixed, fixed}, want: bHoldsNodePort},
+		"LoadBalancer":           {before: [2]string{"", balancer}, after: [2]string{balancer, balancer}, want: bHoldsHostPort},
 		"both are new":           {after: [2]string{fixed, fixed}, want: "b: nodePort 30080 belongs to Service shop/a"},
-		"edit":                   {before: [2]string{other, fixed}, after: [2]string{fixed, fixed}, want: "a: nodePort 30080 belongs to Service shop/b"},
-		"allocated port":         {[2]string{"", anyPort}, [2]string{fixed, anyPort}, bHas30080, "a: nodePort 30080 belongs to Service shop/b"},
+		"edit":                   {before: [2]string{other, fixed}, after: [2]string{fixed, fixed}, want: bHoldsNodePort},
+		"allocated port":         {[2]string{"", anyPort}, [2]string{fixed, anyPort}, bHas30080, bHoldsNodePort},
 		"holder names its port":  {before: [2]string{"", anyPort}, after: [2]string{"", fixed}, stored: bHas30080},
 		"earlier conflict":       {before: [2]string{fixed, fixed}, after: [2]string{fixed, fixed}, stored: bHas30080},
 		"another protocol":       {before: [2]string{"", fixed}, after: [2]string{udp, fixed}},
