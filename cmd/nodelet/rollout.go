@@ -54,18 +54,23 @@ See nodelet help applying.`,
 		if *timeout < 0 {
 			return usageError(cmd, "--timeout %s is negative", *timeout)
 		}
-		refs, err := rolloutArgs(cmd, &f, args, selector)
+		wait := func(refs []manifests.Ref) error {
+			w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), once: !*watch}
+			return w.wait(cmd.Context(), refs, *timeout)
+		}
+		refs, err := rolloutArgs(cmd, &f, args, selector, func() error { return wait(nil) })
 		if err != nil {
 			return err
 		}
-		w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), once: !*watch}
-		return w.wait(cmd.Context(), refs, *timeout)
+		return wait(refs)
 	}
 	return cmd
 }
 
-// rolloutArgs returns the objects that the arguments, -l or -f select.
-func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector string) (refs []manifests.Ref, err error) {
+// rolloutArgs returns the objects that the arguments, -l or -f select. awaitAgent returns when the agent knows its rollouts.
+func rolloutArgs(
+	cmd *cobra.Command, f *manifestFlags, args []string, selector string, awaitAgent func() error,
+) (refs []manifests.Ref, err error) {
 	o := target.Options{Namespace: f.namespace, Selector: selector}
 	switch byName, byFile := len(args) > 0, len(f.files) > 0; {
 	case selector != "" && !byName && !byFile:
@@ -81,7 +86,11 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 		if !hasRollout(q.Kind) {
 			return nil, usageError(cmd, "%s has no rollout: specify a workload, a SidecarSet or a Pod", q)
 		}
-		refs = append(refs, rolloutsByName(cmd, q)...)
+		named, err := rolloutsByName(cmd, q, awaitAgent)
+		if err != nil {
+			return nil, err
+		}
+		refs = append(refs, named...)
 	}
 	inputs, err := f.load(cmd, manifests.Load)
 	if err == nil {
@@ -118,25 +127,32 @@ func rolloutQueries(cmd *cobra.Command, args []string, o target.Options) ([]targ
 }
 
 // rolloutsByName returns the object that a query names or, for a name that no pod has, those of that application.
-func rolloutsByName(cmd *cobra.Command, q target.Query) (refs []manifests.Ref) {
+func rolloutsByName(cmd *cobra.Command, q target.Query, awaitAgent func() error) (refs []manifests.Ref, err error) {
 	named := manifests.NewRef(q.Kind, q.Namespace, q.Name)
 	if !q.KindOmitted {
-		return []manifests.Ref{named}
+		return []manifests.Ref{named}, nil
 	}
 	list, _ := clientFor(cmd).Rollouts(cmd.Context(), true) // the wait reports an error
+	if list.Pending != "" {
+		// An agent that is starting lists nothing, which would make every name mean a pod.
+		if err := awaitAgent(); err != nil {
+			return nil, err
+		}
+		list, _ = clientFor(cmd).Rollouts(cmd.Context(), true)
+	}
 	for _, r := range list.Items {
 		ref := manifests.NewRef(r.Kind, r.Namespace, r.Name)
 		if ref == named {
-			return []manifests.Ref{named}
+			return []manifests.Ref{named}, nil
 		}
 		if q.IsInApplication(r.Origin, r.Namespace) {
 			refs = append(refs, ref)
 		}
 	}
 	if len(refs) == 0 {
-		return []manifests.Ref{named}
+		return []manifests.Ref{named}, nil
 	}
-	return refs
+	return refs, nil
 }
 
 // rolloutsByLabel returns the workloads of the selected pods, and the pods that have none.

@@ -141,3 +141,24 @@ func TestWaitExplainsMissingImageAndContinues(t *testing.T) {
 	require.Contains(t, output(apps.ReasonStarting, true, true), "attempt. The application is serving.\n")
 	require.NotContains(t, output(apps.ReasonUpdating, true, false), "registry")
 }
+
+func TestRolloutStatusFindsAnApplicationWhileTheAgentStarts(t *testing.T) {
+	dir := t.TempDir()
+	var polls atomic.Int32
+	serveFakeAgent(t, dir, func(w http.ResponseWriter, _ *http.Request) {
+		if polls.Add(1) <= 2 {
+			server.WriteJSON(w, agentapi.RolloutList{Pending: "the agent has not read its manifests yet"})
+			return
+		}
+		server.WriteJSON(w, agentapi.RolloutList{Items: []agentapi.Rollout{{
+			Kind: "Deployment", Namespace: "default", Name: "web", Origin: "/manifests/shop.yaml",
+			Phase: apps.RolloutComplete, Reason: apps.ReasonAvailable,
+		}}})
+	})
+	var out strings.Builder
+	cmd := root()
+	cmd.SetOut(&out)
+	cmd.SetArgs([]string{"rollout", "status", "shop", "--run-dir", dir})
+	require.NoError(t, cmd.ExecuteContext(t.Context()))
+	require.Contains(t, out.String(), "deployment/web successfully rolled out")
+}
