@@ -53,9 +53,12 @@ func checkClock(m Machine) Result {
 const routerNote = "forwarding makes this machine a router between its networks: unless a firewall prevents it, " +
 	"a neighbor on one network can reach the others; see nodelet help security"
 
+// ForwardingSwitch is the kernel's switch for IPv4 forwarding.
+const ForwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
+
 // checkForwarding checks IPv4 forwarding, which the bridge plugin and routed networks need.
 func checkForwarding(m Machine) Result {
-	const name, path = "forwarding", "/proc/sys/net/ipv4/ip_forward"
+	const name, path = "forwarding", ForwardingSwitch
 	switch value := m.readFile(path); value {
 	case "1":
 		return ok(name, "net.ipv4.ip_forward is 1")

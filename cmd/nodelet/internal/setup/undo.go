@@ -10,7 +10,12 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
 
-// Undo returns the plan that reverts setup. Externally modified files are skipped and listed in the plan's Notes.
+// A program that was installed after setup has found forwarding on, and may rely on it.
+const forwardingNote = "IPv4 forwarding stays on until the next boot, because Docker or a VPN may need it; " +
+	"to turn it off now, run sysctl -w net.ipv4.ip_forward=0"
+
+// Undo returns the plan that reverts setup. Externally modified files and the kernel's forwarding are skipped, and listed in the
+// plan's Notes.
 func (m Machine) Undo() (Plan, error) {
 	done, err := m.readJournal()
 	if err != nil {
@@ -18,6 +23,9 @@ func (m Machine) Undo() (Plan, error) {
 	}
 	p := Plan{undo: true, Images: done.Images, Commands: done.Commands}
 	slices.Reverse(p.Commands)
+	if i := lastChange(done.Files, preflight.ForwardingSwitch); i >= 0 {
+		done.Files, p.Notes = slices.Delete(done.Files, i, i+1), []string{forwardingNote}
+	}
 	err = m.revertFiles(&p, done.Files, func(File) bool { return true })
 	return p, err
 }
