@@ -113,15 +113,6 @@ func TestOtherChanges(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{containerdToml: "disabled_plugins = []\n\n#[grpc]\n"}, files, "CRI is enabled in the configuration of Docker's containerd package")
 
-	plain := freshHost("").machine(t)
-	files, _, err = applyChanges(plain, Run(t.Context(), plain, defaultConfig()))
-	require.NoError(t, err)
-	require.NotContains(t, files["/etc/cni/net.d/10-nodelet.conflist"], "firewall")
-	docker := freshHost("").with(map[string]string{"/sys/class/net/docker0/": " ", "/usr/lib/cni/firewall": "program"}).machine(t)
-	files, _, err = applyChanges(docker, Run(t.Context(), docker, defaultConfig()))
-	require.NoError(t, err)
-	require.Contains(t, files["/etc/cni/net.d/10-nodelet.conflist"], `"type": "firewall"`)
-
 	m = healthyHost().machine(t)
 	r = newRuntime()
 	r.images = nil
@@ -179,6 +170,38 @@ func TestPodSubnet(t *testing.T) {
 			if free {
 				require.Equal(t, c.want, subnet.String())
 			}
+		})
+	}
+}
+
+func TestNewNetworkBesideDockerGetsTheForwardUnit(t *testing.T) {
+	const docker, ufw, systemd = "/sys/class/net/docker0/", "/etc/ufw/", "/run/systemd/system/"
+	for name, c := range map[string]struct {
+		dirs           []string
+		hasUnit, warns bool
+	}{
+		"no Docker":      {dirs: []string{systemd, ufw}},
+		"no systemd":     {dirs: []string{docker}},
+		"Docker":         {dirs: []string{systemd, docker}, hasUnit: true},
+		"Docker and ufw": {dirs: []string{systemd, docker, ufw}, hasUnit: true, warns: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := Machine{Root: t.TempDir()}
+			for _, dir := range c.dirs {
+				require.NoError(t, os.MkdirAll(m.path(dir), 0o755))
+			}
+			result, _ := checkCNIConfig(m, "/etc/cni/net.d")
+			files, _, err := applyChanges(m, []Result{result})
+			require.NoError(t, err)
+			require.Contains(t, files["/etc/cni/net.d/10-nodelet.conflist"], `"type": "bridge"`)
+			require.NotContains(t, files["/etc/cni/net.d/10-nodelet.conflist"], "firewall")
+			require.Equal(t, c.hasUnit, strings.Contains(files[forwardUnit], "iptables -w -A NODELET-FORWARD -i nodelet0 -j ACCEPT"))
+			require.Equal(t, c.warns, result.SideEffect == ufwBypassNote)
+
+			require.NoError(t, os.MkdirAll(m.path("/etc/cni/net.d"), 0o755))
+			require.NoError(t, os.WriteFile(m.path("/etc/cni/net.d/10-old.conflist"), []byte(`{"plugins": [{"type": "firewall"}]}`), 0o600))
+			result, _ = checkCNIConfig(m, "/etc/cni/net.d")
+			require.Empty(t, result.Changes, "an existing network stays as it is")
 		})
 	}
 }

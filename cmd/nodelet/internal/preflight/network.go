@@ -17,7 +17,7 @@ const NetworkFile = "10-nodelet.conflist"
 // bridgeName is the bridge of the network that setup creates.
 const bridgeName = "nodelet0"
 
-// bridgeNetwork is the CNI configuration template; its arguments are the MTU setting, the subnet and additional plugins. Hairpin mode
+// bridgeNetwork is the CNI configuration template; its arguments are the MTU setting and the subnet. Hairpin mode
 // lets a pod reach its own host port. Old plugins support this cniVersion too.
 const bridgeNetwork = `{
   "cniVersion": "0.4.0",
@@ -39,16 +39,10 @@ const bridgeNetwork = `{
       "type": "portmap",
       "capabilities": {"portMappings": true},
       "snat": true
-    }%s
+    }
   ]
 }
 `
-
-// firewallPlugin allows pod traffic on hosts where Docker has set the FORWARD policy to DROP.
-const firewallPlugin = `,
-    {
-      "type": "firewall"
-    }`
 
 // newNetwork attaches a change that creates a bridge network to the result for a missing CNI configuration.
 func newNetwork(m Machine, dir string, result Result) (Result, cniNetwork) {
@@ -57,16 +51,27 @@ func newNetwork(m Machine, dir string, result Result) (Result, cniNetwork) {
 		result.Fix = fmt.Sprintf("write one by hand: the machine has routes to all subnets that nodelet setup tries; %s", result.Fix)
 		return result, cniNetwork{}
 	}
-	more := ""
-	if m.exists("/sys/class/net/docker0") {
-		more = firewallPlugin
-	}
-	text := fmt.Sprintf(bridgeNetwork, mtuSetting(m), subnet, more)
+	text := fmt.Sprintf(bridgeNetwork, mtuSetting(m), subnet)
 	var network cniNetwork
 	if err := json.Unmarshal([]byte(text), &network); err != nil {
 		return result, cniNetwork{}
 	}
-	return result.withChanges(Change{File: dir + "/" + NetworkFile, Edit: replaceWith(text)}), network
+	result = result.withChanges(Change{File: dir + "/" + NetworkFile, Edit: replaceWith(text)})
+	if m.exists("/sys/class/net/docker0") && m.hasSystemd() {
+		result = withForwardUnit(m, result)
+	}
+	return result, network
+}
+
+// withForwardUnit adds the unit without waiting for a trial to lose packets: Docker sets the FORWARD policy to DROP whenever it is
+// the first program to turn forwarding on, which may happen only at the next boot.
+func withForwardUnit(m Machine, result Result) Result {
+	unit := fmt.Sprintf(forwardUnitText, forwardCommands("iptables", bridgeName))
+	result.Changes = append(result.Changes, Change{File: forwardUnit, Edit: replaceWith(unit)})
+	if m.exists("/etc/ufw") {
+		result.SideEffect = ufwBypassNote
+	}
+	return result
 }
 
 type route struct {
