@@ -26,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
@@ -56,6 +57,8 @@ type hostOverrides struct {
 	listeners       func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
 	// httpTransport carries notifications and heartbeats.
 	httpTransport http.RoundTripper
+	// serviceRules replace the nftables table, with noNetfilter.
+	serviceRules proxy.Rules
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
 	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead

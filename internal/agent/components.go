@@ -147,7 +147,7 @@ func (c *components) newClient(overrides hostOverrides, sources *images.PullHook
 func (c *components) newServices(overrides hostOverrides) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: c.StartupConfig.ClusterDomain, Config: c.Current, Host: c.Network, Pods: c.Pods, Store: c.Store, Events: c.Events,
-		UpdateHosts: c.Volumes.UpdateHosts,
+		UpdateHosts: c.Volumes.UpdateHosts, Rules: overrides.serviceRules,
 	}
 	if c.PodAPI != nil {
 		o.APIPort = c.StartupConfig.Port

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -37,6 +38,7 @@ type testAgent struct {
 	checkPath      func(pod.RequiredPath) error // nil for the real check
 	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
 	httpTransport  http.RoundTripper
+	serviceRules   proxy.Rules // nil unless the test simulates another Service proxy
 
 	clock *node.Clock
 	a     *Agent
@@ -72,7 +74,7 @@ func (s *testAgent) start() {
 	}
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
-		checkPath: s.checkPath, listeners: s.listeners, httpTransport: s.httpTransport,
+		checkPath: s.checkPath, listeners: s.listeners, httpTransport: s.httpTransport, serviceRules: s.serviceRules,
 		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {

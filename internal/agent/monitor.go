@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -38,6 +39,7 @@ type monitor struct {
 	view      *introspection.View
 	store     *store.Store
 	listeners *listeners.Checker
+	services  *proxy.Proxy
 	host      *hostChecker // nil in a cluster
 	senders   []*notify.Sender
 }
@@ -70,7 +72,7 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 		Services: c.Services.States, RunningContainers: c.runningContainers, Listeners: c.Listeners.Listeners, Watcher: c.Listeners,
 	}
 	return &monitor{
-		view: view, store: c.Store.Async(), listeners: checker, host: newHostChecker(view, c, overrides),
+		view: view, store: c.Store.Async(), listeners: checker, services: c.Services, host: newHostChecker(view, c, overrides),
 		senders: []*notify.Sender{notifications, heartbeats},
 	}
 }
@@ -88,9 +90,7 @@ func (m *monitor) run(ctx context.Context) error {
 	var recheckedAt time.Time
 	for host.Sleep(ctx, monitorPeriod) {
 		m.checkListeners(ctx)
-		if m.host != nil {
-			m.host.check(ctx)
-		}
+		m.checkHost(ctx)
 		if len(m.view.Problems()) > 0 && time.Since(recheckedAt) >= recheckPeriod {
 			recheckedAt = time.Now()
 			m.listeners.ForgetListeners()
@@ -120,6 +120,16 @@ func (m *monitor) delaysFirstMessage(n problems.Notice) bool {
 		measuredFor -= podStartTime
 	}
 	return measuredFor < 0 || measuredFor < remeasureTime && (n.IsChanging() || n.IsUndecided)
+}
+
+// checkHost also reports the Services of local manifests in a cluster, because the cluster's monitoring does not know them.
+func (m *monitor) checkHost(ctx context.Context) {
+	var faults problems.Network
+	if m.host != nil {
+		faults = m.host.check(ctx)
+	}
+	faults.Services, faults.ServicesError = m.services.Outages()
+	m.view.SetNetworkFaults(faults)
 }
 
 func (m *monitor) checkListeners(ctx context.Context) {

@@ -12,7 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/agent/storage"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
-	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/network/reach"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -28,7 +27,6 @@ const (
 // hostChecker measures the network and the storage of a standalone node. It belongs to the monitor's goroutine.
 type hostChecker struct {
 	view           *introspection.View
-	services       *proxy.Proxy
 	addresses      *hostnet.Monitor
 	rules          *network.RuleChecker // nil without netfilter
 	prober         *reach.Prober
@@ -48,7 +46,7 @@ func newHostChecker(view *introspection.View, c *components, overrides hostOverr
 		Pods: c.Pods.Started, Mounts: c.Client.ContainerMounts, IsReadOnly: storage.IsReadOnly,
 		Devices: c.mountDevicesOf, VolumePath: c.Volumes.HostPath, IsOnOtherDevice: volumes.IsOnOtherDevice,
 	}
-	h := &hostChecker{view: view, services: c.Services, addresses: c.Network, listenErrors: map[string]string{}}
+	h := &hostChecker{view: view, addresses: c.Network, listenErrors: map[string]string{}}
 	h.prober = &reach.Prober{
 		Server: c.Services.DNSServer, PID: c.routedContainerPID, Query: reach.Query(c.StartupConfig.ClusterDomain),
 	}
@@ -94,14 +92,14 @@ func (h *hostChecker) setListenError(endpoint string, err error) {
 	}
 }
 
-func (h *hostChecker) check(ctx context.Context) {
+// check measures the storage, and returns the faults of the network.
+func (h *hostChecker) check(ctx context.Context) problems.Network {
 	h.view.Storage.InspectContainers(ctx)
 	if time.Since(h.disksCheckedAt) >= diskPeriod {
 		h.disksCheckedAt = time.Now()
 		h.view.Storage.CheckDisks(ctx)
 	}
 	faults := problems.Network{Conflicts: h.addresses.Addresses().Conflicts}
-	faults.Services, faults.ServicesError = h.services.Outages()
 	pods := h.view.Cache.Started()
 	faults.ProbeError = h.prober.Check(ctx, pods)
 	if h.rules != nil {
@@ -112,5 +110,5 @@ func (h *hostChecker) check(ctx context.Context) {
 	h.mu.Lock()
 	faults.ListenErrors = slices.Sorted(maps.Values(h.listenErrors))
 	h.mu.Unlock()
-	h.view.SetNetworkFaults(faults)
+	return faults
 }

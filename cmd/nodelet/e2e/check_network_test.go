@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,6 +33,42 @@ func TestRealCheckExplainsADeadNetwork(t *testing.T) {
 			require.Equal(t, preflight.Fail, result.Status, fault)
 			runShell(t, result.Fix)
 			n.awaitLAN("8080")
+		}
+	})
+}
+
+// leftoverRules are the rules that each mode of kube-proxy leaves behind, reduced to those that name it or that drop packets.
+var leftoverRules = map[string]string{
+	"iptables": "iptables -t nat -N KUBE-SERVICES; iptables -t nat -A PREROUTING -j KUBE-SERVICES",
+	"nftables": "nft 'table ip kube-proxy { chain filter-forward { type filter hook forward priority -110; ip daddr 10.96.0.0/12 drop; }; }'",
+}
+
+// TestRealCheckExplainsTheRulesOfKubeProxy follows the check's advice as it is printed. A restart saves the minute until the agent
+// looks for another proxy again.
+func TestRealCheckExplainsTheRulesOfKubeProxy(t *testing.T) {
+	needs.Isolation(t)
+	withSimulatedLAN(t, func(t *testing.T, _ *testenv.Containerd, n *node) {
+		t.Helper()
+		n.start()
+		n.apply("web", httpPod("web", 8080))
+		n.apply("services", nodePortServices)
+		n.awaitLAN("8080", "30080")
+		for mode, rules := range leftoverRules {
+			n.stop()
+			runShell(t, rules)
+			n.start()
+			n.eventually("the Service is not served", func() bool { return !reachableFromLAN("192.0.2.1:30080") })
+			results := n.checkResults()
+			require.Equal(t, preflight.Warn, results["services"].Status, mode)
+			require.Contains(t, n.output("services"), results["services"].Fix, mode)
+			require.NotContains(t, results, "firewall", mode)
+			require.NotContains(t, results, "pod dns", mode)
+
+			_, cleanup, _ := strings.Cut(results["services"].Fix, "and run ")
+			n.stop()
+			runShell(t, cleanup)
+			n.start()
+			n.awaitLAN("8080", "30080")
 		}
 	})
 }

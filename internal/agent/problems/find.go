@@ -68,7 +68,7 @@ type State struct {
 	Services func() []*corev1.Service
 	// ClosedServices are the Services whose ready pods do not listen on a target port.
 	ClosedServices []ClosedService
-	// Network and Storage are measured only on a standalone node.
+	// A node of a cluster measures neither Storage nor Network, except for the Services of its local manifests.
 	Network Network
 	Storage Storage
 	// KeptFile is the state of the file that has the kept objects.

@@ -18,7 +18,7 @@ import (
 type Network struct {
 	// Rules has the pods whose NAT rules do not work.
 	Rules map[types.UID]network.RuleFault
-	// Services are the Services that have endpoints and an outage.
+	// Services are the Services that have a destination and an outage.
 	Services []services.Service
 	// ServicesError is why the rules of all Services cannot be applied, or "".
 	ServicesError string
@@ -63,14 +63,12 @@ func (s *State) hasPodIn(prefix netip.Prefix) bool {
 	})
 }
 
-func lacksAllPorts(s *services.Service) bool { return len(s.Outages) >= len(s.Spec.Ports) }
-
 func blocksHostPorts(f network.RuleFault) bool { return f.LostHostPorts || len(f.ShadowedBy) > 0 }
 
 func (f *findings) addServiceOutages(list []services.Service) {
 	for _, s := range list {
 		f.add(networkGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: lacksAllPorts(&s),
+			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: s.LacksAllPorts(),
 			Cause: "connections do not reach its endpoints, because " + s.Outages[0].Cause, Remedy: s.Outages[0].Remedy,
 		})
 	}

@@ -46,7 +46,7 @@ func newServiceIndex(s *State) *serviceIndex {
 		}
 	}
 	for _, broken := range s.Network.Services {
-		if service := byKey[pod.KeyOf(broken.Service)]; service != nil && lacksAllPorts(&broken) {
+		if service := byKey[pod.KeyOf(broken.Service)]; service != nil && broken.LacksAllPorts() {
 			service.isCutOff = true
 		}
 	}

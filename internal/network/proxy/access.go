@@ -58,7 +58,7 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 			a.LocalNetworks = append(a.LocalNetworks, n.Masked())
 		}
 	}
-	if len(pods) == 0 || !p.restrictsAccess() || p.snapshot.Load().otherProxy != "" {
+	if len(pods) == 0 || !p.restrictsAccess() || p.snapshot.Load().otherProxy.Exists() {
 		return a
 	}
 	a.ProtectLoopback = true

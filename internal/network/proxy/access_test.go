@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -33,7 +34,7 @@ func TestWhichNodesProtectLoopback(t *testing.T) {
 		p, c := &Proxy{Options: withHost(Options{DisabledReason: tt.disabledReason})}, config.Default()
 		c.RoutedAccess, c.Kubeconfig = tt.routedAccess, tt.kubeconfig
 		p.Config.Store(c)
-		p.snapshot.Store(&snapshot{otherProxy: tt.otherProxy})
+		p.snapshot.Store(&snapshot{otherProxy: network.OtherProxy{Name: tt.otherProxy}})
 		require.Equal(t, tt.want, len(contentsOf(nil, topology{access: p.access(tt.pods)})) > 0, name)
 		require.Equal(t, tt.want, p.access(tt.pods).ProtectLoopback, name)
 	}

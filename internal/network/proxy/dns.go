@@ -210,7 +210,7 @@ func (n *nameserver) prepare(ctx context.Context, podIPs []netip.Addr, states []
 		n.podNetworks = nil
 	}
 	n.podNetworks = clientNetworks(n.podNetworks, podIPs, p.Host.Addresses(), currentNetworks)
-	if n.listenErr = nil; !n.needed(podIPs) || p.snapshot.Load().otherProxy != "" {
+	if n.listenErr = nil; !n.needed(podIPs) || p.snapshot.Load().otherProxy.Exists() {
 		n.stop()
 		n.releaseAddress()
 		return
@@ -268,7 +268,7 @@ func (n *nameserver) zone(states []services.State) *dns.Zone {
 // publish updates the zone after the rules were applied, so that no name resolves to an address without rules.
 func (n *nameserver) publish(states []services.State, rulesErr error) dnsStatus {
 	if n.server == nil && n.listenErr == nil {
-		return dnsStatus{attempted: n.proxy.snapshot.Load().otherProxy != "", podNetworks: n.podNetworks}
+		return dnsStatus{attempted: n.proxy.snapshot.Load().otherProxy.Exists(), podNetworks: n.podNetworks}
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))

@@ -15,8 +15,8 @@ import (
 func (p *Proxy) List() agentapi.ServiceList {
 	f := p.snapshot.Load()
 	out := agentapi.ServiceList{Problem: cmp.Or(p.DisabledReason, f.problem), Items: []agentapi.ServiceState{}}
-	if f.otherProxy != "" {
-		out.Problem = f.otherProxy + " serves the Services of this machine"
+	if f.otherProxy.Exists() && p.DisabledReason == "" {
+		out.Problem = p.outageBy(f.otherProxy).String()
 	}
 	for _, s := range p.States() {
 		out.Items = append(out.Items, stateOf(&s, p.Host.NodeIPs()))
@@ -24,12 +24,12 @@ func (p *Proxy) List() agentapi.ServiceList {
 	return out
 }
 
-// Outages returns the Services that have endpoints and an outage, and why the rules of all Services cannot be applied, or "".
+// Outages returns the Services that have a destination and an outage, and why the rules of all Services cannot be applied, or "".
 func (p *Proxy) Outages() (list []services.Service, rulesError string) {
-	if len(p.activeServices()) == 0 {
-		return nil, ""
-	}
 	f := p.snapshot.Load()
+	if len(p.activeServices()) == 0 { // no Service depends on the rules
+		return f.outages, ""
+	}
 	return f.outages, f.problem
 }
 

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -77,11 +78,11 @@ type Proxy struct {
 
 // snapshot is an immutable snapshot of the host's state, published by Run.
 type snapshot struct {
-	// otherProxy names another Service proxy on the host, such as kube-proxy. If set, nodelet writes no rules or names.
-	otherProxy string
+	// otherProxy is another Service proxy on the host, such as kube-proxy. If it exists, nodelet writes no rules or names.
+	otherProxy network.OtherProxy
 	// problem is the reason why the rules could not be applied, or "".
 	problem string
-	// outages are the Services that have endpoints and an outage.
+	// outages are the Services that have a destination and an outage.
 	outages []services.Service
 	// listening are the ports that host processes listen on.
 	listening map[services.LocalPort]bool
@@ -213,10 +214,23 @@ func (p *Proxy) leavesRulesUnchanged(before, r podsync.Report) bool {
 
 // activeServices returns the Services that this node serves itself.
 func (p *Proxy) activeServices() []services.Service {
-	if p.snapshot.Load().otherProxy != "" {
+	if p.snapshot.Load().otherProxy.Exists() {
 		return nil
 	}
 	return *p.services.Load()
+}
+
+// unservedStates returns the Services of the manifests that another proxy keeps this node from serving.
+func (p *Proxy) unservedStates() []services.State {
+	other := p.snapshot.Load().otherProxy
+	if !other.Exists() {
+		return nil
+	}
+	return services.Unserved(slices.DeleteFunc(slices.Clone(*p.services.Load()), isAPI), p.pods(), p.outageBy(other))
+}
+
+func (p *Proxy) outageBy(other network.OtherProxy) services.Outage {
+	return services.Outage{Cause: other.Cause(), Remedy: other.Remedy(p.Config.Load().JoinsCluster()), AffectsAllPorts: true}
 }
 
 // Env returns a pod's Service environment variables.

@@ -17,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -30,7 +31,7 @@ type fakeRules struct {
 	mu         sync.Mutex // guards the fields below
 	endpoints  string
 	applied    int
-	otherProxy string
+	otherProxy network.OtherProxy
 	latency    time.Duration
 }
 
@@ -51,7 +52,7 @@ func (r *fakeRules) Apply(_ context.Context, states []services.State) error {
 	return nil
 }
 
-func (r *fakeRules) Check() string {
+func (r *fakeRules) Check() network.OtherProxy {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.otherProxy
@@ -283,11 +284,12 @@ func TestWithoutServices(t *testing.T) {
 // TestKubeProxy checks that the proxy defers to kube-proxy.
 func TestKubeProxy(t *testing.T) {
 	b := newFixture(t)
-	b.rules.otherProxy = "kube-proxy"
+	b.rules.otherProxy = network.OtherProxy{Name: "kube-proxy"}
 	defer b.start()()
 	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	require.Eventually(t, func() bool { return b.List().Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return b.List().Problem != "" }, 10*time.Second, time.Millisecond)
+	require.Contains(t, b.List().Problem, "nodelet serves no Services while the machine has the rules of kube-proxy; make sure")
 	require.Empty(t, b.Hosts("shop"))
 	require.Empty(t, b.rules.currentEndpoints())
 }

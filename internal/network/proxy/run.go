@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -47,9 +48,8 @@ type Rules interface {
 	SetDNS(r DNSRoute)
 	// SetAccess sets the restrictions that the next Apply includes.
 	SetAccess(a Access)
-	// Check returns the name of another Service proxy on the host, or "". If the table has been removed, the next Apply
-	// recreates it.
-	Check() (other string)
+	// Check looks for another Service proxy on the host. If the table has been removed, the next Apply recreates it.
+	Check() network.OtherProxy
 	// Watch calls changed whenever the rules may have been modified, until ctx ends. The next Apply
 	// repairs them.
 	Watch(ctx context.Context, changed func())
@@ -177,7 +177,7 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	dnsState := l.nameserver.publish(states, err)
 	l.setDNS(dnsState)
 	l.updateHosts(states)
-	l.recordProblems(states)
+	l.recordProblems(slices.Concat(states, l.unservedStates()))
 	if !needed && err == nil {
 		l.setMayHaveRules(false)
 		return 0
@@ -269,9 +269,8 @@ func (l *loop) checkHost() {
 	l.updateSnapshot(func(f *snapshot) { f.otherProxy, f.listening = other, l.Rules.Listening() })
 	switch {
 	case other == before:
-	case other != "":
-		l.Events.Node(corev1.EventTypeNormal, "ServicesOff",
-			other+" serves the Services of this machine, so nodelet does not; if it was uninstalled, remove its rules")
+	case other.Exists():
+		l.Events.Node(corev1.EventTypeNormal, "ServicesOff", other.Cause())
 	default:
 		l.Events.Node(corev1.EventTypeNormal, "ServicesOn", "The other Service proxy is gone; nodelet serves Services again")
 	}
@@ -340,7 +339,7 @@ func (l *loop) recordProblems(states []services.State) {
 		if len(s.Problems) > 0 {
 			next[key] = s.Problems
 		}
-		if len(s.Outages) > 0 && len(s.Endpoints)+len(s.ManualEndpoints) > 0 { // a stopped application does not need its port
+		if len(s.Outages) > 0 && s.HasDestination() { // a stopped application does not need its Service
 			outages = append(outages, s.Service)
 		}
 		for _, text := range s.Problems {

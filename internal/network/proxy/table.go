@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os/exec"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -154,33 +154,11 @@ func (t *Table) open() error {
 }
 
 // Check implements Rules.
-func (t *Table) Check() (other string) {
+func (t *Table) Check() network.OtherProxy {
 	t.routes.installed = nil
-	// IPVS and eBPF proxies are not visible in nftables.
-	for link, name := range map[string]string{"kube-ipvs0": "kube-proxy", "cilium_host": "Cilium"} {
-		if _, err := net.InterfaceByName(link); err == nil {
-			return name
-		}
-	}
-	conn, err := nftables.New()
-	if err != nil {
-		return "" // Apply reports the error
-	}
-	chains, err := conn.ListChainsOfTableFamily(nftables.TableFamilyIPv4)
-	if err != nil {
-		return ""
-	}
-	tableExists := false
-	for _, c := range chains {
-		switch {
-		case c.Table.Name == t.name:
-			tableExists = true
-		case c.Table.Name == "kube-proxy", c.Table.Name == "nat" && c.Name == "KUBE-SERVICES":
-			other = "kube-proxy"
-		}
-	}
-	if !tableExists {
+	chains, err := network.IPv4Chains() // Apply reports the error
+	if err == nil && !slices.ContainsFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name == t.name }) {
 		t.applied = ""
 	}
-	return other
+	return network.FindOtherProxy(chains)
 }

@@ -134,10 +134,10 @@ func TestRealTable(t *testing.T) {
 
 			cilium := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "cilium_host"}}
 			require.NoError(t, netlink.LinkAdd(cilium))
-			require.Equal(t, "Cilium", table.Check())
+			require.Equal(t, "Cilium", table.Check().Name)
 			require.NoError(t, netlink.LinkDel(cilium))
 			require.NoError(t, exec.CommandContext(t.Context(), "iptables", "-t", "nat", "-N", "KUBE-SERVICES").Run())
-			require.Equal(t, "kube-proxy", table.Check())
+			require.Equal(t, "kube-proxy", table.Check().Name)
 			require.NoError(t, table.Apply(t.Context(), nil))
 			require.Error(t, exec.CommandContext(t.Context(), "nft", "list", "table", "ip", "nodelet").Run(), "the table is deleted")
 			require.NoError(t, exec.CommandContext(t.Context(), "iptables", "-t", "nat", "-S", "KUBE-SERVICES").Run(), "foreign rules are preserved")

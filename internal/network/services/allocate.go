@@ -120,11 +120,22 @@ func (s *Service) addProblem(format string, args ...any) {
 }
 
 // Outage says why an address or a port of a Service does not lead to its endpoints, and what to do about it.
-type Outage struct{ Cause, Remedy string }
+type Outage struct {
+	Cause, Remedy string
+	// AffectsAllPorts is false for the outage of a single port.
+	AffectsAllPorts bool
+}
+
+func (o Outage) String() string { return o.Cause + "; " + o.Remedy }
+
+// LacksAllPorts reports whether the outages leave the Service no port that works.
+func (s *Service) LacksAllPorts() bool {
+	return len(s.Outages) >= len(s.Spec.Ports) || slices.ContainsFunc(s.Outages, func(o Outage) bool { return o.AffectsAllPorts })
+}
 
 func (s *Service) addOutage(cause, remedy string) {
-	s.Outages = append(s.Outages, Outage{cause, remedy})
-	s.addProblem("%s; %s", cause, remedy)
+	outage := Outage{Cause: cause, Remedy: remedy}
+	s.Outages, s.Problems = append(s.Outages, outage), append(s.Problems, outage.String())
 }
 
 func portKey(p *corev1.ServicePort) string { return fmt.Sprintf("%s/%d", p.Protocol, p.Port) }

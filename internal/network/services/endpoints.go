@@ -92,6 +92,20 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	return out
 }
 
+// Unserved is Resolve for a node that serves no Service. The outage that says why replaces all other problems.
+func Unserved(list []Service, pods []Pod, why Outage) []State {
+	states := Resolve(list, pods, nil)
+	for i := range states {
+		states[i].Outages, states[i].Problems = []Outage{why}, []string{why.String()}
+	}
+	return states
+}
+
+// HasDestination reports whether the Service leads to a pod, to an address, or to an external name.
+func (s *State) HasDestination() bool {
+	return len(s.Endpoints)+len(s.ManualEndpoints) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName
+}
+
 // preference ranks the pods of a Service. Only the pods with the best rank receive traffic.
 type preference int
 

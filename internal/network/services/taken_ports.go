@@ -19,7 +19,7 @@ type TakenPort struct {
 func (s *Service) addTakenPort(port LocalPort, cause, remedy string) {
 	s.addOutage(cause, remedy)
 	if !slices.ContainsFunc(s.TakenPorts, func(p TakenPort) bool { return p.LocalPort == port }) {
-		s.TakenPorts = append(s.TakenPorts, TakenPort{pod.KeyOf(s.Service), port, Outage{cause, remedy}})
+		s.TakenPorts = append(s.TakenPorts, TakenPort{pod.KeyOf(s.Service), port, Outage{Cause: cause, Remedy: remedy}})
 	}
 }
 

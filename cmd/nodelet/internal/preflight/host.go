@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/moby/sys/mountinfo"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network"
 )
 
 func checkRoot(m Machine) Result {
@@ -74,11 +77,25 @@ func checkForwarding(m Machine) Result {
 	}
 }
 
-// checkServices checks for nft, which programs the rules for Services.
-func checkServices(m Machine, off bool) Result {
+// findOtherProxy finds nothing for an alternate root, to which the running kernel does not belong.
+func findOtherProxy(m Machine) network.OtherProxy {
+	if m.Root != "" {
+		return network.OtherProxy{}
+	}
+	chains, _ := network.IPv4Chains() // no nftables, or not root
+	return network.FindOtherProxy(chains)
+}
+
+// checkServices checks that no other proxy keeps nodelet from serving Services, and that nft can program their rules.
+func checkServices(m Machine, c *config.Configuration, other network.OtherProxy) Result {
 	const name = "services"
-	if off {
+	switch {
+	case c.Services.Off():
 		return ok(name, "disabled in the configuration")
+	case other.Exists() && c.JoinsCluster():
+		return ok(name, "%s serves the Services of the cluster; Services in local manifests are not served", other.Name)
+	case other.Exists():
+		return warn(name, other.Remedy(false), "%s", other.Cause())
 	}
 	for _, dir := range []string{"/usr/sbin", "/sbin", "/usr/bin", "/bin", "/usr/local/sbin", "/usr/local/bin"} {
 		if path := dir + "/nft"; m.exists(path) {

@@ -11,6 +11,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/reach"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -30,6 +31,8 @@ type podTrial struct {
 	runtime *runtimeInfo
 	// agentRuns is set if an agent uses the root directory.
 	agentRuns bool
+	// otherProxy is the Service proxy that has rules on the host, if any.
+	otherProxy network.OtherProxy
 	// bridge is that of the pod network, or "".
 	bridge string
 }
@@ -51,8 +54,8 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 	if err != nil {
 		return []Result{fail(checkTrial, "run the check again", untested+"%v", err)}
 	}
-	_, network := checkCNIConfig(p.machine, p.runtime.config.CNIConfDir())
-	p.bridge = network.bridge()
+	_, podNetwork := checkCNIConfig(p.machine, p.runtime.config.CNIConfDir())
+	p.bridge = podNetwork.bridge()
 	_, errBridge := netlink.LinkByName(p.bridge)
 	hadNoGateway := lacksGateway(p.bridge)
 	results := p.startPods(ctx, t)
@@ -88,6 +91,10 @@ func (p podTrial) startPods(ctx context.Context, t *trial) []Result {
 		return []Result{startResult(err)}
 	}
 	started := ok(checkTrial, "a sandbox starts on the pod network")
+	if p.otherProxy.Exists() && !p.config.Services.Off() { // its rules can drop the test's packets, whose addresses are in the Service range
+		return []Result{started, warn(checkTraffic, "remove those rules as described above, and run the check again",
+			"not tested: the machine has the rules of %s", p.otherProxy.Name)}
+	}
 	server, err := t.start(ctx, "", runtimeapi.NamespaceMode_POD)
 	if err != nil {
 		return []Result{started, warn(checkTraffic, startFix(err), "not tested: a second sandbox does not start: %v", err)}

@@ -82,7 +82,8 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 		return append(list, hung...)
 	}
 	rootDirLock := checkRootDir(m, c.RootDirectory)
-	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
+	otherProxy := findOtherProxy(m)
+	list = append(list, checkServices(m, c, otherProxy), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
 	list = append(list, r.checkIPv6Only(m, c)...)
@@ -94,7 +95,8 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	if m.Root != "" {
 		return list // the running kernel does not belong to an alternate root
 	}
-	list = append(list, podTrial{machine: m, config: c, runtime: &r, agentRuns: rootDirLock.pid > 0}.run(ctx, list)...)
+	trial := podTrial{machine: m, config: c, runtime: &r, agentRuns: rootDirLock.pid > 0, otherProxy: otherProxy}
+	list = append(list, trial.run(ctx, list)...)
 	return append(list, r.checkPodNATRules(ctx)...)
 }
 
