@@ -276,7 +276,8 @@ test-real: deps containerd $(TOOLS)/gotestsum ## test on both containerd version
 		$(if $(filter 1,$(RERUN)),|| go run ./internal/test/rerun $(LOGS)/real.json $(REAL_FLAGS))
 
 test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test two nodes with kubeadm, as root; KUBELET=real tests the kubelet
-	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm$(if $(filter surface,$(RUN)),Replaces)' \
+	go test -count=1 -v -timeout 30m ./internal/test/kubeadm \
+		-run '^TestKubeadm$(if $(filter surface,$(RUN)),Replaces)$(if $(filter move,$(RUN)),Moves)' \
 		-steps '$(RUN)' -logs $(LOGS)-kubeadm -kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 

@@ -11,4 +11,5 @@
 //	make test-kubeadm KUBELET=real          # the kubelet
 //	make test-kubeadm RUN='drain|upgrade'   # init, join and these steps
 //	make test-kubeadm RUN=surface           # replace a kubelet, and compare what add-ons observe of both agents
+//	make test-kubeadm RUN=move              # move a standalone machine's application into a cluster, as docs/clusters.md prints it
 package kubeadm

@@ -1,6 +1,6 @@
-// Command nodeinit is PID 1 of a test node. It builds the node's file system, runs containerd and the kubelet, and
+// Command nodeinit is PID 1 of a test node. It builds the node's file system, runs containerd and the node agent, and
 // exits when its standard input closes, which kills every process of the node. Invoked as systemctl, it implements the
-// commands that kubeadm uses.
+// commands that kubeadm and the cluster guide use.
 //
 //	nodeinit boot SPEC   in new namespaces, with a JSON description of the node
 //	systemctl VERB UNIT  inside the node

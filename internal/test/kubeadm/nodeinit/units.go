@@ -41,7 +41,11 @@ type units map[string]*unit
 
 // supervise serves systemctl, restarts units and reaps orphans until standard input closes.
 func supervise() error {
-	all := units{"containerd": {name: "containerd", command: "exec containerd"}, "kubelet": {name: "kubelet", command: kubeletCommand}}
+	all := units{
+		"containerd": {name: "containerd", command: "exec containerd"},
+		"kubelet":    {name: "kubelet", command: kubeletCommand},
+		"nodelet":    {name: "nodelet", command: "exec nodelet run"},
+	}
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "unix", socket)
 	if err != nil {
 		return err
@@ -114,6 +118,8 @@ func (all units) serve(conn net.Conn) error {
 	if err != nil {
 		return err
 	}
+	// A node never boots again, so enabling or disabling a unit has only its immediate effect.
+	line = strings.NewReplacer("enable --now ", "start ", "disable --now ", "stop ").Replace(line)
 	verb, name, _ := strings.Cut(strings.TrimSpace(line), " ")
 	u, found := all[strings.TrimSuffix(name, ".service")]
 	switch {
