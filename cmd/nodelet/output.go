@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -140,15 +141,7 @@ func printTableToWidth(w io.Writer, rows []string, command string) error {
 // printWrapped prints a line after a label, which may be empty. On a terminal, it breaks the line between words.
 func printWrapped(w io.Writer, label, text string) {
 	const indent = "         "
-	line, width := fmt.Sprintf("%-*s", len(indent), label), widthOf(w)
-	for word := range strings.SplitSeq(text, " ") {
-		if width > 0 && len(line) > len(indent) && utf8.RuneCountInString(line+word) > width {
-			fmt.Fprintln(w, strings.TrimRight(line, " "))
-			line = indent
-		}
-		line += word + " "
-	}
-	fmt.Fprintln(w, strings.TrimRight(line, " "))
+	fmt.Fprintln(w, wrap.Line(fmt.Sprintf("%-*s", len(indent), label), indent, text, widthOf(w)))
 }
 
 // widthOf returns the width of the terminal behind w, or 0 for a file or pipe.
