@@ -177,5 +177,7 @@ func (w *workloads) finishSave(err error, now pod.Timestamp) {
 	}
 	if w.stored.failed {
 		w.wakeAt = pod.Earliest(w.wakeAt, now.Add(rolloutRetry))
+	} else if w.stored.hasUnsaved() { // a state has changed during the save, as when the log of a failure has been read
+		w.changes.schedule(stepPlan)
 	}
 }
