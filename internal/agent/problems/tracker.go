@@ -17,6 +17,9 @@ const (
 	// resolveDelay is how long a problem or an outage must be absent before it counts as ended. If a problem returns earlier, the
 	// periods in which it was present add up, because a crashing pod is ready between its crashes.
 	resolveDelay = 5 * time.Minute
+	// shortestBreak is how long a problem must be absent to be described as intermittent. A pod without a readiness probe is ready for
+	// a moment at each restart, and a workload has no pod while that pod is replaced.
+	shortestBreak = 30 * time.Second
 )
 
 // Key identifies a problem.
@@ -141,7 +144,7 @@ func (t *Tracker) Update(found []Finding, undecided func(agentapi.Problem) *agen
 // added to its duration.
 func (e *entry) observe(f Finding, now time.Time) {
 	// A problem of the previous agent has not lasted yet. Its absence only means that this agent needed some time to find it.
-	hasReturned := e.lasted > 0 && !e.isPresent()
+	hasReturned := e.lasted > 0 && !e.isPresent() && now.Sub(e.seenAt) >= shortestBreak
 	switch elapsed := now.Sub(e.seenAt); {
 	case e.confirmed != nil && isLaterRelease(&e.latest, &f.Problem): // the failure of a later release is a new problem
 		e.lasted, e.downFor = 0, 0
