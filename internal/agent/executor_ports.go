@@ -64,6 +64,10 @@ func (n *hostNode) PullImages(needed map[string]pod.PrePullOptions) { n.images.S
 
 func (n *hostNode) WatchListeners(checks map[apps.Key]pod.ListenerCheck) { n.listeners.Watch(checks) }
 
+func (n *hostNode) LastProbeAnswer(uid types.UID, container string) string {
+	return n.activity.LastProbeAnswer(uid, container)
+}
+
 // The limits of the log that is stored with a failed revision.
 const failureLogLines, failureLogBytes = 10, 2048
 

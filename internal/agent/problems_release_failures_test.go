@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
@@ -72,8 +75,91 @@ func TestFailedReleaseNamesItsProbe(t *testing.T) {
 			edit(r.mainContainer())
 			r.applyFor(90 * time.Second)
 			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
+			require.NotContains(r, r.cause(agentapi.ProblemReleaseFailed), "hunter2", "a notification quotes no probe")
+			r.restart()
+			r.applyFor(time.Second)
+			rollout := r.rollout("web")
+			for _, text := range []string{rollout.Message, rollout.Verdict.ShortCause} {
+				require.Contains(r, text, want+"; the probe's last answer: hunter2")
+			}
 		})
 	}
+}
+
+func TestCrashIsNotBlamedOnAProbe(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.applyFor(time.Minute)
+		r.mainContainer().ReadinessProbe = execProbe("sh", "-c", "echo refused; false")
+		r.applyImage("bad")
+		require.Equal(r, "exited 3 times, last with code 1", r.rollout("web").Verdict.ShortCause)
+	})
+}
+
+func TestFailedPlainRestartIsNotAdvisedToRevert(t *testing.T) {
+	restartWorkload := func(r *rolloutFixture) (string, error) {
+		return r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+	}
+	for name, tt := range map[string]struct {
+		restart func(r *rolloutFixture) (string, error)
+		edit    func(r *rolloutFixture)
+		broken  string
+		want    string
+	}{
+		"workload": {restartWorkload, func(*rolloutFixture) {}, "server", "the manifest is unchanged"},
+		"SidecarSet": {
+			func(r *rolloutFixture) (string, error) { return r.a.RestartSidecarSet(r.Context(), "mesh") },
+			func(*rolloutFixture) {}, "proxy", "the manifest is unchanged",
+		},
+		"with an edit": {
+			restartWorkload, func(r *rolloutFixture) { r.web.Spec.Template.Spec.Hostname = "other" }, "server", "correct or revert",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var broken atomic.Value
+			programs := map[string]fakecri.Program{}
+			for _, image := range []string{"server", "proxy"} {
+				programs[image+":1"] = func(ctx context.Context, p *fakecri.Process) int {
+					if broken.Load() != image {
+						select {
+						case <-ctx.Done():
+						case <-p.Terminated():
+						}
+					}
+					return 1
+				}
+			}
+			withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+				r.mainContainer().Image, r.web.Spec.Template.Labels = "server:1", map[string]string{"app": "web"}
+				r.setSidecarSet("mesh", `{selector: {matchLabels: {app: web}}, containers: [{name: proxy, image: "proxy:1"}]}`)
+				r.applyFor(15 * time.Minute)
+				broken.Store(tt.broken)
+				_, err := tt.restart(r)
+				require.NoError(r, err)
+				tt.edit(r)
+				r.applyFor(40 * time.Second)
+				remedy := r.a.Problems()[0].Remedy
+				require.Contains(r, remedy, tt.want, r.a.Problems()[0].Cause)
+				require.Equal(r, tt.want == "correct or revert", strings.Contains(remedy, "revert"), remedy)
+			})
+		})
+	}
+}
+
+func TestVerdictSaysUntilWhenThePodsGoBack(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setMaxUnavailable(1)
+		r.applyFor(time.Minute)
+		r.mainContainer().Image = "app:bad"
+		for r.applyFor(time.Second); r.rollout("web").Verdict == nil; r.advance(100 * time.Millisecond) {
+			require.Equal(r, apps.RolloutProgressing, r.rollout("web").Phase)
+		}
+		require.True(r, r.rollout("web").Verdict.Outlook.GoingBack)
+		r.advance(15 * time.Second)
+		rollout := r.rollout("web")
+		require.False(r, rollout.Verdict.Outlook.GoingBack)
+		require.Equal(r, []string{"app:1"}, rollout.Verdict.Serving.Images)
+		require.Equal(r, rollout.Message, rollout.Verdict.Line())
+	})
 }
 
 func TestAdviceForAFailedHookRunsOnlyThatHook(t *testing.T) {

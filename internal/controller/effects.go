@@ -5,6 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -26,14 +27,15 @@ type (
 		Put  map[string][]byte
 		Drop []string
 	}
-	// ReadFailureLog reads the end of a failed container's log before a rollback removes the log. The result of this effect is the
-	// event FailureLogRead.
+	// ReadFailureLog reads the end of a failed container's log, and the last answer of its probe, before a rollback removes the
+	// container. The result of this effect is the event FailureLogRead.
 	ReadFailureLog struct {
 		podmanager.ControllerEffect
 		// Owner is the workload or the SidecarSet whose revision has failed. For a SidecarSet, Group is the key of the failed group of
-		// pods in [sidecarset.Groups]. Path is the log file.
-		Owner       apps.Key
-		Group, Path string
+		// pods in [sidecarset.Groups].
+		Owner    apps.Key
+		Group    string
+		Evidence revision.Evidence
 	}
 	// StateLoadFailed reports stored state that cannot be read.
 	StateLoadFailed struct {

@@ -207,8 +207,8 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 		maps.Copy(pl.changes.toRollOut, pl.pods.ByOwner[p.key])
 		pl.changes.schedule(stepRollOutIfSidecarSets)
 		pl.manager.RequestAdmission()
-		if decision.Failed && history.Failure.LogPath != "" {
-			out = append(out, ReadFailureLog{Owner: p.key, Path: history.Failure.LogPath})
+		if decision.Failed && history.Failure.Evidence.Exists() {
+			out = append(out, ReadFailureLog{Owner: p.key, Evidence: history.Failure.Evidence})
 		}
 	}
 

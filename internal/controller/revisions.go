@@ -149,8 +149,8 @@ func (s *sidecars) reportFailures(name string, d sidecarset.Decision) (out []pod
 		report := sidecarset.ReportOf(s.find(name), group)
 		message := "Revision " + d.Status.LatestRevision + ": " + report.Message
 		out = append(out, sidecarSetEvent(name, corev1.EventTypeWarning, report.EventReason, message))
-		if path := group.Failure.LogPath; path != "" {
-			out = append(out, ReadFailureLog{Owner: sidecarSetKey(name), Group: key, Path: path})
+		if evidence := group.Failure.Evidence; evidence.Exists() {
+			out = append(out, ReadFailureLog{Owner: sidecarSetKey(name), Group: key, Evidence: evidence})
 		}
 	}
 	return out
@@ -160,19 +160,20 @@ func (s *sidecars) reportFailures(name string, d sidecarset.Decision) (out []pod
 type FailureLogRead struct {
 	podmanager.ControllerEvent
 	ReadFailureLog
-	Lines []string
+	Lines       []string
+	ProbeAnswer string
 }
 
 func (e FailureLogRead) handle(m *Manager) {
 	if e.Owner.Kind != kruise.Kind {
-		m.workloads.editState(e.Owner, func(s *workload.State) { s.Rollout.History = s.Rollout.History.WithLog(e.Lines) })
+		m.workloads.editState(e.Owner, func(s *workload.State) { s.Rollout.History = s.Rollout.History.WithLog(e.Lines, e.ProbeAnswer) })
 		m.changes.schedule(stepPlan)
 		return
 	}
 	latest, _ := m.sidecars.histories[e.Owner.Name].Latest()
 	if group, exists := latest.Groups[e.Group]; exists {
 		groups := maps.Clone(latest.Groups)
-		groups[e.Group] = group.WithLog(e.Lines)
+		groups[e.Group] = group.WithLog(e.Lines, e.ProbeAnswer)
 		m.sidecars.storeGroups(e.Owner.Name, groups)
 	}
 }

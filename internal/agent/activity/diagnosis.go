@@ -23,6 +23,8 @@ type containerFailures struct {
 	hook   string
 	// lastStop has the fields StoppedFor and StoppedBy.
 	lastStop status.Diagnosis
+	// stopAnswer is the last output of the probe for which the last instance was stopped.
+	stopAnswer string
 }
 
 type probeRun struct {
@@ -80,16 +82,27 @@ func truncate(output string) string { return fmt.Sprintf("%.*s", maxFailureRunes
 // recordStop keeps the failure for which an instance was stopped, and forgets the others.
 func (t *Tracker) recordStop(p *corev1.Pod, container string, exit *pod.Exit) {
 	t.updateFailures(p.UID, container, func(f *containerFailures) {
-		stop := status.Diagnosis{StoppedFor: f.hook}
+		stop, answer := status.Diagnosis{StoppedFor: f.hook}, ""
 		for _, kind := range []pod.ProbeKind{pod.Startup, pod.Liveness} {
 			if run := f.probes[kind]; run.couldRun && run.output != "" {
 				stop.StoppedBy, stop.StoppedFor = kind, strings.ToLower(kind.String())+" probe failed: "+run.output
+				answer = run.output
 			}
 		}
 		if *f = (containerFailures{probes: map[pod.ProbeKind]probeRun{}}); exit.Unhealthy {
-			f.lastStop = stop
+			f.lastStop, f.stopAnswer = stop, answer
 		}
 	})
+}
+
+// LastProbeAnswer returns the last output of the probe that has stopped a container or keeps it unready, or "".
+func (t *Tracker) LastProbeAnswer(uid types.UID, container string) (answer string) {
+	t.update(uid, func(p *podActivity) {
+		if f := p.failures[container]; f != nil {
+			answer = cmp.Or(f.stopAnswer, f.probes[pod.Startup].output, f.probes[pod.Readiness].output)
+		}
+	})
+	return answer
 }
 
 // Diagnose returns what probes and hooks have reported about a container.

@@ -31,7 +31,7 @@ type Input struct {
 	// Pods are ordered by name and then by age.
 	Pods      []corev1.Pod
 	Workloads []workload.Progress
-	Failures  map[apps.Key]string // the descriptions of failed releases
+	Failures  map[apps.Key]*apps.Verdict
 	// Objects and StoredOnly are the other declared objects, with their defaults.
 	Objects, StoredOnly []objects.Object
 	Services            []services.State

@@ -92,7 +92,7 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress,
 	// Tools depend on Kubernetes' reasons, although there are no ReplicaSets here.
 	progress := appsv1.DeploymentCondition{
 		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated",
-		Message: cmp.Or(p.Failures[w.Key], w.Status.Message),
+		Message: cmp.Or(p.Failures[w.Key].Line(), w.Status.Message),
 	}
 	switch phase := apps.RolloutPhase(w.Key.Kind, &w.Status); {
 	case phase == apps.RolloutFailed:

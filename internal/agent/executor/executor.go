@@ -111,7 +111,10 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	case controller.WatchListeners:
 		x.Node.WatchListeners(e.Checks)
 	case controller.ReadFailureLog:
-		return controller.FailureLogRead{ReadFailureLog: e, Lines: x.Node.LastLogLines(e.Path)}
+		return controller.FailureLogRead{
+			ReadFailureLog: e, Lines: x.Node.LastLogLines(e.Evidence.LogPath),
+			ProbeAnswer: x.Node.LastProbeAnswer(e.Evidence.ProbedPod, e.Evidence.Container),
+		}
 	case podmanager.NodeSuspended:
 		x.Node.SetSuspended(e.Why)
 	case podmanager.NodeSuspensionFinished:

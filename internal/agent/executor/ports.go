@@ -54,6 +54,8 @@ type Node interface {
 	RunClaimTasks(tasks []claims.Task)
 	WatchListeners(checks map[apps.Key]pod.ListenerCheck)
 	LastLogLines(path string) []string
+	// LastProbeAnswer returns "" for an unknown pod.
+	LastProbeAnswer(uid types.UID, container string) string
 	SetSuspended(reason string)
 	PodsStopped(e podmanager.NodeSuspensionFinished)
 }

@@ -36,8 +36,8 @@ func (v *View) FailedReleases(s *Snapshot) problems.Failures {
 func (v *View) DescribeLatestFailures(histories []apps.History) {
 	failures := v.FailedReleases(v.Snapshot())
 	for _, h := range histories {
-		if latest := &h.Releases[len(h.Releases)-1]; failures[latest.Object] != "" && h.RemovedAt.IsZero() {
-			latest.Cause = latest.Object.String() + ": " + failures[latest.Object]
+		if latest := &h.Releases[len(h.Releases)-1]; failures[latest.Object] != nil && h.RemovedAt.IsZero() {
+			latest.Cause = latest.Object.String() + ": " + failures[latest.Object].Line()
 		}
 	}
 }

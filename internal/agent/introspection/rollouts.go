@@ -82,6 +82,7 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 	s := new(failures.StatusOf(&w))
 	r := agentapi.Rollout{
 		Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision, Failure: s.Failure,
+		Verdict: s.Verdict, Progress: s.Progress,
 	}
 	r.Unproven = w.State.Rollout.History.IsInDoubt()
 	if c := &w.State.Rollout.History.Copy; c.NeedsWarning() && s.Failure == nil {
@@ -109,10 +110,10 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 }
 
 func sidecarSetRollout(set controller.SidecarSetView, pods []corev1.Pod, failures problems.Failures) agentapi.Rollout {
-	s := set.Progress
+	s, key := set.Progress, objects.RefOf(set.Set)
 	r := agentapi.Rollout{
 		Kind: kruise.Kind, Name: set.Set.Name, Revision: set.Status.LatestRevision, Reason: s.State,
-		Message: cmp.Or(failures[objects.RefOf(set.Set)], s.Message), Pod: blockingPod(pods, hasKey(s.Pod)), Failure: s.Failure,
+		Message: cmp.Or(failures[key].Line(), s.Message), Pod: blockingPod(pods, hasKey(s.Pod)), Failure: s.Failure, Verdict: failures[key],
 	}
 	addSidecarInputs(&r, set, pods)
 	switch s.State {

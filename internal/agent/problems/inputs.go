@@ -117,12 +117,6 @@ func asChanges(refs []objects.Ref) (changes []apps.Change) {
 	return slices.Compact(changes)
 }
 
-// withInputs returns the changes of a revision together with edited Secrets. The Secrets come first, as no rollback restores them.
-// An unknown change is left out, because its text would blame a Secret.
-func withInputs(changes, secrets []apps.Change) []apps.Change {
-	return slices.DeleteFunc(slices.Concat(secrets, changes), func(c apps.Change) bool { return c.What == apps.UnknownChange })
-}
-
 func listChanges(changes []apps.Change) string {
 	var names []string
 	for _, c := range changes {

@@ -2,7 +2,6 @@ package problems
 
 import (
 	"slices"
-	"strings"
 	"sync"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -148,9 +147,4 @@ func hasSetback(p *corev1.Pod) bool {
 	awaitsCopy := p.Status.Reason == pod.ReasonCheckingClaim || p.Status.Reason == pod.ReasonCopyingClaim
 	isRejected := p.Status.Reason != "" && !awaitsCopy
 	return isRejected || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
-}
-
-// sentence joins the clauses that are not empty.
-func sentence(clauses ...string) string {
-	return strings.Join(slices.DeleteFunc(clauses, func(clause string) bool { return clause == "" }), "; ")
 }

@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/services"
 )
@@ -96,7 +97,7 @@ func (f *findings) addRuleFaults(s subject) {
 		}
 		f.add(rulesGrace, agentapi.Problem{
 			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: blocksHostPorts(fault),
-			Cause: sentence(causes...), Remedy: sentence(steps...),
+			Cause: printable.Sentence(causes...), Remedy: printable.Sentence(steps...),
 		})
 	}
 }

@@ -37,7 +37,7 @@ func (f *findings) addPressure(s *State) {
 		commands = "nodelet top, nodelet images and nodelet claims"
 	}
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemPressure, Object: "node", Cause: sentence(causes...),
+		Kind: agentapi.ProblemPressure, Object: "node", Cause: printable.Sentence(causes...),
 		Remedy: "free the resource; see " + commands, Detail: strings.Join(details, "; "),
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,7 +85,7 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 	f.addFailedRelease(failed)
 	require.Equal(t, "the application is down (0 of 1 pods are ready); its release (image web@sha256:aaaaaaaaaaaa) has failed: "+
 		"pod web-0 exited 3 times, last with code 128 (StartError); retry 0 of 2 is running", f[0].Cause)
-	require.Contains(t, failed.description(), `command "hunter2": not found`)
+	require.Contains(t, failed.verdict(failed.lastAdvice).Line(), `command "hunter2": not found`)
 }
 
 func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
@@ -182,6 +183,25 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 			listed = tracker.Update(found, undecidedIf(c == '?'), now)
 		}
 		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
+	}
+}
+
+func TestMomentWithoutAProblemDoesNotMakeItIntermittent(t *testing.T) {
+	outage := Finding{Problem: agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Down: true}}
+	start := outage
+	start.IsOrdinary, start.Grace = true, time.Hour
+	for name, between := range map[string][][]Finding{
+		"ready between two crashes": {nil},
+		"a new attempt":             slices.Repeat([][]Finding{{start}}, 30),
+	} {
+		now := time.Unix(1000, 0)
+		tracker := NewTracker(nil, now)
+		var listed []agentapi.Problem
+		for _, found := range slices.Concat([][]Finding{{outage}, {outage}}, between, [][]Finding{{outage}}) {
+			now = now.Add(5 * time.Second)
+			listed = tracker.Update(found, undecidedIf(false), now)
+		}
+		require.False(t, listed[0].Intermittent, name)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -19,45 +20,37 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // failedRelease describes the failure of a release in a workload, a SidecarSet or a hook. The problem, the status and the history
 // of releases all use its wording.
 type failedRelease struct {
+	apps.Verdict
 	object apps.Key
-	// effect is what a customer notices, such as "the application is down". isDown means that the effect is an outage.
-	effect string
-	isDown bool
 	// isTransient means that the effect is expected to change soon, as during a retry, so that a notification should wait longer.
 	isTransient bool
-	// number is the number of the release, or 0 if the history of releases no longer has the release.
-	number int
-	// changes lists how the release differs from the last good revision.
-	changes []apps.Change
-	// cause says why the release has failed, and may quote the runtime. brief says the same without quoted text, for notifications.
-	cause, brief string
-	// next says what happens next.
-	next, remedy string
-	// firstAdvice and lastAdvice stand in for the remedy in the status, which has no such field. They come before and after next, which
-	// may offer a riskier step than firstAdvice.
-	firstAdvice, lastAdvice string
+	// brief is the cause without quoted text, for notifications.
+	brief string
+	// remedy is the remedy of the problem. lastAdvice stands in for that remedy at the end of the status, which has no such field.
+	remedy, lastAdvice string
 }
 
 // changesMax is how many changes a notification names.
 const changesMax = 3
 
-// Failures has the description of each object whose release has failed.
-type Failures map[apps.Key]string
+// Failures has the verdict on each object whose release has failed. A verdict is never sent in a notification.
+type Failures map[apps.Key]*apps.Verdict
 
 // StatusOf returns the status of a workload for users. Its message describes the failure, or else the progress.
 func (f Failures) StatusOf(w *workload.Progress) apps.Status {
 	status := w.Status
-	status.Message = cmp.Or(f[w.Key], status.Message)
+	status.Verdict, status.Message = f[w.Key], cmp.Or(f[w.Key].Line(), status.Message)
 	return status
 }
 
-// DescribeFailedReleases returns a description for each workload, SidecarSet and hook whose release has failed, and for each workload
-// that waits for such a hook.
+// DescribeFailedReleases returns a verdict for each workload, SidecarSet and hook whose release has failed, and for each workload that
+// waits for such a hook.
 func DescribeFailedReleases(s *State) Failures {
 	in, out := newInventory(s), Failures{}
 	for i := range in.Workloads {
@@ -66,59 +59,49 @@ func DescribeFailedReleases(s *State) Failures {
 		if failed == nil {
 			continue
 		}
-		out[w.Key] = failed.description()
+		out[w.Key] = failed.verdict(failed.lastAdvice)
 		if w.Key.Kind != "Job" {
 			continue
 		}
 		for _, other := range in.applicationOf(w) {
-			if other.Status.Reason != apps.ReasonHookFailed {
-				continue
-			}
-			out[other.Key] = out[w.Key]
-			if other.HookMayNeedWorkload {
-				out[other.Key] += workload.PostInstallAdvice
+			switch {
+			case other.Status.Reason != apps.ReasonHookFailed:
+			case other.HookMayNeedWorkload:
+				out[other.Key] = failed.verdict(failed.lastAdvice, workload.PostInstallAdvice)
+			default:
+				out[other.Key] = out[w.Key]
 			}
 		}
 	}
 	for _, set := range in.SidecarSets {
 		if failed := in.failureOfSidecarSet(set); failed != nil {
-			out[failed.object] = failed.description()
+			out[failed.object] = failed.verdict()
 		}
 	}
 	return out
 }
 
-// description returns the full text, including the runtime's message. This text is never sent in a notification.
-func (r *failedRelease) description() string {
-	return sentence(r.describeWith(r.cause, len(r.changes)), r.firstAdvice, r.next, r.lastAdvice)
+// verdict returns the verdict with further notes at its end.
+func (r *failedRelease) verdict(notes ...string) *apps.Verdict {
+	v := r.Verdict
+	v.Outlook.Notes = nonEmpty(slices.Concat(v.Outlook.Notes, notes)...)
+	return &v
 }
 
-func (r *failedRelease) describeWith(cause string, changesLimit int) string {
-	release := "its release"
-	if r.number > 0 {
-		release = fmt.Sprintf("release %d", r.number)
-	}
-	var names []string
-	for _, c := range r.changes {
-		if c.Name = printable.Image(c.Name); c.What == "image" {
-			c.Note = "" // the history of releases has the previous image
-		}
-		names = append(names, c.String())
-	}
-	if len(names) > 0 {
-		release += " (" + printable.List(slices.Compact(names), ", ", changesLimit) + ")"
-	}
-	return sentence(r.effect, release+" has failed: "+cause)
+func nonEmpty(clauses ...string) []string {
+	return slices.DeleteFunc(clauses, func(clause string) bool { return clause == "" })
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
 	detail := ""
-	if r.cause != r.brief {
-		detail = r.cause
+	if r.Cause != r.brief {
+		detail = r.Cause
 	}
+	next := printable.Sentence(printable.Sentence(r.Warnings...), r.Outlook.String())
+	cause := printable.Sentence(r.Serving.Effect, r.DescribeFailure(r.brief, changesMax), next)
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(), Cause: sentence(r.describeWith(r.brief, changesMax), r.next),
-		Remedy: r.remedy, Down: r.isDown, Release: r.number, Detail: detail,
+		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(),
+		Cause: cause, Remedy: r.remedy, Down: r.Serving.Down, Release: r.Release, Detail: detail,
 	}})
 }
 
@@ -127,8 +110,10 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	var out *failedRelease
 	switch {
 	case w.Status.Failure != nil:
+		manifest := workload.ManifestOf(w.Object)
+		manifest.IsPlainRestart = w.Status.IsPlainRestart
 		out = in.describeRevision(failedRevision{
-			object: w.Key, failure: w.Status.Failure, history: &w.State.Rollout.History, manifest: workload.ManifestOf(w.Object),
+			object: w.Key, failure: w.Status.Failure, history: &w.State.Rollout.History, manifest: manifest,
 			reader: readerOf(w), pods: in.podsOf[w.Key], serving: listeningPods(w, readyPods(in.podsOf[w.Key])),
 			measured: in.readinessOfWorkload(w),
 		})
@@ -137,7 +122,7 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 	default:
 		return nil
 	}
-	out.number = in.releaseOf(w)
+	out.Release = in.releaseOf(w)
 	return out
 }
 
@@ -148,18 +133,20 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 		return nil
 	}
 	key, pods := objects.RefOf(set.Set), in.podsOfSet(set)
+	history, manifest := cmp.Or(progress.History, &revision.History{}), sidecarset.ManifestOf(set.Set)
+	manifest.IsPlainRestart = set.Revisions.IsPlainRestart(history)
 	out := in.describeRevision(failedRevision{
-		object: key, failure: progress.Failure, history: cmp.Or(progress.History, &revision.History{}), manifest: sidecarset.ManifestOf(set.Set),
+		object: key, failure: progress.Failure, history: history, manifest: manifest,
 		reader: reader{namespace: progress.Pod.Namespace, spec: injection.AsPodSpec(set.Set)}, pods: pods, serving: readyPods(pods),
 		measured: in.readinessOfObject(key),
 	})
 	since := in.Now
 	if progress.History == nil {
-		out.next = "the pod's workload runs without the set"
+		out.Warnings, out.Outlook = nil, apps.Outlook{Notes: []string{"the pod's workload runs without the set"}}
 	} else {
 		since = progress.History.Since.Wall
 	}
-	out.number = in.releaseAt(pod.Origin(set.Set), since).Number
+	out.Release = in.releaseAt(pod.Origin(set.Set), since).Number
 	return out
 }
 
@@ -204,24 +191,40 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		sharedAdvice = "if both versions keep failing, check what they share, such as a database or their data"
 	}
 	secrets := in.editedSecrets(r.reader, h.SecretsEditsOfFailure(), f.Changed)
-	causeAdvice := h.SpecialAdvice(r.manifest)
-	special, general := sentence(adviceOnSecrets(secrets), sharedAdvice, causeAdvice), h.GeneralAdvice(r.manifest)
-	if special != "" {
+	v := apps.Verdict{
+		Serving: r.measured.serving(serving), Cause: f.Summary(), ShortCause: r.shortCause(),
+		Changes: slices.Concat(secrets, r.manifest.KnownChanges(f)), // the Secrets come first, as no rollback restores them
+		Advice:  h.SpecialAdvice(r.manifest), Warnings: nonEmpty(previousFails, r.warnOfSecrets(secrets)), Outlook: h.Outlook(r.manifest),
+	}
+	v.Serving.Images = h.ReplacedImages(r.manifest)
+	v.Outlook.GoingBack = v.Outlook.GoingBack && !in.Drained
+	v.Remedies = nonEmpty(adviceOnSecrets(secrets), sharedAdvice, v.Advice)
+	general := h.GeneralAdvice(r.manifest)
+	if len(v.Remedies) > 0 {
 		general = "otherwise " + general
 	}
-	logAdvice := "nodelet status " + r.object.String() + " shows the log"
-	if h.LacksRoom() {
-		logAdvice = "" // the release has not started
+	remedy := printable.Sentence(printable.Sentence(v.Remedies...), general)
+	if !h.LacksRoom() { // otherwise the release has not started, and the outlook has the general advice
+		v.Remedies, remedy = append(v.Remedies, general), remedy+"; nodelet status "+r.object.String()+" shows the log"
 	}
 	return &failedRelease{
-		object: r.object, effect: r.measured.describe(serving), isDown: isDown,
+		Verdict: v, object: r.object, brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), remedy: remedy,
 		// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
 		// failed revision are ready, they will soon either crash again or become available, which ends the failure.
 		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
-		cause:       f.Summary(), brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), changes: withInputs(f.Changed, secrets),
-		next:   sentence(previousFails, r.warnOfSecrets(secrets), h.WhatHappensNext(r.manifest)),
-		remedy: sentence(special, general, logAdvice), firstAdvice: causeAdvice,
 	}
+}
+
+// shortCause returns [apps.Verdict.ShortCause].
+func (r *failedRevision) shortCause() string {
+	f, cause := r.failure, r.failure.Cause
+	if stored := r.history.Failure; stored != nil {
+		cause = cmp.Or(stored.ShortCause, cause)
+	}
+	if containers := r.manifest.Containers; f.Container != "" && (len(containers) != 1 || containers[0].Name != f.Container) {
+		cause = "container " + f.Container + " " + cause
+	}
+	return f.WithProbeAnswer(cause)
 }
 
 // newFailedHook describes the failure of a hook.
@@ -230,19 +233,37 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
 	retry := "nodelet restart " + name
 	out := &failedRelease{
-		object: hook.Key, cause: cause, brief: cause, next: "nothing is rolled back", changes: in.editedInputsOfHook(hook),
-		lastAdvice: "correct the release, or retry with `" + retry + "`",
-		remedy:     jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
+		Verdict: apps.Verdict{Cause: cause, Changes: in.editedInputsOfHook(hook), Hook: hook.Key},
+		object:  hook.Key, brief: cause, lastAdvice: "correct the release, or retry with `" + retry + "`",
+		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
-	serving := applicationIsServing
-	for _, w := range in.applicationOf(hook) {
-		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
-			serving, out.next = previousIsServing, "the change is not applied"
+	ending := "has ended with " + hook.Status.Reason
+	if p := newestPod(in.podsOf[hook.Key]); p != nil {
+		exited, found := status.FaultsOf(p).First(status.Exited)
+		out.HookPod, out.HookContainer = p.Name, cmp.Or(exited.Container, p.Spec.Containers[0].Name)
+		if found && hook.Status.Reason == batchv1.JobReasonBackoffLimitExceeded && exited.Exit.Reason == "Error" {
+			ending = fmt.Sprintf("exited with code %d", exited.Exit.ExitCode)
+		} else if found {
+			ending += ": " + exited.Describe(p)
 		}
 	}
-	measured := in.readinessOfHook(hook)
-	out.effect, out.isDown = measured.describe(serving), measured.isDown()
+	out.ShortCause = fmt.Sprintf("the hook %s (%s) %s", name, image, ending)
+	serving, next := applicationIsServing, "nothing is rolled back"
+	for _, w := range in.applicationOf(hook) {
+		if w.Status.Reason == apps.ReasonHookFailed && !apis.IsHook(w.Object.GetAnnotations()) {
+			serving, next = previousIsServing, "the change is not applied"
+		}
+	}
+	out.Serving, out.Outlook.Notes = in.readinessOfHook(hook).serving(serving), []string{next}
 	return out
+}
+
+// newestPod returns nil if there are no pods.
+func newestPod(pods []*corev1.Pod) *corev1.Pod {
+	if len(pods) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(pods, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
 }
 
 // releaseAt returns the release of an origin that was the latest at the given time. It is zero if the history no longer has it.

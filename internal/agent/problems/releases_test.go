@@ -13,7 +13,7 @@ import (
 func TestUnknownChangeBlamesNoSecret(t *testing.T) {
 	failure := &apps.RevisionFailure{Cause: "exited", Changed: []apps.Change{{What: apps.UnknownChange}}}
 	failed := newInventory(&State{}).describeRevision(failedRevision{failure: failure, history: &revision.History{State: revision.Retry}})
-	require.Regexp(t, "^its release has failed: a pod exited", failed.description())
+	require.Regexp(t, "^its release has failed: a pod exited", failed.verdict(failed.lastAdvice).Line())
 }
 
 func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
@@ -24,9 +24,9 @@ func TestCauseThatAnEarlierVersionStoredIsShownButNotSent(t *testing.T) {
 	failed := newInventory(&State{}).describeRevision(failedRevision{
 		object: apps.ParseKey("deployment/web"), failure: history.Published(), history: &history,
 	})
-	next := history.WhatHappensNext(revision.Manifest{})
+	next := history.Outlook(revision.Manifest{}).String()
 	var f findings
 	f.addFailedRelease(failed)
 	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 did not work; "+next, f[0].Cause)
-	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 "+cause+"; "+next, failed.description())
+	require.Equal(t, "its release (ConfigMap env) has failed: pod web-0 "+cause+"; "+next, failed.verdict(failed.lastAdvice).Line())
 }

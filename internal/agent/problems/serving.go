@@ -170,3 +170,11 @@ func (r readiness) describe(serving string) string {
 	}
 	return count + ", but " + r.obstacle
 }
+
+// serving returns the parts of describe.
+func (r readiness) serving(phrase string) apps.Serving {
+	return apps.Serving{
+		Effect: r.describe(phrase), Down: r.isDown(), Previous: r.desired > 0 && r.isServing() && phrase == previousIsServing,
+		Ready: r.ready, Desired: r.desired,
+	}
+}

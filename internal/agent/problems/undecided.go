@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // Undecided returns the function that judges a problem which [Find] no longer returns. Usually that means that the problem is over,
@@ -39,7 +40,7 @@ func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
 		p.Cause = "the node is drained, so nodelet cannot tell whether the problem is over"
 	case isFailure && isTried:
 		r := a.inventory().readinessOfObject(key)
-		p.Cause, p.Down = sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
+		p.Cause, p.Down = printable.Sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
 		p.Remedy = "wait for that attempt; nodelet status " + p.Object + " shows its progress" // the earlier remedy could interrupt it
 	default:
 		return nil

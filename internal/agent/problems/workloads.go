@@ -20,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -178,13 +179,13 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	secrets, secretsCause := s.editedSecretsOfUnready(p), ""
 	if len(secrets) > 0 {
 		secretsCause = "it has not worked since it started with the edited " + listChanges(secrets)
-		remedy = sentence(adviceOnSecrets(secrets), remedy)
+		remedy = printable.Sentence(adviceOnSecrets(secrets), remedy)
 	}
 	state := fmt.Sprintf("pod %s is %s", p.Name, row.Status)
 	isOrdinary, measured := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback), s.measure()
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
-		Cause:  sentence(measured.describe(applicationIsServing), state, faults.Summary(p), secretsCause),
+		Cause:  printable.Sentence(measured.describe(applicationIsServing), state, faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
 	}})
 }

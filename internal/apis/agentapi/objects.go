@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
@@ -31,12 +33,21 @@ type ServiceState struct {
 	// the machine, in the same form.
 	NodePorts     map[string]int32 `json:"nodePorts,omitempty"`
 	BalancerPorts []string         `json:"balancerPorts,omitempty"`
+	// Published has one port of the machine for each port of the Service that other machines can reach. It prefers the port of a
+	// LoadBalancer to its node port.
+	Published []PublishedPort `json:"published,omitempty"`
 	// Endpoints are the addresses and ports of the pods that receive traffic.
 	Endpoints []string `json:"endpoints"`
 	// Message explains why there are no endpoints.
 	Message string `json:"message,omitempty"`
 	// Problems lists other failures.
 	Problems []string `json:"problems,omitempty"`
+}
+
+// PublishedPort is a port of the machine that leads to a Service.
+type PublishedPort struct {
+	Port     int32           `json:"port"`
+	Protocol corev1.Protocol `json:"protocol"`
 }
 
 // SidecarSetState is an active SidecarSet and its status.
@@ -112,6 +123,9 @@ type Rollout struct {
 	Pod RolloutPod `json:"pod,omitzero"`
 	// Failure is set while the declared revision has failed. Pod may then run the restored revision.
 	Failure *apps.RevisionFailure `json:"failure,omitempty"`
+	// Verdict has the parts of Message for a failed release, and Progress those for a rollout that waits for pods.
+	Verdict  *apps.Verdict `json:"verdict,omitempty"`
+	Progress apps.Progress `json:"progress,omitzero"`
 	// Inputs are the ConfigMaps and Secrets that an update in progress reads, or whose change has failed.
 	Inputs []RolloutInput `json:"inputs,omitempty"`
 	// Unproven means that a workload has a good revision, but that its declared one has not worked yet or has crashed soon after.

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"fmt"
 	"strings"
 	"time"
 )
@@ -38,8 +39,32 @@ type Status struct {
 	Stabilizing bool `json:"-"`
 	// Failure is set while the revision that the manifests declare has failed.
 	Failure *RevisionFailure `json:"failure,omitempty"`
+	// Verdict has the parts of Message for a failed release, also if a hook has failed it. Package problems sets it.
+	Verdict *Verdict `json:"verdict,omitempty"`
+	// IsPlainRestart means that the failed revision differs from the good revision only by a restart request.
+	IsPlainRestart bool `json:"-"`
+	// Progress has the parts of Message for a rollout that waits for pods.
+	Progress Progress `json:"-"`
 	// Rollback is zero for Jobs and CronJobs, which are never rolled back.
 	Rollback RollbackStatus `json:"rollback,omitzero"`
+}
+
+// Progress is the count of a rollout that waits for its pods. It is zero in other states.
+type Progress struct {
+	// Done of Total pods are updated if IsUpdate is set, and available otherwise.
+	Done     int  `json:"done"`
+	Total    int  `json:"total"`
+	IsUpdate bool `json:"isUpdate,omitempty"`
+	// Obstacle says what the rollout waits for, if the status of its pod does not show that.
+	Obstacle string `json:"obstacle,omitempty"`
+}
+
+// String returns the count, such as "1 of 2 pods updated".
+func (p Progress) String() string {
+	if p.IsUpdate {
+		return fmt.Sprintf("%d of %d pods updated", p.Done, p.Total)
+	}
+	return fmt.Sprintf("%d of %d pods available", p.Done, p.Total)
 }
 
 // RollbackStatus says how far the latest release of a workload has come on its way to becoming the good revision.
@@ -50,6 +75,8 @@ type RollbackStatus struct {
 	Since time.Time `json:"since,omitzero"`
 	// Next says what happens next, as a sentence for users.
 	Next string `json:"next"`
+	// ClaimCopy is the part of Next that describes the copy of a claim, if the release has not failed.
+	ClaimCopy string `json:"claimCopy,omitempty"`
 	// Restart is the command that tries a failed release again. It is empty without a failure, and if the workload cannot be restarted.
 	Restart string `json:"restart,omitempty"`
 }
@@ -63,6 +90,8 @@ type RevisionFailure struct {
 	// command. Brief is the cause without quoted text, for notifications. It is empty if an earlier nodelet version stored the failure.
 	Cause string `json:"cause"`
 	Brief string `json:"brief,omitempty"`
+	// ProbeAnswer is the last output of the probe that the container has not passed, if that is the cause.
+	ProbeAnswer string `json:"probeAnswer,omitempty"`
 	// Log has the last lines of the container's log.
 	Log []string `json:"log,omitempty"`
 	// Changed lists what distinguishes the revision from the last good revision. Changes is the same list as text.
@@ -77,6 +106,9 @@ type Change struct {
 	Note string `json:"note,omitempty"`
 }
 
+// ChangedImage is the [Change.What] of a new image name. State files contain it.
+const ChangedImage = "image"
+
 // UnknownChange is the [Change.What] of a revision that differs in nothing that the good revision records. State files contain it.
 const UnknownChange = "the template or a Secret"
 
@@ -88,7 +120,15 @@ func (c Change) String() string {
 }
 
 // Summary returns a sentence that says where and how the revision has failed.
-func (f *RevisionFailure) Summary() string { return f.Subject() + " " + f.Cause }
+func (f *RevisionFailure) Summary() string { return f.WithProbeAnswer(f.Subject() + " " + f.Cause) }
+
+// WithProbeAnswer completes a description of the failure with the probe's last answer, if there is any.
+func (f *RevisionFailure) WithProbeAnswer(cause string) string {
+	if f.ProbeAnswer == "" {
+		return cause
+	}
+	return cause + "; the probe's last answer: " + f.ProbeAnswer
+}
 
 // Subject names the container or the pod that has failed.
 func (f *RevisionFailure) Subject() string {

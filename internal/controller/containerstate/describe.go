@@ -33,7 +33,7 @@ type Report struct {
 
 // Describe returns the state of the named container, in the form that package revision needs to judge the container's revision.
 func (r *Report) Describe(name string) revision.Container {
-	out := revision.Container{Name: name, NameInPod: name}
+	out := revision.Container{Name: name, NameInPod: name, PodUID: r.Pod.UID}
 	spec, kind := pod.Find(&r.Pod.Spec, name)
 	if spec == nil {
 		return out
@@ -240,11 +240,15 @@ func describeCrash(exit *pod.Exit, spec *corev1.Container) revision.Crash {
 		quote = pod.ShortenRuntimeMessage(exit.Message)
 	}
 	forced := exit.Unhealthy || exit.Reason == pod.ReasonOOMKilled
-	return revision.Crash{
+	crash := revision.Crash{
 		ContainerID: exit.ContainerID, Attempt: exit.Attempt, At: exit.At, Clean: exit.ExitCode == 0 && !forced,
 		Reason: fmt.Sprintf("code %d (%s)", exit.ExitCode, reason), Quote: quote,
 		ByProbe: exit.Unhealthy && (spec.LivenessProbe != nil || spec.StartupProbe != nil),
 	}
+	if reason == "Error" || reason == "Completed" {
+		crash.ShortReason = fmt.Sprintf("code %d", exit.ExitCode)
+	}
+	return crash
 }
 
 // healthChecksOf names the checks whose failure stops a container. An exit does not record which of them has failed.

@@ -38,19 +38,23 @@ func TestDescribeCrashes(t *testing.T) {
 		want []revision.Crash
 		run  time.Duration
 	}{
-		"crash":           {pod.Exit{ExitCode: 1}, []revision.Crash{{Reason: "code 1 (Error)"}}, time.Minute},
-		"completed":       {pod.Exit{Reason: "Completed"}, []revision.Crash{{Clean: true, Reason: "code 0 (Completed)"}}, time.Minute},
+		"crash": {pod.Exit{ExitCode: 1}, []revision.Crash{{Reason: "code 1 (Error)", ShortReason: "code 1"}}, time.Minute},
+		"completed": {
+			pod.Exit{Reason: "Completed"}, []revision.Crash{{Clean: true, Reason: "code 0 (Completed)", ShortReason: "code 0"}}, time.Minute,
+		},
 		"start error":     {pod.Exit{ExitCode: 128, Reason: pod.ReasonStartError, Message: "no file"}, []revision.Crash{{Reason: "code 128 (StartError)", Quote: "no file"}}, time.Minute},
 		"out of memory":   {pod.Exit{ExitCode: 137, Reason: "OOMKilled"}, []revision.Crash{{Reason: "code 137 (OOMKilled)"}}, time.Minute},
 		"failed probe":    {pod.Exit{ExitCode: 143, Unhealthy: true}, []revision.Crash{{Reason: "code 143 (stopped after a failed probe or postStart hook)"}}, time.Minute},
 		"probe, code 0":   {pod.Exit{Unhealthy: true}, []revision.Crash{{Reason: "code 0 (stopped after a failed probe or postStart hook)"}}, time.Minute},
-		"killed":          {pod.Exit{ExitCode: 137}, []revision.Crash{{Reason: "code 137 (Error)"}}, time.Minute},
+		"killed":          {pod.Exit{ExitCode: 137}, []revision.Crash{{Reason: "code 137 (Error)", ShortReason: "code 137"}}, time.Minute},
 		"replaced":        {pod.Exit{ExitCode: 1, Replaced: true}, nil, time.Minute},
 		"earlier sandbox": {pod.Exit{ExitCode: 1, SandboxID: "dead"}, nil, time.Minute},
-		"failed in place": {pod.Exit{ExitCode: 1, SandboxID: "abandoned"}, []revision.Crash{{Reason: "code 1 (Error)"}}, time.Minute},
-		"reboot":          {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, nil, 0},
-		"earlier build":   {pod.Exit{ExitCode: 1, Inputs: pod.Inputs{ImageID: "old"}}, nil, 0},
-		"earlier spec":    {pod.Exit{ExitCode: 1, Hash: pod.ContainerHash(&corev1.Container{Name: "main", Image: "app:1"})}, nil, 0},
+		"failed in place": {
+			pod.Exit{ExitCode: 1, SandboxID: "abandoned"}, []revision.Crash{{Reason: "code 1 (Error)", ShortReason: "code 1"}}, time.Minute,
+		},
+		"reboot":        {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, nil, 0},
+		"earlier build": {pod.Exit{ExitCode: 1, Inputs: pod.Inputs{ImageID: "old"}}, nil, 0},
+		"earlier spec":  {pod.Exit{ExitCode: 1, Hash: pod.ContainerHash(&corev1.Container{Name: "main", Image: "app:1"})}, nil, 0},
 	} {
 		r, exit := newReport(), tt.exit
 		r.Record.Sandbox.Abandoned = "abandoned"
@@ -86,7 +90,7 @@ func TestDescribeCompletedInitContainer(t *testing.T) {
 	got := r.Describe("init")
 	assert.True(t, got.Init)
 	assert.True(t, got.Ready)
-	assert.Equal(t, []revision.Crash{{Reason: "code 1 (Error)"}}, got.Crashes)
+	assert.Equal(t, []revision.Crash{{Reason: "code 1 (Error)", ShortReason: "code 1"}}, got.Crashes)
 }
 
 func TestInitContainerMayHaveCompletedBeforeReboot(t *testing.T) {

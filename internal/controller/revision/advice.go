@@ -22,6 +22,8 @@ type Manifest struct {
 	Containers []corev1.Container
 	// CouldCopyClaim means that the workload does not use [apps.RollbackVolumeAnnotation], although that would cover all its data.
 	CouldCopyClaim bool
+	// IsPlainRestart means that the manifest is the manifest of the good revision, and that the release is a restart.
+	IsPlainRestart bool
 }
 
 // sinceFailure is what the pods show while a failure is reported. It only serves messages.
@@ -109,6 +111,9 @@ func (h *History) GeneralAdvice(m Manifest) string {
 	if h.LacksRoom() {
 		return waysToMakeRoom(m)
 	}
+	if m.IsPlainRestart && h.Failure != nil && len(m.KnownChanges(&h.Failure.RevisionFailure)) == 0 {
+		return "the manifest is unchanged, so check what the program needs at its start, such as a database, its data or a Secret"
+	}
 	// The previous version may be unable to read the data, or may only wait.
 	revertMayNotHelp := h.KeepsFailedPods() && !h.keepsOngoingRepair()
 	switch hasNewBuild := len(h.earlierBuilds(m)) > 0; {
@@ -143,7 +148,7 @@ func (h *History) earlierBuilds(m Manifest) (builds []string) {
 	for i := range m.Containers {
 		tag, good := m.Containers[i].Image, h.LastGood().Containers[m.Containers[i].Name]
 		hasMoved := slices.ContainsFunc(h.Failure.Changed, func(c apps.Change) bool {
-			return (c.What == changedImage || c.What == changedBuild) && pod.TagOf(c.Name) == tag
+			return (c.What == apps.ChangedImage || c.What == changedBuild) && pod.TagOf(c.Name) == tag
 		})
 		switch {
 		case !hasMoved || pod.TagOf(good.Image) != tag:

@@ -66,21 +66,25 @@ func (c *ClaimCopy) adviceForNewerData() string {
 	return ""
 }
 
-// afterFailureNote returns the clauses about the claim that complete [History.WhatHappensNext], or "".
-func (h *History) afterFailureNote(m Manifest) string {
+// notesOnClaim returns the clauses about the claim that complete [History.Outlook].
+func (h *History) notesOnClaim(m Manifest) []string {
 	c := &h.Copy
 	switch {
 	case c.Stage == "" && h.NoRollbackReason == dataMigrated && m.CouldCopyClaim:
-		return "; next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"
+		return []string{"next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"}
 	case c.Stage == "", h.LacksRoom(): // the cause of a refusal describes the copy
-		return ""
+		return nil
 	}
-	note := "; " + c.Describe() + h.describeCopyBeforeCorrection() + c.adviceForNewerData()
+	notes := []string{c.Describe() + h.describeCopyBeforeCorrection() + c.adviceForNewerData()}
 	if c.Stage == Restorable && h.StartsFromGood() {
-		note = "; " + c.describeComingRestore()
+		notes = []string{c.describeComingRestore()}
 	}
 	if goesBack := c.MayBeRestored() || c.Stage == DataRestored; goesBack && h.State == Restored && h.Failure.Overdue {
-		note += "; for a long migration, set " + apps.OnFailureAnnotation + ": Hold or a longer deadline, then restart"
+		settings := apps.OnFailureAnnotation + ": Hold"
+		if m.Deadline != "" {
+			settings += " or a longer deadline"
+		}
+		notes = append(notes, "for a long migration, set "+settings+", then restart")
 	}
-	return note
+	return notes
 }

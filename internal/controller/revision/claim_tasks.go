@@ -101,7 +101,7 @@ func (j *judge) failureForLackOfRoom() *Failure {
 		failure.Pod = j.in.Pods[0].name()
 	}
 	for _, image := range without(j.Copy.Writers, j.Copy.Images) {
-		failure.Changed = append(failure.Changed, apps.Change{What: changedImage, Name: image})
+		failure.Changed = append(failure.Changed, apps.Change{What: apps.ChangedImage, Name: image})
 	}
 	return failure
 }

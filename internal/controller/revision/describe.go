@@ -20,8 +20,8 @@ const (
 
 // These values of [apps.Change.What] are stored, and read again to derive advice.
 const (
-	changedImage = "image"
 	changedBuild = "the build of image"
+	changedSpec  = "the spec of container"
 )
 
 // recordChanges stores in the failure how the desired revision, as the failed pod ran it, differs from the good revision.
@@ -91,12 +91,20 @@ func (c Container) describeProbes() string {
 
 // ImageChange describes a change of an image's name.
 func ImageChange(before, after string) apps.Change {
-	return apps.Change{What: changedImage, Name: after, Note: "was " + before}
+	return apps.Change{What: apps.ChangedImage, Name: after, Note: "was " + before}
 }
 
 // SpecChange describes a change of a container's spec, apart from its image.
 func SpecChange(container string) apps.Change {
-	return apps.Change{What: "the spec of container", Name: container}
+	return apps.Change{What: changedSpec, Name: container}
+}
+
+// KnownChanges returns the changes of a failure that the user has made, or that a registry has made. It omits [apps.UnknownChange],
+// whose text would blame a Secret, and the change of a sidecar's spec that is only the token of a restart.
+func (m Manifest) KnownChanges(f *apps.RevisionFailure) []apps.Change {
+	return slices.DeleteFunc(slices.Clone(f.Changed), func(c apps.Change) bool {
+		return c.What == apps.UnknownChange || c.What == changedSpec && m.IsPlainRestart
+	})
 }
 
 // Published returns the failure that the status shows, or nil. A postponed release has not failed, and so has no such failure.
@@ -137,44 +145,59 @@ func (h *History) Report(m Manifest) Report {
 	if len(f.Changes) > 0 {
 		r.Message += "; changed: " + strings.Join(f.Changes, ", ")
 	}
-	r.Message += "; " + h.WhatHappensNext(m)
+	r.Message += "; " + h.Outlook(m).String()
 	return r
 }
 
-// WhatHappensNext says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet
-// does not go back.
-func (h *History) WhatHappensNext(m Manifest) string {
-	return h.whatPodsDoNext(m) + h.afterFailureNote(m)
+// Outlook says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet does not
+// go back.
+func (h *History) Outlook(m Manifest) apps.Outlook {
+	outlook := h.whatPodsDoNext(m)
+	outlook.GoingBack = h.State == Restored && !h.SinceFailure.GoodIsAvailable && !h.goodIsDown()
+	outlook.Notes = append(outlook.Notes, h.notesOnClaim(m)...)
+	return outlook
 }
 
-func (h *History) whatPodsDoNext(m Manifest) string {
+func (h *History) whatPodsDoNext(m Manifest) apps.Outlook {
+	notes := func(clauses ...string) apps.Outlook { return apps.Outlook{Notes: clauses} }
 	switch {
 	case h.State == Postponed:
-		return "pods start from the last good revision, and the update is retried automatically"
+		return notes("pods start from the last good revision, and the update is retried automatically")
 	case h.State == Restored && h.lacksValues():
-		return "pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost; " + h.nextTry(m)
+		return notes("pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost", h.nextTry(m))
 	case h.State == Restored:
-		return "pods start from the last good revision instead of the manifests; " + h.nextTry(m)
+		return apps.Outlook{RolledBack: true, Notes: []string{h.nextTry(m)}}
 	case h.State == Retry:
-		return fmt.Sprintf("retry %d of %d is running", h.Release.Retries, maxRetries)
+		return notes(fmt.Sprintf("retry %d of %d is running", h.Release.Retries, maxRetries))
 	case h.State == Trial:
-		return fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
-			max(h.Observed.MinDuration, time.Second).Round(time.Second))
+		return notes(fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
+			max(h.Observed.MinDuration, time.Second).Round(time.Second)))
 	case h.NoRollbackReason == onlySurgePod && h.SinceFailure.GoodHasCrashed:
-		return "the surge pod keeps trying, and no other pod has the release"
+		return notes("the surge pod keeps trying, and no other pod has the release")
 	case h.NoRollbackReason == onlySurgePod:
-		return "the release failed in its surge pod, and the previous version never stopped for it; the surge pod keeps trying"
+		return apps.Outlook{SurgePod: h.Failure.Pod}
 	case h.NoRollbackReason == userForbids:
-		return "not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying"
+		return notes("not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying")
 	case h.NoRollbackReason == goodWithdrawn:
-		return "not rolled back, because " + withdrawnText + "; the pods keep trying"
+		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
 	case h.dropsNewSet():
-		return "pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData()
+		return notes("pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData())
 	case h.NoRollbackReason == underRepair:
-		return "not rolled back, because " + h.describeRiskToData() + "; to go back, " + h.wayBack(m) + orSetRollback
+		return notes("not rolled back, because "+h.describeRiskToData(), "to go back, "+h.wayBack(m)+orSetRollback)
 	}
-	return "not rolled back, because " + migratedText + "; go back only if the previous version can read that data: " +
-		h.wayBack(m) + orSetRollback
+	return notes("not rolled back, because "+migratedText,
+		"go back only if the previous version can read that data: "+h.wayBack(m)+orSetRollback)
+}
+
+// ReplacedImages returns the images of the good revision that the manifest replaces.
+func (h *History) ReplacedImages(m Manifest) (images []string) {
+	for i := range m.Containers {
+		good := h.LastGood().Containers[m.Containers[i].Name].Image
+		if good != "" && good != m.Containers[i].Image && !slices.Contains(images, good) {
+			images = append(images, good)
+		}
+	}
+	return images
 }
 
 // describeRiskToData says why the data keeps a release from going back.
@@ -223,7 +246,7 @@ func (h *History) UncountedCrashNote() string {
 	if h.Observed.StartingDependency == "" {
 		return ""
 	}
-	return "; exits cause no rollback while " + h.Observed.StartingDependency + " is starting"
+	return "exits cause no rollback while " + h.Observed.StartingDependency + " is starting"
 }
 
 // HasStopped reports whether the release has failed or is postponed, so that the rollout gives it to no further pod for now.

@@ -41,6 +41,8 @@ type crashCount struct {
 	Reason string `json:"reason,omitempty"`
 	// Brief is Reason without the runtime's message. Earlier nodelet versions did not store it.
 	Brief string `json:"brief,omitempty"`
+	// Short is [Crash.ShortReason]. Earlier nodelet versions did not store it.
+	Short string `json:"short,omitempty"`
 	// Uncounted has the latest crashes that did not count, since the last crash that did.
 	Uncounted []uncountedCrash `json:"excused,omitempty"`
 }
@@ -74,7 +76,7 @@ func (j *judge) countCrashes(pods []*Pod) {
 				count.Next = max(count.Next, crash.Attempt+1)
 			}
 			if count.Reason != "" && j.isAvailable(p) {
-				count.Reason, count.Brief = "", ""
+				count.Reason, count.Brief, count.Short = "", "", ""
 			}
 			if count.Next > 0 {
 				if counts == nil {
@@ -124,7 +126,7 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 		}
 	}
 	count.Times, count.Uncounted = appendLatest(count.Times, crash.At), nil
-	count.Reason, count.Brief = crash.Reason, crash.Reason
+	count.Reason, count.Brief, count.Short = crash.Reason, crash.Reason, crash.ShortReason
 	if crash.Quote != "" {
 		count.Reason += ": " + crash.Quote
 	}
@@ -166,19 +168,28 @@ func (j *judge) healthOf(p *Pod) (health, *Failure) {
 func (j *judge) containerFailure(p *Pod) *Failure {
 	for _, c := range p.allContainers() {
 		count := j.Observed.Crashes[crashKey(p, c)]
-		switch brief := cmp.Or(count.Brief, "an error"); {
+		switch {
 		case c.CreateError != "":
 			return NewFailure(p.name(), c, "cannot be created").ending(": "+c.CreateError, "")
 		case count.Reason == "":
 		case j.State == Retry:
-			return NewFailure(p.name(), c, "exited in a retry, with ").ending(count.Reason, brief)
+			return count.failure(p, c, "exited in a retry, with ")
 		case j.isRecovering():
-			return NewFailure(p.name(), c, "exited again, with ").ending(count.Reason, brief)
+			return count.failure(p, c, "exited again, with ")
 		case len(count.Times) == maxCrashes && count.Times[0].Since(count.Times[maxCrashes-1]) <= crashWindow:
-			return NewFailure(p.name(), c, fmt.Sprintf("exited %d times, last with ", maxCrashes)).ending(count.Reason, brief)
+			return count.failure(p, c, fmt.Sprintf("exited %d times, last with ", maxCrashes))
 		}
 	}
 	return nil
+}
+
+// failure returns the failure of a container whose cause is the given text, followed by the reason of its last crash.
+func (count crashCount) failure(p *Pod, c Container, text string) *Failure {
+	failure := NewFailure(p.name(), c, text).ending(count.Reason, cmp.Or(count.Brief, "an error"))
+	if count.Short != "" {
+		failure.ShortCause = text + count.Short
+	}
+	return failure
 }
 
 // missedDeadline returns a failure if the pod has not become ready in time, or nil.
@@ -202,6 +213,9 @@ func (j *judge) missedDeadline(p *Pod) *Failure {
 	}
 	failure := NewFailure(p.name(), unready, cause+unready.describeProbes())
 	failure.Overdue = j.Observed.Crashes[crashKey(p, unready)].Reason == ""
+	if failure.Overdue && unready.describeProbes() != "" {
+		failure.Evidence.ProbedPod = unready.PodUID
+	}
 	if failure.Overdue && p.AwaitsListener {
 		failure.DidNotListen, failure.ListenedElsewhere = true, p.ListensElsewhere
 	}

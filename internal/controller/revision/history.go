@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -191,17 +193,34 @@ type Failure struct {
 	// SetVersions has the version of each SidecarSet that the pod had gained or lost when it failed. An edit of one of these sets
 	// may be the correction, and so begins a new release.
 	SetVersions map[string]string `json:"setVersions,omitempty"`
-	// LogPath is the file from which the pod manager fills Log.
-	LogPath string `json:"-"`
+	// ShortCause is Cause in fewer words, or "".
+	ShortCause string `json:"shortCause,omitempty"`
+	// Evidence says where the agent finds Log and ProbeAnswer.
+	Evidence Evidence `json:"-"`
 }
+
+// Evidence locates what a failed container has reported. It must be read before a rollback removes the container.
+type Evidence struct {
+	LogPath string
+	// ProbedPod is the UID of the pod if a probe of Container is the cause of the failure, and otherwise "".
+	ProbedPod types.UID
+	Container string
+}
+
+// Exists reports whether there is anything to read.
+func (e Evidence) Exists() bool { return e.LogPath != "" || e.ProbedPod != "" }
 
 // NewFailure returns the failure of a container, or of the whole pod if c is zero. cause must quote nothing.
 func NewFailure(podName string, c Container, cause string) *Failure {
-	return &Failure{
+	f := &Failure{
 		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause, Brief: cause},
-		ImageID:         c.ImageID, Set: c.Set, LogPath: c.LogPath,
+		ImageID:         c.ImageID, Set: c.Set, Evidence: Evidence{LogPath: c.LogPath, Container: c.NameInPod},
 		StoppedByProbe: len(c.Crashes) > 0 && c.Crashes[len(c.Crashes)-1].ByProbe,
 	}
+	if f.StoppedByProbe {
+		f.Evidence.ProbedPod = c.PodUID
+	}
+	return f
 }
 
 // ending completes the cause with text that may quote the runtime. Notifications get brief instead.
@@ -239,11 +258,11 @@ func (h *History) Declare(desired Desired, now pod.Timestamp) History {
 	return j.History
 }
 
-// WithLog returns the history with the last log lines of the failed container.
-func (h *History) WithLog(lines []string) History {
+// WithLog returns the history with the last log lines of the failed container, and the last answer of its probe.
+func (h *History) WithLog(lines []string, probeAnswer string) History {
 	out := h.clone()
 	if out.Failure != nil {
-		out.Failure.Log = lines
+		out.Failure.Log, out.Failure.ProbeAnswer = lines, probeAnswer
 	}
 	return out
 }

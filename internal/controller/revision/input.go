@@ -158,7 +158,8 @@ type Container struct {
 	// TagLost means that the container is blocked because its tag no longer yields an image. That begins a trial, as a tag that has
 	// moved to another build does, so that the pod can go back to the image of the good revision.
 	TagLost bool
-	// LogPath is the log file of the latest instance.
+	// PodUID identifies the container's pod, and LogPath is the log file of the latest instance.
+	PodUID  types.UID
 	LogPath string
 }
 
@@ -175,6 +176,8 @@ type Crash struct {
 	ByProbe bool
 	// Reason is, for example, "code 1 (Error)". Quote is the runtime's message, if the command could not be started.
 	Reason, Quote string
+	// ShortReason is, for example, "code 1". It is "" if Reason says more than the exit code.
+	ShortReason string
 }
 
 func (p *Pod) name() string { return p.Key.Name }

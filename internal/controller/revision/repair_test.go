@@ -22,7 +22,7 @@ func TestStoredRepairStaysWhateverItsCommandIs(t *testing.T) {
 	n.RepairSince = nil
 	n.wait(time.Hour)
 	require.Equal(t, revision.NoRollback, n.history.State)
-	require.Contains(t, n.history.WhatHappensNext(revision.Manifest{}), "it may be a repair")
+	require.Contains(t, n.history.Outlook(revision.Manifest{}).String(), "it may be a repair")
 
 	n.OnFailure = apps.OnFailureRollback
 	n.judge()

@@ -48,7 +48,7 @@ func TestStatusNamesTheRestartWhileTheGoodRevisionIsDown(t *testing.T) {
 		n.b.Suspended, n.b.ReadySince = true, pod.Timestamp{}
 		goDown(n)
 		require.Equal(t, revision.Restored, n.history.State, name)
-		next := n.history.WhatHappensNext(revision.Manifest{Restart: "nodelet restart x"})
+		next := n.history.Outlook(revision.Manifest{Restart: "nodelet restart x"}).String()
 		require.Contains(t, next, "run `nodelet restart x`", name)
 		require.NotContains(t, next, "next try", name)
 	}

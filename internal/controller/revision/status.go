@@ -13,14 +13,17 @@ func (h *History) Status(onFailure string, m Manifest) apps.RollbackStatus {
 	if since.IsZero() { // the beginning of the state, or a later boot
 		since = h.Observed.Since.Wall
 	}
-	next := h.next(onFailure, m)
-	if h.Published() == nil && h.Copy.Stage != "" {
-		next += "; " + h.Copy.Describe()
-		if h.State == Settled { // the manifests were reverted, but the data was not
-			next += h.Copy.adviceForNewerData()
-		}
+	status := apps.RollbackStatus{
+		State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: h.next(onFailure, m), Restart: m.Restart,
 	}
-	return apps.RollbackStatus{State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: next, Restart: m.Restart}
+	if h.Published() == nil && h.Copy.Stage != "" {
+		status.ClaimCopy = h.Copy.Describe()
+		if h.State == Settled { // the manifests were reverted, but the data was not
+			status.ClaimCopy += h.Copy.adviceForNewerData()
+		}
+		status.Next += "; " + status.ClaimCopy
+	}
+	return status
 }
 
 func (h *History) next(onFailure string, m Manifest) string {
@@ -34,9 +37,9 @@ func (h *History) next(onFailure string, m Manifest) string {
 	case h.State == Postponed:
 		return "pods start from the last good revision; the next try comes at " + clockTime(h.Observed.Since.Add(h.waitingTime()))
 	case h.Published() != nil:
-		return h.WhatHappensNext(m)
+		return h.Outlook(m).String()
 	case h.Failure != nil:
-		return h.whatPodsDoNext(m)
+		return h.whatPodsDoNext(m).String()
 	case h.AwaitsHook:
 		return "pods keep the last good revision until the Helm hooks of the release have succeeded"
 	}

@@ -138,6 +138,15 @@ func (h History) Versions() (versions []injection.Version) {
 	return versions
 }
 
+// IsPlainRestart reports whether the latest revision is the good revision of a group with another restart request.
+func (h History) IsPlainRestart(group *revision.History) bool {
+	good, latest := h.index(group.LastGood().Template), len(h)-1
+	if good < 0 || good == latest {
+		return false
+	}
+	return injection.RevisionName(injection.WithRestartToken(h[good].Set, injection.RestartToken(h[latest].Set))) == h[latest].Name
+}
+
 // CheckPinned returns an error if the injection strategy names a revision that does not exist.
 func (h History) CheckPinned() error {
 	latest, ok := h.Latest()

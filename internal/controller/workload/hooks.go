@@ -29,7 +29,7 @@ const (
 
 // PostInstallAdvice is appended to the status message of a workload that waits for a pre-install hook, if that hook may in turn
 // be waiting for the workload.
-const PostInstallAdvice = "; if the hook needs this workload, such as a database, change its pre-install to post-install"
+const PostInstallAdvice = "if the hook needs this workload, such as a database, change its pre-install to post-install"
 
 // Hooks is what a decision needs to know of the Helm hooks in the workload's manifest.
 type Hooks struct {
@@ -86,7 +86,7 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 // describeHook replaces the reason and the message in the status of a workload that waits for a hook, or of a hook that waits for
 // a rollout.
 func (d *Decision) describeHook(hooks Hooks) {
-	d.Status.Stabilizing = false
+	d.Status.Stabilizing, d.Status.Progress = false, apps.Progress{}
 	d.Status.Reason, d.Status.Message = apps.ReasonWaitingForHook, "waiting for the Helm hook "+hooks.Pending.String()
 	if hooks.Rollout != (apps.Key{}) {
 		d.Status.Reason, d.Status.Message = apps.ReasonWaitingForRollout, "this Helm hook starts when "+hooks.Rollout.String()+" has rolled out"
@@ -96,7 +96,7 @@ func (d *Decision) describeHook(hooks Hooks) {
 	}
 	if hooks.MayNeedWorkload {
 		d.HookMayNeedWorkload = true
-		d.Status.Message += PostInstallAdvice
+		d.Status.Message += "; " + PostInstallAdvice
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -68,14 +69,30 @@ func (r *reconciler) judgeInput() revision.Input {
 
 // repairSince returns the repair that the manifest begins or ends, compared with the template of the given ID.
 func (r *reconciler) repairSince(id string) pod.Repair {
-	template := r.current.spec
-	if id != r.current.id {
-		template = r.findTemplate(id)
-	}
+	template := r.templateOf(id)
 	if template == nil {
 		return pod.Repair{}
 	}
 	return pod.RepairBetween(r.specOf(r.in.version(template)), r.specOf(r.declared))
+}
+
+// isPlainRestart reports whether the declared revision is the good revision with another restart request.
+func (r *reconciler) isPlainRestart() bool {
+	good := r.rollout.History.LastGood().Template
+	restarted, request := r.templateOf(good).DeepCopy(), r.declared.spec.Annotations[pod.RestartAnnotation]
+	if restarted == nil || request == "" || good == r.declared.id {
+		return false
+	}
+	metav1.SetMetaDataAnnotation(&restarted.ObjectMeta, pod.RestartAnnotation, request)
+	return r.in.version(restarted).id == r.declared.id
+}
+
+// templateOf is findTemplate that also knows the current revision.
+func (r *reconciler) templateOf(id string) *corev1.PodTemplateSpec {
+	if id == r.current.id {
+		return r.current.spec
+	}
+	return r.findTemplate(id)
 }
 
 func (r *reconciler) desired() revision.Desired {

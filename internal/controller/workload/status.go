@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 func (r *reconciler) status() apps.Status {
 	status := r.replicaCounts()
 	status.Revision = r.declared.hash
 	status.Rollback = r.rollout.History.Status(r.onFailure(), r.manifest())
-	progress := fmt.Sprintf("%d of %d pods updated", status.Updated, status.Replicas)
+	progress := apps.Progress{Done: status.Updated, Total: status.Replicas, IsUpdate: true}
 	switch {
 	case status.Replicas == 0:
 		status.Reason = apps.ReasonScaledDown
@@ -21,6 +22,7 @@ func (r *reconciler) status() apps.Status {
 	case r.failed():
 		report := r.report()
 		status.Reason, status.Failure, status.Pod = report.Reason, report.Failure, report.Pod
+		status.IsPlainRestart = r.isPlainRestart()
 		if report.Failure == nil { // the release is only postponed
 			status.Message = fmt.Sprintf("%s; %d of %d pods available", report.Message, status.Available, status.Replicas)
 		}
@@ -28,15 +30,17 @@ func (r *reconciler) status() apps.Status {
 		r.describeWait(&status, progress)
 	case status.Updated == status.Replicas:
 		status.Reason = apps.ReasonAvailable
-		status.Stabilizing = !r.rollout.Complete
+		if status.Stabilizing = !r.rollout.Complete; status.Stabilizing {
+			status.Progress = apps.Progress{Done: status.Available, Total: status.Replicas}
+		}
 
 	// In the remaining cases all pods are available, and the strategy keeps some at an old revision.
 	case r.paused:
 		status.Reason = apps.ReasonPaused
-		status.Message = progress + "; spec.paused is set"
+		status.Message = progress.String() + "; spec.paused is set"
 	case r.onDelete:
 		status.Reason = apps.ReasonPaused
-		status.Message = progress + "; with OnDelete, `nodelet delete pod/NAME` updates a pod"
+		status.Message = progress.String() + "; with OnDelete, `nodelet delete pod/NAME` updates a pod"
 	default:
 		status.Reason = apps.ReasonPartitioned
 		status.Message = fmt.Sprintf("%s; the partition is %d", progress, r.partition)
@@ -77,29 +81,29 @@ func (r *reconciler) replicaCounts() apps.Status {
 
 // describeWait sets the reason and the message that say what an unfinished rollout waits for. If several reasons apply, the
 // reason that is assigned last wins.
-func (r *reconciler) describeWait(status *apps.Status, progress string) {
-	status.Reason = apps.ReasonStarting
-	status.Message = fmt.Sprintf("%d of %d pods available", status.Available, status.Replicas)
+func (r *reconciler) describeWait(status *apps.Status, update apps.Progress) {
+	status.Reason, status.Progress = apps.ReasonStarting, apps.Progress{Done: status.Available, Total: status.Replicas}
 	if r.updating() {
-		status.Reason = apps.ReasonUpdating
-		status.Message = progress
+		status.Reason, status.Progress = apps.ReasonUpdating, update
 	}
+	var awaited, obstacle string
 	if waiting := r.unavailablePods(); len(waiting) > 0 {
 		reported := r.podToReport(waiting)
-		status.Pod = reported.Pod.Name
-		status.Message += "; waiting for " + status.Pod
+		status.Pod, awaited = reported.Pod.Name, "waiting for "+reported.Pod.Name
 		if reported.awaitsListener {
-			status.Message += " to listen on the target port of its Service"
+			awaited += " to listen on the target port of its Service"
+			obstacle = awaited
 		}
 		if !slices.ContainsFunc(waiting, isNotStopped) {
 			status.Reason = apps.ReasonStopped
-			status.Message += ", which is stopped"
+			awaited += ", which is stopped"
 		}
 	}
-	status.Message += r.rollout.History.UncountedCrashNote()
+	notes := r.rollout.History.UncountedCrashNote()
 	if c := &r.rollout.History.Copy; c.IsBusy() {
-		status.Message += "; " + c.Describe()
+		notes = printable.Sentence(notes, c.Describe())
 	}
+	status.Message, status.Progress.Obstacle = printable.Sentence(status.Progress.String(), awaited, notes), printable.Sentence(obstacle, notes)
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}

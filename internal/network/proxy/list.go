@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
@@ -55,6 +56,11 @@ func stateOf(s *services.State, nodeIPs []string) agentapi.ServiceState {
 			text += fmt.Sprintf(":%d", p.NodePort)
 		}
 		out.Ports = append(out.Ports, text+"/"+string(p.Protocol))
+		if slices.Contains(p.NodePorts, p.Port) {
+			out.Published = append(out.Published, agentapi.PublishedPort{Port: p.Port, Protocol: p.Protocol})
+		} else if len(p.NodePorts) > 0 {
+			out.Published = append(out.Published, agentapi.PublishedPort{Port: p.NodePorts[0], Protocol: p.Protocol})
+		}
 		for _, t := range p.Endpoints {
 			out.Endpoints = append(out.Endpoints, t.String())
 		}

@@ -106,7 +106,7 @@ func (p *Plan) checkRatcheted(inputs []*Manifest, isUndo bool) (err error) {
 	for _, in := range inputs {
 		for _, problem := range in.Ratcheted {
 			ref := NewRef(problem.Kind, problem.Object.Namespace, problem.Object.Name)
-			if slices.ContainsFunc(p.Changes, func(c Change) bool { return c.Object == ref && c.Result != "unchanged" }) {
+			if slices.ContainsFunc(p.Changes, func(c Change) bool { return c.Object == ref && c.Result != Unchanged }) {
 				err = errors.Join(err, errors.New(problem.Message))
 			} else {
 				p.Warnings = append(p.Warnings, source.Tolerated(problem).Message)
@@ -314,7 +314,7 @@ func (a *applier) compare(plan *Plan) error {
 	installed := slices.Concat(a.replaced, a.dir.files)
 	for _, in := range a.inputs {
 		for _, ref := range in.refs {
-			result := "created"
+			result := Created
 			if i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.has(ref) }); i >= 0 {
 				before, after := installed[i].reconciled[ref], in.reconciled[ref]
 				unchanged := installed[i].byRef[ref].Equal(in.byRef[ref])
@@ -326,7 +326,7 @@ func (a *applier) compare(plan *Plan) error {
 					unchanged = equalIgnoringOrigin(before, after)
 				}
 				if result = "configured"; unchanged {
-					result = "unchanged"
+					result = Unchanged
 				}
 			}
 			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref), Served: in.isServedByAPI(ref)})

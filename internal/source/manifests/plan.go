@@ -28,6 +28,12 @@ type Change struct {
 	Served  bool   // it is skipped, but may have an effect through the Kubernetes API
 }
 
+// The values of [Change.Result] on which decisions depend.
+const (
+	Created   = "created"
+	Unchanged = "unchanged"
+)
+
 // Plan is everything that one command changes.
 type Plan struct {
 	Changes []Change

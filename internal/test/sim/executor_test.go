@@ -166,4 +166,5 @@ func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
 func (executorDeps) CountRejection(string)                            {}
 func (executorDeps) CountResize(_, _ *corev1.Pod)                     {}
 func (executorDeps) DeleteMetrics(types.NamespacedName, types.UID)    {}
+func (executorDeps) LastProbeAnswer(types.UID, string) string         { return "" }
 func (executorDeps) LastLogLines(string) []string                     { return nil }
