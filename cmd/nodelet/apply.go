@@ -210,10 +210,10 @@ func (f *manifestFlags) warnIfAgentNotWatching(cmd *cobra.Command, _ []string) {
 
 // applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.
 func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) error {
-	var applied []manifests.Ref
+	var applied, created []manifests.Ref
 	var unsupported error
 	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
-		applied, unsupported = plan.Applied(), plan.Unsupported
+		applied, created, unsupported = plan.Applied(), createdBy(plan), plan.Unsupported
 		return f.commit(cmd, plan)
 	})
 	if err != nil || len(applied) == 0 && unsupported != nil {
@@ -223,8 +223,11 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	if err != nil {
 		return err
 	}
-	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), appliedDir: l.Config.StaticPodPath}
-	err = w.wait(cmd.Context(), applied, timeout)
+	w := newRolloutWaiter(cmd)
+	w.appliedDir = l.Config.StaticPodPath
+	if err = w.wait(cmd.Context(), applied, timeout); err == nil {
+		printPublished(cmd, created)
+	}
 	printWarnings(cmd, w.hiddenVolumes(cmd.Context()))
 	return errors.Join(err, unsupported)
 }

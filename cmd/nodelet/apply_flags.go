@@ -161,23 +161,12 @@ func (f *manifestFlags) withDir(cmd *cobra.Command, fn func(*manifests.Dir) erro
 
 // commit applies a plan, unless this is a dry run, and prints its changes.
 func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
-	var out strings.Builder
-	for _, c := range plan.Changes {
-		fmt.Fprintf(&out, "%s %s", c.Object, c.Result)
-		if c.Skipped && !c.Served {
-			out.WriteString(" (no effect)")
-		}
-		if f.dryRun {
-			out.WriteString(" (dry run)")
-		}
-		out.WriteString("\n")
-	}
 	if !f.dryRun {
 		if err := plan.Commit(cmd.Context()); err != nil {
 			return err
 		}
 	}
-	_, err := fmt.Fprint(cmd.OutOrStdout(), out.String())
+	_, err := fmt.Fprint(cmd.OutOrStdout(), describeChanges(plan.Changes, f.dryRun, widthOf(cmd.OutOrStdout()) > 0))
 	if f.dryRun {
 		return err
 	}

@@ -40,7 +40,7 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", withSudoHint(err, os.Geteuid()))
+	printError(logging.Printable(os.Stderr), withSudoHint(err, os.Geteuid()))
 	os.Exit(exitCode(err))
 }
 

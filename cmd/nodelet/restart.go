@@ -203,7 +203,7 @@ func awaitsStart(cmd *cobra.Command, q target.Query) bool {
 
 // restartSidecarSet restarts the sidecars of a set and waits for the rollout.
 func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
-	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout()}
+	w := newRolloutWaiter(cmd)
 	token, err := w.client.RestartSidecarSet(cmd.Context(), q.Name)
 	if err != nil {
 		return err

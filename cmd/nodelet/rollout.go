@@ -55,7 +55,8 @@ See nodelet help applying.`,
 			return usageError(cmd, "--timeout %s is negative", *timeout)
 		}
 		wait := func(refs []manifests.Ref) error {
-			w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), once: !*watch}
+			w := newRolloutWaiter(cmd)
+			w.once = !*watch
 			return w.wait(cmd.Context(), refs, *timeout)
 		}
 		refs, err := rolloutArgs(cmd, &f, args, selector, func() error { return wait(nil) })

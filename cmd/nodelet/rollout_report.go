@@ -40,18 +40,20 @@ type watchedRollout struct {
 	state  agentapi.Rollout
 	latest diagnostics
 	readAt time.Time
-	// reportedCrashes has the containers whose crash was printed, and whether that included a log.
+	// reportedCrashes has the containers whose crash was printed.
 	reportedCrashes map[string]bool
 	// statusSince is when the pod got its present status. reportedCause is the last result of newCause.
 	statusSince, reportedAt time.Time
 	reportedCause           string
 	reportedMissingImage    bool
+	progress                terminalProgress
 }
 
-// diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
+// diagnostics is a pod that blocks a rollout, and the last log lines of its failing container.
 type diagnostics struct {
-	pod            agentapi.RolloutPod
-	container, log string
+	pod       agentapi.RolloutPod
+	container string
+	log       []string
 }
 
 func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
@@ -62,6 +64,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 	}
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
 		r.latest = diagnostics{container: r.latest.container, log: r.latest.log}
+		r.completeFailure()
 		return
 	}
 	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
@@ -75,19 +78,30 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
 	}
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
-		r.latest.log, r.readAt = cmp.Or(readExcerpt(ctx, c, state.Pod), r.latest.log), time.Now()
+		if log := readLog(ctx, c, state.Pod); len(log) > 0 {
+			r.latest.log = log
+		}
+		r.readAt = time.Now()
 	}
 }
 
-// newCrash returns the diagnostics for the first crash of each container, and otherwise "". A crash does not fail the
-// rollout, because many programs exit until their database is up.
-func (r *watchedRollout) newCrash() string {
-	p, hasLog := r.state.Pod, r.latest.log != ""
-	if hadLog, seen := r.reportedCrashes[p.Container]; p.LastExit == "" || seen && (hadLog || !hasLog) {
+// newCrash returns a line for the first crash of each container, and otherwise "". A crash does not fail the rollout, because many
+// programs exit until their database is up. The log comes with the verdict.
+func (r *watchedRollout) newCrash(isTerminal bool) string {
+	p := r.state.Pod
+	if p.LastExit == "" || r.reportedCrashes[p.Container] {
 		return ""
 	}
-	r.reportedCrashes[p.Container] = hasLog
-	return r.latest.String() + "\n"
+	r.reportedCrashes[p.Container] = true
+	podRef, logOf := manifests.NewRef("Pod", p.Namespace, p.Name), r.ref.String()
+	if r.state.Kind == kruise.Kind {
+		logOf = podRef.String() + " -c " + p.Container
+	}
+	text := withDetail(p.Status, p.Why)
+	if isTerminal {
+		text = cmp.Or(p.Why, p.Status)
+	}
+	return fmt.Sprintf("%s: %s; see nodelet logs %s --history\n", podRef, printable.Line(text), logOf)
 }
 
 // newCause returns a line with the reason why the pod is not ready, unless that was printed or may pass by itself. newCrash
@@ -134,7 +148,7 @@ func (d diagnostics) String() string {
 	if d.pod.LastExit != "" {
 		text += fmt.Sprintf("\nContainer %s terminated with %s", d.pod.Container, printable.Line(d.pod.LastExit))
 	}
-	return text + d.log
+	return text + formatExcerpt(d.container, d.log)
 }
 
 // failure explains why the rollout has not succeeded.
@@ -145,10 +159,15 @@ func (r *watchedRollout) failure(outcome string) error {
 	}
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
-	} else if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {
-		text += r.latest.log // the agent stores the log a moment after it has published the failure
 	}
 	return errors.New(text)
+}
+
+// completeFailure adds the log that this command has read, because the agent stores the log a moment after it has published the failure.
+func (r *watchedRollout) completeFailure() {
+	if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {
+		f.Log = r.latest.log
+	}
 }
 
 // describeOutcome returns the outcome of a rollout with its full reason and the stored log lines.
@@ -162,8 +181,14 @@ func describeOutcome(s agentapi.Rollout, outcome string) string {
 
 // printFailure writes a paragraph if the declared revision has failed. A table would truncate the text.
 func printFailure(w io.Writer, s agentapi.Rollout) {
-	if s.Failure != nil {
-		fmt.Fprintf(w, "\n%s\n", describeOutcome(s, "failed"))
+	if s.Failure == nil {
+		return
+	}
+	fmt.Fprintln(w)
+	if block := blockFor(w, s); block != nil {
+		block.print(w, "")
+	} else {
+		fmt.Fprintln(w, describeOutcome(s, "failed"))
 	}
 }
 
@@ -196,39 +221,50 @@ func withDetail(text, detail string) string {
 	return text + ": " + detail
 }
 
-// readExcerpt returns the last log lines of a container, or "" if there are none. Errors are expected: the container
+// readLog returns the last log lines of a container, if there are any. Errors are expected: the container
 // may not have started, or be gone.
-func readExcerpt(ctx context.Context, c *client.Client, p agentapi.RolloutPod) string {
+func readLog(ctx context.Context, c *client.Client, p agentapi.RolloutPod) []string {
 	body, err := c.Logs(ctx, agentapi.LogRequest{
 		Namespace: p.Namespace, Pod: p.Name, Container: p.Container, Options: corev1.PodLogOptions{TailLines: new(int64(excerptLines))},
 	})
 	if err != nil {
-		return ""
+		return nil
 	}
 	log, err := io.ReadAll(io.LimitReader(body, excerptReadBytes))
 	if errors.Join(err, body.Close()) != nil || len(log) == 0 {
-		return ""
+		return nil
 	}
-	return formatExcerpt(p.Container, strings.Split(strings.TrimSuffix(string(log), "\n"), "\n"))
+	return strings.Split(strings.TrimSuffix(string(log), "\n"), "\n")
 }
 
 // storedExcerpt returns the log lines that the agent has stored with a failure, or "". f may be nil.
 func storedExcerpt(f *apps.RevisionFailure) string {
-	if f == nil || len(f.Log) == 0 {
+	if f == nil {
 		return ""
 	}
 	return formatExcerpt(f.Container, f.Log)
 }
 
-// formatExcerpt returns bounded, printable log lines below a heading. Each line starts with a newline.
+// formatExcerpt returns bounded, printable log lines below a heading, or "" if there are none. Each line starts with a newline.
 func formatExcerpt(container string, lines []string) string {
+	if len(lines) == 0 {
+		return ""
+	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "\nLast log lines of container %s:", container)
-	for _, line := range lines[max(0, len(lines)-excerptLines):] {
+	for _, line := range boundLog(lines, excerptLines) {
+		out.WriteString("\n  " + printable.Line(line))
+	}
+	return out.String()
+}
+
+// boundLog returns at most the given number of last lines, each of a limited length and without tabs.
+func boundLog(lines []string, limit int) (out []string) {
+	for _, line := range lines[max(0, len(lines)-limit):] {
 		if short := fmt.Sprintf("%.*s", excerptLineRunes, line); short != line {
 			line = short + "..."
 		}
-		out.WriteString("\n  " + printable.Line(strings.ReplaceAll(strings.TrimSuffix(line, "\r"), "\t", "    ")))
+		out = append(out, strings.ReplaceAll(strings.TrimSuffix(line, "\r"), "\t", "    "))
 	}
-	return out.String()
+	return out
 }

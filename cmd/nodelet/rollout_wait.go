@@ -6,9 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -20,8 +24,9 @@ import (
 // rolloutWaiter polls the agent until rollouts have finished.
 type rolloutWaiter struct {
 	client *client.Client
-	out    io.Writer
-	once   bool // print the current state and return
+	// out gets the progress. errOut is where the caller prints the error of the wait.
+	out, errOut io.Writer
+	once        bool // print the current state and return
 	// appliedDir is the directory that apply has just changed, empty for other commands.
 	appliedDir string
 
@@ -29,8 +34,11 @@ type rolloutWaiter struct {
 	timeout        time.Duration
 	agentResponded bool
 	synced         bool   // the agent has read the manifests since the wait began
-	failureMessage string // of the last rollout that has failed
 	pendingReason  string // why the last poll had no result
+}
+
+func newRolloutWaiter(cmd *cobra.Command) *rolloutWaiter {
+	return &rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 }
 
 // wait returns when every rollout is complete or held (for example, paused), or one has failed. A timeout of 0 means no
@@ -40,7 +48,15 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	for _, ref := range refs {
 		w.watch(ref)
 	}
+	began := time.Now()
 	err := waitFor(ctx, timeout, w.poll)
+	if w.hasFailure() {
+		w.awaitRollbacks(ctx, min(rollbackWait, cmp.Or(timeout, math.MaxInt64)-time.Since(began)))
+		if errors.Is(err, errTimeout) {
+			err = nil
+		}
+		return errors.Join(w.verdicts(ctx), err)
+	}
 	if !errors.Is(err, errTimeout) {
 		return err
 	}
@@ -84,12 +100,13 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	if list.Pending != "" {
 		return false, w.reportPending(list.Pending)
 	}
-	if !w.synced { // a rollout that starts later has another cause
-		w.watchDependents(list.Items)
-	}
 	states := map[manifests.Ref]agentapi.Rollout{}
 	for _, s := range list.Items {
 		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
+	}
+	if !w.synced {
+		w.watchDependents(list.Items) // a rollout that starts later has another cause
+		w.skipComplete(states)
 	}
 	w.synced, done = true, true
 	for _, r := range w.rollouts {
@@ -98,6 +115,8 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 			err = errors.Join(err, w.update(ctx, r, state))
 			done = done && state.Phase != apps.RolloutProgressing
 		case w.appliedDir != "" && r.state.Phase == "": // the object has no rollout, such as a ConfigMap or a skipped Helm hook
+		case list.Partial && w.hasFailure():
+			return true, err
 		case list.Partial:
 			return false, cmp.Or(err, w.reportPending(r.ref.String()+" is not known yet: a source has not been read"))
 		default:
@@ -105,7 +124,28 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		}
 	}
 	w.pendingReason = ""
-	return done || w.once, err
+	return done || w.once || w.hasFailure(), err
+}
+
+func (w *rolloutWaiter) hasFailure() bool {
+	return slices.ContainsFunc(w.rollouts, (*watchedRollout).hasFailed)
+}
+
+// skipComplete keeps a terminal from showing the rollouts that are complete from the start, unless all are. "successfully rolled out"
+// would suggest that their pods have restarted.
+func (w *rolloutWaiter) skipComplete(states map[manifests.Ref]agentapi.Rollout) {
+	isUnfinished := func(r *watchedRollout) bool {
+		state, found := states[r.ref]
+		return found && state.Phase != apps.RolloutComplete
+	}
+	if !slices.ContainsFunc(w.rollouts, isUnfinished) {
+		return
+	}
+	for _, r := range w.rollouts {
+		if state := states[r.ref]; state.Phase == apps.RolloutComplete {
+			r.progress.next(state, time.Now())
+		}
+	}
 }
 
 // fetch returns the rollouts, or a pending list while the agent restarts.
@@ -132,34 +172,41 @@ func (w *rolloutWaiter) reportPending(why string) error {
 		return errors.New(why)
 	}
 	if why != w.pendingReason {
-		fmt.Fprintln(w.out, "Waiting:", why)
+		w.print("Waiting: " + why)
 	}
 	w.pendingReason = why
 	return nil
 }
 
-// update prints a changed state, and returns an error if the rollout has failed.
+// print prints lines of progress.
+func (w *rolloutWaiter) print(text string) {
+	for line := range strings.Lines(text) {
+		printLine(w.out, strings.TrimSuffix(line, "\n"))
+	}
+}
+
+// update prints a changed state, except for a failure, which ends the wait.
 func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state agentapi.Rollout) error {
-	before := r.state
+	before, isTerminal := r.state, widthOf(w.out) > 0
 	r.observe(ctx, w.client, state)
 	switch {
-	case state.Phase == apps.RolloutFailed:
-		if state.Message != "" && state.Message == w.failureMessage { // as for a hook and the workloads that wait for it
-			r.state.Message = "see above"
-		}
-		w.failureMessage = state.Message
-		return r.failure("failed")
+	case r.hasFailed():
+		return nil
 	case w.appliedDir != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)
+	case isTerminal && !w.once:
+		if news := r.progress.next(state, time.Now()); news != "" {
+			w.print(r.ref.String() + printable.Line(news))
+		}
 	case progressLine(before) != progressLine(state):
-		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
+		w.print(r.ref.String() + " " + printable.Line(progressLine(state)))
 	}
 	if state.Warning != "" && state.Warning != before.Warning {
-		fmt.Fprintf(w.out, "Warning: %s: %s\n", r.ref, printable.Line(state.Warning))
+		w.print(fmt.Sprintf("Warning: %s: %s", r.ref, printable.Line(state.Warning)))
 	}
-	fmt.Fprint(w.out, r.newCause(time.Now()), r.newCrash())
+	w.print(r.newCause(time.Now()) + r.newCrash(isTerminal))
 	if !w.once {
-		fmt.Fprint(w.out, r.newMissingImage(w.timeout))
+		w.print(r.newMissingImage(w.timeout))
 	}
 	return nil
 }

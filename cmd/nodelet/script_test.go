@@ -35,7 +35,7 @@ const scriptTimeout = 5 * time.Minute
 
 func TestMain(m *testing.M) {
 	unshare.Enter()
-	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "httpget": httpGetMain})
+	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "httpget": httpGetMain, "terminal": terminalMain})
 }
 
 // TestScripts runs the command-line tests in testdata/script. In addition to the
@@ -54,8 +54,14 @@ func TestMain(m *testing.M) {
 // and $SHORT, a directory whose path is short enough for sockets.
 func TestScripts(t *testing.T) {
 	unshare.Require(t)
-	testscript.Run(t, testscript.Params{
-		Dir:           filepath.Join("testdata", "script"),
+	testscript.Run(t, scriptParams(t, "script"))
+}
+
+// scriptParams returns the commands and the environment for the scripts in a directory of testdata.
+func scriptParams(t *testing.T, dir string) testscript.Params {
+	t.Helper()
+	return testscript.Params{
+		Dir:           filepath.Join("testdata", dir),
 		UpdateScripts: *rewrite,
 		Setup: func(e *testscript.Env) error {
 			e.Values[fakeCRIKey{}] = new(atomic.Pointer[fakecri.Server])
@@ -79,7 +85,7 @@ func TestScripts(t *testing.T) {
 			"exits": testenv.ExitsWith, "fakecri": startFakeCRI, "await": await, "replace": replaceInFile,
 			"address": reserveAddress, "release": releaseAddress, "collector": startCollector, "spans": awaitSpan, "stopcri": stopFakeCRI,
 		},
-	})
+	}
 }
 
 func replaceInFile(ts *testscript.TestScript, neg bool, args []string) {

@@ -101,13 +101,15 @@ func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Tim
 
 // printSidecarSet writes a set and its pods.
 func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) error {
+	printVerdictOf(w, s.Rollout, nil)
+	hasBlock := blockFor(w, s.Rollout) != nil
 	table := newTable(w)
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)
 	line("from", s.Origin)
 	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d updated and ready",
 		s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, s.Status.UpdatedReadyPods))
-	if s.Rollout.Phase != "" { // an older agent omits it
+	if s.Rollout.Phase != "" && !hasBlock { // an older agent omits it
 		line("rollout", printable.Line(progressLine(s.Rollout)))
 	}
 	line("updates", cmp.Or(paused(s.Paused), s.UpdateType))
@@ -124,7 +126,9 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) err
 		fmt.Fprintf(table, "%s\t%s (revision %d%s, %s ago)\n", name, r.Name, r.Number, version, age(r.Created, now))
 	}
 	err := table.Flush()
-	printStoredExcerpt(w, s.Rollout.Failure)
+	if !hasBlock {
+		printStoredExcerpt(w, s.Rollout.Failure)
+	}
 	if err != nil || len(s.Pods) == 0 {
 		return err
 	}

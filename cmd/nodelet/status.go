@@ -88,6 +88,9 @@ the problems that need a person, if there are any; see nodelet help monitoring.`
 		case out.structured():
 			return out.print(cmd.OutOrStdout(), s.document())
 		}
+		if s.IsWorkload() && len(s.Workloads) > 0 && widthOf(cmd.OutOrStdout()) > 0 {
+			s.hookLog = readHookLog(cmd.Context(), c, s.Workloads[0].Status.Verdict)
+		}
 		err = s.print(cmd.OutOrStdout(), podTable{now: time.Now(), wide: out.format == outputWide, width: widthOf(cmd.OutOrStdout())})
 		if q.Kind != "" {
 			printIgnoredProblems(cmd.OutOrStdout(), s.Objects)
@@ -102,6 +105,8 @@ type snapshot struct {
 	target.Target
 
 	agent agentapi.Status // for a workload or a SidecarSet, only its FollowedTags
+	// hookLog is the log of the failed hook that the selected workload is, or waits for. It is read only for a terminal.
+	hookLog []string
 }
 
 func takeSnapshot(ctx context.Context, c *client.Client, q target.Query) (s snapshot, err error) {
@@ -168,6 +173,7 @@ func (s *snapshot) print(w io.Writer, table podTable) error {
 	case s.Kind == "" && (s.Namespace == "" && s.Selector == nil || s.agent.Problem != ""):
 		return printStatus(w, s.agent, s.Pods, table)
 	case s.IsWorkload() && len(s.Workloads) > 0:
+		printVerdictOf(w, rolloutOf(&s.Workloads[0]), s.hookLog)
 		return printWorkload(w, &s.Workloads[0], s.agent.FollowedTags, s.Pods, table)
 	}
 	return table.print(w, s.Workloads, s.Pods)
@@ -317,7 +323,7 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 	workloads = slices.Clone(workloads)
 	for i, o := range workloads {
 		s := &workloads[i].Status
-		r := agentapi.Rollout{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name, Reason: s.Reason, Message: s.Message, Failure: s.Failure}
+		r := rolloutOf(&o)
 		switch {
 		case t.hasPrintedFailure(r):
 			s.Message = "the release has failed; see above"

@@ -14,7 +14,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -152,16 +151,9 @@ func compareGolden(t *testing.T, name, got string) {
 // onTerminal returns what write prints on a pseudo-terminal of the given width.
 func onTerminal(t *testing.T, width uint16, write func(io.Writer) error) string {
 	t.Helper()
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	master, terminal, err := openTerminal(width)
 	require.NoError(t, err)
 	defer func() { _ = master.Close() }()
-	fd := int(master.Fd())
-	require.NoError(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
-	require.NoError(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Col: width}))
-	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
-	require.NoError(t, err)
-	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	require.NoError(t, err)
 	done := make(chan error, 1)
 	go func() { done <- errors.Join(write(logging.Printable(terminal)), terminal.Close()) }()
 	text, _ := io.ReadAll(master) // a closed terminal reports EIO instead of EOF

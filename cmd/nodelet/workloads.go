@@ -19,11 +19,21 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// printWorkload prints the details of a workload and the table of its pods.
+// rolloutOf returns the fields of a workload's rollout that describe its failure.
+func rolloutOf(state *agentapi.WorkloadState) agentapi.Rollout {
+	s := &state.Status
+	return agentapi.Rollout{
+		Kind: state.Kind, Namespace: state.Namespace, Name: state.Name,
+		Reason: s.Reason, Message: s.Message, Failure: s.Failure, Verdict: s.Verdict,
+	}
+}
+
+// printWorkload prints the details of a workload and the table of its pods. It leaves out what [printVerdictOf] prints.
 func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agentapi.FollowedTag, pods []corev1.Pod, table podTable) error {
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
-	if why := workloadWhy(s, table.now); why != "" {
+	hasBlock := blockFor(w, rolloutOf(state)) != nil
+	if why := workloadWhy(s, table.now); why != "" && !hasBlock {
 		printWrapped(w, "why", why)
 	}
 	switch state.Kind {
@@ -40,8 +50,11 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	printFollowedTags(w, followed, table.now)
 	if excerpt := storedExcerpt(s.Failure); excerpt != "" {
+		if hasBlock {
+			excerpt = ""
+		}
 		fmt.Fprintln(w, excerpt)
-		fmt.Fprintf(w, "For the whole log, also after a correction, run: nodelet logs %s --history\n", target.KeyOf(state))
+		printLine(w, fmt.Sprintf("For the whole log, also after a correction, run: nodelet logs %s --history", target.KeyOf(state)))
 	}
 	if len(pods) == 0 {
 		return nil
@@ -65,8 +78,12 @@ func printRollback(w io.Writer, s *apps.Status, now time.Time) {
 		state = "failed in its surge pod"
 	}
 	printWrapped(w, "state", state+since)
-	if s.Failure == nil { // the message of a failure says what happens next
+	switch isQuiet := r.State == revision.Settled.String() && widthOf(w) > 0; {
+	case s.Failure != nil: // its message says what happens next
+	case !isQuiet:
 		printWrapped(w, "next", printable.Line(r.Next))
+	case r.ClaimCopy != "":
+		printWrapped(w, "data", printable.Line(r.ClaimCopy))
 	}
 }
 

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// waitScript is a wait for the rollouts of the first poll. The agent repeats its last answer.
+type waitScript struct {
+	polls   [][]agentapi.Rollout
+	timeout time.Duration
+	once    bool
+}
+
+// run prints the progress and the error of the wait.
+func (s waitScript) run(t *testing.T, out io.Writer) (err error) {
+	t.Helper()
+	dir := t.TempDir()
+	var count atomic.Int32
+	serveFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/rollouts" {
+			server.WriteJSON(w, agentapi.RolloutList{Items: s.polls[min(int(count.Add(1)), len(s.polls))-1]})
+		}
+	})
+	var refs []manifests.Ref
+	for _, r := range s.polls[0] {
+		refs = append(refs, manifests.NewRef(r.Kind, r.Namespace, r.Name))
+	}
+	w := rolloutWaiter{client: client.New(dir), out: out, errOut: out, once: s.once}
+	if err = w.wait(t.Context(), refs, s.timeout); err != nil {
+		printError(out, err)
+	}
+	return err
+}
+
+func (s waitScript) onTerminal(t *testing.T) string {
+	t.Helper()
+	return onTerminal(t, 100, func(w io.Writer) error {
+		_ = s.run(t, w) // the error is on the screen
+		return nil
+	})
+}
+
+func (s waitScript) inPipe(t *testing.T) string {
+	t.Helper()
+	var out strings.Builder
+	_ = s.run(t, &out)
+	return out.String()
+}
+
+func rolledOut(name string) agentapi.Rollout {
+	return agentapi.Rollout{Kind: "Deployment", Name: name, Phase: apps.RolloutComplete, Reason: apps.ReasonAvailable}
+}
+
+func waitingFor(podName string, p apps.Progress) agentapi.Rollout {
+	return agentapi.Rollout{
+		Kind: "Deployment", Name: "web", Phase: apps.RolloutProgressing, Reason: apps.ReasonUpdating, Progress: p,
+		Message: p.String() + "; waiting for " + podName,
+	}
+}
+
+func rolledBack(isGoingBack bool) agentapi.Rollout {
+	v := &apps.Verdict{
+		Release: 2, Changes: []apps.Change{{What: apps.ChangedImage, Name: "notes:2"}}, Cause: "pod web-0 exited", ShortCause: "exited",
+		Serving: apps.Serving{Effect: "the previous version is serving", Previous: true, Images: []string{"notes:1"}, Ready: 1, Desired: 1},
+		Outlook: apps.Outlook{RolledBack: true, GoingBack: isGoingBack}, Remedies: []string{"correct the release"},
+	}
+	if isGoingBack {
+		v.Serving = apps.Serving{Effect: "the application is down", Down: true}
+	}
+	return agentapi.Rollout{
+		Kind: "Deployment", Name: "web", Phase: apps.RolloutFailed, Reason: apps.ReasonRolledBack, Message: v.Line(), Verdict: v,
+		Failure: &apps.RevisionFailure{Container: "web", Log: []string{"\x1b[2Jpanic"}},
+	}
+}
+
+func TestTerminalShowsOnlyWhatChanges(t *testing.T) {
+	updated := func(done int) apps.Progress { return apps.Progress{Done: done, Total: 2, IsUpdate: true} }
+	var s waitScript
+	for _, web := range []agentapi.Rollout{
+		waitingFor("web-surge", updated(0)), waitingFor("web-1", updated(0)), waitingFor("web-0", updated(2)),
+		waitingFor("web-0", apps.Progress{Done: 1, Total: 2}), rolledOut("web"),
+	} {
+		s.polls = append(s.polls, []agentapi.Rollout{rolledOut("db"), web})
+	}
+	require.Equal(t, `deployment/web: 0 of 2 pods updated
+deployment/web: 2 of 2 pods updated
+deployment/web successfully rolled out
+`, s.onTerminal(t))
+	require.Equal(t, `deployment/db successfully rolled out
+deployment/web Updating: 0 of 2 pods updated; waiting for web-surge
+deployment/web Updating: 0 of 2 pods updated; waiting for web-1
+deployment/web Updating: 2 of 2 pods updated; waiting for web-0
+deployment/web Updating: 1 of 2 pods available; waiting for web-0
+deployment/web successfully rolled out
+`, s.inPipe(t))
+
+	s.polls = s.polls[len(s.polls)-1:]
+	require.Equal(t, "deployment/db successfully rolled out\ndeployment/web successfully rolled out\n", s.onTerminal(t))
+}
+
+func TestTerminalShowsALastingObstacleOnce(t *testing.T) {
+	var progress terminalProgress
+	start, state := time.Now(), waitingFor("web-0", apps.Progress{Total: 1, Obstacle: "waiting for web-0 to listen"})
+	require.Equal(t, ": 0 of 1 pods available", progress.next(state, start))
+	require.Empty(t, progress.next(state, start.Add(time.Second)))
+	require.Equal(t, ": waiting for web-0 to listen", progress.next(state, start.Add(causeDelay)))
+	require.Empty(t, progress.next(state, start.Add(time.Hour)))
+}
+
+func TestVerdictWaitsForTheRollback(t *testing.T) {
+	const announcement = "deployment/web: release 2 (notes:2) has failed; going back to the previous version\n"
+	goingBack := []agentapi.Rollout{rolledBack(true)}
+	for name, tt := range map[string]struct {
+		waitScript
+		want string
+	}{
+		"it serves":  {waitScript{polls: [][]agentapi.Rollout{goingBack, goingBack, {rolledBack(false)}}}, "the previous version is serving"},
+		"timeout":    {waitScript{polls: [][]agentapi.Rollout{goingBack}, timeout: 3 * time.Second}, "the application is down"},
+		"corrected":  {waitScript{polls: [][]agentapi.Rollout{goingBack, {rolledOut("web")}}}, "the application is down"},
+		"deleted":    {waitScript{polls: [][]agentapi.Rollout{goingBack, {}}}, "the application is down"},
+		"not waited": {waitScript{polls: [][]agentapi.Rollout{goingBack, {rolledBack(false)}}, once: true}, "the application is down"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out strings.Builder
+			err := tt.run(t, &out)
+			require.Equal(t, exitFailure, exitCode(err))
+			require.ErrorContains(t, err, "deployment/web failed: RolledBack: "+tt.want+"; release 2 (image notes:2) has failed")
+			require.Equal(t, !tt.once, strings.HasPrefix(out.String(), announcement))
+			require.Equal(t, 1, strings.Count(out.String(), "panic"))
+		})
+	}
+}
+
+func TestOnlyTheVerdictHasColor(t *testing.T) {
+	const block = `
+  serving  notes:1, 1 of 1 pods; rolled back
+  failed   release 2, notes:2: exited
+  log      \x1b[2Jpanic
+  next     correct the release
+`
+	s := waitScript{polls: [][]agentapi.Rollout{{rolledBack(false)}}}
+	t.Setenv("TERM", "xterm")
+	t.Setenv("NO_COLOR", "")
+	require.Equal(t, "nodelet: \x1b[31mdeployment/web failed: RolledBack\x1b[0m"+block, s.onTerminal(t))
+	require.NotContains(t, s.inPipe(t), "\x1b")
+	t.Setenv("NO_COLOR", "1")
+	require.Equal(t, "nodelet: deployment/web failed: RolledBack"+block, s.onTerminal(t))
+}
+
+func TestVerdictOfAnOlderAgentIsOneSentence(t *testing.T) {
+	older := rolledBack(true)
+	older.Verdict = nil
+	s := waitScript{polls: [][]agentapi.Rollout{{older}}}
+	require.Equal(t, strings.Fields(s.inPipe(t)), strings.Fields(s.onTerminal(t)))
+	require.Contains(t, s.onTerminal(t), "nodelet: deployment/web failed: RolledBack: the application is down; release 2")
+}
+
+func TestErrorIsWrappedExceptForItsQuotes(t *testing.T) {
+	quote := "  " + strings.Repeat("quoted ", 9) + "line"
+	err := errors.Join(errors.New("nothing was changed, because the file has an error:\n"+quote), errors.New("another error"))
+	require.Equal(t, "nodelet: nothing was changed, because\n  the file has an error:\n"+quote+"\nanother error\n",
+		onTerminal(t, 40, func(w io.Writer) error {
+			printError(w, err)
+			return nil
+		}))
+	var out strings.Builder
+	printError(&out, err)
+	require.Equal(t, "nodelet: "+err.Error()+"\n", out.String())
+}
