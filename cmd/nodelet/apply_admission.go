@@ -49,6 +49,7 @@ func admitPods(c *config.Configuration, plan *manifests.Plan) error {
 	all := slices.Concat(plan.Inputs, plan.Kept)
 	before, _ := objects.NamespaceLabels(plan.Installed)
 	after, _ := objects.NamespaceLabels(all) // the plan reports conflicts
+	var warnings objectWarnings
 	for i, o := range all {
 		p, isPod := o.(*corev1.Pod)
 		if template := apis.TemplateOf(o); template != nil {
@@ -64,14 +65,15 @@ func admitPods(c *config.Configuration, plan *manifests.Plan) error {
 		case !applied && (violation == "" || violation == guard.NamespaceViolation(p, labels.Merge(before[p.Namespace], configured))):
 		case violation == "":
 			if warning := guard.Warns(p, policy); warning != "" {
-				plan.Warnings = append(plan.Warnings, name+": "+warning)
+				warnings.add(o, warning)
 			}
 		case isPod && !podInstalled(plan, p):
 			err = errors.Join(err, fmt.Errorf("cannot accept %s: it %s", name, violation))
 		default:
-			plan.Warnings = append(plan.Warnings, name+" "+violation+"; existing pods keep running, but new ones do not start")
+			warnings.addJoined(o, " ", violation+"; existing pods keep running, but new ones do not start")
 		}
 	}
+	plan.Warnings = append(plan.Warnings, warnings.messages()...)
 	return err
 }
 
@@ -87,6 +89,7 @@ func warnMissingPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) 
 	for _, s := range objects.OfType[*corev1.Secret](slices.Concat(plan.Inputs, plan.Kept)) {
 		declared[pod.KeyOf(s)] = true
 	}
+	var warnings objectWarnings
 	for _, in := range inputs {
 		for _, o := range objects.OfType[*apis.StoredOnlyObject](in.StoredOnly) {
 			account, ok := o.Typed.(*corev1.ServiceAccount)
@@ -95,11 +98,11 @@ func warnMissingPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) 
 			}
 			for _, ref := range account.ImagePullSecrets {
 				if ref.Name != "" && !declared[types.NamespacedName{Namespace: o.Namespace, Name: ref.Name}] {
-					plan.Warnings = append(plan.Warnings, fmt.Sprintf(
-						"ServiceAccount %s: imagePullSecrets names Secret %q, which is in no manifest; images are pulled without it until you apply it",
-						pod.KeyOf(o), ref.Name))
+					warnings.add(o, fmt.Sprintf(
+						"imagePullSecrets names Secret %q, which is in no manifest; images are pulled without it until you apply it", ref.Name))
 				}
 			}
 		}
 	}
+	plan.Warnings = append(plan.Warnings, warnings.messages()...)
 }

@@ -28,7 +28,8 @@ func warnUnservedHostPorts(ctx context.Context, c *config.Configuration, plan *m
 }
 
 // ipv6HostPortWarnings returns the warnings for a pod network that has only IPv4.
-func ipv6HostPortWarnings(inputs []objects.Object) (warnings []string) {
+func ipv6HostPortWarnings(inputs []objects.Object) []string {
+	var warnings objectWarnings
 	for _, o := range inputs {
 		var spec *corev1.PodSpec
 		if p, isPod := o.(*corev1.Pod); isPod {
@@ -42,12 +43,12 @@ func ipv6HostPortWarnings(inputs []objects.Object) (warnings []string) {
 		for c := range pod.Containers(spec) {
 			for _, port := range c.Ports {
 				if ip, _ := netip.ParseAddr(port.HostIP); port.HostPort > 0 && ip.Unmap().Is6() {
-					warnings = append(warnings, fmt.Sprintf(
-						"%s %s: host port %d on %s answers no IPv6 client, because pods have only IPv4; use an IPv4 hostIP, or hostNetwork: true",
-						apis.KindOf(o), pod.KeyOf(o), port.HostPort, ip))
+					warnings.add(o, fmt.Sprintf(
+						"host port %d on %s answers no IPv6 client, because pods have only IPv4; use an IPv4 hostIP, or hostNetwork: true",
+						port.HostPort, ip))
 				}
 			}
 		}
 	}
-	return warnings
+	return warnings.messages()
 }

@@ -50,12 +50,13 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 			err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", pod.Origin(r.Set), r.Set.Name, r.Errors.ToAggregate()))
 		}
 	}
+	var warnings objectWarnings
 	for _, set := range inputs {
 		if agentState.historyUnknown[set.Name] && agentState.historyWith(before, set).CheckPinned() != nil {
-			plan.Warnings = append(plan.Warnings,
-				fmt.Sprintf("SidecarSet %s: spec.injectionStrategy.revision cannot be checked without the agent", set.Name))
+			warnings.add(set, "spec.injectionStrategy.revision cannot be checked without the agent")
 		}
 	}
+	plan.Warnings = append(plan.Warnings, warnings.messages()...)
 	return err
 }
 

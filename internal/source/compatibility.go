@@ -22,7 +22,7 @@ import (
 // CompatibilityWarnings returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
 func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Problem {
-	return newCompatChecker(func() []objects.Object { return all }, podAPIAccess).warnings()
+	return slices.SortedFunc(maps.Values(newCompatChecker(func() []objects.Object { return all }, podAPIAccess).differences), compareProblems)
 }
 
 // compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing.
@@ -88,16 +88,18 @@ func (c compatChecker) update(removed, added []objects.Object) {
 			origin, i := pod.Origin(o), id{Kind: kind, NamespacedName: pod.KeyOf(o)}
 			c.differences[o] = objects.Problem{
 				Origin: origin, Reason: reason, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
+				Subject: i.String(), Detail: difference,
 			}
 		}
 	}
 }
 
+// warnings returns the merged warnings. The limit applies afterwards, so that many objects of one kind do not displace the others.
 func (c compatChecker) warnings() []objects.Problem {
-	warnings := slices.SortedFunc(maps.Values(c.differences), compareProblems)
+	warnings := objects.MergeProblems(slices.SortedFunc(maps.Values(c.differences), compareProblems))
 	if more := len(warnings) - problemsMax; more > 1 {
 		warnings = warnings[:problemsMax+1]
-		warnings[problemsMax].Message = fmt.Sprintf("%d more objects behave differently than in a cluster", more)
+		warnings[problemsMax].Message = fmt.Sprintf("%d more warnings about objects that behave differently than in a cluster", more)
 	}
 	return warnings
 }
@@ -121,7 +123,8 @@ func (c compatChecker) difference(o objects.Object, groups func() []podGroup) st
 	case kind == apis.KindNetworkPolicy && restricts(p, groups()) && !slices.ContainsFunc(groups(), podGroup.enforcesPolicies):
 		return "not enforced without a policy controller; to install kube-router, see nodelet help security"
 	case !c.kinds[kind]:
-		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object"
+		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object; " +
+			"a controller that writes objects needs a cluster"
 	}
 	return ""
 }

@@ -63,7 +63,7 @@ type parsedManifest struct {
 	// foreignAdvice is set for a file of another container tool.
 	foreignAdvice string
 
-	groups                  []skipGroup
+	skips                   []objects.Problem // one for each skipped object, until summarize merges them
 	errors, warnings, infos problemCount
 }
 
@@ -266,7 +266,7 @@ func ignoredFields(origin string, i id, d apis.Document) []objects.Problem {
 	for _, f := range apis.IgnoredFields(d.Object) {
 		problems = append(problems, objects.Problem{
 			Origin: origin, Line: d.LineOf(f.Field), Object: i.NamespacedName, Kind: i.Kind, Field: f.Field, Reason: f.Reason,
-			Message: fmt.Sprintf("%s: %s: %s", origin, i, f.Message),
+			Message: fmt.Sprintf("%s: %s: %s", origin, i, f.Message), Subject: i.String(), Detail: f.Message,
 		})
 	}
 	return problems

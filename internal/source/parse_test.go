@@ -60,8 +60,8 @@ func TestManyProblems(t *testing.T) {
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
 	require.True(t, out.incomplete, "an undecodable object could be any pod")
 	services := parse(objects.FileSource, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
-	require.Len(t, services.problems, 1, "ignored objects are summarized in one message")
-	require.Contains(t, services.problems[0].Message, ", LimitRange web and 280 more")
+	require.Len(t, services.problems, 15, "20 ignored objects share a message")
+	require.Equal(t, 300, strings.Count(messages(services.problems), "LimitRange web"))
 	require.False(t, services.incomplete)
 }
 

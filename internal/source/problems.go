@@ -16,8 +16,6 @@ const (
 	// problemsMax limits the errors, warnings and informational messages of one file or URL. Each severity has its own
 	// limit, so that the others cannot displace errors. Further problems are only counted.
 	problemsMax = 100
-	// skippedNamesMax is how many skipped objects one message names.
-	skippedNamesMax = 20
 	// reasonOmittedErrors is the reason of the problem that counts unlisted errors.
 	reasonOmittedErrors = "More"
 )
@@ -51,43 +49,18 @@ func (p *parsedManifest) isFirstVolumeError(problem objects.Problem) bool {
 		(last.Kind != problem.Kind || last.Object != problem.Object)
 }
 
-// skipGroup lists the objects of one file or URL that are skipped for the same reason. They share one message, because
-// manifests written for a cluster have many such objects.
-type skipGroup struct {
-	reason, detail string
-	line, count    int
-	names          []string
-}
-
 // skip records an object that is recognised but not run. detail must be one of a fixed set of texts.
 func (p *parsedManifest) skip(i id, line int, reason, detail string) {
 	p.skipped = append(p.skipped, i)
-	at := 0
-	for at < len(p.groups) && p.groups[at].detail != detail {
-		at++
-	}
-	if at == len(p.groups) {
-		p.groups = append(p.groups, skipGroup{reason: reason, detail: detail, line: line})
-	}
-	g := &p.groups[at]
-	if g.count++; g.count <= skippedNamesMax {
-		g.names = append(g.names, strings.TrimSpace(i.Kind+" "+i.Name))
-	}
+	p.skips = append(p.skips, objects.Problem{Line: line, Reason: reason, Subject: strings.TrimSpace(i.Kind + " " + i.Name), Detail: detail})
 }
 
 // summarize adds the messages about skipped objects and omitted problems.
 func (p *parsedManifest) summarize(origin string) {
-	for _, g := range p.groups {
-		names := strings.Join(g.names, ", ")
-		if more := g.count - len(g.names); more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
-		}
-		text := names + ": " + g.detail
-		if g.reason == apis.ReasonWithoutEffect {
-			text = "no effect on one node: " + names
-		}
-		p.problems = append(p.problems, objects.Problem{Origin: origin, Line: g.line, Reason: g.reason, Message: origin + ": " + text})
+	for i := range p.skips {
+		p.skips[i].Origin = origin
 	}
+	p.problems, p.skips = append(p.problems, objects.MergeProblems(p.skips)...), nil
 	last := 0
 	for i, problem := range p.problems {
 		p.problems[i].Message = printable.Line(problem.Message) // it quotes names that failed validation

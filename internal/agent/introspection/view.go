@@ -223,11 +223,10 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 	list := []agentapi.SourceState{}
 	for _, s := range v.Sources {
 		pods, synced := snapshot.DesiredPods[s.Name]
-		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Synced: synced, Pods: pods}
-		for _, p := range s.Problems() {
+		current := s.Problems()
+		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Synced: synced, Pods: pods, Warnings: objects.WarningMessages(current)}
+		for _, p := range current {
 			switch {
-			case p.Warning():
-				state.Warnings = append(state.Warnings, p.Message)
 			case p.Reason == objects.ReasonInSubdirectory:
 				state.Notes = slices.Compact(append(state.Notes, p.Message))
 			case !p.IsInformational():

@@ -136,6 +136,9 @@ type Problem struct {
 	Field   string               // field path, if applicable
 	Reason  string               // one word in camel case
 	Message string               // a sentence with all of the above
+	// Subject and Detail are set if other objects may have the same problem; see [MergeProblems]. Subject names the object as Message
+	// does, and Detail is the text without the origin and the object.
+	Subject, Detail string
 	// KeptLastGood is set if the last valid version remains active.
 	KeptLastGood bool
 	// HoldsOrigin is set if the problem keeps the whole origin at its last good version, and not only one object.

@@ -192,9 +192,7 @@ func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess boo
 			warnings = append(warnings, source.StoredOnlyConflict(used, o)...)
 		}
 	}
-	for _, w := range warnings {
-		p.Warnings = append(p.Warnings, w.Message)
-	}
+	p.Warnings = append(p.Warnings, objects.WarningMessages(warnings)...)
 }
 
 func storedOnlyOf(all []*Manifest) (out []objects.Object) {
