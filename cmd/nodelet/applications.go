@@ -96,8 +96,7 @@ func printApplications(cmd *cobra.Command, all []overview.Application) error {
 			printWarnings(cmd, []string{app.Problem})
 		}
 	}
-	_, err := fmt.Fprint(cmd.OutOrStdout(), formatTable(rows))
-	return err
+	return printTable(cmd.OutOrStdout(), rows)
 }
 
 // applicationCells leaves a cell empty if its value is unknown or does not apply.

@@ -123,12 +123,11 @@ func noteRestarts(cmd *cobra.Command, plan *manifests.Plan, namespaceLabels map[
 func printProblems(cmd *cobra.Command, inputs []*manifests.Manifest) (warnings []string) {
 	for _, in := range inputs {
 		for _, p := range in.Problems {
-			if p.Warning() {
-				warnings = append(warnings, p.Message)
-			} else {
+			if !p.Warning() {
 				printNotes(cmd, p.Message)
 			}
 		}
+		warnings = append(warnings, objects.WarningMessages(in.Problems)...)
 	}
 	printWarnings(cmd, warnings)
 	return warnings
@@ -136,7 +135,7 @@ func printProblems(cmd *cobra.Command, inputs []*manifests.Manifest) (warnings [
 
 func printNotes(cmd *cobra.Command, notes ...string) {
 	for _, note := range notes {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Note:", printable.Line(note))
+		printLabeled(cmd.ErrOrStderr(), "Note:", printable.Line(note))
 	}
 }
 

@@ -99,7 +99,8 @@ func warnMissingPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) 
 			for _, ref := range account.ImagePullSecrets {
 				if ref.Name != "" && !declared[types.NamespacedName{Namespace: o.Namespace, Name: ref.Name}] {
 					warnings.add(o, fmt.Sprintf(
-						"imagePullSecrets names Secret %q, which is in no manifest; images are pulled without it until you apply it", ref.Name))
+						"imagePullSecrets names Secret %q, which is in no manifest; images are pulled without it until you apply it",
+						ref.Name))
 				}
 			}
 		}

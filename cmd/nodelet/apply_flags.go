@@ -175,6 +175,6 @@ func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
 
 func printWarnings(cmd *cobra.Command, warnings []string) {
 	for _, w := range warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", printable.Line(w))
+		printLabeled(cmd.ErrOrStderr(), "Warning:", printable.Line(w))
 	}
 }

@@ -130,13 +130,13 @@ func (r *inputReader) readEntry(path string, entry fs.DirEntry) (found bool, err
 	case entry.IsDir() && r.recursive:
 		return r.readDir(path)
 	case entry.IsDir() && !strings.HasPrefix(entry.Name(), "."):
-		fmt.Fprintf(r.cmd.ErrOrStderr(), "Note: skipping the directory %s; -R reads subdirectories\n", path)
+		printNotes(r.cmd, "skipping the directory "+path+"; -R reads subdirectories")
 	case !entry.IsDir() && manifests.HasExtension(path):
 		data, err := readlimit.File(path, source.BytesMax)
 		if err != nil || isKustomization(path) || !onlyComments(data) && !source.IsIgnorable(path, data) {
 			return true, r.addFile(path, func() ([]byte, error) { return data, err })
 		}
-		fmt.Fprintf(r.cmd.ErrOrStderr(), "Note: skipping %s, which has no objects\n", path)
+		printNotes(r.cmd, "skipping "+path+", which has no objects")
 	}
 	return false, nil
 }

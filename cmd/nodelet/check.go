@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
@@ -108,15 +109,17 @@ func configResult(l *config.Loaded) preflight.Result {
 
 // printCheck prints the results as a table with a summary.
 func printCheck(w io.Writer, results []preflight.Result, color bool) error {
-	width := 0
+	nameWidth, width := 0, widthOf(w)
 	for _, r := range results {
-		width = max(width, len(r.Name))
+		nameWidth = max(nameWidth, len(r.Name))
 	}
 	var b strings.Builder
 	for _, r := range results {
-		fmt.Fprintf(&b, "%s  %-*s  %s\n", formatStatus(r.Status, color), width, r.Name, strings.ReplaceAll(r.Message, "\n", " "))
+		label := fmt.Sprintf("%s  %-*s  ", formatStatus(r.Status, color), nameWidth, r.Name)
+		indent := strings.Repeat(" ", len("warn  ")+nameWidth+len("  "))
+		fmt.Fprintln(&b, wrap.Line(label, indent, strings.ReplaceAll(r.Message, "\n", " "), width))
 		if r.Fix != "" {
-			fmt.Fprintf(&b, "      fix: %s\n", r.Fix)
+			fmt.Fprintln(&b, wrap.Line("      fix: ", "           ", r.Fix, width))
 		}
 	}
 	fmt.Fprintf(&b, "\n%s: %d ok, %d warn, %d fail\n", printable.Count(len(results), "check"),

@@ -50,25 +50,24 @@ see nodelet help rollbacks.`,
 }
 
 func printClaims(w io.Writer, list agentapi.ClaimList) error {
-	table := newTable(w)
+	rows := []string{"NAMESPACE\tNAME\tSTATE\tSIZE\tUSERS\tVOLUME\tPATH"}
 	if len(list.Items) == 0 {
-		fmt.Fprintln(table, "there are no claims")
-	} else {
-		fmt.Fprintln(table, "NAMESPACE\tNAME\tSTATE\tSIZE\tUSERS\tVOLUME\tPATH")
+		rows = []string{"there are no claims"}
 	}
 	warnings := []string{list.Warning}
 	for i := range list.Items {
 		c := &list.Items[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Namespace, c.Name, c.State, claimSize(c),
-			orNone(strings.Join(c.Users, ",")), orNone(c.Volume), orNone(printable.Line(c.Path)))
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Namespace, c.Name, c.State, claimSize(c),
+			orNone(strings.Join(c.Users, ",")), orNone(c.Volume), orNone(printable.Line(c.Path))))
 		warnings = append(warnings, c.Message)
 	}
+	err := printTable(w, rows)
 	for _, text := range warnings {
 		if text != "" {
-			fmt.Fprintln(table, "Warning:", printable.Line(text))
+			printLabeled(w, "Warning:", printable.Line(text))
 		}
 	}
-	return table.Flush()
+	return err
 }
 
 func claimSize(c *agentapi.ClaimState) string {

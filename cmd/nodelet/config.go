@@ -106,7 +106,7 @@ needed. Invalid values are errors; fields without effect are reported on standar
 			return err
 		}
 		for _, w := range configWarnings(&l) {
-			fmt.Fprintln(cmd.ErrOrStderr(), w)
+			printSentence(cmd.ErrOrStderr(), w)
 		}
 		if out.format != outputJSON {
 			text, err := l.YAML(raw, origin)

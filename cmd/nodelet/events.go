@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -77,7 +76,7 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query) error {
 	}
 	list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !t.MatchesEventObject(e.InvolvedObject) })
 	if err != nil && len(list.Items) == 0 && q.CanHavePods() { // not a failure, because events outlive their objects
-		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
+		printLabeled(cmd.ErrOrStderr(), "Warning:", err.Error())
 	}
 	switch {
 	case f.out.structured() && !f.watch:
@@ -117,7 +116,7 @@ func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client.Client, 
 // print prints events as table rows, or as one document each.
 func (f *eventFlags) print(w io.Writer, list []corev1.Event, header bool) error {
 	if !f.out.structured() {
-		return printEvents(w, list, header, time.Now())
+		return printEvents(w, list, header, f.watch, time.Now())
 	}
 	for i := range list {
 		if err := f.out.printDocument(w, list[i]); err != nil {
@@ -127,21 +126,25 @@ func (f *eventFlags) print(w io.Writer, list []corev1.Event, header bool) error 
 	return nil
 }
 
+// watchedEventsWidth is the width of a terminal on which a watch has room for the messages beside the other columns.
+const watchedEventsWidth = 140
+
 // printEvents prints events as a table. Columns have a minimum width, so that the later rows of a watch roughly align.
-func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) error {
-	if len(list) == 0 && !header {
-		return nil
+func printEvents(w io.Writer, list []corev1.Event, header, isWatch bool, now time.Time) error {
+	table := tableLayout{header: "NAMESPACE\tLAST SEEN\tTYPE\tREASON\tOBJECT\tMESSAGE", width: widthOf(w), cellMin: 12}
+	if isWatch && table.width < watchedEventsWidth { // the later rows are unknown, and all rows should look alike
+		table.movedMin = 1
 	}
-	table := tabwriter.NewWriter(w, 12, 8, 3, ' ', 0)
+	var rows []string
 	if header {
-		fmt.Fprintln(table, "NAMESPACE\tLAST SEEN\tTYPE\tREASON\tOBJECT\tMESSAGE")
+		rows = append(rows, table.header)
 	}
 	for i := range list {
 		e := &list[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable.Line(e.InvolvedObject.Namespace), lastSeen(e, now), e.Type, e.Reason,
-			printable.Line(objectName(e.InvolvedObject)), printable.Line(eventText(e)))
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s", printable.Line(e.InvolvedObject.Namespace), lastSeen(e, now), e.Type,
+			e.Reason, printable.Line(objectName(e.InvolvedObject)), printable.Line(eventText(e))))
 	}
-	return table.Flush()
+	return table.print(w, rows)
 }
 
 // eventText prefers the summary of an event, which begins with the cause.

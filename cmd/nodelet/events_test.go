@@ -18,7 +18,7 @@ func TestPrintEvents(t *testing.T) {
 		{InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "shop", Name: "web", FieldPath: "spec.containers{app}"}, Type: "Normal", Reason: "Started", Message: "m", LastTimestamp: now},
 		{InvolvedObject: corev1.ObjectReference{Kind: "ConfigMap", Namespace: "shop", Name: "web"}, Type: "Warning", Reason: "FailedValidation", Message: "m", LastTimestamp: now},
 		{InvolvedObject: corev1.ObjectReference{Kind: "Node", Name: "edge"}, Type: "Normal", Reason: "Starting", Message: "m", LastTimestamp: now},
-	}, true, now.Time))
+	}, true, false, now.Time))
 	var rows []string
 	for line := range strings.Lines(out.String()) {
 		rows = append(rows, strings.Join(strings.Fields(line), " "))
@@ -32,7 +32,7 @@ func TestPrintEvents(t *testing.T) {
 func TestEventStaysOnOneRow(t *testing.T) {
 	var out bytes.Buffer
 	event := corev1.Event{InvolvedObject: corev1.ObjectReference{Namespace: "a\nb", Name: "c\nd"}, Message: "e\nf\tg"}
-	require.NoError(t, printEvents(&out, []corev1.Event{event}, false, metav1.Now().Time))
+	require.NoError(t, printEvents(&out, []corev1.Event{event}, false, true, metav1.Now().Time))
 	require.Equal(t, 1, strings.Count(out.String(), "\n"))
 	require.Contains(t, out.String(), `e\nf\tg`)
 }

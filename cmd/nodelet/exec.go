@@ -95,7 +95,7 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 // printNote prints a line that --quiet suppresses.
 func (f *sessionFlags) printNote(cmd *cobra.Command, text string) {
 	if !f.quiet && text != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), text)
+		printSentence(cmd.ErrOrStderr(), text)
 	}
 }
 
@@ -197,6 +197,7 @@ affect the others. The command fails at the first connection after the pod is st
 			return sessionError(cmd.Context(), err)
 		}
 		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = clientFor(cmd).Transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
+		forwarder.StderrWidth = widthOf(forwarder.Stderr)
 		err = forwarder.Run(cmd.Context(), p, t.Service)
 		if errors.Is(err, stream.ErrSandboxGone) {
 			return explainLostPod(cmd.Context(), clientFor(cmd), p)

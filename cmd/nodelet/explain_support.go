@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"strings"
 
@@ -47,8 +46,7 @@ The list comes from the rules that validate manifests, so no agent is needed.`,
 
 // printSupport prints a table with one row per field.
 func printSupport(w io.Writer, rows []apis.FieldSupport) error {
-	table := newTable(w)
-	fmt.Fprintln(table, "FIELD\tSUPPORT\tREASON")
+	lines := []string{"FIELD\tSUPPORT\tREASON"}
 	for _, row := range rows {
 		reason := row.Reason
 		if row.Accepts != "" {
@@ -58,9 +56,9 @@ func printSupport(w io.Writer, rows []apis.FieldSupport) error {
 		if reason != "" {
 			line += "\t" + reason
 		}
-		fmt.Fprintln(table, line)
+		lines = append(lines, line)
 	}
-	return table.Flush()
+	return printTable(w, lines)
 }
 
 // supportPaths completes the next segment of a field path.

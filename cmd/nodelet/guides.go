@@ -12,9 +12,6 @@ import (
 	"nodelet.dev/nodelet/docs"
 )
 
-// guideWidth is the width at which guides wrap.
-const guideWidth = helpWidth
-
 // guideGroup lists the topics of one task, in reading order.
 type guideGroup struct {
 	task   string
@@ -74,19 +71,19 @@ func findGuide(topic string) (manual.Guide, bool) {
 	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, isGuide && err == nil
 }
 
-func guideList() string {
+func guideList(width int) string {
 	var b strings.Builder
 	for _, group := range guideGroups() {
 		b.WriteString("\n  " + group.task)
 		for _, topic := range group.topics {
 			g, _ := findGuide(topic)
-			fmt.Fprintf(&b, "\n    %-16s  %s", topic, g.Title)
+			b.WriteString("\n" + helpEntry(fmt.Sprintf("    %-16s  ", topic), g.Title, width))
 		}
 	}
 	return b.String()
 }
 
-// guideText renders a guide for a terminal.
-func guideText(g manual.Guide) string {
-	return markdown.Text("# "+g.Title+"\n\n"+g.Text, guideWidth)
+// guideText renders a guide for a terminal, or for a pipe if width is 0.
+func guideText(g manual.Guide, width int) string {
+	return markdown.Text("# "+g.Title+"\n\n"+g.Text, cmp.Or(width, helpWidthMax))
 }

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 )
 
 // flagError turns a flag parsing error into a usage error, and suggests a similar flag for an unknown one.
@@ -44,12 +48,39 @@ func nearestFlag(cmd *cobra.Command, given string) string {
 	return ""
 }
 
-// helpWidth is the width at which help text wraps.
-const helpWidth = 100
+const (
+	// helpWidthMax is the width of help on a wide terminal, and in a pipe.
+	helpWidthMax = 100
+	// helpColumnMin is the narrowest column for the description of a command, a guide or a flag.
+	helpColumnMin = 30
+)
 
-// showUsage writes the usage of a command. It avoids cobra's templates, which make the linker
-// keep every exported method of every type (see `make lean`).
+// helpWidthOf returns the width of help on the terminal behind w, or 0 for a file or pipe.
+func helpWidthOf(w io.Writer) int { return min(widthOf(w), helpWidthMax) }
+
+// showHelp writes the description and the usage of a command. Cobra's function collects the usage in a buffer, which has no width.
+func showHelp(cmd *cobra.Command, _ []string) {
+	w := cmd.OutOrStdout()
+	width := helpWidthOf(w)
+	for paragraph := range strings.SplitSeq(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), "\n\n") {
+		if width > 0 && !strings.Contains(paragraph, "\n ") { // the source has lines of helpWidthMax; indented lines are an example
+			paragraph = strings.ReplaceAll(paragraph, "\n", " ")
+		}
+		if paragraph != "" {
+			fmt.Fprint(w, wrap.Line("", "", paragraph, width), "\n\n")
+		}
+	}
+	fmt.Fprintln(w, usageText(cmd, width))
+}
+
+// showUsage writes the usage of a command.
 func showUsage(cmd *cobra.Command) error {
+	_, err := fmt.Fprintln(cmd.OutOrStderr(), usageText(cmd, helpWidthOf(cmd.OutOrStderr())))
+	return err
+}
+
+// usageText avoids cobra's templates, which make the linker keep every exported method of every type (see `make lean`).
+func usageText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	b.WriteString("Usage:")
 	if cmd.Runnable() {
@@ -65,33 +96,56 @@ func showUsage(cmd *cobra.Command) error {
 		b.WriteString("\n\nExamples:\n" + cmd.Example)
 	}
 	for _, group := range append([]*cobra.Group{{Title: "Available Commands"}}, cmd.Groups()...) {
-		b.WriteString(commandList(cmd, group))
+		b.WriteString(commandList(cmd, group, width))
 	}
 	if !cmd.HasParent() {
-		b.WriteString("\n\nGuides (nodelet help TOPIC):" + guideList())
+		b.WriteString("\n\nGuides (nodelet help TOPIC):" + guideList(width))
 	}
 	for _, flags := range []struct {
 		title string
 		set   *pflag.FlagSet
 	}{{"Flags", cmd.LocalFlags()}, {"Global Flags", cmd.InheritedFlags()}} {
 		if flags.set.HasAvailableFlags() {
-			b.WriteString("\n\n" + flags.title + ":\n" + strings.TrimRight(flags.set.FlagUsagesWrapped(helpWidth), "\n"))
+			b.WriteString("\n\n" + flags.title + ":\n" + flagList(flags.set, width))
 		}
 	}
 	if cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(&b, "\n\nUse %q for more information about a command.", cmd.CommandPath()+" [command] --help")
+		hint := fmt.Sprintf("Use %q for more information about a command.", cmd.CommandPath()+" [command] --help")
+		b.WriteString("\n\n" + wrap.Line("", "", hint, width))
 	}
-	_, err := fmt.Fprintln(cmd.OutOrStderr(), b.String())
-	return err
+	return b.String()
+}
+
+// helpEntry returns a name and its description. If the description would be too narrow beside the name, it begins below.
+func helpEntry(name, description string, width int) string {
+	if width == 0 || width-len(name) >= helpColumnMin {
+		return wrap.Line(name, strings.Repeat(" ", len(name)), description, width)
+	}
+	const indent = "          "
+	return strings.TrimRight(name, " ") + "\n" + wrap.Line(indent, indent, description, width)
+}
+
+// flagList returns the help for a set of flags. A pipe gets the lines of pflag, which scripts may read.
+func flagList(flags *pflag.FlagSet, width int) string {
+	if width == 0 {
+		return strings.TrimRight(flags.FlagUsagesWrapped(helpWidthMax), "\n")
+	}
+	lines := strings.Split(strings.TrimRight(flags.FlagUsages(), "\n"), "\n")
+	for i, line := range lines {
+		_, description, _ := strings.Cut(strings.TrimLeft(line, " "), "  ")
+		description = strings.TrimLeft(description, " ")
+		lines[i] = helpEntry(strings.TrimSuffix(line, description), description, width)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // commandList returns the help section for a group of subcommands, or "" if the group is empty.
-func commandList(cmd *cobra.Command, group *cobra.Group) string {
+func commandList(cmd *cobra.Command, group *cobra.Group, width int) string {
 	var b strings.Builder
 	title := "\n\n" + group.Title + ":"
 	for _, sub := range cmd.Commands() {
 		if sub.GroupID == group.ID && (sub.IsAvailableCommand() || sub.Name() == "help") { // cobra does not count help as available
-			fmt.Fprintf(&b, "%s\n  %-16s  %s", title, sub.Name(), sub.Short)
+			b.WriteString(title + "\n" + helpEntry(fmt.Sprintf("  %-16s  ", sub.Name()), sub.Short, width))
 			title = ""
 		}
 	}
@@ -108,7 +162,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				if g, ok := findGuide(args[0]); ok {
-					_, err := fmt.Fprint(cmd.OutOrStdout(), guideText(g))
+					_, err := fmt.Fprint(cmd.OutOrStdout(), guideText(g, helpWidthOf(cmd.OutOrStdout())))
 					return err
 				}
 			}

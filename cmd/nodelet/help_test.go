@@ -76,7 +76,7 @@ func TestGuides(t *testing.T) {
 			requireAllWordsPrinted(t, g.Text, out.String())
 			for line := range strings.SplitSeq(out.String(), "\n") {
 				if code, indented := strings.CutPrefix(line, "    "); !indented || !strings.Contains(g.Text, code) {
-					require.LessOrEqual(t, utf8.RuneCountInString(line), guideWidth, line)
+					require.LessOrEqual(t, utf8.RuneCountInString(line), helpWidthMax, line)
 					require.NotRegexp(t, "```|\\]\\(|^\\|-", line, "unrendered Markdown")
 				}
 			}

@@ -255,8 +255,8 @@ An image from the agent's images directory is imported again until you remove it
 	return imageChangeCommand(cmd, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Remove(ctx, name, force)
 		if err == nil && len(done.Image.Archives) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s will be imported again until you remove %s from the agent's images directory\n",
-				name, strings.Join(done.Image.Archives, ", "))
+			printWarnings(cmd, []string{fmt.Sprintf("%s will be imported again until you remove %s from the agent's images directory",
+				name, strings.Join(done.Image.Archives, ", "))})
 		}
 		if err == nil && done.InUse {
 			printNotes(cmd, "a running container keeps the files of "+name+"; to replace damaged ones, run nodelet stop before you remove an image")

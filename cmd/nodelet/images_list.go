@@ -82,7 +82,7 @@ func printImages(w io.Writer, list []listedImage, wide bool) error {
 			rows = append(rows, strings.Join(row, "\t"))
 		}
 	}
-	return errors.Join(printTableToWidth(w, rows, "nodelet images -o yaml"), printMissing(w, list))
+	return errors.Join(printTable(w, rows), printMissing(w, list))
 }
 
 // repoTags returns the repository and tag of each image name. An image pulled by digest has no tag.

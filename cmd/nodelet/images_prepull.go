@@ -11,6 +11,7 @@ import (
 	"github.com/distribution/reference"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images/local"
@@ -94,7 +95,7 @@ func printMissing(w io.Writer, list []listedImage) error {
 		if !p.NextTry.IsZero() {
 			line += fmt.Sprintf("; retrying in %s", max(0, time.Until(p.NextTry)).Round(time.Second))
 		}
-		if _, err := fmt.Fprintln(w, line); err != nil {
+		if _, err := fmt.Fprintln(w, wrap.Line("", "  ", line, widthOf(w))); err != nil {
 			return err
 		}
 	}

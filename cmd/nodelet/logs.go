@@ -178,6 +178,7 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	}
 	pods, noPods := t.CurrentPods()
 	p.Open, p.Stdout, p.Stderr = c.Logs, cmd.OutOrStdout(), cmd.ErrOrStderr()
+	p.StderrWidth = widthOf(p.Stderr)
 	if !cmd.Flags().Changed("prefix") {
 		p.Prefix = len(pods) > 1 || t.IsSidecarSet()
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -96,53 +95,19 @@ func (o *output) printDocument(w io.Writer, value any) error {
 	return o.print(w, value)
 }
 
-// newTable returns a writer that aligns tab-separated cells.
-func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
-
-// formatTable returns tab-separated rows as a table.
-func formatTable(rows []string) string {
-	var text strings.Builder
-	table := newTable(&text)
-	_, _ = io.WriteString(table, strings.Join(rows, "\n")+"\n") // a Builder cannot fail
-	_ = table.Flush()
-	return text.String()
-}
-
-// printTableToWidth writes a table. If a row is too wide for the terminal, its last cells move to lines of their own. Lines that
-// would still wrap are truncated, and a hint names the command that shows the full text.
-func printTableToWidth(w io.Writer, rows []string, command string) error {
-	width, hint := widthOf(w), ""
-	tooWide := func(line string) bool { return width > 0 && utf8.RuneCountInString(line) > width }
-	var lines []string
-	for i, line := range strings.Split(formatTable(rows), "\n")[:len(rows)] {
-		var moved []string
-		for _, cell := range slices.Backward(strings.Split(rows[i], "\t")[1:]) {
-			if !tooWide(line) {
-				break
-			}
-			if line = strings.TrimRight(strings.TrimSuffix(line, cell), " "); cell != "" && cell != "-" {
-				moved = slices.Insert(moved, 0, "    "+cell)
-			}
-		}
-		if line != "" {
-			lines = append(lines, line)
-		}
-		lines = append(lines, moved...)
-	}
-	for i, line := range lines {
-		if tooWide(line) {
-			lines[i], hint = string([]rune(line)[:width-1])+"…", "For the full text, run: "+command+"\n"
-		}
-	}
-	_, err := io.WriteString(w, strings.Join(lines, "\n")+"\n"+hint)
-	return err
-}
-
 // printWrapped prints a line after a label, which may be empty. On a terminal, it breaks the line between words.
 func printWrapped(w io.Writer, label, text string) {
 	const indent = "         "
 	fmt.Fprintln(w, wrap.Line(fmt.Sprintf("%-*s", len(indent), label), indent, text, widthOf(w)))
 }
+
+// printLabeled prints a line after a label such as "Warning:". On a terminal, further lines begin below the text.
+func printLabeled(w io.Writer, label, text string) {
+	fmt.Fprintln(w, wrap.Labeled(label, text, widthOf(w)))
+}
+
+// printSentence prints a line without a label. On a terminal, further lines are indented.
+func printSentence(w io.Writer, text string) { fmt.Fprintln(w, wrap.Line("", "  ", text, widthOf(w))) }
 
 // widthOf returns the width of the terminal behind w, or 0 for a file or pipe.
 func widthOf(w io.Writer) int {

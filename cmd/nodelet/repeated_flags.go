@@ -27,7 +27,7 @@ func checkRepeatedFlags(cmd *cobra.Command, args []string) error {
 		if slices.Contains([]string{"namespace", "container", "name", "type", "selector", "image", "target", "from"}, name) {
 			return usageError(cmd, "--%s is given more than once, but takes one value", name)
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: --%s is given more than once; only the last value is used\n", name)
+		printWarnings(cmd, []string{"--" + name + " is given more than once; only the last value is used"})
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func restartPods(cmd *cobra.Command, f *lifecycleFlags, t target.Target, contain
 	for i, p := range pods {
 		switch err := restartPod(cmd, f, p, containers); {
 		case client.IsConflict(err) && (changed || i < len(pods)-1):
-			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
+			printLabeled(cmd.ErrOrStderr(), "Warning:", err.Error())
 		case err != nil:
 			return err
 		default:

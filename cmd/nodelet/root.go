@@ -36,6 +36,7 @@ func root() *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true // see completionCommand
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
+	cmd.SetHelpFunc(showHelp)
 	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand(),
 		createCommand())
 	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), topCommand(), servicesCommand(),

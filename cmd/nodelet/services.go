@@ -57,26 +57,25 @@ func servicesCommand() *cobra.Command {
 // printServices prints a table with kubectl's columns, followed by any problems.
 func printServices(w io.Writer, list agentapi.ServiceList) error {
 	if len(list.Items) == 0 {
-		_, err := fmt.Fprintln(w, cmp.Or(list.Problem, "there are no Services"))
-		return err
+		printSentence(w, cmp.Or(list.Problem, "there are no Services"))
+		return nil
 	}
-	table := newTable(w)
-	fmt.Fprintln(table, "NAMESPACE\tNAME\tTYPE\tCLUSTER-IP\tEXTERNAL-IP\tPORT(S)\tENDPOINTS")
+	rows := []string{"NAMESPACE\tNAME\tTYPE\tCLUSTER-IP\tEXTERNAL-IP\tPORT(S)\tENDPOINTS"}
 	problems := []string{list.Problem}
 	for i := range list.Items {
 		s := &list.Items[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", s.Namespace, s.Name, s.Type,
-			cmp.Or(s.ClusterIP, "<none>"), cmp.Or(s.External, "<none>"), cmp.Or(strings.Join(s.Ports, ","), "<none>"), endpoints(s))
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%s", s.Namespace, s.Name, s.Type,
+			cmp.Or(s.ClusterIP, "<none>"), cmp.Or(s.External, "<none>"), cmp.Or(strings.Join(s.Ports, ","), "<none>"), endpoints(s)))
 		for _, p := range s.Problems {
 			problems = append(problems, s.Namespace+"/"+s.Name+": "+p)
 		}
 	}
-	if err := table.Flush(); err != nil {
+	if err := printTable(w, rows); err != nil {
 		return err
 	}
 	for _, p := range problems {
 		if p != "" {
-			fmt.Fprintln(w, p)
+			printSentence(w, p)
 		}
 	}
 	return nil

@@ -298,10 +298,11 @@ func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, ch
 	}
 	for _, r := range results {
 		if r.Status == preflight.Warn {
-			s.println("warning: " + r.Name + ": " + r.Message + "\n    fix: " + cmp.Or(r.Fix, "see nodelet check"))
+			printLabeled(s.cmd.OutOrStdout(), "warning:", r.Name+": "+r.Message)
+			printLabeled(s.cmd.OutOrStdout(), "    fix:", cmp.Or(r.Fix, "see nodelet check"))
 		}
 		if r.CanTune() {
-			s.println(s.tuningNote(r))
+			printSentence(s.cmd.OutOrStdout(), s.tuningNote(r))
 		}
 	}
 	if !changed {

@@ -85,14 +85,13 @@ func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Tim
 		_, err := fmt.Fprintln(w, "there are no SidecarSets")
 		return err
 	}
-	table := newTable(w)
-	fmt.Fprintln(table, "NAME\tMATCHED\tUPDATED\tREADY\tAGE\tREVISION")
+	rows := []string{"NAME\tMATCHED\tUPDATED\tREADY\tAGE\tREVISION"}
 	for i := range sets {
 		s := &sets[i]
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\n", s.Name, s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, age(s.Since, now),
-			s.Status.LatestRevision)
+		rows = append(rows, fmt.Sprintf("%s\t%d\t%d\t%d\t%s\t%s", s.Name, s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods,
+			age(s.Since, now), s.Status.LatestRevision))
 	}
-	err := table.Flush()
+	err := printTable(w, rows)
 	for i := range sets {
 		printFailure(w, sets[i].Rollout)
 	}
@@ -103,8 +102,8 @@ func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Tim
 func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) error {
 	printVerdictOf(w, s.Rollout, nil)
 	hasBlock := blockFor(w, s.Rollout) != nil
-	table := newTable(w)
-	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
+	var details []string
+	line := func(name, value string) { details = append(details, name+":\t"+value) }
 	line("name", s.Name)
 	line("from", s.Origin)
 	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d updated and ready",
@@ -123,16 +122,17 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) err
 		if version != "" {
 			version = ", version " + version
 		}
-		fmt.Fprintf(table, "%s\t%s (revision %d%s, %s ago)\n", name, r.Name, r.Number, version, age(r.Created, now))
+		details = append(details, fmt.Sprintf("%s\t%s (revision %d%s, %s ago)", name, r.Name, r.Number, version, age(r.Created, now)))
 	}
-	err := table.Flush()
+	err := printTable(w, details)
 	if !hasBlock {
 		printStoredExcerpt(w, s.Rollout.Failure)
 	}
 	if err != nil || len(s.Pods) == 0 {
 		return err
 	}
-	rows := []string{"", "POD\tSTATE\tREVISION\tSLOTS\tSINCE\tERROR"}
+	fmt.Fprintln(w)
+	rows := []string{"POD\tSTATE\tREVISION\tSLOTS\tSINCE\tERROR"}
 	for i := range s.Pods {
 		p := &s.Pods[i]
 		revision := cmp.Or(p.To, "-")
@@ -142,7 +142,7 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) err
 		rows = append(rows, fmt.Sprintf("%s/%s\t%s\t%s\t%s\t%s\t%s", p.Namespace, p.Name, p.State, revision, servingSlots(p.Slots),
 			age(p.Since, now), cmp.Or(printable.Line(p.Error), "-")))
 	}
-	return printTableToWidth(w, rows, "nodelet sidecarsets "+s.Name+" -o yaml")
+	return printTable(w, rows)
 }
 
 func paused(is bool) string {

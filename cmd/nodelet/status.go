@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host"
@@ -48,7 +49,8 @@ func statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [TARGET]",
 		Short: "Show the agent, its sources and its pods, or one pod or workload",
-		Long: `Show the agent, its sources and its pods, or one pod or workload. -o wide adds addresses and images.
+		Long: `Show the agent, its sources and its pods, or one pod or workload. -o wide adds addresses and images,
+and lists the warnings about manifests, which a terminal otherwise only counts.
 --watch checks twice a second, and prints the rows that have changed. The output begins with
 the problems that need a person, if there are any; see nodelet help monitoring.`,
 		Example: `  nodelet status
@@ -197,7 +199,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client.Client, out *output
 	fixed := podTable{now: time.Now(), wide: out.format == outputWide}
 	q := s.Query
 	var before []string
-	var table growingTable
+	table := growingTable{width: widthOf(w)}
 	for {
 		rows := s.rows(fixed)
 		var err error
@@ -220,7 +222,10 @@ func watchStatus(ctx context.Context, w io.Writer, c *client.Client, out *output
 }
 
 // growingTable aligns successive tables. A column never shrinks, so later rows stay below their header.
-type growingTable struct{ widest []string }
+type growingTable struct {
+	widest []string
+	width  int // of the terminal, or 0
+}
 
 func (t *growingTable) lines(rows []string) []string {
 	for _, row := range rows {
@@ -233,7 +238,7 @@ func (t *growingTable) lines(rows []string) []string {
 			}
 		}
 	}
-	return slices.Collect(strings.Lines(formatTable(append([]string{strings.Join(t.widest, "\t")}, rows...))))[1:]
+	return tableLayout{header: rows[0], width: t.width}.format(append([]string{strings.Join(t.widest, "\t")}, rows...))[1:]
 }
 
 // changedRows returns a line for each row that differs between before and after, and for each deleted object. shown has
@@ -262,25 +267,25 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	if printActiveProblems(w, st.ActiveProblems, table.now); len(st.ActiveProblems) > 0 {
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintf(w, "nodelet %s on node %s, up %s\n", st.Version, st.Node, duration.HumanDuration(table.now.Sub(st.Started)))
+	printSentence(w, fmt.Sprintf("nodelet %s on node %s, up %s", st.Version, st.Node, duration.HumanDuration(table.now.Sub(st.Started))))
 	if st.Suspended != "" {
-		fmt.Fprintf(w, "pods     %s\n", st.Suspended)
+		printWrapped(w, "pods", st.Suspended)
 	}
 	if st.Problem != "" {
-		fmt.Fprintf(w, "problem  %s\n", st.Problem)
+		printWrapped(w, "problem", st.Problem)
 		return nil
 	}
 	for _, p := range st.Pressures {
-		fmt.Fprintf(w, "pressure %s: %s\n", p.Condition, p.Message)
+		printWrapped(w, "pressure", fmt.Sprintf("%s: %s", p.Condition, p.Message))
 	}
 	printConfig(w, st)
 	switch r := st.Runtime; {
 	case r.Name == "":
-		fmt.Fprintf(w, "runtime  %s: %s\n", r.Endpoint, r.Problem)
+		printWrapped(w, "runtime", fmt.Sprintf("%s: %s", r.Endpoint, r.Problem))
 	case r.Problem != "":
-		fmt.Fprintf(w, "runtime  %s %s at %s: %s\n", r.Name, r.Version, r.Endpoint, r.Problem)
+		printWrapped(w, "runtime", fmt.Sprintf("%s %s at %s: %s", r.Name, r.Version, r.Endpoint, r.Problem))
 	default:
-		fmt.Fprintf(w, "runtime  %s %s at %s, events from %s\n", r.Name, r.Version, r.Endpoint, r.Events)
+		printWrapped(w, "runtime", fmt.Sprintf("%s %s at %s, events from %s", r.Name, r.Version, r.Endpoint, r.Events))
 	}
 	printCgroups(w, st.Cgroups)
 	printDevices(w, st)
@@ -289,24 +294,36 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	printFollowedTags(w, st.FollowedTags, table.now)
 	for _, s := range st.Sources {
 		if s.Synced {
-			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, printable.Count(s.Pods, "pod"))
+			printWrapped(w, "source", fmt.Sprintf("%s %s: %s", s.Name, s.Origin, printable.Count(s.Pods, "pod")))
 		} else {
-			fmt.Fprintf(w, "source   %s %s: has not delivered yet\n", s.Name, s.Origin)
+			printWrapped(w, "source", fmt.Sprintf("%s %s: has not delivered yet", s.Name, s.Origin))
 		}
 		for _, p := range s.Problems {
-			fmt.Fprintf(w, "         ! %s\n", printable.Line(p))
+			printError(w, printable.Line(p))
 		}
 		for _, note := range s.Notes {
-			fmt.Fprintf(w, "note     %s\n", printable.Line(note))
+			printWrapped(w, "note", printable.Line(note))
 		}
-		st.Warnings = append(st.Warnings, s.Warnings...)
 	}
-	for _, warning := range st.Warnings {
-		fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
-	}
+	printStatusWarnings(w, st, table.width == 0 || table.wide)
 	fmt.Fprintln(w)
 	table.problems = st.ActiveProblems
 	return table.print(w, st.Workloads, pods, st.FailedSidecarSets...)
+}
+
+// printStatusWarnings prints the agent's own warnings, and those about manifests or only their number. Manifests that were written for
+// a cluster can have enough warnings to push everything else off the screen.
+func printStatusWarnings(w io.Writer, st agentapi.Status, listsAll bool) {
+	var aboutManifests []string
+	for _, s := range st.Sources {
+		aboutManifests = append(aboutManifests, s.Warnings...)
+	}
+	if n := len(aboutManifests); n > 0 && !listsAll {
+		aboutManifests = []string{printable.Count(n, "warning") + " about manifests; see nodelet status -o wide"}
+	}
+	for _, warning := range slices.Concat(st.Warnings, aboutManifests) {
+		printWrapped(w, "warning", printable.Line(warning))
+	}
 }
 
 // podTable is the format of the table of workloads and pods.
@@ -336,7 +353,7 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 	if len(pods)+len(workloads) == 0 {
 		fmt.Fprintln(w, "no pods")
 	} else {
-		err = printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
+		err = printTable(w, t.rows(workloads, pods))
 	}
 	for _, r := range failed {
 		if !t.hasPrintedFailure(r) {
@@ -405,11 +422,23 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 // printConfig reports a rejected reload, and changes that require a restart.
 func printConfig(w io.Writer, st agentapi.Status) {
 	if st.ConfigProblem != "" {
-		fmt.Fprintf(w, "config   reload failed; using the last valid configuration\n         ! %s\n",
-			strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
+		printWrapped(w, "config", "reload failed; using the last valid configuration")
+		printError(w, st.ConfigProblem)
 	}
 	if len(st.NeedsRestart) > 0 {
-		fmt.Fprintf(w, "config   restart the agent to apply: %s\n", strings.Join(st.NeedsRestart, ", "))
+		printWrapped(w, "config", fmt.Sprintf("restart the agent to apply: %s", strings.Join(st.NeedsRestart, ", ")))
+	}
+}
+
+// printError prints the lines of an error below the line of a source or the configuration.
+func printError(w io.Writer, text string) {
+	for i, line := range strings.Split(text, "\n") {
+		const indent = "           "
+		prefix := indent
+		if i == 0 {
+			prefix = "         ! "
+		}
+		fmt.Fprintln(w, wrap.Line(prefix, indent, line, widthOf(w)))
 	}
 }
 
@@ -417,12 +446,12 @@ func printConfig(w io.Writer, st agentapi.Status) {
 func printCgroups(w io.Writer, c agentapi.CgroupState) {
 	switch {
 	case c.Problem != "":
-		fmt.Fprintf(w, "cgroups  %s\n", c.Problem)
+		printWrapped(w, "cgroups", c.Problem)
 	case c.Root == "": // an agent of an older version
 	case c.Driver == "":
-		fmt.Fprintf(w, "cgroups  %s, version %d, created with the first pod\n", c.Root, c.Version)
+		printWrapped(w, "cgroups", fmt.Sprintf("%s, version %d, created with the first pod", c.Root, c.Version))
 	default:
-		fmt.Fprintf(w, "cgroups  %s, version %d, driver %s\n", c.Root, c.Version, c.Driver)
+		printWrapped(w, "cgroups", fmt.Sprintf("%s, version %d, driver %s", c.Root, c.Version, c.Driver))
 	}
 }
 
@@ -430,11 +459,11 @@ func printCgroups(w io.Writer, c agentapi.CgroupState) {
 func printListener(w io.Writer, clients string, l agentapi.ListenerState) {
 	switch {
 	case l.Problem != "":
-		fmt.Fprintf(w, "api      %s\n", l.Problem)
+		printWrapped(w, "api", l.Problem)
 	case l.Service != "" && l.Service != l.Address:
-		fmt.Fprintf(w, "api      Kubernetes API for %s on %s, Service %s\n", clients, l.Address, l.Service)
+		printWrapped(w, "api", fmt.Sprintf("Kubernetes API for %s on %s, Service %s", clients, l.Address, l.Service))
 	case l.Address != "":
-		fmt.Fprintf(w, "api      Kubernetes API for %s on %s\n", clients, l.Address)
+		printWrapped(w, "api", fmt.Sprintf("Kubernetes API for %s on %s", clients, l.Address))
 	}
 }
 
@@ -442,7 +471,7 @@ func printListener(w io.Writer, clients string, l agentapi.ListenerState) {
 func printDevices(w io.Writer, st agentapi.Status) {
 	for _, name := range slices.Sorted(maps.Keys(st.Capacity)) {
 		if capacity, allocatable := st.Capacity[name], st.Allocatable[name]; pod.ExtendedResource(name) {
-			fmt.Fprintf(w, "devices  %s: %d of %d allocatable\n", name, allocatable.Value(), capacity.Value())
+			printWrapped(w, "devices", fmt.Sprintf("%s: %d of %d allocatable", name, allocatable.Value(), capacity.Value()))
 		}
 	}
 }

@@ -24,7 +24,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 	}
 	fmt.Fprintln(w)
 	if row.Why != "" {
-		fmt.Fprintf(w, "why      %s\n", row.Why+row.Expiry.Countdown(now))
+		printWrapped(w, "why", row.Why+row.Expiry.Countdown(now))
 	}
 	fmt.Fprintf(w, "uid      %s\n", p.UID)
 	if len(p.Status.PodIPs) > 0 {
@@ -39,32 +39,30 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 		return err
 	}
 	fmt.Fprintln(w)
-	table := newTable(w)
-	fmt.Fprintln(table, "CONDITION\tSTATUS\tSINCE\tREASON\tMESSAGE")
+	rows := []string{"CONDITION\tSTATUS\tSINCE\tREASON\tMESSAGE"}
 	for i := range p.Status.Conditions {
 		c := &p.Status.Conditions[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Type, c.Status, age(c.LastTransitionTime.Time, now), c.Reason, printable.Line(c.Message))
+		since := age(c.LastTransitionTime.Time, now)
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", c.Type, c.Status, since, c.Reason, printable.Line(c.Message)))
 	}
-	return table.Flush()
+	return printTable(w, rows)
 }
 
 func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
 	lastGoodImages := rollbackImages(p)
-	table := newTable(w)
-	fmt.Fprint(table, "CONTAINER\tSTATE\tREADY\tRESTARTS\tSINCE\tIMAGE")
+	rows := []string{"CONTAINER\tSTATE\tREADY\tRESTARTS\tSINCE\tIMAGE"}
 	if len(lastGoodImages) > 0 {
-		fmt.Fprint(table, "\tLAST GOOD IMAGE")
+		rows[0] += "\tLAST GOOD IMAGE"
 	}
-	fmt.Fprintln(table)
 	for _, s := range pod.Statuses(p) {
 		state, since := stateOf(&s)
-		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
+		row := fmt.Sprintf("%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
 		if len(lastGoodImages) > 0 {
-			fmt.Fprintf(table, "\t%s", lastGoodImages[s.Name])
+			row += "\t" + lastGoodImages[s.Name]
 		}
-		fmt.Fprintln(table)
+		rows = append(rows, row)
 	}
-	return table.Flush()
+	return printTable(w, rows)
 }
 
 func stateOf(s *corev1.ContainerStatus) (text string, since time.Time) {

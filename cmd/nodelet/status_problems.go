@@ -40,7 +40,7 @@ func runProblems(cmd *cobra.Command, out *output) error {
 // printActiveProblems prints a paragraph for each problem.
 func printActiveProblems(w io.Writer, list []agentapi.Problem, now time.Time) {
 	for _, p := range list {
-		fmt.Fprintf(w, "problem  %s: %s, %s\n", printable.Line(p.Object), p.Kind, p.DescribeDuration(now))
+		printWrapped(w, "problem", fmt.Sprintf("%s: %s, %s", printable.Line(p.Object), p.Kind, p.DescribeDuration(now)))
 		for _, line := range []string{p.Cause, p.Detail, "fix: " + p.Remedy} {
 			if line != "" {
 				printWrapped(w, "", printable.Line(line))

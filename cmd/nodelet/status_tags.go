@@ -52,6 +52,6 @@ func printFollowedTags(w io.Writer, followed []agentapi.FollowedTag, now time.Ti
 		if t.NextCheck.After(now) {
 			text += ", next in " + duration.HumanDuration(t.NextCheck.Sub(now))
 		}
-		fmt.Fprintf(w, "follows  %s\n", printable.Line(withDetail(text, cmp.Or(t.Progress, t.Problem))))
+		printWrapped(w, "follows", printable.Line(withDetail(text, cmp.Or(t.Progress, t.Problem))))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -161,7 +162,7 @@ func onTerminal(t *testing.T, width uint16, write func(io.Writer) error) string 
 	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
-func TestLongReasonsFitTheTerminal(t *testing.T) {
+func TestLongReasonsAreNotTruncated(t *testing.T) {
 	now := time.Now()
 	reason, escaped := "a\nb\t"+strings.Repeat("é", 500), `a\nb\t`+strings.Repeat("é", 500)
 	pods := statusPods(now)[:1]
@@ -175,8 +176,8 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, now) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for reported, width := range map[uint16]int{0: 80, 100: 100} {
-				require.Regexp(t, fmt.Sprintf(`(WHY|ERROR)\n.*\S\n    a.{%d}…\nFor the full text, run: nodelet .*\n$`, width-6), onTerminal(t, reported, write))
+			for _, reported := range []uint16{0, 100} {
+				require.Regexp(t, `(WHY|ERROR)\n.*\S\n    `+regexp.QuoteMeta(escaped)+`\n$`, onTerminal(t, reported, write))
 			}
 			var piped bytes.Buffer
 			require.NoError(t, write(&piped))

@@ -114,7 +114,7 @@ func (f *lifecycleFlags) stopOrStart(
 		if !f.noWait {
 			return errors.Join(failures, err)
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
+		printLabeled(cmd.ErrOrStderr(), "Warning:", err.Error())
 		return failures
 	}
 	return errors.Join(failures, f.awaitAll(cmd, t, changing, reached, done))

@@ -137,9 +137,9 @@ func usageFailure(cmd *cobra.Command, err error) error {
 }
 
 func (f *topFlags) print(w io.Writer, rows []string) error {
+	table := tableLayout{header: rows[0], width: widthOf(w)}
 	if f.noHeaders {
 		rows = rows[1:]
 	}
-	_, err := io.WriteString(w, formatTable(rows))
-	return err
+	return table.print(w, rows)
 }

@@ -22,7 +22,8 @@ import (
 // CompatibilityWarnings returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
 func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Problem {
-	return slices.SortedFunc(maps.Values(newCompatChecker(func() []objects.Object { return all }, podAPIAccess).differences), compareProblems)
+	c := newCompatChecker(func() []objects.Object { return all }, podAPIAccess)
+	return slices.SortedFunc(maps.Values(c.differences), compareProblems)
 }
 
 // compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing.

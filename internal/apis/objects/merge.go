@@ -37,7 +37,8 @@ func MergeProblems(problems []Problem) (merged []Problem) {
 			if p.Reason == apis.ReasonWithoutEffect {
 				text = "no effect on one node: " + names
 			}
-			merged = append(merged, Problem{Origin: p.Origin, Line: p.Line, Reason: p.Reason, Message: printable.Line(p.Origin + ": " + text)})
+			message := printable.Line(p.Origin + ": " + text)
+			merged = append(merged, Problem{Origin: p.Origin, Line: p.Line, Reason: p.Reason, Message: message})
 		}
 		delete(subjects, k)
 	}

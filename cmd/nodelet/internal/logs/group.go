@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 )
 
 // pollPeriod is how often a followed group is checked for new pods.
@@ -109,7 +110,7 @@ func (f *follower) start(ctx context.Context, key containerKey, l log, pod strin
 	f.active[key] = true
 	f.streams.Go(func() {
 		if err := l.copyLines(ctx, f.out); err != nil && ctx.Err() == nil {
-			fmt.Fprintf(f.Stderr, "Warning: pod %s, container %s: %v\n", pod, key.name, err)
+			fmt.Fprintln(f.Stderr, wrap.Labeled("Warning:", fmt.Sprintf("pod %s, container %s: %v", pod, key.name, err), f.StderrWidth))
 		}
 		select {
 		case f.ended <- key:

@@ -28,6 +28,8 @@ type Printer struct {
 	// MaxRequests limits the logs that are followed at once.
 	MaxRequests    int
 	Stdout, Stderr io.Writer
+	// StderrWidth is the width of the terminal behind Stderr, or 0.
+	StderrWidth int
 
 	notePrinted bool // the choice of a container was reported
 }

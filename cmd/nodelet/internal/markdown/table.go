@@ -33,7 +33,7 @@ func TableLines(rows [][]string, width int) []string {
 	return append(header, compact...)
 }
 
-// columnWidths narrows the widest columns until the table fits, without breaking words.
+// columnWidths narrows the widest columns until the table fits, without breaking words or commands.
 func columnWidths(rows [][]string, width int) (widths []int, ok bool) {
 	widths = make([]int, len(rows[0]))
 	longestWord := make([]int, len(widths))
@@ -41,7 +41,7 @@ func columnWidths(rows [][]string, width int) (widths []int, ok bool) {
 	for i := range widths {
 		for _, row := range rows {
 			widths[i] = max(widths[i], length(row[i]))
-			for word := range strings.FieldsSeq(row[i]) {
+			for _, word := range fill(row[i], 1) {
 				longestWord[i] = max(longestWord[i], length(word))
 			}
 		}
@@ -66,7 +66,7 @@ func rowLines(row []string, widths []int) []string {
 	var lines []string
 	start := 0
 	for i, cell := range row {
-		for j, part := range wrap(cell, widths[i]) {
+		for j, part := range fill(cell, widths[i]) {
 			if j == len(lines) {
 				lines = append(lines, "")
 			}
@@ -93,7 +93,7 @@ func records(rows [][]string, width int) []string {
 			if header := rows[0][i]; header != "" {
 				cell = header + ": " + cell
 			}
-			field := wrap(cell, width-4)
+			field := fill(cell, width-4)
 			lines = append(lines, spaces(2*min(i, 1))+field[0])
 			lines = append(lines, hang(spaces(4), field[1:])...)
 		}

@@ -3,12 +3,11 @@ package markdown
 import (
 	"strings"
 	"unicode/utf8"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 )
 
-// maxUnbrokenCode is the length up to which a code span is kept on one line.
-const maxUnbrokenCode = 40
-
-// Text renders a document for a terminal. Only code and unbreakable words, such as URLs, can exceed the width.
+// Text renders a document for a terminal. Only code, commands and unbreakable words, such as URLs, can exceed the width.
 func Text(document string, width int) string {
 	var out strings.Builder
 	var previous Kind
@@ -20,9 +19,9 @@ func Text(document string, width int) string {
 		case Table:
 			lines = TableLines(b.Rows, width-b.Indent)
 		case Heading, Item:
-			lines = hang(b.Marker+" ", wrap(Terminal.Plain(b.Spans), width-b.Indent-len(b.Marker)-1))
+			lines = hang(b.Marker+" ", fill(Terminal.Plain(b.Spans), width-b.Indent-len(b.Marker)-1))
 		case Paragraph:
-			lines = wrap(Terminal.Plain(b.Spans), width-b.Indent)
+			lines = fill(Terminal.Plain(b.Spans), width-b.Indent)
 		}
 		if out.Len() > 0 && (b.Kind != Item || previous != Item) {
 			out.WriteByte('\n')
@@ -46,36 +45,7 @@ func hang(prefix string, lines []string) []string {
 	return lines
 }
 
-// wrap fills lines up to the width. It returns at least one line.
-func wrap(text string, width int) []string {
-	lines := []string{""}
-	for _, word := range words(text, min(width, maxUnbrokenCode)) {
-		switch last := &lines[len(lines)-1]; {
-		case *last == "":
-			*last = word
-		case length(*last)+1+length(word) <= width:
-			*last += " " + word
-		default:
-			lines = append(lines, word)
-		}
-	}
-	return lines
-}
-
-// words splits text at spaces, except within code spans of at most limit characters.
-func words(text string, limit int) []string {
-	var all []string
-	for fields := strings.Fields(text); len(fields) > 0; {
-		n := 1
-		for quotes := strings.Count(fields[0], "`"); quotes%2 == 1 && n < len(fields); n++ {
-			quotes += strings.Count(fields[n], "`")
-		}
-		if span := strings.Join(fields[:n], " "); length(span) <= limit {
-			all = append(all, span)
-		} else {
-			all = append(all, fields[:n]...)
-		}
-		fields = fields[n:]
-	}
-	return all
+// fill returns the lines of wrapped text, at least one.
+func fill(text string, width int) []string {
+	return strings.Split(wrap.Line("", "", strings.Join(strings.Fields(text), " "), max(width, 1)), "\n")
 }

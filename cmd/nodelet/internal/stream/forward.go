@@ -21,6 +21,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/streaming/pkg/httpstream"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/network/services"
 )
@@ -84,6 +85,8 @@ type Forwarder struct {
 	Addresses      []string
 	Ports          []Port
 	Stdout, Stderr io.Writer
+	// StderrWidth is the width of the terminal behind Stderr, or 0.
+	StderrWidth int
 }
 
 // ErrSandboxGone means that the pod's sandbox was stopped or removed, so that no further connection can succeed.
@@ -110,7 +113,8 @@ func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service
 	var sandboxGone atomic.Bool
 	u.onForwardError = func(conn httpstream.Connection, port, message string) {
 		if cause := connectionFailure(message); cause != "" {
-			fmt.Fprintf(f.Stderr, "Warning: a connection to port %s of pod %s failed: %s\n", port, pod.Name, cause)
+			text := fmt.Sprintf("a connection to port %s of pod %s failed: %s", port, pod.Name, cause)
+			fmt.Fprintln(f.Stderr, wrap.Labeled("Warning:", text, f.StderrWidth))
 			return
 		}
 		sandboxGone.Store(true)
