@@ -44,10 +44,11 @@ selects it. Ctrl-C ends only the wait; nodelet delete job/NAME cancels the comma
 no input, and its log cannot carry a file. See nodelet help maintenance.
 
 With --from cronjob/NAME, start its Job now, even if it is suspended. The schedule does not change.
-The concurrencyPolicy and history limits apply as to a scheduled Job. See nodelet help workloads.`,
+The concurrencyPolicy and history limits apply as to a scheduled Job. --wait waits through the Job's
+retries, and exits with 0 if the Job completes, and otherwise with 1. See nodelet help workloads.`,
 		Example: `  nodelet create job --from deployment/web --wait -- ./manage.py migrate
   nodelet create job --from cronjob/backup
-  nodelet create job before-upgrade --from cronjob/backup -n shop`,
+  nodelet create job before-upgrade --from cronjob/backup -n shop --wait`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if names, _ := splitAtDash(cmd, args); len(names) > 1 {
 				return usageError(cmd, "unexpected argument %q: put the command last, after --", names[1])
@@ -62,7 +63,7 @@ The concurrencyPolicy and history limits apply as to a scheduled Job. See nodele
 	flags.StringVar(&f.from, "from", "", "the workload, as `KIND/NAME`")
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the workload (default: default)")
 	flags.StringVarP(&f.container, "container", "c", "", "container to copy, if the workload has several")
-	flags.BoolVar(&f.wait, "wait", false, "print the command's log, and exit with its exit code")
+	flags.BoolVar(&f.wait, "wait", false, "print the command's log, and exit with its exit code; for a CronJob, wait for the result")
 	flags.DurationVar(&f.runningTimeout, "pod-running-timeout", time.Minute, "how long --wait lets the pod take to start")
 	completeFlags(cmd)
 	return cmd
@@ -71,7 +72,7 @@ The concurrencyPolicy and history limits apply as to a scheduled Job. See nodele
 // workload returns the workload that --from names, and checks that the command and the other flags suit its kind.
 func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, error) {
 	q, err := target.Parse([]string{f.from}, target.Options{Namespace: f.namespace})
-	isForCommand := len(command) > 0 || f.wait || f.container != ""
+	isForCommand := len(command) > 0 || cmd.Flags().Changed("pod-running-timeout") || f.container != ""
 	switch {
 	case f.from != "" && err != nil:
 		err = usageError(cmd, "--from: %v", err)
@@ -80,7 +81,7 @@ func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, err
 	case !q.IsWorkload() || q.Kind == "Job":
 		err = usageError(cmd, "--from must be like deployment/NAME or cronjob/NAME; for any other Job, write a manifest and use %s", adviceApply)
 	case q.Kind == "CronJob" && isForCommand:
-		err = usageError(cmd, "a CronJob runs as declared, without a command, --container or --wait; nodelet logs -f job/NAME follows its Job")
+		err = usageError(cmd, "a CronJob runs as declared, without a command, --container or --pod-running-timeout")
 	case q.Kind != "CronJob" && len(command) == 0:
 		err = usageError(cmd, "no command specified: put it after --, as in nodelet create job --from %s --wait -- ls", f.from)
 	case cmd.Flags().Changed("pod-running-timeout") && !f.wait:
@@ -100,6 +101,9 @@ func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
 	request := agentapi.CommandRequest{Container: f.container, Command: command}
 	if len(names) > 0 {
 		request.Job = names[0]
+	}
+	if from.Kind == "CronJob" && f.wait {
+		return runCronJobAndWait(cmd, from, request.Job)
 	}
 	var created agentapi.CreatedJob
 	if from.Kind == "CronJob" {

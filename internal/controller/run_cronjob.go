@@ -86,7 +86,7 @@ func (e RunCronJob) handle(m *Manager) {
 	if !declared {
 		return
 	}
-	m.workloads.editState(e.key(), func(state *workload.State) { state.StartRun(object, e.Job, m.now) })
+	m.workloads.editState(e.key(), func(state *workload.State) { state.StartManualRun(object, e.Job, m.now) })
 	m.pods.Emit(workloadEvent(object, corev1.EventTypeNormal, "SuccessfulCreate", "Created job "+e.Job+" on request"))
 	m.changes.schedule(stepPlan)
 }

@@ -165,6 +165,9 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: failures.StatusOf(w), IgnoredProblems: ignored,
 			Source: w.Source, Origin: pod.Origin(w.Object), Images: pod.Images(&apis.TemplateOf(w.Object).Spec),
 		})
+		if w.Key.Kind == "CronJob" {
+			out.Workloads[i].ManualJobs = w.State.ManualJobs()
+		}
 	}
 	if err := v.checkLoop(stallThreshold); err != nil {
 		out.Problem = err.Error()

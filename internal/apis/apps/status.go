@@ -67,6 +67,14 @@ func (p Progress) String() string {
 	return fmt.Sprintf("%d of %d pods available", p.Done, p.Total)
 }
 
+// JobState is the state of a Job of a CronJob.
+type JobState struct {
+	Name string `json:"name"`
+	// Reason is ReasonRunning, ReasonSuspended, ReasonCompleted, or the reason why the Job has failed.
+	Reason  string `json:"reason"`
+	Message string `json:"message,omitempty"`
+}
+
 // RollbackStatus says how far the latest release of a workload has come on its way to becoming the good revision.
 type RollbackStatus struct {
 	// State is Settled, Trial, NoRollback, Restored, Retry or Postponed.

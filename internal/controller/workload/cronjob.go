@@ -219,6 +219,36 @@ func (s *State) StartRun(object *batchv1.CronJob, name string, now pod.Timestamp
 	s.Runs = runs
 }
 
+// StartManualRun is [State.StartRun] for a run outside the schedule.
+func (s *State) StartManualRun(object *batchv1.CronJob, name string, now pod.Timestamp) {
+	s.StartRun(object, name, now)
+	run := s.Runs[name]
+	run.IsManual = true
+	s.Runs[name] = run
+	s.Pruned = slices.DeleteFunc(slices.Clone(s.Pruned), func(earlier apps.JobState) bool { return earlier.Name == name })
+}
+
+// ManualJobs returns the states of a CronJob's manual runs, including the pruned ones. The result is never nil.
+func (s *State) ManualJobs() []apps.JobState {
+	jobs := append([]apps.JobState{}, s.Pruned...)
+	for _, name := range slices.Sorted(maps.Keys(s.Runs)) {
+		if run := s.Runs[name]; run.IsManual {
+			jobs = append(jobs, run.jobState(name))
+		}
+	}
+	return jobs
+}
+
+func (r *Run) jobState(name string) apps.JobState {
+	switch {
+	case r.Result != nil:
+		return apps.JobState{Name: name, Reason: r.Result.Reason, Message: r.Result.Message}
+	case isTrue(r.Spec.Suspend):
+		return apps.JobState{Name: name, Reason: apps.ReasonSuspended}
+	}
+	return apps.JobState{Name: name, Reason: apps.ReasonRunning}
+}
+
 // DeleteRun removes a run of a CronJob. No new run starts for the scheduled time of the removed run.
 func (s *State) DeleteRun(name string) {
 	s.Runs = maps.Clone(s.Runs)
@@ -273,5 +303,12 @@ func (c *cronJob) dropOldest(names []string, limit int) {
 	slices.SortFunc(names, func(a, b string) int { return runs[a].Started.Wall.Compare(runs[b].Started.Wall) })
 	for _, name := range names[:max(0, len(names)-limit)] {
 		delete(c.out.State.Runs, name)
+		if run := runs[name]; run.IsManual {
+			pruned := append(slices.Clone(c.out.State.Pruned), run.jobState(name))
+			c.out.State.Pruned = pruned[max(0, len(pruned)-prunedMax):]
+		}
 	}
 }
+
+// prunedMax limits [State.Pruned]. A waiting client reads its result within a second, so few entries are needed.
+const prunedMax = 20

@@ -6,6 +6,7 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -28,6 +29,9 @@ type State struct {
 	// LastFailure is the reason why the most recently finished run of a CronJob has failed, or "" if that run has succeeded. The
 	// reason is kept even after the history limits have removed the run.
 	LastFailure string `json:"lastFailure,omitempty"`
+	// Pruned has the results of the latest manual runs that the history limits have removed, oldest first. With a limit of 0, a
+	// client that waits for its run could otherwise not learn the result.
+	Pruned []apps.JobState `json:"pruned,omitempty"`
 	// Missed records the runs of a CronJob that have not taken place.
 	Missed MissedRuns `json:"missed,omitzero"`
 	// Schedule is the schedule and the time zone of a CronJob, even while the CronJob is suspended. ScheduleSince is when nodelet first
@@ -78,6 +82,8 @@ type Run struct {
 	Waiting string `json:"waiting,omitempty"`
 	// AwaitsOldPods means that the run has no pod yet, because a pod of an earlier run is still stopping.
 	AwaitsOldPods bool `json:"awaitsOldPods,omitempty"`
+	// IsManual means that a run of a CronJob was started on request, and not by the schedule.
+	IsManual bool `json:"manual,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
 }
