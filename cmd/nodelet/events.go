@@ -70,7 +70,7 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query) error {
 	if err != nil {
 		return err
 	}
-	t, err := c.Resolve(ctx, q)
+	t, err := resolveForEvents(ctx, c, q)
 	if err != nil && !isTargetNotFound(err) {
 		return err
 	}
@@ -89,6 +89,23 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query) error {
 		return err
 	}
 	return f.follow(ctx, w, c, t, list.ResourceVersion)
+}
+
+// resolveForEvents resolves a query. Events outlive their pods, so a name without a kind means a workload only if no event is
+// about a pod of that name. Events of all types count, so that --type does not change the meaning of the name.
+func resolveForEvents(ctx context.Context, c *client.Client, q target.Query) (target.Target, error) {
+	t, notFound := c.Resolve(ctx, q)
+	if !q.KindOmitted || !isTargetNotFound(notFound) {
+		return t, notFound
+	}
+	all, err := c.Events(ctx, client.EventFilter{})
+	if err != nil {
+		return t, err
+	}
+	if slices.ContainsFunc(all.Items, func(e corev1.Event) bool { return t.MatchesEventObject(e.InvolvedObject) }) {
+		return t, notFound
+	}
+	return c.Resolve(ctx, q.WithWorkloads())
 }
 
 // follow prints the target's events after a resource version, until ctx is canceled or the agent stops.

@@ -27,7 +27,7 @@ type targetFlags struct {
 	target.Options
 
 	listsByDefault   bool // the argument is optional, and the command covers all namespaces without one
-	namesDeletedPods bool // a name that no pod has still means a pod, and never a workload
+	namesDeletedPods bool // a name that no pod has may still mean a deleted pod; see resolveForEvents
 }
 
 // add adds the flags of a command that needs pods to act on.
@@ -48,6 +48,8 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 	}
 	if f.Workloads = !f.namesDeletedPods; f.Workloads {
 		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name."
+	} else {
+		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name, not even a deleted pod with events."
 	}
 	cmd.ValidArgsFunction = f.complete
 	completeFlags(cmd)

@@ -178,6 +178,12 @@ func (q Query) IsApplication() bool { return q.Kind == kindApplication }
 // HasOtherMeanings reports whether the query is a name that can be resolved to an application or a workload.
 func (q Query) HasOtherMeanings() bool { return q.applications || q.workloads }
 
+// WithWorkloads returns the query as if it had been parsed with [Options.Workloads].
+func (q Query) WithWorkloads() Query {
+	q.workloads = q.KindOmitted
+	return q
+}
+
 // IsWorkload reports whether the query names a workload.
 func (q Query) IsWorkload() bool { return apis.WorkloadKind(q.Kind) != "" }
 
