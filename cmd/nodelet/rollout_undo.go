@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -56,11 +57,38 @@ nodelet rollout history lists them. See nodelet help rollbacks.`,
 // earlierManifest returns the input of an undo. As with kubectl, an undo to the current release succeeds and changes nothing.
 func (f *applyFlags) earlierManifest(cmd *cobra.Command, dir *manifests.Dir, releases *manifests.Releases) (*manifests.Manifest, error) {
 	if f.toRevision == 0 {
-		return dir.Previous(f.app)
+		m, err := dir.Previous(f.app)
+		if err == nil {
+			f.announceUndo(cmd, dir.ReleaseOf(f.app, m, releases), dir.ChangedImages(f.app, m))
+		}
+		return m, err
 	}
 	m, isCurrent, err := dir.Release(f.app, f.toRevision, releases)
 	if isCurrent {
 		printNotes(cmd, fmt.Sprintf("%s: skipped the undo, because the current manifest is release %d", f.app, f.toRevision))
+	} else if err == nil {
+		f.announceUndo(cmd, f.toRevision, dir.ChangedImages(f.app, m))
 	}
 	return m, err
+}
+
+// announceUndo names the release, or 0 if it is unknown, and the images that an undo restores. It writes to standard error, because
+// scripts read the changed objects from standard output.
+func (f *applyFlags) announceUndo(cmd *cobra.Command, release int, images []string) {
+	const imagesMax = 5
+	what := "the previous manifest"
+	if release > 0 {
+		what = fmt.Sprintf("release %d", release)
+	}
+	detail := "no image changes"
+	if len(images) == 1 {
+		detail = "image " + images[0]
+	} else if len(images) > 1 {
+		detail = "images " + printable.List(images, ", ", imagesMax)
+	}
+	line := fmt.Sprintf("restoring %s of %s (%s)", what, f.app, detail)
+	if f.dryRun {
+		line += " (dry run)"
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(line))
 }

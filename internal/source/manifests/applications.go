@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
@@ -80,19 +81,43 @@ func (d *Dir) Applications() []Application {
 func (m *Manifest) images() []string {
 	var all corev1.PodSpec
 	for _, ref := range m.refs {
-		switch o := m.reconciled[ref].(type) {
-		case nil:
-		case *corev1.Pod:
-			all.Containers = append(all.Containers, o.Spec.Containers...)
-		case *kruise.SidecarSet:
-			all.Containers = append(all.Containers, apis.SidecarSetAsPod(o).Spec.Containers...)
-		default:
-			if t := apis.TemplateOf(o); t != nil {
-				all.Containers = append(all.Containers, t.Spec.Containers...)
+		all.Containers = append(all.Containers, m.podSpecOf(ref).Containers...)
+	}
+	return pod.Images(&all)
+}
+
+// podSpecOf returns the pod spec of a workload, a Pod or a SidecarSet, and an empty spec for any other object.
+func (m *Manifest) podSpecOf(ref Ref) *corev1.PodSpec {
+	switch o := m.reconciled[ref].(type) {
+	case nil:
+	case *corev1.Pod:
+		return &o.Spec
+	case *kruise.SidecarSet:
+		return &apis.SidecarSetAsPod(o).Spec
+	default:
+		if t := apis.TemplateOf(o); t != nil {
+			return &t.Spec
+		}
+	}
+	return &corev1.PodSpec{}
+}
+
+// ChangedImages returns the distinct images that containers would get if a manifest replaced the file of an application.
+func (d *Dir) ChangedImages(app string, next *Manifest) (images []string) {
+	installed := &Manifest{}
+	if i := slices.IndexFunc(d.files, func(f *Manifest) bool { return f.name == d.appPath(app) }); i >= 0 {
+		installed = d.files[i]
+	}
+	for _, ref := range next.refs {
+		before := installed.podSpecOf(ref)
+		for c := range pod.Containers(next.podSpecOf(ref)) {
+			old, _ := pod.Find(before, c.Name)
+			if isKept := old != nil && old.Image == c.Image; !isKept && !slices.Contains(images, c.Image) {
+				images = append(images, c.Image)
 			}
 		}
 	}
-	return pod.Images(&all)
+	return images
 }
 
 // Previous loads the manifest that an application had before the last apply that changed it.
@@ -126,6 +151,18 @@ func (d *Dir) checkUndo(app string) error {
 	}
 	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
 		return d.cannotUndoError(app)
+	}
+	return nil
+}
+
+// CheckNotApplication returns an error that says how to delete an application, if one has the name.
+func (d *Dir) CheckNotApplication(name string) error {
+	switch {
+	case strings.Contains(name, "/"):
+	case d.existingPaths[d.appPath(name)]:
+		return fmt.Errorf("%q is an application; to delete all its objects, use nodelet delete --name %s", name, printable.ShellWord(name))
+	case d.fileOf(name) != "":
+		return d.cannotDeleteError(name)
 	}
 	return nil
 }

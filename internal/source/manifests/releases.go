@@ -156,6 +156,20 @@ func (d *Dir) Release(app string, number int, releases *Releases) (m *Manifest, 
 	return m, isCurrent, nil
 }
 
+// ReleaseOf returns the number of the latest release of an application that had a manifest, or 0 if that is unknown.
+func (d *Dir) ReleaseOf(app string, m *Manifest, releases *Releases) int {
+	h, err := releases.HistoryOf(d.appPath(app))
+	if err != nil {
+		return 0
+	}
+	for i := range slices.Backward(h.Releases) {
+		if releases.isManifestOf(m, &h.Releases[i]) {
+			return h.Releases[i].Number
+		}
+	}
+	return 0
+}
+
 func whyNotKept(r *apps.Release) string {
 	if r.Result != apps.RolloutComplete {
 		return "its outcome is " + r.Result
