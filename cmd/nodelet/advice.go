@@ -24,6 +24,7 @@ const (
 	adviceApply   = "nodelet apply -f FILE"
 	adviceKubectl = "nodelet kubeconfig gives kubectl access"
 	adviceBuild   = "nodelet does not build or publish images; use docker or podman, and then a registry or nodelet images import FILE"
+	adviceOneOff  = "for a one-off command, use nodelet create job --from deployment/NAME --wait -- COMMAND"
 	adviceAll     = "--all --all-namespaces --a --A"
 
 	adviceCredentials = "/var/lib/nodelet/config.json; for its format, and for imagePullSecrets, see nodelet help container-images"
@@ -32,7 +33,7 @@ const (
 //nolint:gochecknoglobals // a constant table
 var adviceTable = []advice{
 	{"", "expose", "write a Service manifest and use " + adviceApply},
-	{"", "undo", "apply the previous manifest, or use nodelet rollout undo APP"},
+	{"", "undo rollback", "apply the previous manifest, or use nodelet rollout undo APP"},
 	{"", "edit patch replace label annotate update rename", "change the manifest and use " + adviceApply},
 	{"", "set", "change the image, variables or resources in the manifest and use " + adviceApply},
 	{"", "scale autoscale", "change spec.replicas in the manifest and use " + adviceApply},
@@ -65,14 +66,18 @@ var adviceTable = []advice{
 	{"", "build push tag save commit", adviceBuild},
 	{"images", "build push tag save", adviceBuild},
 	{"images", "prune", "the agent removes unused images when the disk fills; to remove one now, use nodelet images rm IMAGE"},
+	{"rollout", "rollback", "use nodelet rollout undo APP"},
 	{"rollout", "restart", "use nodelet restart KIND/NAME"},
 	{"rollout", "pause", "set spec.paused in the Deployment's manifest and use " + adviceApply},
 	{"rollout", "resume", "remove spec.paused from the Deployment's manifest and use " + adviceApply},
 	{"create", "* --f --filename --k", "write a manifest and use " + adviceApply},
 	{"create job", "--image", "write a Job manifest and use " + adviceApply},
-	{
-		"run", "* --image --name --rm --d --detach --i --interactive --t --tty --p --publish --port --e --env --volume --restart",
-		"nodelet run starts the agent; to run a container, write a Pod manifest and use " + adviceApply + "; see nodelet help application",
+	{"run", "--rm", "nodelet run starts the agent; " + adviceOneOff + "; see nodelet help maintenance"},
+	{ // parsing stops at the first unknown flag, so --rm may follow any of these
+		"run", "* --image --name --d --detach --i --interactive --t --tty --p --publish --port --e --env --env-file --volume --mount " +
+			"--restart --network --entrypoint --u --user --w --workdir",
+		"nodelet run starts the agent; to run a container, write a Pod manifest and use " + adviceApply + "; " + adviceOneOff +
+			"; see nodelet help application",
 	},
 	{"stop", adviceAll, "to stop all pods, run nodelet drain"},
 	{"start", adviceAll, "to start all pods after a drain, run nodelet undrain"},

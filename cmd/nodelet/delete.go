@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -86,7 +87,7 @@ func podsByLabel(cmd *cobra.Command, args []string, f targetFlags) (names []stri
 func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string, s *shortener) error {
 	objects, err := target.ParseObjects(args, target.Options{Namespace: f.namespace, Dir: dir})
 	if err != nil {
-		return usageError(cmd, "nothing was deleted: %v", err)
+		return cmp.Or(applicationError(dir, args[0]), usageError(cmd, "nothing was deleted: %v", err))
 	}
 	selection.Terminating = s.terminating()
 	var ownedObjects []apps.Key
@@ -102,7 +103,8 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 				ownedObjects = append(ownedObjects, key)
 				continue
 			case o.KindOmitted && !terminating: // more likely a missing or misspelled kind
-				return usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i])
+				return cmp.Or(applicationError(dir, args[i]),
+					usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i]))
 			}
 		}
 		selection.Refs = append(selection.Refs, ref)
@@ -120,6 +122,14 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 		return err
 	}
 	return s.shorten(cmd, plan.Changes, ownedObjects)
+}
+
+// applicationError says how to delete the application that an argument names. It returns nil if there is no such application.
+func applicationError(dir *manifests.Dir, arg string) error {
+	if err := dir.CheckNotApplication(arg); err != nil {
+		return &exitError{exitUsage, fmt.Errorf("nothing was deleted: %w", err)}
+	}
+	return nil
 }
 
 // checkSelection requires exactly one way of selecting the objects to delete.
