@@ -49,7 +49,7 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 	if f.Workloads = !f.namesDeletedPods; f.Workloads {
 		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name."
 	} else {
-		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name, not even a deleted pod with events."
+		cmd.Long += "\nThe kind of a workload can be left out if nothing else has its name, even in past events."
 	}
 	cmd.ValidArgsFunction = f.complete
 	completeFlags(cmd)
