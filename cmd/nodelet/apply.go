@@ -75,6 +75,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			}
 			inputs = []*manifests.Manifest{earlier}
 		}
+		dropRollbackVolumeWarnings(inputs)
 		warnings := printProblems(cmd, inputs)
 		rollouts := newInstalledRollouts(cmd.Context(), clientFor(cmd), l.Config.StaticPodPath)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{

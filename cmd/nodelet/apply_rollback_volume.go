@@ -38,8 +38,26 @@ func admitRollbackVolumes(plan *manifests.Plan) (errs error) {
 	return errs
 }
 
+// dropRollbackVolumeWarnings removes the warning that the annotation has no effect from the objects that admitRollbackVolumes
+// rejects. That warning describes a file that reaches the agent by another route, and implies that the object is accepted.
+func dropRollbackVolumeWarnings(inputs []*manifests.Manifest) {
+	for _, in := range inputs {
+		for _, o := range in.Objects {
+			if _, err := apps.RollbackVolume(o); err == nil {
+				continue
+			}
+			in.Problems = slices.DeleteFunc(in.Problems, func(p objects.Problem) bool {
+				isAboutObject := p.Kind == apis.KindOf(o) && p.Object == pod.KeyOf(o)
+				return isAboutObject && p.Warning() && p.Field == rollbackVolumePath
+			})
+		}
+	}
+}
+
+const rollbackVolumePath = "metadata.annotations[" + apps.RollbackVolumeAnnotation + "]"
+
 func rollbackVolumeField(o objects.Object) string {
-	return fmt.Sprintf("%s %s: metadata.annotations[%s]", apis.KindOf(o), pod.KeyOf(o), apps.RollbackVolumeAnnotation)
+	return fmt.Sprintf("%s %s: %s", apis.KindOf(o), pod.KeyOf(o), rollbackVolumePath)
 }
 
 func whyClaimIsNeverCopied(owner objects.Object, claim string, all []objects.Object) string {
