@@ -93,6 +93,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		warnTakenPorts(cmd.Context(), clientFor(cmd), &l.Config, plan)
 		plan.WarnReplacedSurvivors(agent.UninstalledSecrets(l.Config.RootDirectory), f.app)
 		printNotes(cmd, plan.Notes...)
+		noteEarlierBuilds(cmd, plan, l.Config.NamespaceLabels, rollouts)
 		if f.notesRestarts {
 			noteRestarts(cmd, plan, l.Config.NamespaceLabels, rollouts)
 		}

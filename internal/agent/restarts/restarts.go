@@ -41,6 +41,32 @@ func Notes(installed, declared []objects.Object, namespaceLabels map[string]map[
 	return notes
 }
 
+// Undisturbed returns the declared pod of each long-running workload or Pod that an apply does not restart, and whose pods would all
+// restart on request. The arguments are those of [Notes].
+func Undisturbed(installed, declared []objects.Object, namespaceLabels map[string]map[string]string) map[objects.Ref]*corev1.Pod {
+	before, after := newSnapshot(installed, namespaceLabels), newSnapshot(declared, namespaceLabels)
+	pods := map[objects.Ref]*corev1.Pod{}
+	for _, o := range after.owners {
+		old, p := before.byRef[objects.RefOf(o)], after.podOf(o)
+		isLongRunning := p != nil && !pod.RunsToCompletion(&p.Spec)
+		canRestartAll := workload.CannotRestart(o) == "" && partitionOf(o) == 0
+		if old == nil || !isLongRunning || !canRestartAll {
+			continue
+		}
+		if (change{before: before, after: after, old: old, next: o}).effect() == "" {
+			pods[objects.RefOf(o)] = p
+		}
+	}
+	return pods
+}
+
+func partitionOf(o objects.Object) int32 {
+	if set, is := o.(*appsv1.StatefulSet); is && set.Spec.UpdateStrategy.RollingUpdate != nil {
+		return ptr.Deref(set.Spec.UpdateStrategy.RollingUpdate.Partition, 0)
+	}
+	return 0
+}
+
 // change is a workload or a Pod that exists before and after an apply.
 type change struct {
 	before, after *snapshot

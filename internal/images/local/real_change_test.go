@@ -142,3 +142,25 @@ func TestRealRemovePulled(t *testing.T) {
 		r.awaitGone(image.ID)
 	})
 }
+
+func TestRealHasImportedSuccessor(t *testing.T) {
+	needs.Isolation(t)
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
+		t.Helper()
+		const tag = "site.local/a:1"
+		r.load(map[string]v1.Image{tag: build(t, "one")})
+		first, err := r.NameByDigest(t.Context(), tag)
+		require.NoError(t, err)
+		check := func(name string, want bool) {
+			for _, running := range []string{first.ID, "site.local/a@" + first.Digest} {
+				got, err := r.HasImportedSuccessor(t.Context(), name, running)
+				require.NoError(t, err)
+				require.Equal(t, want, got, "%s after %s", name, running)
+			}
+		}
+		check(tag, false)
+		check("site.local/missing:1", false)
+		r.load(map[string]v1.Image{tag: build(t, "two")})
+		check(tag, true)
+	})
+}

@@ -140,3 +140,27 @@ func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err e
 	defer cancel()
 	return true, c.waitForCRIName(ctx, record.Name, id)
 }
+
+// HasImportedSuccessor reports whether a tag was imported from an archive, and points to another image than the one that a
+// container runs. running is the image ID or the name by digest that CRI reports for the container.
+func (c *Client) HasImportedSuccessor(ctx context.Context, tag, running string) (bool, error) {
+	record, found, err := c.lookup(ctx, tag)
+	if !found || record.Labels[labelImported] != record.Target.Digest.String() {
+		return false, err
+	}
+	imported, _, err := c.idAndSize(ctx, record)
+	if err != nil {
+		return false, fmt.Errorf("cannot read image %s: %w", record.Name, err)
+	}
+	if !strings.Contains(running, "@") {
+		return running != imported, nil
+	}
+	// Different digests do not prove different builds, because an archive and a registry may have other manifests for one image.
+	if record, err = c.client.ImageService().Get(ctx, running); err == nil {
+		running, _, err = c.idAndSize(ctx, record)
+	}
+	if err != nil {
+		return false, fmt.Errorf("cannot read image %s: %w", running, err)
+	}
+	return running != imported, nil
+}
