@@ -145,11 +145,17 @@ func (n *tutorialNode) follow(step tutorialStep) {
 	require.True(n.t, matched, "%s exited with %d and the output above; the page shows:\n%s", step.command, code, step.output)
 }
 
+// waitsOnTerminal matches the commands whose output in a pipe is not the output that the reader sees.
+var waitsOnTerminal = regexp.MustCompile(`^sudo nodelet (apply|rollout undo) [^|<]*--wait$`)
+
 // runLine runs a command line in a shell, with the node's directories in place of the installed ones.
 func (n *tutorialNode) runLine(line string) (string, int) {
 	n.t.Helper()
-	const prelude = `set -o pipefail; sudo() { "$@"; }; curl() { busybox wget -qO- "$@"; }
+	prelude := `set -o pipefail; sudo() { "$@"; }; curl() { busybox wget -qO- "$@"; }
 		nodelet() { NODELET_RUN_DIR=$RUN_DIR "$BIN" "$@"; }; `
+	if waitsOnTerminal.MatchString(line) {
+		prelude += `nodelet() { NODELET_RUN_DIR=$RUN_DIR NO_COLOR=1 script -qec "stty cols 140; exec $BIN $*" /dev/null; }; `
+	}
 	line = strings.NewReplacer(
 		"/usr/share/doc/nodelet/examples", `"$EXAMPLES"`, "/etc/nodelet/manifests", n.manifests, "192.0.2.7", "192.0.2.1",
 	).Replace(line)
@@ -216,6 +222,7 @@ func maskTranscript(text string) string {
 		fmt.Fprintln(&lines, strings.Join(strings.Fields(line), " "))
 	}
 	text = regexp.MustCompile(`\b(\d+[hms])+\b`).ReplaceAllString(lines.String(), "<age>")
+	text = regexp.MustCompile(`failed release \d+`).ReplaceAllString(text, "failed release <number>") // several guides share a node
 	return regexp.MustCompile(`\b[1-9]\d* requests`).ReplaceAllString(text, "<count> requests")
 }
 
