@@ -65,7 +65,7 @@ func printPublished(cmd *cobra.Command, created []manifests.Ref) {
 	published := publishedAddresses(services.Items, pods)
 	for _, ref := range created {
 		if addresses := published[ref]; len(addresses) > 0 {
-			printLine(out, fmt.Sprintf("%s is at %s", ref, printable.Line(strings.Join(addresses, ", "))))
+			printSentence(out, fmt.Sprintf("%s is at %s", ref, printable.Line(strings.Join(addresses, ", "))))
 		}
 	}
 }

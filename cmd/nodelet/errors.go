@@ -53,6 +53,3 @@ func joinedErrors(err error) (parts []error) {
 	}
 	return parts
 }
-
-// printLine prints a line, and wraps it on a terminal.
-func printLine(w io.Writer, text string) { fmt.Fprintln(w, wrap.Line("", "  ", text, widthOf(w))) }

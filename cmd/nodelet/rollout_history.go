@@ -46,8 +46,7 @@ The last line of an application names the releases that rollout undo --to-revisi
 		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
-		rows := historyRows(list.Items, widthOf(cmd.OutOrStdout()) > 0)
-		return printTableToWidth(cmd.OutOrStdout(), rows, "nodelet rollout history -o yaml")
+		return printTable(cmd.OutOrStdout(), historyRows(list.Items))
 	}
 	return cmd
 }
@@ -93,9 +92,8 @@ func addRestorable(cmd *cobra.Command, all []apps.History) {
 	}
 }
 
-// historyRows returns a row for each release, and further rows for its details. A terminal truncates a long row, so there
-// each clause of a failure gets its own row.
-func historyRows(all []apps.History, isTerminal bool) []string {
+// historyRows returns a row for each release, and further rows for its details.
+func historyRows(all []apps.History) []string {
 	if len(all) == 0 {
 		return []string{"there are no releases"}
 	}
@@ -104,7 +102,7 @@ func historyRows(all []apps.History, isTerminal bool) []string {
 		name := printable.Line(h.Name)
 		for _, r := range h.Releases {
 			cells := fmt.Sprintf("%s\t%d\t%s\t%s\t", name, r.Number, r.Time.Local().Format(time.DateTime), r.Result)
-			for _, detail := range releaseDetails(r, isTerminal) {
+			for _, detail := range releaseDetails(r) {
 				rows, cells = append(rows, cells+printable.Line(detail)), "\t\t\t\t"
 			}
 		}
@@ -124,7 +122,7 @@ func historyRows(all []apps.History, isTerminal bool) []string {
 	return rows
 }
 
-func releaseDetails(r apps.Release, splitsCause bool) (details []string) {
+func releaseDetails(r apps.Release) (details []string) {
 	add := func(label string, names []string) {
 		if len(names) > 0 {
 			details = append(details, label+" "+strings.Join(names, ", "))
@@ -135,11 +133,8 @@ func releaseDetails(r apps.Release, splitsCause bool) (details []string) {
 	add("added", r.Added)
 	add("removed", r.Removed)
 	add("skipped the hooks", r.SkippedHooks)
-	switch {
-	case r.Cause == "":
-		return details
-	case splitsCause:
-		return append(details, strings.SplitAfter(r.Cause, "; ")...)
+	if r.Cause != "" {
+		details = append(details, r.Cause)
 	}
-	return append(details, r.Cause)
+	return details
 }

@@ -181,7 +181,7 @@ func (w *rolloutWaiter) reportPending(why string) error {
 // print prints lines of progress.
 func (w *rolloutWaiter) print(text string) {
 	for line := range strings.Lines(text) {
-		printLine(w.out, strings.TrimSuffix(line, "\n"))
+		printSentence(w.out, strings.TrimSuffix(line, "\n"))
 	}
 }
 
@@ -202,7 +202,7 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 		w.print(r.ref.String() + " " + printable.Line(progressLine(state)))
 	}
 	if state.Warning != "" && state.Warning != before.Warning {
-		w.print(fmt.Sprintf("Warning: %s: %s", r.ref, printable.Line(state.Warning)))
+		printLabeled(w.out, "Warning:", r.ref.String()+": "+printable.Line(state.Warning))
 	}
 	w.print(r.newCause(time.Now()) + r.newCrash(isTerminal))
 	if !w.once {

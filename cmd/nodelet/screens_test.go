@@ -25,7 +25,7 @@ import (
 // TestScreens runs the scripts in testdata/screens against an agent. They have the file shop.yaml, and the commands
 //
 //	screen CODE ARG...   run nodelet on a pseudo-terminal, and require that exit code
-//	compare              require that the screens of the script NAME equal the golden file NAME-WIDTH.txt
+//	compare              require that the screens of the script NAME equal the file golden/NAME-WIDTH.txt
 func TestScreens(t *testing.T) {
 	unshare.Require(t)
 	for _, width := range []int{80, 120} {
@@ -84,7 +84,7 @@ func recordScreen(ts *testscript.TestScript, neg bool, args []string) {
 
 func compareScreens(ts *testscript.TestScript, _ bool, _ []string) {
 	s := screensOf(ts)
-	path := filepath.Join("testdata", "screens", fmt.Sprintf("%s-%d.txt", ts.Name(), s.width))
+	path := filepath.Join("testdata", "screens", "golden", fmt.Sprintf("%s-%d.txt", ts.Name(), s.width))
 	if *rewrite {
 		ts.Check(os.WriteFile(path, []byte(strings.Join(s.lines, "")), 0o600))
 	}

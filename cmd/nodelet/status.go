@@ -299,7 +299,7 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 			printWrapped(w, "source", fmt.Sprintf("%s %s: has not delivered yet", s.Name, s.Origin))
 		}
 		for _, p := range s.Problems {
-			printError(w, printable.Line(p))
+			printSourceError(w, printable.Line(p))
 		}
 		for _, note := range s.Notes {
 			printWrapped(w, "note", printable.Line(note))
@@ -423,15 +423,15 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 func printConfig(w io.Writer, st agentapi.Status) {
 	if st.ConfigProblem != "" {
 		printWrapped(w, "config", "reload failed; using the last valid configuration")
-		printError(w, st.ConfigProblem)
+		printSourceError(w, st.ConfigProblem)
 	}
 	if len(st.NeedsRestart) > 0 {
 		printWrapped(w, "config", fmt.Sprintf("restart the agent to apply: %s", strings.Join(st.NeedsRestart, ", ")))
 	}
 }
 
-// printError prints the lines of an error below the line of a source or the configuration.
-func printError(w io.Writer, text string) {
+// printSourceError prints the lines of an error below the line of a source or the configuration.
+func printSourceError(w io.Writer, text string) {
 	for i, line := range strings.Split(text, "\n") {
 		const indent = "           "
 		prefix := indent

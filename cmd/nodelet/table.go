@@ -31,9 +31,6 @@ func printTable(w io.Writer, rows []string) error {
 	return tableLayout{header: rows[0], width: widthOf(w)}.print(w, rows)
 }
 
-// printTableToWidth is printTable. No table is truncated, so the command that shows the full text is not needed.
-func printTableToWidth(w io.Writer, rows []string, _ string) error { return printTable(w, rows) }
-
 func (t tableLayout) print(w io.Writer, rows []string) error {
 	_, err := io.WriteString(w, strings.Join(t.format(rows), ""))
 	return err

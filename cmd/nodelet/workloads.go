@@ -47,14 +47,14 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, followed []agenta
 	}
 	printRollback(w, s, table.now)
 	printWorkloadImages(w, state.Images, pods)
-	fmt.Fprintf(w, "from     %s\n", state.Origin)
+	printWrapped(w, "from", state.Origin)
 	printFollowedTags(w, followed, table.now)
 	if excerpt := storedExcerpt(s.Failure); excerpt != "" {
 		if hasBlock {
 			excerpt = ""
 		}
 		fmt.Fprintln(w, excerpt)
-		printLine(w, fmt.Sprintf("For the whole log, also after a correction, run: nodelet logs %s --history", target.KeyOf(state)))
+		printSentence(w, fmt.Sprintf("For the whole log, also after a correction, run: nodelet logs %s --history", target.KeyOf(state)))
 	}
 	if len(pods) == 0 {
 		return nil
@@ -97,7 +97,7 @@ func printWorkloadImages(w io.Writer, declared []string, pods []corev1.Pod) {
 		for _, image := range pod.Images(&pods[i].Spec) {
 			if !slices.Contains(listed, image) && !status.Terminal(pods[i].Status.Phase) {
 				listed = append(listed, image)
-				fmt.Fprintf(w, "running  %s, in pod %s\n", printable.Line(image), pods[i].Name)
+				printWrapped(w, "running", printable.Line(image)+", in pod "+pods[i].Name)
 			}
 		}
 	}
