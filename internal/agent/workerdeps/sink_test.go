@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -42,7 +43,7 @@ func (r *slowRules) Apply(_ context.Context, states []services.State) error {
 	return nil
 }
 
-func (*slowRules) Check() string                          { return "" }
+func (*slowRules) Check() network.OtherProxy              { return network.OtherProxy{} }
 func (*slowRules) SetDNS(proxy.DNSRoute)                  {}
 func (*slowRules) SetAccess(proxy.Access)                 {}
 func (*slowRules) Watch(context.Context, func())          {}
