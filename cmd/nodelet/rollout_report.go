@@ -78,11 +78,16 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
 	}
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
-		if log := readLog(ctx, c, state.Pod); len(log) > 0 {
-			r.latest.log = log
-		}
-		r.readAt = time.Now()
+		r.refreshLog(ctx, c)
 	}
+}
+
+// refreshLog keeps the previous lines if the container has none, as right after a restart.
+func (r *watchedRollout) refreshLog(ctx context.Context, c *client.Client) {
+	if log := readLog(ctx, c, r.state.Pod); len(log) > 0 {
+		r.latest.log = log
+	}
+	r.readAt = time.Now()
 }
 
 // newCrash returns a line for the first crash of each container, and otherwise "". A crash does not fail the rollout, because many

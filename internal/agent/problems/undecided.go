@@ -40,7 +40,8 @@ func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
 		p.Cause = "the node is drained, so nodelet cannot tell whether the problem is over"
 	case isFailure && isTried:
 		r := a.inventory().readinessOfObject(key)
-		p.Cause, p.Down = printable.Sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet"), r.isDown()
+		p.Cause = printable.Sentence(r.describe(applicationIsServing), "it has failed, and a new attempt has not succeeded yet")
+		p.Down = r.isDown()
 		p.Remedy = "wait for that attempt; nodelet status " + p.Object + " shows its progress" // the earlier remedy could interrupt it
 	default:
 		return nil

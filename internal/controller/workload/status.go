@@ -103,7 +103,8 @@ func (r *reconciler) describeWait(status *apps.Status, update apps.Progress) {
 	if c := &r.rollout.History.Copy; c.IsBusy() {
 		notes = printable.Sentence(notes, c.Describe())
 	}
-	status.Message, status.Progress.Obstacle = printable.Sentence(status.Progress.String(), awaited, notes), printable.Sentence(obstacle, notes)
+	status.Message = printable.Sentence(status.Progress.String(), awaited, notes)
+	status.Progress.Obstacle = printable.Sentence(obstacle, notes)
 	if r.deadlineExceeded() {
 		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}
