@@ -96,7 +96,8 @@ func compareScreens(ts *testscript.TestScript, _ bool, _ []string) {
 }
 
 // passingState matches the first line of a report on a state that a poll can miss, or that two rollouts reach in any order.
-var passingState = regexp.MustCompile(`^(Waiting: |pod/|job/migrate Running|deployment/cache successfully|deployment/\w+(: | WaitingForHook))`)
+var passingState = regexp.MustCompile(
+	`^(Waiting: |pod/|job/migrate Running|deployment/cache successfully|deployment/\w+(: | WaitingForHook))`)
 
 // withoutPassingStates removes such reports. The tests in rollout_terminal_test.go check them with a scripted agent.
 func withoutPassingStates(lines []string) (out []string) {
@@ -116,7 +117,8 @@ func openTerminal(width uint16) (master, terminal *os.File, err error) {
 	}
 	fd := int(master.Fd())
 	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
-	err = errors.Join(err, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0), unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Col: width}))
+	size := &unix.Winsize{Col: width}
+	err = errors.Join(err, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0), unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, size))
 	if err != nil {
 		return nil, nil, errors.Join(err, master.Close())
 	}
