@@ -98,6 +98,7 @@ linters:
           files:
             - "**/cmd/nodelet/internal/markdown/*.go"
             - "**/cmd/nodelet/internal/top/*.go"
+            - "**/cmd/nodelet/internal/wrap/*.go"
             - "**/docs/*.go"
             - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"
@@ -199,7 +200,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(docs|internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/(probetiming|values))?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
+      - path-except: ^(docs|internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/(probetiming|values))?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top|wrap))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 
