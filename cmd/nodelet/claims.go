@@ -25,7 +25,7 @@ func claimsCommand() *cobra.Command {
 		Long: `Show the PersistentVolumeClaims with their state, size, pods and path. A Released claim
 has no manifest; its data stays until you run nodelet claims delete. A Copy has a claim's
 data from before a release, and Displaced has the data of a release that was rolled back;
-see nodelet help rollbacks.`,
+see nodelet help rollback-data.`,
 		Example: `  nodelet claims
   nodelet claims -n shop -o yaml`,
 		Args: noArgs,

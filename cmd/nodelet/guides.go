@@ -24,7 +24,7 @@ func guideGroups() []guideGroup {
 		{"Run applications", []string{
 			"pods", "workloads", "services", "https", "storage", "secrets", "container-images", "sidecars", "tutorial", "ingress", "devices",
 		}},
-		{"Release new versions", []string{"applying", "updates", "rollbacks", "hooks", "helm", "delivery"}},
+		{"Release new versions", []string{"applying", "updates", "rollbacks", "rollback-data", "hooks", "helm", "delivery"}},
 		{"Operate a machine", []string{
 			"troubleshooting", "monitoring", "backup", "kubectl", "maintenance", "upgrading", "resources", "security",
 			"configuration", "performance",

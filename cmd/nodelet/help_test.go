@@ -135,7 +135,7 @@ func TestReleasedTopicsKeepWorking(t *testing.T) {
 		"hooks": "helm.sh/hook-weight", "https": "Caddyfile", "ingress": "Ingress", "installation": "nodelet setup",
 		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "network": "NodeAddressChanged",
 		"performance": "make bench", "pods": "Manifest files", "recipes": "Rotate a password", "resources": "Eviction",
-		"restore": "Restore a claim", "rollback-rules": "When there is no rollback", "rollbacks": "Go back to a copy by hand",
+		"restore": "Restore a claim", "rollback-rules": "When there is no rollback", "rollbacks": "Rollback and retries",
 		"rollouts": "nodelet.dev/on-failure", "secrets": "secretKeyRef", "security": "Pod Security", "services": "ClusterIP",
 		"sidecars": "SidecarSet", "storage": "PersistentVolumeClaim", "troubleshooting": "CrashLoopBackOff", "tutorial": "proxy.yaml",
 		"updates": "What an edit does", "upgrading": "downgrade", "workloads": "CronJob",
@@ -148,6 +148,7 @@ func TestReleasedTopicsKeepWorking(t *testing.T) {
 func TestReleasedTopicsLeadToMovedSections(t *testing.T) {
 	for _, moved := range []struct{ from, to, section string }{
 		{"helm", "hooks", "Install hooks"},
+		{"rollbacks", "rollback-data", "Go back to a copy by hand"},
 		{"recipes", "pods", "Use an env file"},
 		{"recipes", "delivery", "Set one tag in several places"},
 		{"recipes", "delivery", "Release only in a time window"},

@@ -183,7 +183,7 @@ func (d *migratingDatabase) goBackByHand() {
 
 	displaced := len(d.displaced())
 	d.writeManifest("1")
-	steps := fencedBlocks(guideSection(d.t, editedFile(d.t, "../../../docs/rollbacks.md"), "Roll back the data too"), "sh")
+	steps := fencedBlocks(guideSection(d.t, editedFile(d.t, "../../../docs/rollback-data.md"), "Go back to a copy by hand"), "sh")
 	require.Len(d.t, steps, 1)
 	d.reader.mustRun(strings.NewReplacer(
 		"/var/lib/nodelet/claims", d.claims, ".copy-20270103-120000", strings.TrimPrefix(copyName, "notes"), "deployment/notes", "deployment/db",

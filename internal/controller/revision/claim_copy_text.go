@@ -61,7 +61,7 @@ func waysToMakeRoom(m Manifest) string {
 // adviceForNewerData returns a clause for a user who wants the earlier data back, or "" if there is no unused copy.
 func (c *ClaimCopy) adviceForNewerData() string {
 	if c.Stage == Abandoned || c.Stage == RestoreFailed {
-		return "; nodelet help rollbacks shows how to go back to it by hand"
+		return "; nodelet help rollback-data shows how to go back to it by hand"
 	}
 	return ""
 }
