@@ -149,6 +149,12 @@ func TestReleasedTopicsLeadToMovedSections(t *testing.T) {
 	for _, moved := range []struct{ from, to, section string }{
 		{"helm", "hooks", "Install hooks"},
 		{"rollbacks", "rollback-data", "Go back to a copy by hand"},
+		{"monitoring", "problems", "When a message is sent"},
+		{"applying", "differences", "Differences from kubectl apply"},
+		{"workloads", "differences", "Differences from the controllers"},
+		{"pods", "differences", "Differences from the kubelet"},
+		{"clusters", "cluster-nodes", "Cluster pods"},
+		{"installation", "performance", "Tune a small machine"},
 		{"recipes", "pods", "Use an env file"},
 		{"recipes", "delivery", "Set one tag in several places"},
 		{"recipes", "delivery", "Release only in a time window"},

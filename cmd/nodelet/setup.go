@@ -39,7 +39,7 @@ func setupCommand() *cobra.Command {
 configuration and the sandbox image. Each change is shown first, and --undo reverts the changes.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
 --tune also saves CPU, memory and disk writes; --tune --undo reverts only that, without a drain.
---oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,
+--oci-runtime changes only the runtime of new pods, after a trial; see nodelet help performance.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --tune --dry-run
   sudo nodelet setup --oci-runtime crun

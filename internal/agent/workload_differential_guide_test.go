@@ -83,7 +83,7 @@ func strategyFields(t *testing.T) []apis.FieldSupport {
 // guideTable returns the column "nodelet" by kind and field. A row without a field continues the one above.
 func guideTable(t *testing.T) map[string]string {
 	t.Helper()
-	guide, err := os.ReadFile("../../docs/workloads.md")
+	guide, err := os.ReadFile("../../docs/differences.md")
 	require.NoError(t, err)
 	_, table, found := strings.Cut(string(guide), "| field | Kubernetes | nodelet |\n|---|---|---|\n")
 	require.True(t, found)

@@ -40,6 +40,10 @@ var guidesTestedElsewhere = map[string]string{
 	"performance":   "make bench",
 }
 
+var pagesWithoutSteps = []string{
+	"README", "commands", "settings", "glossary", "rollback-rules", "problems", "differences", "cluster-nodes", "alternatives",
+}
+
 // guideSection returns the text below a heading of a page, up to the next heading of that level.
 func guideSection(t *testing.T, page, heading string) string {
 	t.Helper()
@@ -212,8 +216,7 @@ func TestRealGuideExamples(t *testing.T) {
 	n := readerNode(t)
 	for _, file := range files {
 		topic := strings.TrimSuffix(filepath.Base(file), ".md")
-		hasNoSteps := slices.Contains([]string{"README", "commands", "settings", "glossary", "rollback-rules", "alternatives"}, topic)
-		if guidesTestedElsewhere[topic] != "" || hasNoSteps {
+		if guidesTestedElsewhere[topic] != "" || slices.Contains(pagesWithoutSteps, topic) {
 			continue
 		}
 		t.Log(file)
