@@ -46,7 +46,7 @@ DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 # The race detector needs gcc and libc6-dev.
 PACKAGES      := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base \
                  postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
-                 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev
+                 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev sqlite3 restic socat
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry
 PROMETHEUS_DIR := $(BIN)/prometheus

@@ -27,7 +27,7 @@ var guidesTestedElsewhere = map[string]string{
 	"installation":  "make test-vm",
 	"configuration": "make test-vm",
 	"secrets":       "TestRealRecipes",
-	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup and TestInteropMoveToNewMachine",
+	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup, TestRealSQLiteBackup and make test-interop",
 	"sidecars":      "TestRealCanaryGuide",
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
@@ -72,6 +72,15 @@ func readerRuntime(t *testing.T) *testenv.Containerd {
 	}
 	require.NoError(t, c.Import(t.Context(), images))
 	return c
+}
+
+// importProgram gives one of Debian's programs, with BusyBox, the name of a public image.
+func importProgram(t *testing.T, c *testenv.Containerd, name, program string) {
+	t.Helper()
+	needs.Program(t, "/usr/bin/"+program, program)
+	image, err := testenv.ImageWithPrograms(t.Context(), program, "/usr/bin/"+program)
+	require.NoError(t, err)
+	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"docker.io/" + name: image}))
 }
 
 // readerNode returns a started node on a readerRuntime.
@@ -251,9 +260,32 @@ func TestRealCanaryGuide(t *testing.T) {
 	}
 }
 
-// reset deletes what an example has installed.
+// TestRealIPv6Forwarder publishes the Service from the opening of its guide over IPv6 too.
+func TestRealIPv6Forwarder(t *testing.T) {
+	needs.Isolation(t)
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	runShell(t, "ip address add 2001:db8::7/64 dev lan0 nodad")
+	c := readerRuntime(t)
+	importProgram(t, c, "alpine/socat:1.8.0.3", "socat")
+	n, page := startReader(t, newNode(t, binary(t), c.Endpoint())), editedFile(t, "../../../docs/services.md")
+	opening, _, _ := strings.Cut(page, "\n## ")
+	steps := opening + guideSection(t, page, "IPv6")
+	n.writeManifests(steps)
+	n.followAll(steps)
+
+	// A Service gets no port on which a host program listens, so this order is that of a boot on which the forwarder starts first.
+	n.mustRun("nodelet delete --force -f web.yaml")
+	n.awaitGone("web")
+	n.followAll(opening)
+}
+
+// reset deletes what an example has installed, and its claims.
 func (n *tutorialNode) reset() {
 	n.t.Helper()
 	n.mustRun(fmt.Sprintf(`for f in %q/*.yaml; do [ ! -e "$f" ] || nodelet delete --force -f "$f" || exit; done`, n.manifests))
 	n.eventually("no pod is left", func() bool { pods := n.pods(); return pods != nil && len(pods) == 0 })
+	require.NoError(n.t, os.RemoveAll(filepath.Join(n.dir, "root", "claims", "default")))
 }

@@ -6,13 +6,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
@@ -49,13 +53,54 @@ const sshAccounts = `mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/sshd /run
 	ssh-keygen -q -t ed25519 -N '' -f key; ssh-keygen -q -t ed25519 -N '' -f host
 	printf 'HostKey /run/ssh/host\nAuthorizedKeysFile /run/ssh/key.pub\n' > config`
 
-// TestInteropBrokenUpload sends manifests through OpenSSH and sudo. The client runs sshd as its proxy, so no port is opened.
-func TestInteropBrokenUpload(t *testing.T) {
-	needs.Isolation(t)
+// sshOptions log in with the key of sshAccounts. The client runs sshd as its proxy, so no port is opened.
+func sshOptions(t *testing.T) []string {
+	t.Helper()
 	sshd := os.Getenv("E2E_SSHD")
 	if sshd == "" {
 		t.Skip("run it with make test-interop")
 	}
+	return []string{
+		"-F", os.DevNull, "-i", "/run/ssh/key", "-l", "deploy", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR",
+		"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=" + os.DevNull, "-o", "ProxyCommand=" + sshd + " -i -f /run/ssh/config",
+	}
+}
+
+// TestInteropLocalBuild releases an image from a registry that the machine reaches only through OpenSSH's tunnel.
+func TestInteropLocalBuild(t *testing.T) {
+	needs.Isolation(t)
+	options := sshOptions(t)
+	if !unshare.Test(t, unshare.Mounts|unshare.Network, binaryVariable+"="+binary(t)) {
+		return
+	}
+	require.NoError(t, unshare.SetUpNetwork())
+	runShell(t, fmt.Sprintf(sshAccounts, "/run/ssh/nodelet")+"\necho 'Defaults secure_path=/run/ssh' >> sudoers")
+	n := readerNode(t)
+	n.mustRun(`printf '#!/bin/sh\n%s exec %s "$@"\n' "$(echo NODELET_RUN_DIR=$RUN_DIR $(env | grep ^NODELET_))" "$BIN" > /run/ssh/nodelet`)
+	require.NoError(t, os.Chmod("/run/ssh/nodelet", 0o700))
+	n.mustRun("cp /usr/share/doc/nodelet/examples/application/shop.yaml . && nodelet apply --name shop -f shop.yaml --wait")
+
+	nginx, err := testenv.OfficialNginx(t.Context())
+	require.NoError(t, err)
+	build, err := mutate.CreatedAt(nginx, v1.Time{Time: time.Now()}) // an image that the machine lacks
+	require.NoError(t, err)
+	laptop := testenv.StartDebianRegistry(t)
+	laptop.Push("shop:2", build)
+
+	// The laptop shares the machine's network here, so its registry has another port than the tunnel.
+	page := editedFile(t, "../../../docs/delivery.md", "-R 5000:localhost:5000", "-R 5000:"+laptop.Address())
+	n.functions = `ssh() { command ssh '` + strings.Join(options, "' '") + `' "$@"; }; `
+	n.followAll(guideSection(t, page, "From a local build"))
+	require.Positive(t, laptop.Requests.Load())
+
+	n.mustRun("nodelet restart deployment/web && nodelet rollout status deployment/web") // without the tunnel
+	require.Regexp(t, `(?m)^server +Running .*localhost:5000/shop:2\s`, n.mustRun("nodelet status web-0"))
+}
+
+// TestInteropBrokenUpload sends manifests through OpenSSH and sudo.
+func TestInteropBrokenUpload(t *testing.T) {
+	needs.Isolation(t)
+	options := sshOptions(t)
 	if !unshare.Test(t, unshare.Mounts, binaryVariable+"="+binary(t)) {
 		return
 	}
@@ -63,9 +108,7 @@ func TestInteropBrokenUpload(t *testing.T) {
 	runShell(t, fmt.Sprintf(sshAccounts, binary(t)))
 	apply := fmt.Sprintf("sudo %s apply --name shop -f - --static-pod-path %s", binary(t), dir)
 	ssh := func(command string) *exec.Cmd {
-		return exec.CommandContext(t.Context(), "ssh", "-F", os.DevNull, "-i", "/run/ssh/key", "-o", "BatchMode=yes",
-			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile="+os.DevNull, "-o", "ProxyCommand="+sshd+" -i -f /run/ssh/config",
-			"deploy@edge1", command)
+		return exec.CommandContext(t.Context(), "ssh", slices.Concat(options, []string{"edge1", command})...)
 	}
 	awaitFile := func(name string) {
 		require.Eventually(t, func() bool { _, err := os.Stat("/run/ssh/out/" + name); return err == nil }, time.Minute, 10*time.Millisecond)
