@@ -150,6 +150,7 @@ func restartApplication(cmd *cobra.Command, f *lifecycleFlags, t target.Target) 
 // restartWorkload restarts the pods of a workload, and waits until they are available again. It does not wait for stopped pods.
 func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
 	out, key := cmd.OutOrStdout(), apps.Key{Kind: q.Kind, NamespacedName: q.Key()}
+	wasStopped := f.noWait && awaitsStart(cmd, q) // the restart may replace a stopped pod, which is then briefly missing
 	token, err := clientFor(cmd).RestartWorkload(cmd.Context(), key)
 	if err != nil {
 		return err
@@ -157,7 +158,7 @@ func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) erro
 	stoppedNote := fmt.Sprintf("%s has stopped pods; the restart takes effect at nodelet start %s", q, key)
 	if f.noWait {
 		fmt.Fprintf(out, "restart of %s requested (request %s)\n", q, token)
-		if awaitsStart(cmd, q) {
+		if wasStopped {
 			fmt.Fprintln(out, stoppedNote)
 		}
 		return nil
