@@ -123,8 +123,8 @@ func (s *testCluster) prepareClusterForMove() {
 	require.NoError(s, s.Worker.WriteFile(s.ctx, "/root/.kube/config", s.runAsAdmin("cat /etc/kubernetes/admin.conf")))
 }
 
-// startStandaloneShop runs the manual's application on the worker, beside a Secret that shop.yaml lacks. The network namespace
-// lan is a client on the worker's network that has no kube-proxy.
+// startStandaloneShop runs the manual's application on the worker, beside a Secret for which shop.yaml has another value,
+// as if a chart had been rendered again. The network namespace lan is a client on the worker's network that has no kube-proxy.
 func (s *testCluster) startStandaloneShop() {
 	s.Helper()
 	nginx, err := testenv.OfficialNginx(s.ctx)
@@ -150,7 +150,9 @@ func (s *testCluster) startStandaloneShop() {
 	s.runOn(s.Worker, `kubectl create secret generic generated --from-literal=password=%s --dry-run=client -o yaml --kubeconfig /dev/null |
 			nodelet apply --name generated -f -
 		nodelet apply --name shop -f /root/shop.yaml --wait --timeout %s
-		nodelet exec db-0 -- psql -U postgres shop -c 'create table orders (id serial)'`, s.password, waitTimeout)
+		nodelet exec db-0 -- psql -U postgres shop -c 'create table orders (id serial)'
+		echo '---
+{apiVersion: v1, kind: Secret, metadata: {name: generated}, stringData: {password: rendered-again}}' >> /root/shop.yaml`, s.password, waitTimeout)
 }
 
 func (s *testCluster) startStandalone() {
@@ -167,7 +169,7 @@ func (s *testCluster) returnToStandalone(writes testenv.Counts) {
 	s.runOn(s.Worker, `kubeadm reset --force
 		nft delete table ip kube-proxy
 		rm /etc/cni/net.d/*
-		mv -T /srv/claims/data-db-0 /var/lib/nodelet/claims/default/data-db-0`)
+		mv -T /srv/claims/default /var/lib/nodelet/claims/default`)
 	s.startStandalone()
 	require.Contains(s, s.runOn(s.Worker, "nodelet status"), "Drained")
 	s.runOn(s.Worker, "nodelet undrain; timeout 60 sh -c 'until nodelet exec db-0 -- pg_isready; do sleep 0.5; done'")
