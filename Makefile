@@ -285,12 +285,14 @@ test-interop: PACKAGES += dbus-daemon python3-dbus python3-gi tmux ipset openssh
 test-interop: $(PROMETHEUS_DIR)/usr/bin/prometheus $(FIREWALLS_DIR)/usr/sbin/ufw $(TOOLS)/clients/bin/ntfy
 test-interop: $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik $(TOOLS)/openkruise/manager
 test-interop: $(CADDY_BINARY) $(PEBBLE_DIR)/usr/bin/pebble $(KUBE_ROUTER_BINARY) $(SSHD_DIR)/usr/sbin/sshd
-test-interop: deps containerd controlplane ## test with Prometheus, ntfy, k9s, Caddy, Helm charts, firewalls, kube-router, OpenKruise and CoreDNS, as root
+test-interop: $(POSTGRES_OLD_DIR)/bin/postgres $(POSTGRES_NEW_DIR)/bin/postgres
+test-interop: deps containerd controlplane ## test with Prometheus, ntfy, k9s, Caddy, PostgreSQL, Helm charts, firewalls, kube-router, OpenKruise and CoreDNS, as root
 	@grep -rqE '^func TestInterop($(RUN))' cmd internal || { echo "no test matches RUN=$(RUN)"; exit 1; }
 	internal/test/conformance/build.sh $(TOOLS)/dns coredns
 	@go list -deps ./cmd/nodelet > /dev/null
 	E2E_CLIENTS=$(TOOLS)/clients/bin E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
 		E2E_CADDY=$(CADDY_BINARY) E2E_PEBBLE=$(PEBBLE_DIR)/usr/bin E2E_KUBE_ROUTER=$(KUBE_ROUTER_BINARY) E2E_SSHD=$(SSHD_DIR)/usr/sbin/sshd \
+		E2E_POSTGRES_OLD=$(POSTGRES_OLD_DIR) E2E_POSTGRES_NEW=$(POSTGRES_NEW_DIR) \
 		$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./cmd/nodelet/e2e -prometheus -firewalls $(FIREWALLS_DIR)
 	$(GO_TEST) $(ISOLATED) -run '^TestInterop($(RUN))' ./internal/network/dns -coredns $(TOOLS)/dns/coredns
 

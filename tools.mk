@@ -37,6 +37,11 @@ CADDY_VERSION      := 2.11.2
 CADDY_BINARY       := $(TOOLS)/caddy-$(CADDY_VERSION)/bin/caddy
 COMPOSE_VERSION    := 5.5.1
 COMPOSE_BINARY     := $(TOOLS)/compose-$(COMPOSE_VERSION)/bin/docker-compose
+# The two sides of the upgrade in docs/databases.md, which names these versions.
+POSTGRES_OLD       := 17.10
+POSTGRES_NEW       := 18.6
+POSTGRES_OLD_DIR   := $(TOOLS)/postgresql-$(POSTGRES_OLD)
+POSTGRES_NEW_DIR   := $(TOOLS)/postgresql-$(POSTGRES_NEW)
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
@@ -122,11 +127,14 @@ $(TOOLS)/clients/bin/ntfy:         CONDA = $(CLIENTS)
 $(TOOLS)/applications/bin/traefik: CONDA = $(APPLICATIONS)
 $(CADDY_BINARY):                   CONDA = caddy=$(CADDY_VERSION)
 $(COMPOSE_BINARY):                 CONDA = docker-compose=$(COMPOSE_VERSION)
+$(POSTGRES_OLD_DIR)/bin/postgres:  CONDA = postgresql=$(POSTGRES_OLD)
+$(POSTGRES_NEW_DIR)/bin/postgres:  CONDA = postgresql=$(POSTGRES_NEW)
 $(CRUN_BINARY):                    CONDA = crun=$(CRUN_VERSION)
 $(SHELLCHECK_BINARY):              CONDA = shellcheck=$(SHELLCHECK_VERSION)
 $(ACTIONLINT_BINARY):              CONDA = actionlint=$(ACTIONLINT_VERSION)
 
 $(KUBERNETES_DIR)/bin/etcd $(KUBEADM_DIR)/bin/helm $(TOOLS)/clients/bin/ntfy $(TOOLS)/applications/bin/traefik \
+$(POSTGRES_OLD_DIR)/bin/postgres $(POSTGRES_NEW_DIR)/bin/postgres \
 $(CADDY_BINARY) $(COMPOSE_BINARY) $(CRUN_BINARY) $(SHELLCHECK_BINARY) $(ACTIONLINT_BINARY):
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put the programs of these packages into $(@D): $(CONDA)"; exit 1; }
 	micromamba create -q -y -p $(@D:/bin=) -c conda-forge $(CONDA)

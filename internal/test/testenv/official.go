@@ -62,6 +62,29 @@ func OfficialPostgres(ctx context.Context) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+	return asOfficialPostgres(image, "/var/lib/postgresql/data", nil)
+}
+
+// OfficialPostgres17And18 builds images of two conda-forge prefixes, with the paths and the VOLUME of docker.io/library/postgres:17
+// and :18. The programs of the older image also run in the newer image, if the older image is mounted there at /old.
+func OfficialPostgres17And18(ctx context.Context, prefix17, prefix18 string) (older, newer v1.Image, err error) {
+	const home17, home18, volume = "/usr/lib/postgresql/17", "/usr/lib/postgresql/18", "/var/lib/postgresql"
+	// The official programs find their shared files relative to their own path. Those of conda-forge need a link at their prefix.
+	if older, err = condaPostgres(ctx, prefix17, home17, link(prefix17[1:], home17)); err != nil {
+		return nil, nil, err
+	}
+	if newer, err = condaPostgres(ctx, prefix18, home18, link(prefix18[1:], home18), link(prefix17[1:], "/old"+home17)); err != nil {
+		return nil, nil, err
+	}
+	if older, err = asOfficialPostgres(older, volume+"/data", map[string]struct{}{volume + "/data": {}}); err != nil {
+		return nil, nil, err
+	}
+	newer, err = asOfficialPostgres(newer, volume+"/18/docker", map[string]struct{}{volume: {}})
+	return older, newer, err
+}
+
+// asOfficialPostgres adds the entrypoint, user and stop signal of the official image.
+func asOfficialPostgres(image v1.Image, data string, volumes map[string]struct{}) (v1.Image, error) {
 	layer, err := buildLayer([]entry{
 		file("entrypoint", 0o755, postgresEntrypoint),
 		file("etc/passwd", 0o644, "root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/:/bin/sh\n"),
@@ -74,7 +97,7 @@ func OfficialPostgres(ctx context.Context) (v1.Image, error) {
 		return nil, err
 	}
 	return mutate.Config(image, v1.Config{
-		Entrypoint: []string{"/entrypoint"}, Env: []string{"PATH=/bin", "PGDATA=/var/lib/postgresql/data"}, StopSignal: "SIGINT",
+		Entrypoint: []string{"/entrypoint"}, Env: []string{"PATH=/bin", "PGDATA=" + data}, StopSignal: "SIGINT", Volumes: volumes,
 	})
 }
 
