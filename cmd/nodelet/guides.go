@@ -22,7 +22,8 @@ func guideGroups() []guideGroup {
 	return []guideGroup{
 		{"Get started", []string{"installation", "application"}},
 		{"Run applications", []string{
-			"pods", "workloads", "services", "https", "storage", "secrets", "container-images", "sidecars", "tutorial", "ingress", "devices",
+			"pods", "workloads", "services", "https", "storage", "databases", "secrets", "container-images", "sidecars", "tutorial",
+			"ingress", "devices",
 		}},
 		{"Release new versions", []string{"applying", "updates", "rollbacks", "rollback-data", "hooks", "helm", "delivery"}},
 		{"Operate a machine", []string{

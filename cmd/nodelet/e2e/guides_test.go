@@ -28,6 +28,7 @@ var guidesTestedElsewhere = map[string]string{
 	"configuration": "make test-vm",
 	"secrets":       "TestRealRecipes",
 	"backup":        "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup, TestRealSQLiteBackup and make test-interop",
+	"databases":     "TestInteropPostgresUpgrade and TestRealDatabaseSidecar",
 	"sidecars":      "TestRealCanaryGuide",
 	"helm":          "TestInteropPostgreSQLChart",
 	"upgrading":     "make test-vm",
@@ -130,17 +131,73 @@ func TestRealOwnApplication(t *testing.T) {
 		{"cp db:FILE .", `^$`},
 		{"cp FILE db:", `^$`},
 	}
-	require.Len(t, daily, len(rows)+2, "down and down -v run last")
+	require.Len(t, daily, len(rows)+6, "the commands that change pods or images run later")
 	for _, row := range rows {
 		require.Regexp(t, row.output, n.mustRun(daily[row.compose]), row.compose)
 	}
 	n.mustRun("nodelet exec db-0 -- cmp /tmp/pg_hba.conf /var/lib/postgresql/data/pg_hba.conf")
 
 	require.Contains(t, rest, "$ sudo "+daily["down"]+"\n")
-	n.followAll(rest)
-	n.awaitGone("db-0")
-	n.mustRun(daily["down -v"])
-	require.NoDirExists(t, filepath.Join(n.dir, "root", "claims", "default", "data-db-0"))
+	releases, deletion, _ := strings.Cut(rest, "\n## Delete it\n")
+	n.followAll(releases)
+	n.mustRun("sed -i s/busybox:1.37/nginx:1.27/ shop.yaml && " + daily["up -d"])
+	n.runChangingCommands(daily)
+	n.leaveClaimCopies(daily["up -d"])
+	require.NotContains(t, n.mustRun("nodelet logs db-0 --history"), `role "root" does not exist`, "the probe names a role")
+
+	down, erase, _ := strings.Cut(deletion, "When the pods have stopped")
+	n.followAll(down)
+	n.eventually("no pod is left", func() bool { pods := n.pods(); return pods != nil && len(pods) == 0 })
+	n.followAll(erase)
+	require.Empty(t, n.claimDirs("*"))
+}
+
+// runChangingCommands runs the daily commands that change the pods or the images of the shop.
+func (n *tutorialNode) runChangingCommands(daily map[string]string) {
+	t := n.t
+	t.Helper()
+	const webProcess = "nodelet exec web-0 -- cut -d' ' -f22 /proc/1/stat" // its start time
+	before := n.mustRun(webProcess)
+	n.mustRun(daily["restart web"])
+	require.NotEqual(t, before, n.mustRun(webProcess))
+
+	n.mustRun(daily["stop"])
+	require.Regexp(t, `(?s)web-0 +0/1 +Stopped.*db-0 +0/1 +Stopped`, n.mustRun("nodelet status"))
+	n.mustRun(daily["start"])
+	n.follow(tutorialStep{"curl http://192.0.2.7:8080", "Welcome to the shop\n"})
+
+	n.mustRun(`sed -i '/selector: {matchLabels: {app: web}}/i\  replicas: 3' shop.yaml && ` + daily["up -d --scale web=3"])
+	require.Regexp(t, `web-2 +1/1 +Running`, n.mustRun(daily["ps"]))
+
+	registry, err := testenv.NewRegistry(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, registry.Close()) }()
+	image, err := registry.Push(t.Context(), "web:2", busybox(t, "pulled"))
+	require.NoError(t, err)
+	command, _, found := strings.Cut(daily["pull"], "nginx:")
+	require.True(t, found)
+	n.mustRun(command + image)
+	require.Contains(t, n.mustRun("nodelet images"), registry.Address()+"/web ")
+}
+
+// leaveClaimCopies releases a bad and a good image of the shop's database, which leave displaced data and a copy.
+func (n *tutorialNode) leaveClaimCopies(apply string) {
+	t := n.t
+	t.Helper()
+	out, code := n.runLine("sed -i '0,/postgres:17/s//busybox:1.37/' shop.yaml && " + apply)
+	require.Equal(t, exitFailure, code, out)
+	n.follow(tutorialStep{`sudo nodelet exec db-0 -- psql -U postgres shop -Atc "select apples from stock"`, "42\n"})
+	n.mustRun("sed -i s/busybox:1.37/postgres:17.2/ shop.yaml && " + apply)
+	require.Len(t, n.claimDirs("data-db-0.failed-*"), 1)
+	require.Len(t, n.claimDirs("data-db-0.copy-*"), 1)
+}
+
+// claimDirs returns the paths that match a pattern in the directory of the default namespace's claims.
+func (n *tutorialNode) claimDirs(pattern string) []string {
+	n.t.Helper()
+	paths, err := filepath.Glob(filepath.Join(n.dir, "root", "claims", "default", pattern))
+	require.NoError(n.t, err)
+	return paths
 }
 
 // dailyCommands maps each Compose command in the table of a page to the first nodelet command of its row.

@@ -6,7 +6,9 @@ stringData: {password: change-me}
 ---
 apiVersion: apps/v1
 kind: StatefulSet # a database: one pod, which keeps its claim
-metadata: {name: db}
+metadata:
+  name: db
+  annotations: {nodelet.dev/rollback-volume: data} # if a new image fails, the data goes back with the pod
 spec:
   selector: {matchLabels: {app: db}}
   template:
@@ -21,7 +23,7 @@ spec:
         env:
         - {name: POSTGRES_DB, value: shop}
         - {name: POSTGRES_PASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}
-        readinessProbe: {exec: {command: [pg_isready, -h, 127.0.0.1]}, periodSeconds: 2, timeoutSeconds: 5}
+        readinessProbe: {exec: {command: [pg_isready, -h, 127.0.0.1, -U, postgres]}, periodSeconds: 2, timeoutSeconds: 5}
         volumeMounts: [{name: data, mountPath: /var/lib/postgresql/data}]
   volumeClaimTemplates:
   - metadata: {name: data}
@@ -48,7 +50,7 @@ spec:
       containers:
       - name: psql
         image: postgres:17
-        command: [sh, -c, 'until pg_isready -qh db; do sleep 1; done; psql -h db -U postgres shop -c "$SQL"']
+        command: [sh, -c, 'until pg_isready -qh db -U postgres; do sleep 1; done; psql -h db -U postgres shop -c "$SQL"']
         env:
         - {name: SQL, value: "create table if not exists stock (apples integer)"}
         - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}
