@@ -223,7 +223,7 @@ func maskTranscript(text string) string {
 	}
 	text = regexp.MustCompile(`\b(\d+[hms])+\b`).ReplaceAllString(lines.String(), "<age>")
 	text = regexp.MustCompile(`failed release \d+`).ReplaceAllString(text, "failed release <number>") // several guides share a node
-	text = regexp.MustCompile(`-\d{8}-\d{6}\b`).ReplaceAllString(text, "-<time>") // in the name of a claim's copy
+	text = regexp.MustCompile(`-\d{8}-\d{6}\b`).ReplaceAllString(text, "-<time>")                     // in the name of a claim's copy
 	return regexp.MustCompile(`\b[1-9]\d* requests`).ReplaceAllString(text, "<count> requests")
 }
 
