@@ -163,6 +163,7 @@ func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) erro
 		}
 		return nil
 	}
+	began := time.Now()
 	switch s, err := awaitWorkloadRestart(cmd, q, token, f.timeout); {
 	case err != nil:
 		return err
@@ -171,9 +172,28 @@ func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) erro
 	case s.Reason == apps.ReasonStopped && awaitsStart(cmd, q):
 		fmt.Fprintln(out, stoppedNote)
 	default:
-		return fmt.Errorf("cannot finish the restart of %s: %s", q, withDetail(s.Reason, s.Message))
+		return unfinishedRestart(cmd, q, s, began, f.timeout)
 	}
 	return nil
+}
+
+// unfinishedRestart returns the error of a restart that has ended with a status. A failed release gets its verdict, as after apply.
+func unfinishedRestart(cmd *cobra.Command, q target.Query, s apps.Status, began time.Time, timeout time.Duration) error {
+	state := agentapi.Rollout{Reason: s.Reason, Message: s.Message}
+	w := newRolloutWaiter(cmd)
+	if apps.RolloutPhase(q.Kind, &s) == apps.RolloutFailed {
+		w.watch(manifests.NewRef(q.Kind, q.Namespace, q.Name))
+		if _, err := w.poll(cmd.Context()); err == nil && w.hasFailure() { // otherwise the status is all that is known
+			w.awaitRollbacks(cmd.Context(), began, timeout)
+			state = w.rollouts[0].state
+		}
+	}
+	err := fmt.Errorf("cannot finish the restart of %s: %s%s", q, withDetail(state.Reason, state.Message), storedExcerpt(state.Failure))
+	if block := blockFor(w.errOut, state); block != nil {
+		block.log = append(block.log, readHookLog(cmd.Context(), w.client, block.Verdict)...)
+		return &blockError{err, block}
+	}
+	return err
 }
 
 // awaitWorkloadRestart returns the status of a workload once the restart with the given token makes no further progress.

@@ -46,7 +46,10 @@ type watchedRollout struct {
 	statusSince, reportedAt time.Time
 	reportedCause           string
 	reportedMissingImage    bool
+	announcedRollback       bool
 	progress                terminalProgress
+	// isReplaced means that the release was replaced or removed during the wait for a rollback, so that its last state stands.
+	isReplaced bool
 }
 
 // diagnostics is a pod that blocks a rollout, and the last log lines of its failing container.
@@ -257,15 +260,15 @@ func formatExcerpt(container string, lines []string) string {
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "\nLast log lines of container %s:", container)
-	for _, line := range boundLog(lines, excerptLines) {
+	for _, line := range boundLog(lines) {
 		out.WriteString("\n  " + printable.Line(line))
 	}
 	return out.String()
 }
 
-// boundLog returns at most the given number of last lines, each of a limited length and without tabs.
-func boundLog(lines []string, limit int) (out []string) {
-	for _, line := range lines[max(0, len(lines)-limit):] {
+// boundLog returns at most the last excerptLines, each of a limited length and without tabs.
+func boundLog(lines []string) (out []string) {
+	for _, line := range lines[max(0, len(lines)-excerptLines):] {
 		if short := fmt.Sprintf("%.*s", excerptLineRunes, line); short != line {
 			line = short + "..."
 		}

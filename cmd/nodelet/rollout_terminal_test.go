@@ -145,6 +145,31 @@ func TestVerdictWaitsForTheRollback(t *testing.T) {
 	}
 }
 
+// The workload that fails first may only be the victim of another workload that is still crashing.
+func TestVerdictNamesOtherCrashes(t *testing.T) {
+	api := waitingFor("api-0", apps.Progress{Total: 1})
+	api.Name = "api"
+	starting := []agentapi.Rollout{rolledBack(false), api}
+	require.NotContains(t, waitScript{polls: [][]agentapi.Rollout{starting}}.inPipe(t), "is not finished")
+
+	api.Pod = agentapi.RolloutPod{Name: "api-0", Container: "api", Status: "CrashLoopBackOff", LastExit: "exit code 1"}
+	crashing := waitScript{polls: [][]agentapi.Rollout{{rolledBack(false), api}}}
+	for _, screen := range []string{crashing.inPipe(t), crashing.onTerminal(t)} {
+		require.Regexp(t, `(?s)deployment/web failed.*deployment/api is not finished.*terminated with exit code 1`, screen)
+	}
+}
+
+func TestVerdictWaitsForASecondRollback(t *testing.T) {
+	named := func(r agentapi.Rollout) agentapi.Rollout { r.Name = "api"; return r }
+	screen := waitScript{polls: [][]agentapi.Rollout{
+		{rolledBack(true), named(waitingFor("api-0", apps.Progress{Total: 1}))},
+		{rolledBack(false), named(rolledBack(true))},
+		{rolledBack(false), named(rolledBack(false))},
+	}}.inPipe(t)
+	require.Equal(t, 2, strings.Count(screen, "going back to the previous version"))
+	require.Equal(t, 2, strings.Count(screen, "failed: RolledBack: the previous version is serving"))
+}
+
 func TestOnlyTheVerdictHasColor(t *testing.T) {
 	const block = `
   serving  notes:1, 1 of 1 pods; rolled back

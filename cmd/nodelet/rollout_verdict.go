@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -22,34 +24,58 @@ func (r *watchedRollout) isGoingBack() bool {
 }
 
 // awaitRollbacks announces the rollbacks in progress, and waits until each good revision serves or fails. The end of the wait, for any
-// reason, leaves the latest verdicts in the rollouts.
-func (w *rolloutWaiter) awaitRollbacks(ctx context.Context, limit time.Duration) {
-	goingBack := slices.DeleteFunc(slices.Clone(w.rollouts), func(r *watchedRollout) bool { return !r.isGoingBack() })
-	if len(goingBack) == 0 || w.once || limit <= 0 {
+// reason, leaves the latest verdicts in the rollouts. timeout is that of the whole command, which began at the given time.
+func (w *rolloutWaiter) awaitRollbacks(ctx context.Context, began time.Time, timeout time.Duration) {
+	limit := min(rollbackWait, cmp.Or(timeout, math.MaxInt64)-time.Since(began))
+	if w.once || limit <= 0 || !w.announceRollbacks() {
 		return
-	}
-	for _, r := range goingBack {
-		release := (&verdictBlock{Verdict: r.state.Verdict}).release(" (%s)")
-		w.print(r.ref.String() + ": " + printable.Line(release) + " has failed; going back to the previous version")
 	}
 	_ = waitFor(ctx, limit, func(ctx context.Context) (bool, error) {
 		list, err := w.fetch(ctx)
 		if err != nil || list.Pending != "" {
 			return false, err
 		}
-		goingBack = slices.DeleteFunc(goingBack, func(r *watchedRollout) bool {
-			i := slices.IndexFunc(list.Items, r.isSameFailure)
-			if i >= 0 { // otherwise the release was replaced or removed, and its last verdict stands
+		for _, r := range w.rollouts {
+			if i := slices.IndexFunc(list.Items, r.isSameRelease); i >= 0 {
 				r.observe(ctx, w.client, list.Items[i])
+			} else {
+				r.isReplaced = true
 			}
-			return i < 0 || !r.isGoingBack()
-		})
-		return len(goingBack) == 0, nil
+		}
+		return !w.announceRollbacks(), nil
 	})
 }
 
-func (r *watchedRollout) isSameFailure(s agentapi.Rollout) bool {
-	return manifests.NewRef(s.Kind, s.Namespace, s.Name) == r.ref && s.Revision == r.state.Revision && s.Verdict != nil
+// announceRollbacks prints a line for each new rollback, and reports whether any rollback is in progress.
+func (w *rolloutWaiter) announceRollbacks() (inProgress bool) {
+	for _, r := range w.rollouts {
+		if !r.isGoingBack() || r.isReplaced {
+			continue
+		}
+		if !r.announcedRollback {
+			release := (&verdictBlock{Verdict: r.state.Verdict}).release(" (%s)")
+			w.print(r.ref.String() + ": " + printable.Line(release) + " has failed; going back to the previous version")
+		}
+		inProgress, r.announcedRollback = true, true
+	}
+	return inProgress
+}
+
+// isSameRelease reports whether a state is a later state of the rollout, and keeps its verdict if it has one.
+func (r *watchedRollout) isSameRelease(s agentapi.Rollout) bool {
+	keepsVerdict := !r.hasFailed() || s.Verdict != nil
+	return manifests.NewRef(s.Kind, s.Namespace, s.Name) == r.ref && s.Revision == r.state.Revision && keepsVerdict
+}
+
+// crashesOfUnfinished returns an error with the log of each rollout that has crashed, but has not failed. Such a crash may be the cause
+// of another rollout's failure.
+func (w *rolloutWaiter) crashesOfUnfinished() (all error) {
+	for _, r := range w.rollouts {
+		if r.state.Phase == apps.RolloutProgressing && r.latest.pod.LastExit != "" {
+			all = errors.Join(all, r.failure("is not finished"))
+		}
+	}
+	return all
 }
 
 // verdicts returns an error for each rollout that has failed.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"slices"
 	"strings"
@@ -51,11 +50,11 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	began := time.Now()
 	err := waitFor(ctx, timeout, w.poll)
 	if w.hasFailure() {
-		w.awaitRollbacks(ctx, min(rollbackWait, cmp.Or(timeout, math.MaxInt64)-time.Since(began)))
+		w.awaitRollbacks(ctx, began, timeout)
 		if errors.Is(err, errTimeout) {
 			err = nil
 		}
-		return errors.Join(w.verdicts(ctx), err)
+		return errors.Join(w.verdicts(ctx), w.crashesOfUnfinished(), err)
 	}
 	if !errors.Is(err, errTimeout) {
 		return err

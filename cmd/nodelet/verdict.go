@@ -20,11 +20,8 @@ import (
 
 // This file lays out the verdict on a failed release for a terminal. A pipe gets [apps.Verdict.Line].
 
-// The limits of a block. The status in JSON has all changes, and nodelet logs has the whole log.
-const (
-	blockLogLines = 10
-	blockChanges  = 3
-)
+// blockChanges limits the changes that a block names. The status in JSON has all changes.
+const blockChanges = 3
 
 // blockIndent is the column at which the text after a label begins.
 const blockIndent = "           "
@@ -76,7 +73,7 @@ func (b *verdictBlock) print(w io.Writer, prefix string) {
 	}
 	printParts(w, "serving", joinIfShort(widthOf(w), b.serving()))
 	printParts(w, "failed", []string{b.release(", %s") + ": " + b.ShortCause})
-	printParts(w, "log", boundLog(b.log, blockLogLines))
+	printParts(w, "log", boundLog(b.log))
 	printParts(w, "next", joinIfShort(widthOf(w), b.next()))
 }
 

@@ -68,8 +68,8 @@ func (n *hostNode) LastProbeAnswer(uid types.UID, container string) string {
 	return n.activity.LastProbeAnswer(uid, container)
 }
 
-// The limits of the log that is stored with a failed revision.
-const failureLogLines, failureLogBytes = 10, 2048
+// The limits of the log that is stored with a failed revision. They leave room for the error above a short stack trace.
+const failureLogLines, failureLogBytes = 20, 4096
 
 func (n *hostNode) LastLogLines(path string) []string {
 	text, _ := host.RunIn(&n.logsLane, laneWait, func() string {

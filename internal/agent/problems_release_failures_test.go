@@ -76,6 +76,9 @@ func TestFailedReleaseNamesItsProbe(t *testing.T) {
 			r.applyFor(90 * time.Second)
 			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
 			require.NotContains(r, r.cause(agentapi.ProblemReleaseFailed), "hunter2", "a notification quotes no probe")
+			if strings.HasPrefix(want, "deadline") { // the problem has the whole cause already
+				require.Equal(r, "the probe's last answer: hunter2", r.a.Problems()[0].Detail)
+			}
 			r.restart()
 			r.applyFor(time.Second)
 			rollout := r.rollout("web")

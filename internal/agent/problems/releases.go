@@ -30,8 +30,8 @@ type failedRelease struct {
 	object apps.Key
 	// isTransient means that the effect is expected to change soon, as during a retry, so that a notification should wait longer.
 	isTransient bool
-	// brief is the cause without quoted text, for notifications.
-	brief string
+	// brief is the cause without quoted text, for notifications. detail has what brief leaves out, if anything.
+	brief, detail string
 	// remedy is the remedy of the problem. lastAdvice stands in for that remedy at the end of the status, which has no such field.
 	remedy, lastAdvice string
 }
@@ -93,15 +93,11 @@ func nonEmpty(clauses ...string) []string {
 }
 
 func (f *findings) addFailedRelease(r *failedRelease) {
-	detail := ""
-	if r.Cause != r.brief {
-		detail = r.Cause
-	}
 	next := printable.Sentence(printable.Sentence(r.Warnings...), r.Outlook.String())
 	cause := printable.Sentence(r.Serving.Effect, r.DescribeFailure(r.brief, changesMax), next)
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
 		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(),
-		Cause: cause, Remedy: r.remedy, Down: r.Serving.Down, Release: r.Release, Detail: detail,
+		Cause: cause, Remedy: r.remedy, Down: r.Serving.Down, Release: r.Release, Detail: r.detail,
 	}})
 }
 
@@ -208,11 +204,19 @@ func (in *inventory) describeRevision(r failedRevision) *failedRelease {
 		v.Remedies, remedy = append(v.Remedies, general), remedy+"; nodelet status "+r.object.String()+" shows the log"
 	}
 	return &failedRelease{
-		Verdict: v, object: r.object, brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), remedy: remedy,
+		Verdict: v, object: r.object, brief: f.Subject() + " " + cmp.Or(f.Brief, "did not work"), detail: detailOf(f), remedy: remedy,
 		// Two situations are transient. During a retry no pod may be ready, because the retry restarts the pods. And if only pods of the
 		// failed revision are ready, they will soon either crash again or become available, which ends the failure.
 		isTransient: isDown && h.IsRetrying() || !isDown && serving == failedIsServing,
 	}
+}
+
+// detailOf returns what the brief cause of a failure leaves out.
+func detailOf(f *apps.RevisionFailure) string {
+	if f.Cause != f.Brief {
+		return f.Summary()
+	}
+	return f.DescribeProbeAnswer()
 }
 
 // shortCause returns [apps.Verdict.ShortCause].

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // Status is the progress of a workload.
@@ -132,10 +134,15 @@ func (f *RevisionFailure) Summary() string { return f.WithProbeAnswer(f.Subject(
 
 // WithProbeAnswer completes a description of the failure with the probe's last answer, if there is any.
 func (f *RevisionFailure) WithProbeAnswer(cause string) string {
+	return printable.Sentence(cause, f.DescribeProbeAnswer())
+}
+
+// DescribeProbeAnswer returns a clause with the probe's last answer, or "".
+func (f *RevisionFailure) DescribeProbeAnswer() string {
 	if f.ProbeAnswer == "" {
-		return cause
+		return ""
 	}
-	return cause + "; the probe's last answer: " + f.ProbeAnswer
+	return "the probe's last answer: " + f.ProbeAnswer
 }
 
 // Subject names the container or the pod that has failed.

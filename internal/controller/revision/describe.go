@@ -227,7 +227,7 @@ func (h *History) nextTry(m Manifest) string {
 	case !left:
 		return "no retry is left, so " + tryAgain
 	case h.goodIsDown(): // it may never serve again, as after a conversion of its data
-		return "that revision is not available, so to try the release again, " + tryAgain
+		return "the previous version is not available, so to try the release again, " + tryAgain
 	case h.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
 	}
