@@ -83,7 +83,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
 		a.openKubeAPI()
-		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, socketAgent{a}) })
+		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, server.Handler(socketAgent{a})) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			record := a.listenerEventRecorder("Metrics", "The metrics are served on "+address)
 			a.backends.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })

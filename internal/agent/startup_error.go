@@ -23,7 +23,7 @@ func ServeStartupError(ctx context.Context, cfg config.Configuration, version st
 	ready()
 	r := introspection.NewStubAgent(cfg, version, cause)
 	tasks, ctx := errgroup.WithContext(ctx)
-	tasks.Go(func() error { return server.Serve(ctx, listener, r) })
+	tasks.Go(func() error { return server.Serve(ctx, listener, server.UnavailableHandler(r, cause)) })
 	if address := cfg.MetricsBindAddress; address != "" {
 		tasks.Go(func() error { return server.ServeMetrics(ctx, address, r, logMetricsListener) })
 	}

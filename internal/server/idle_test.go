@@ -40,7 +40,7 @@ func TestIdleConnections(t *testing.T) {
 		l := pipeListener{make(chan net.Conn), make(chan struct{})}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
-		go func() { ended <- server.Serve(ctx, l, &fakeAgent{}) }()
+		go func() { ended <- server.Serve(ctx, l, server.Handler(&fakeAgent{})) }()
 		var clients []net.Conn
 		connect := func() bool {
 			ours, theirs := net.Pipe()

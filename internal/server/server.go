@@ -70,11 +70,11 @@ func chgrp(path, group string) error {
 	return os.Chown(path, -1, gid)
 }
 
-// Serve serves the API until ctx is canceled. It then waits briefly for in-flight requests, so that no handler runs
+// Serve serves the handler of the socket until ctx is canceled. It then waits briefly for in-flight requests, so that no handler runs
 // against a stopped agent.
-func Serve(ctx context.Context, l net.Listener, a Agent) error {
+func Serve(ctx context.Context, l net.Listener, h http.Handler) error {
 	// No write timeout, because logs and streams are long-running.
-	return serve(ctx, netutil.LimitListener(peerListener{l}, maxConnections), Handler(a), 0)
+	return serve(ctx, netutil.LimitListener(peerListener{l}, maxConnections), h, 0)
 }
 
 // serve is Serve for any handler. A zero timeout means no limit.
@@ -102,40 +102,6 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, writeTimeout tim
 		return errors.Join(serveErr, err)
 	}
 	return err
-}
-
-// Handler returns the handler for all endpoints of the socket.
-func Handler(a Agent) http.Handler {
-	mux := http.NewServeMux()
-	KubeletRoutes(mux, a)
-	UsageRoutes(mux, a)
-	mux.HandleFunc("GET /livez", livenessHandler(a))
-	mux.HandleFunc("GET /readyz", readinessHandler(a))
-	mux.HandleFunc("GET /events", listEvents(a))
-	mux.HandleFunc("GET /logHistory", logHistory(a))
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Status(r.Context())) })
-	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
-	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
-	commandRoutes(mux, a)
-	storageRoutes(mux, a)
-	workloadRoutes(mux, a)
-	inspectionRoutes(mux, a.Inspection())
-	credentialRoutes(mux, a)
-	debugHandlers(mux, a.Debug())
-	return mux
-}
-
-// KubeletRoutes registers the kubelet-compatible endpoints: health, pods, logs, metrics and streaming. None of them
-// changes the desired state.
-func KubeletRoutes(mux *http.ServeMux, a Kubelet) {
-	mux.HandleFunc("GET /healthz", livenessHandler(a))
-	mux.HandleFunc("GET /healthz/syncloop", livenessHandler(a))
-	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "ok") })
-	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Pods(r.Context())) })
-	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", containerLogs(a))
-	streamRoutes(mux, a)
-	mux.Handle("GET /metrics", a.Metrics())
-	mux.Handle("GET /metrics/probes", a.ProbeMetrics())
 }
 
 func livenessHandler(a Health) http.HandlerFunc {

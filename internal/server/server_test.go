@@ -285,7 +285,7 @@ func TestServe(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(ctx, l, &fakeAgent{}) }()
+	go func() { ended <- server.Serve(ctx, l, server.Handler(&fakeAgent{})) }()
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}
@@ -312,5 +312,5 @@ func TestServeFails(t *testing.T) {
 	l, err := server.Listen(filepath.Join(shortTempDir(t), "a.sock"), "nobody-has-this")
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
-	require.ErrorContains(t, server.Serve(t.Context(), l, &fakeAgent{}), "cannot serve on ")
+	require.ErrorContains(t, server.Serve(t.Context(), l, server.Handler(&fakeAgent{})), "cannot serve on ")
 }

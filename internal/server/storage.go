@@ -28,7 +28,7 @@ type Storage interface {
 	RevisionImages(ctx context.Context) (agentapi.RevisionImages, error)
 }
 
-func storageRoutes(mux *http.ServeMux, s Storage) {
+func storageRoutes(mux router, s Storage) {
 	key := func(r *http.Request) types.NamespacedName {
 		return types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
 	}

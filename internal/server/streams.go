@@ -18,8 +18,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// streamRoutes serves exec, attach and portForward at the kubelet's paths.
-func streamRoutes(mux *http.ServeMux, a Streams) {
+// streamRoutes serves logs, exec, attach and portForward at the kubelet's paths.
+func streamRoutes(mux router, a Streams) {
+	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", containerLogs(a))
 	for _, kind := range []agentapi.StreamKind{agentapi.StreamExec, agentapi.StreamAttach} {
 		for _, path := range []string{"{namespace}/{pod}/{container}", "{namespace}/{pod}/{uid}/{container}"} {
 			for _, method := range []string{http.MethodGet, http.MethodPost} {

@@ -13,17 +13,24 @@ import (
 
 // Agent is everything that the socket serves. Its methods return an *agentapi.StatusError for a bad request.
 type Agent interface {
-	Kubelet
+	Reporter
+	Streams
 	Commands
 	Storage
 	Workloads
 	Credentials
-	Status(ctx context.Context) agentapi.Status
-	SidecarSets() []agentapi.SidecarSetState
-	Services() agentapi.ServiceList
 	// LogHistory returns the kept and the current logs. Only the socket serves kept logs, because no RBAC rule covers a deleted pod.
 	LogHistory(q agentapi.LogHistoryRequest) (agentapi.LogStream, error)
 	Inspection() Inspection
+}
+
+// Reporter is the part that an agent serves even if it cannot use its state file.
+type Reporter interface {
+	Health
+	PodQueries
+	Status(ctx context.Context) agentapi.Status
+	SidecarSets() []agentapi.SidecarSetState
+	Services() agentapi.ServiceList
 	Debug() Debug
 }
 

@@ -15,43 +15,43 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// StubAgent is a stub server.Agent for when the state file has an unsupported format. It leaves the pods untouched and
+// StubAgent stands in for the agent when the state file has an unsupported format. It leaves the pods untouched and
 // only reports the reason.
 type StubAgent struct {
-	unavailableAPI
+	cause     error
 	config    config.Configuration
 	version   string
 	startedAt time.Time
 	metrics   *metrics.Metrics
 }
 
-var _ server.Agent = &StubAgent{}
+var _ server.Reporter = &StubAgent{}
 
 // NewStubAgent returns a StubAgent.
 func NewStubAgent(c config.Configuration, version string, why error) *StubAgent {
 	return &StubAgent{
-		config: c, version: version, startedAt: time.Now(), unavailableAPI: unavailableAPI{why},
+		config: c, version: version, startedAt: time.Now(), cause: why,
 		metrics: metrics.New(metrics.Options{Node: c.NodeName, Version: version}),
 	}
 }
 
-// SidecarSets implements server.Agent.
+// SidecarSets implements server.Reporter.
 func (*StubAgent) SidecarSets() []agentapi.SidecarSetState { return []agentapi.SidecarSetState{} }
 
-// Services implements server.Agent.
+// Services implements server.Reporter.
 func (*StubAgent) Services() agentapi.ServiceList {
 	return agentapi.ServiceList{Items: []agentapi.ServiceState{}}
 }
 
-// Metrics implements server.Agent. It serves only process metrics.
+// Metrics implements server.Reporter. It serves only process metrics.
 func (a *StubAgent) Metrics() http.Handler { return a.metrics.Handler() }
 
-// ProbeMetrics implements server.Agent.
+// ProbeMetrics implements server.Reporter.
 func (*StubAgent) ProbeMetrics() http.Handler {
 	return metrics.NewProbes(func(types.UID) bool { return false }).Handler()
 }
 
-// Debug implements server.Agent.
+// Debug implements server.Reporter.
 func (a *StubAgent) Debug() server.Debug {
 	d := server.Debug{Profiling: a.config.EnableProfilingHandler}
 	if a.config.EnableStateDump {
@@ -62,25 +62,25 @@ func (a *StubAgent) Debug() server.Debug {
 	return d
 }
 
-// Live implements server.Agent. It succeeds, because a restart would not help.
+// Live implements server.Reporter. It succeeds, because a restart would not help.
 func (*StubAgent) Live() error { return nil }
 
-// Checks implements server.Agent.
+// Checks implements server.Reporter.
 func (a *StubAgent) Checks(context.Context) []server.Check {
 	return []server.Check{{Name: "ping"}, {Name: "state", Err: a.cause}}
 }
 
-// Pods implements server.Agent.
+// Pods implements server.Reporter.
 func (*StubAgent) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 }
 
-// EventsSince implements server.Agent.
+// EventsSince implements server.Reporter.
 func (*StubAgent) EventsSince(uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	return nil, 0, nil
 }
 
-// Status implements server.Agent.
+// Status implements server.Reporter.
 func (a *StubAgent) Status(context.Context) agentapi.Status {
 	return agentapi.Status{
 		Version: a.version, Node: a.config.NodeName, Started: a.startedAt, RootDir: a.config.RootDirectory, Problem: a.cause.Error(),
