@@ -82,18 +82,7 @@ func hasContent(v *corev1.Volume) bool {
 
 // isOptional reports whether any source of a volume is optional.
 func isOptional(v *corev1.Volume) bool {
-	isTrue := func(optional *bool) bool { return optional != nil && *optional }
-	switch {
-	case v.ConfigMap != nil:
-		return isTrue(v.ConfigMap.Optional)
-	case v.Secret != nil:
-		return isTrue(v.Secret.Optional)
-	case v.Projected != nil:
-		return slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool {
-			return (s.ConfigMap != nil && isTrue(s.ConfigMap.Optional)) || (s.Secret != nil && isTrue(s.Secret.Optional))
-		})
-	}
-	return false
+	return slices.ContainsFunc(values.VolumeReferences(v), func(ref values.Reference) bool { return !ref.IsRequired() })
 }
 
 // payload returns a volume's desired content.

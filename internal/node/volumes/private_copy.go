@@ -67,14 +67,9 @@ func (c contentPlugin) withCopies(p *corev1.Pod) (all []*corev1.Volume) {
 }
 
 func configMapsOf(v *corev1.Volume) (names []string) {
-	if v.ConfigMap != nil {
-		return []string{v.ConfigMap.Name}
-	}
-	if v.Projected != nil {
-		for _, s := range v.Projected.Sources {
-			if s.ConfigMap != nil {
-				names = append(names, s.ConfigMap.Name)
-			}
+	for _, ref := range values.VolumeReferences(v) {
+		if ref.Kind == values.KindConfigMap {
+			names = append(names, ref.Name)
 		}
 	}
 	return names

@@ -17,7 +17,7 @@ import (
 func (m *Manager) sourceForMount(ctx context.Context, p *corev1.Pod, v *corev1.Volume, c *corev1.Container, index int) (source, error) {
 	plugin, own := contentPlugin{m.host}, privateCopy(v, c.Name)
 	key := filepath.Clean(c.VolumeMounts[index].SubPath)
-	for _, s := range slices.Backward(values.RequiredSecrets(v)) { // the last source of a file wins
+	for _, s := range slices.Backward(values.RequiredSecrets(values.VolumeReferences(v))) { // the last source of a file wins
 		if _, removed := values.RemovedKey(m.objectsFor(p, own), values.KindSecret, pod.RefKey(p, s.Name), key); !removed || len(s.Items) > 0 {
 			continue
 		}
@@ -26,11 +26,12 @@ func (m *Manager) sourceForMount(ctx context.Context, p *corev1.Pod, v *corev1.V
 		}
 		own = own.DeepCopy()
 		own.Name = strconv.Itoa(index) + "." + own.Name
-		s.Items = []corev1.KeyToPath{{Key: key, Path: key}}
+		items := []corev1.KeyToPath{{Key: key, Path: key}}
 		if own.Secret != nil {
-			own.Secret.Items = s.Items
+			own.Secret.Items = items
 		} else {
-			own.Projected.Sources = []corev1.VolumeProjection{{Secret: &s}}
+			secret := &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: s.Name}, Items: items}
+			own.Projected.Sources = []corev1.VolumeProjection{{Secret: secret}}
 		}
 		if err := plugin.setUp(ctx, p, own); err != nil {
 			return source{}, err

@@ -21,56 +21,26 @@ type collector struct {
 }
 
 func (c *collector) env(container *corev1.Container) {
-	for i := range container.EnvFrom {
-		switch e := &container.EnvFrom[i]; {
-		case e.ConfigMapRef != nil:
-			c.object(KindConfigMap, e.ConfigMapRef.Name, e.ConfigMapRef.Optional, nil)
-			c.require(e.ConfigMapRef.Name, e.ConfigMapRef.Optional, nil)
-		case e.SecretRef != nil:
-			c.object(KindSecret, e.SecretRef.Name, e.SecretRef.Optional, nil)
-		}
-	}
-	for i := range container.Env {
-		switch from := container.Env[i].ValueFrom; {
-		case from == nil:
-		case from.ConfigMapKeyRef != nil:
-			ref := from.ConfigMapKeyRef
-			c.object(KindConfigMap, ref.Name, ref.Optional, keyEquals(ref.Key))
-			c.require(ref.Name, ref.Optional, []corev1.KeyToPath{{Key: ref.Key}})
-		case from.SecretKeyRef != nil:
-			ref := from.SecretKeyRef
-			c.secret(ref.Name, ref.Optional, "", []corev1.KeyToPath{{Key: ref.Key}})
-		}
+	for _, ref := range VariableReferences(container) {
+		c.add(ref, "")
+		c.require(ref)
 	}
 }
-
-func keyEquals(key string) func(string) bool { return func(k string) bool { return k == key } }
 
 // volume adds the keys that a volume projects at or under path. An empty path selects all keys.
 func (c *collector) volume(name, path string) {
 	for i := range c.pod.Spec.Volumes {
 		v := &c.pod.Spec.Volumes[i]
-		switch {
-		case v.Name != name:
-		case v.ConfigMap != nil:
-			c.object(KindConfigMap, v.ConfigMap.Name, v.ConfigMap.Optional, keysUnder(path, v.ConfigMap.Items))
-			items := v.ConfigMap.Items
-			if len(items) == 0 && path != "" && path != "." {
-				items = []corev1.KeyToPath{{Key: path}}
+		if v.Name != name {
+			continue
+		}
+		for _, ref := range VolumeReferences(v) {
+			c.add(ref, path)
+			// In a projected volume, another source may have the file.
+			if namesKey := path != "" && path != "."; namesKey && v.ConfigMap != nil && len(ref.Items) == 0 {
+				ref.Items = []corev1.KeyToPath{{Key: path}}
 			}
-			c.require(v.ConfigMap.Name, v.ConfigMap.Optional, items)
-		case v.Secret != nil:
-			c.secret(v.Secret.SecretName, v.Secret.Optional, path, v.Secret.Items)
-		case v.Projected != nil:
-			for _, s := range v.Projected.Sources {
-				if s.ConfigMap != nil {
-					c.object(KindConfigMap, s.ConfigMap.Name, s.ConfigMap.Optional, keysUnder(path, s.ConfigMap.Items))
-					c.require(s.ConfigMap.Name, s.ConfigMap.Optional, s.ConfigMap.Items)
-				}
-				if s.Secret != nil {
-					c.secret(s.Secret.Name, s.Secret.Optional, path, s.Secret.Items)
-				}
-			}
+			c.require(ref)
 		}
 	}
 }
@@ -93,42 +63,37 @@ func keysUnder(path string, items []corev1.KeyToPath) func(string) bool {
 	}
 }
 
-// secret adds the keys of a Secret at or under path, including the removed ones that a stored revision gets.
-func (c *collector) secret(name string, optional *bool, path string, items []corev1.KeyToPath) {
-	reads := keysUnder(path, items)
-	for _, key := range namedKeys(items, path) {
-		if value, found := RemovedKey(c.objects, KindSecret, pod.RefKey(c.pod, name), key); found && reads(key) && isRequired(optional) {
-			c.used[KindSecret+"/"+name+"/"+key] = value
+// add adds the keys that a reference reads at or under path, including the removed keys of a Secret that a stored revision gets.
+func (c *collector) add(ref Reference, path string) {
+	object, id, reads := pod.RefKey(c.pod, ref.Name), ref.Kind+"/"+ref.Name, keysUnder(path, ref.Items)
+	for _, key := range namedKeys(ref.Items, path) {
+		if value, found := RemovedKey(c.objects, ref.Kind, object, key); found && reads(key) && ref.IsRequired() {
+			c.used[id+"/"+key] = value
 		}
 	}
-	c.object(KindSecret, name, optional, reads)
-}
-
-// object adds the keys of an object that match. A nil filter matches all.
-func (c *collector) object(kind, name string, optional *bool, filter func(string) bool) {
-	data, binary, found := DataOf(c.objects, kind, pod.RefKey(c.pod, name))
+	data, binary, found := DataOf(c.objects, ref.Kind, object)
 	if !found {
-		c.used[kind+"/"+name] = nil
-		c.missing = c.missing || !MayBeAbsent(c.objects, kind, pod.RefKey(c.pod, name), optional)
+		c.used[id] = nil
+		c.missing = c.missing || !MayBeAbsent(c.objects, ref.Kind, object, ref.Optional)
 		return
 	}
-	c.used[kind+"/"+name] = []byte{} // distinguishes empty from missing
+	c.used[id] = []byte{} // distinguishes empty from missing
 	for _, values := range []map[string][]byte{data, binary} {
 		for key, value := range values {
-			if filter == nil || filter(key) {
-				c.used[kind+"/"+name+"/"+key] = value
+			if reads(key) {
+				c.used[id+"/"+key] = value
 			}
 		}
 	}
 }
 
-// require checks that a ConfigMap has the keys of items, unless it is optional.
-func (c *collector) require(name string, optional *bool, items []corev1.KeyToPath) {
-	if optional != nil && *optional {
+// require checks that a required ConfigMap has the keys that the reference names.
+func (c *collector) require(ref Reference) {
+	if ref.Kind != KindConfigMap || !ref.IsRequired() {
 		return
 	}
-	configMap, exists := c.objects.ConfigMap(pod.RefKey(c.pod, name))
-	c.incomplete = c.incomplete || !exists || slices.ContainsFunc(items, func(item corev1.KeyToPath) bool {
+	configMap, exists := c.objects.ConfigMap(pod.RefKey(c.pod, ref.Name))
+	c.incomplete = c.incomplete || !exists || slices.ContainsFunc(ref.Items, func(item corev1.KeyToPath) bool {
 		_, isText := configMap.Data[item.Key]
 		_, isBinary := configMap.BinaryData[item.Key]
 		return !isText && !isBinary

@@ -19,17 +19,16 @@ const SecretVariablesAnnotation = "nodelet.dev/secret-variables"
 // name contains.
 func SecretVariables(p *corev1.Pod, c *corev1.Container, objects Objects) string {
 	var names []string
-	for _, e := range c.EnvFrom {
-		if e.SecretRef != nil {
-			data, _, _ := DataOf(ForContainer(p, c.Name, objects), KindSecret, pod.RefKey(p, e.SecretRef.Name))
+	for _, ref := range VariableReferences(c) {
+		switch {
+		case ref.Kind != KindSecret:
+		case len(ref.Items) > 0:
+			names = append(names, ref.Variable)
+		default:
+			data, _, _ := DataOf(ForContainer(p, c.Name, objects), KindSecret, pod.RefKey(p, ref.Name))
 			for _, key := range slices.Sorted(maps.Keys(data)) {
-				names = append(names, e.Prefix+key)
+				names = append(names, ref.Variable+key)
 			}
-		}
-	}
-	for _, e := range c.Env {
-		if e.ValueFrom != nil && e.ValueFrom.SecretKeyRef != nil {
-			names = append(names, e.Name)
 		}
 	}
 	return strings.Join(names, "=")

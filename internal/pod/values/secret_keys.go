@@ -32,44 +32,31 @@ func RemovedKey(objects Objects, kind string, secret pod.ObjectKey, key string) 
 
 // RequiredKeys returns the [KeyName] of each Secret key that a pod names and cannot start without.
 func RequiredKeys(spec *corev1.PodSpec) (names []string) {
-	subPaths := map[string][]string{}
-	for c := range pod.Containers(spec) {
-		for _, e := range c.Env {
-			if from := e.ValueFrom; from != nil && from.SecretKeyRef != nil && isRequired(from.SecretKeyRef.Optional) {
-				names = append(names, KeyName(from.SecretKeyRef.Name, from.SecretKeyRef.Key))
+	add := func(refs []Reference, subPaths ...string) {
+		for _, ref := range RequiredSecrets(refs) {
+			for _, key := range namedKeys(ref.Items, subPaths...) {
+				names = append(names, KeyName(ref.Name, key))
 			}
 		}
+	}
+	subPaths := map[string][]string{}
+	for c := range pod.Containers(spec) {
+		add(VariableReferences(c))
 		for _, m := range c.VolumeMounts {
 			subPaths[m.Name] = append(subPaths[m.Name], m.SubPath)
 		}
 	}
 	for i := range spec.Volumes {
-		if !pod.UsesVolume(spec, &spec.Volumes[i]) {
-			continue
-		}
-		for _, s := range RequiredSecrets(&spec.Volumes[i]) {
-			for _, key := range namedKeys(s.Items, subPaths[spec.Volumes[i].Name]...) {
-				names = append(names, KeyName(s.Name, key))
-			}
+		if v := &spec.Volumes[i]; pod.UsesVolume(spec, v) {
+			add(VolumeReferences(v), subPaths[v.Name]...)
 		}
 	}
 	return names
 }
 
-// RequiredSecrets returns the Secrets of a volume that are not optional.
-func RequiredSecrets(v *corev1.Volume) (out []corev1.SecretProjection) {
-	if s := v.Secret; s != nil {
-		ref := corev1.LocalObjectReference{Name: s.SecretName}
-		out = append(out, corev1.SecretProjection{LocalObjectReference: ref, Items: s.Items, Optional: s.Optional})
-	}
-	if v.Projected != nil {
-		for _, s := range v.Projected.Sources {
-			if s.Secret != nil {
-				out = append(out, *s.Secret)
-			}
-		}
-	}
-	return slices.DeleteFunc(out, func(s corev1.SecretProjection) bool { return !isRequired(s.Optional) })
+// RequiredSecrets returns the references to Secrets that are not optional. It reuses the slice.
+func RequiredSecrets(refs []Reference) []Reference {
+	return slices.DeleteFunc(refs, func(ref Reference) bool { return ref.Kind != KindSecret || !ref.IsRequired() })
 }
 
 // namedKeys returns the keys of a volume's items. Without items, each subPath is a key.
@@ -84,5 +71,3 @@ func namedKeys(items []corev1.KeyToPath, subPaths ...string) (keys []string) {
 	}
 	return keys
 }
-
-func isRequired(optional *bool) bool { return optional == nil || !*optional }
