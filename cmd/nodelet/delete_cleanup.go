@@ -74,11 +74,11 @@ func declaresClaim(o objects.Object, c *agentapi.ClaimState) bool {
 	case *corev1.PersistentVolumeClaim:
 		return o.Namespace == c.Namespace && o.Name == c.Name
 	case *appsv1.StatefulSet:
-		return o.Namespace == c.Namespace && slices.ContainsFunc(o.Spec.VolumeClaimTemplates, func(t corev1.PersistentVolumeClaim) bool {
-			ordinal, found := strings.CutPrefix(c.Name, t.Name+"-"+o.Name+"-")
-			_, err := strconv.ParseUint(ordinal, 10, 32)
-			return found && err == nil
-		})
+		ordinal, err := strconv.Atoi(c.Name[strings.LastIndex(c.Name, "-")+1:])
+		isItsTemplate := func(t corev1.PersistentVolumeClaim) bool {
+			return c.Name == apps.ReplicaClaimName(t.Name, apps.PodName(o.Name, ordinal))
+		}
+		return err == nil && o.Namespace == c.Namespace && slices.ContainsFunc(o.Spec.VolumeClaimTemplates, isItsTemplate)
 	}
 	return false
 }

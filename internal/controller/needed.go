@@ -137,7 +137,7 @@ func (c *referenceCollector) addOrdinalClaims(
 		first = int(o.Spec.Ordinals.Start)
 	}
 	for i := range apps.CountOrDefault(o.Spec.Replicas) {
-		c.addObject(user, objects.Claim, o.Namespace, volume+"-"+apps.PodName(o.Name, first+i))
+		c.addObject(user, objects.Claim, o.Namespace, apps.ReplicaClaimName(volume, apps.PodName(o.Name, first+i)))
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(v corev1.Volume) bool { return v.Name == volume })
 }

@@ -105,6 +105,9 @@ func OwnerOf(p *corev1.Pod) (Key, bool) {
 // PodName returns the name of the pod with an ordinal.
 func PodName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
 
+// ReplicaClaimName returns the name of the claim that a StatefulSet's pod gets from a volumeClaimTemplate.
+func ReplicaClaimName(template, podName string) string { return template + "-" + podName }
+
 // CountOrDefault returns an optional count such as spec.replicas, which defaults to 1.
 func CountOrDefault(n *int32) int {
 	if n == nil {
@@ -123,7 +126,7 @@ func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
 	for number := first; number < first+CountOrDefault(o.Spec.Replicas); number++ {
 		for i := range o.Spec.VolumeClaimTemplates {
 			c := o.Spec.VolumeClaimTemplates[i].DeepCopy()
-			c.Namespace, c.Name = o.Namespace, c.Name+"-"+PodName(o.Name, number)
+			c.Namespace, c.Name = o.Namespace, ReplicaClaimName(c.Name, PodName(o.Name, number))
 			c.Labels, c.Annotations = Merge(c.Labels, o.Spec.Selector.MatchLabels), Merge(c.Annotations, nil)
 			out = append(out, c)
 		}
@@ -150,7 +153,7 @@ func AddClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeCl
 	for i := range templates {
 		name := templates[i].Name
 		volume := corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name + "-" + podName},
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ReplicaClaimName(name, podName)},
 		}}
 		found := false
 		for j := range spec.Volumes {
