@@ -159,7 +159,6 @@ func (h *History) Outlook(m Manifest) apps.Outlook {
 }
 
 func (h *History) whatPodsDoNext(m Manifest) apps.Outlook {
-	notes := func(clauses ...string) apps.Outlook { return apps.Outlook{Notes: clauses} }
 	switch {
 	case h.State == Postponed:
 		return notes("pods start from the last good revision, and the update is retried automatically")
@@ -172,22 +171,38 @@ func (h *History) whatPodsDoNext(m Manifest) apps.Outlook {
 	case h.State == Trial:
 		return notes(fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
 			max(h.Observed.MinDuration, time.Second).Round(time.Second)))
-	case h.NoRollbackReason == onlySurgePod && h.SinceFailure.GoodHasCrashed:
-		return notes("the surge pod keeps trying, and no other pod has the release")
-	case h.NoRollbackReason == onlySurgePod:
-		return apps.Outlook{SurgePod: h.Failure.Pod}
-	case h.NoRollbackReason == userForbids:
-		return notes("not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying")
-	case h.NoRollbackReason == goodWithdrawn:
-		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
-	case h.dropsNewSet():
-		return notes("pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData())
-	case h.NoRollbackReason == underRepair:
-		return notes("not rolled back, because "+h.describeRiskToData(), "to go back, "+h.wayBack(m)+orSetRollback)
 	}
-	return notes("not rolled back, because "+migratedText,
-		"go back only if the previous version can read that data: "+h.wayBack(m)+orSetRollback)
+	return h.whyNoRollback(m)
 }
+
+// whyNoRollback is the outlook in the state NoRollback. The switch has no default, so that the linter requires a case for each reason.
+func (h *History) whyNoRollback(m Manifest) apps.Outlook {
+	if h.dropsNewSet() {
+		return notes("pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData())
+	}
+	switch h.NoRollbackReason {
+	case onlySurgePod:
+		if h.SinceFailure.GoodHasCrashed {
+			return notes("the surge pod keeps trying, and no other pod has the release")
+		}
+		return apps.Outlook{SurgePod: h.Failure.Pod}
+	case userForbids:
+		return notes("not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying")
+	case goodWithdrawn:
+		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
+	case underRepair:
+		return notes("not rolled back, because "+h.describeRiskToData(), "to go back, "+h.wayBack(m)+orSetRollback)
+	case dataMigrated:
+		return notes("not rolled back, because "+migratedText,
+			"go back only if the previous version can read that data: "+h.wayBack(m)+orSetRollback)
+	case isFirstInstall:
+		return notes("not rolled back, because no version has worked yet; the pods keep trying")
+	case rollbackAllowed:
+	}
+	return notes("not rolled back; the pods keep trying") // a later nodelet version may have stored another reason
+}
+
+func notes(clauses ...string) apps.Outlook { return apps.Outlook{Notes: clauses} }
 
 // ReplacedImages returns the images of the good revision that the manifest replaces.
 func (h *History) ReplacedImages(m Manifest) (images []string) {
