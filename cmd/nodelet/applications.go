@@ -12,7 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/overview"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -121,7 +121,7 @@ func applicationCells(app *overview.Application, table podTable) []string {
 		}
 	}
 	if len(problems) == 0 && app.Problem != "" { // the agent is not running
-		problems = []string{agentapi.ProblemInvalidManifest}
+		problems = []string{apps.ProblemInvalidManifest}
 	}
 	for _, image := range app.Images {
 		images = append(images, table.imageName(image))

@@ -178,7 +178,7 @@ func TestEveryNotifiedCommandWorksWhenPasted(t *testing.T) {
 			}
 		}
 	}
-	require.ElementsMatch(t, agentapi.ProblemKinds(), kinds.UnsortedList())
+	require.ElementsMatch(t, apps.ProblemKinds(), kinds.UnsortedList())
 	require.Subset(t, programs.UnsortedList(), []string{
 		"nodelet|stop|shop/deployment/web", "nodelet|start|shop/deployment/web", "nodelet|undrain", "iptables|-t|nat|-F|CNI-DN-2",
 		"chmod|o-rwx|/my apps", "systemctl|reload|nodelet",

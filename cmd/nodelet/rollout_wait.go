@@ -224,7 +224,7 @@ func (w *rolloutWaiter) hiddenVolumes(ctx context.Context) (warnings []string) {
 	status, _ := w.client.Status(ctx) // the agent reports the problem in any case
 	for _, p := range status.ActiveProblems {
 		isWatched := slices.ContainsFunc(w.rollouts, func(r *watchedRollout) bool { return r.ref.String() == p.Object })
-		if p.Kind == agentapi.ProblemHiddenVolume && isWatched {
+		if p.Kind == apps.ProblemHiddenVolume && isWatched {
 			warnings = append(warnings, p.Object+": "+p.Cause+"; "+p.Remedy)
 		}
 	}

@@ -365,7 +365,7 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 
 func (t podTable) hasPrintedFailure(r agentapi.Rollout) bool {
 	return slices.ContainsFunc(t.problems, func(p agentapi.Problem) bool {
-		return p.Kind == agentapi.ProblemReleaseFailed && p.Object == manifests.NewRef(r.Kind, r.Namespace, r.Name).String()
+		return p.Kind == apps.ProblemReleaseFailed && p.Object == manifests.NewRef(r.Kind, r.Namespace, r.Name).String()
 	})
 }
 

@@ -224,11 +224,11 @@ func TestStatusPrintsEachFailureOnce(t *testing.T) {
 	}
 	for name, problems := range map[string][]agentapi.Problem{
 		"ignored":    nil,
-		"other kind": {{Kind: agentapi.ProblemOutOfMemory, Object: "shop/deployment/web"}},
+		"other kind": {{Kind: apps.ProblemOutOfMemory, Object: "shop/deployment/web"}},
 		"listed": {
-			{Kind: agentapi.ProblemReleaseFailed, Object: "shop/deployment/web", Cause: "web broke"},
-			{Kind: agentapi.ProblemReleaseFailed, Object: "job/migrate", Cause: "hook broke"},
-			{Kind: agentapi.ProblemReleaseFailed, Object: "sidecarset/mesh", Cause: "mesh broke"},
+			{Kind: apps.ProblemReleaseFailed, Object: "shop/deployment/web", Cause: "web broke"},
+			{Kind: apps.ProblemReleaseFailed, Object: "job/migrate", Cause: "hook broke"},
+			{Kind: apps.ProblemReleaseFailed, Object: "sidecarset/mesh", Cause: "mesh broke"},
 		},
 	} {
 		var out strings.Builder

@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/notify"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func problemNames(list []agentapi.Problem) string {
@@ -59,7 +60,7 @@ func (s *testAgent) expectNoProblem(period time.Duration) {
 func (s *testAgent) failedRelease() agentapi.Problem {
 	s.Helper()
 	for _, p := range s.a.Problems() {
-		if p.Kind == agentapi.ProblemReleaseFailed {
+		if p.Kind == apps.ProblemReleaseFailed {
 			return p
 		}
 	}

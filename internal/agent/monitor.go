@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/notify"
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/store"
@@ -58,7 +59,7 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 		if len(view.Notices()) > 0 {
 			view.Problems() // a delayed message must not describe the last period
 		}
-		isOwnFailure := func(n problems.Notice) bool { return n.Confirmed.Kind == agentapi.ProblemNotificationsFailing }
+		isOwnFailure := func(n problems.Notice) bool { return n.Confirmed.Kind == apps.ProblemNotificationsFailing }
 		return slices.DeleteFunc(view.Notices(), isOwnFailure)
 	}
 	view.Notifications = notifications.Delivery

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -38,7 +38,7 @@ func whenPrinting(t *testing.T, text string, edit func(*corev1.PodSpec)) (cause,
 		edit(&p.Spec)
 		s.send("file", p)
 		s.advance(8 * time.Minute)
-		cause, why = s.cause(agentapi.ProblemUnavailable), s.why()
+		cause, why = s.cause(apps.ProblemUnavailable), s.why()
 	})
 	return cause, why
 }
@@ -97,7 +97,7 @@ func TestProblemsNameWhatIsAwaited(t *testing.T) {
 				r.applyFor(time.Minute)
 				edit(&r.web.Spec.Template.Spec)
 				r.applyFor(9 * time.Minute)
-				require.Contains(r, r.cause(agentapi.ProblemUpdateWaiting), "its update waits for "+want+" (")
+				require.Contains(r, r.cause(apps.ProblemUpdateWaiting), "its update waits for "+want+" (")
 			})
 		})
 	}

@@ -49,7 +49,7 @@ func TestServiceWithoutListenerIsAProblem(t *testing.T) {
 		r.advance(time.Minute)
 		require.Equal(r, "NotListening shop/service/web", r.problems())
 		require.Equal(r, "it refuses every connection, because no ready pod accepts any on target port 8080; "+
-			"its pods listen on 0.0.0.0:3000, 127.0.0.1:8080", r.cause(agentapi.ProblemNotListening))
+			"its pods listen on 0.0.0.0:3000, 127.0.0.1:8080", r.cause(apps.ProblemNotListening))
 
 		serve(8080, "NotListening", time.Minute)
 		require.Empty(r, r.problems())
@@ -78,7 +78,7 @@ func TestDroppedRunIsAProblemUntilASuccess(t *testing.T) {
 		c.start()
 		c.apply()
 		require.Equal(c, "JobMissed shop/cronjob/daily", c.problems())
-		require.Contains(c, c.cause(agentapi.ProblemJobMissed), "its run of 2000-01-01 01:00 UTC was dropped")
+		require.Contains(c, c.cause(apps.ProblemJobMissed), "its run of 2000-01-01 01:00 UTC was dropped")
 		c.restart()
 		c.apply()
 		require.Equal(c, "JobMissed shop/cronjob/daily", c.problems())
@@ -109,7 +109,7 @@ func TestCronJobThatHangsIsAProblemAfter25Hours(t *testing.T) {
 			require.Empty(c, c.problems())
 			c.advance(5 * time.Minute)
 			require.Equal(c, "no run has succeeded since 2000-01-01 00:00 UTC, and a run was still active when the next run was due",
-				c.cause(agentapi.ProblemJobMissed))
+				c.cause(apps.ProblemJobMissed))
 		})
 	}
 }

@@ -14,7 +14,6 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -193,7 +192,7 @@ func TestPreviousVersionIsNotServingIfItsServiceHasMovedOn(t *testing.T) {
 			}}}
 			r.applyFor(3 * time.Minute)
 		}
-		require.Regexp(r, `^the application is down \(shop/service/front selects none of its ready pods\); release 2 `, r.cause(agentapi.ProblemReleaseFailed))
+		require.Regexp(r, `^the application is down \(shop/service/front selects none of its ready pods\); release 2 `, r.cause(apps.ProblemReleaseFailed))
 		require.True(r, r.a.Problems()[0].Down)
 	})
 }
@@ -205,7 +204,7 @@ func TestFailedSidecarSetSaysWhatIsServing(t *testing.T) {
 			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", coldUpgradeSpec(image))}
 			r.applyFor(20 * time.Minute)
 		}
-		cause := r.cause(agentapi.ProblemReleaseFailed)
+		cause := r.cause(apps.ProblemReleaseFailed)
 		require.Regexp(r, `^the previous version is serving \(1 of 1 pods are ready\); release 2 \(image app:bad\) has failed: .*no retry is left`, cause)
 		require.True(r, strings.HasPrefix(r.sidecarSetState("logs").Rollout.Message, cause))
 	})

@@ -13,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -101,7 +100,7 @@ func TestCrashLoopAfterAnEditedSecretNamesIt(t *testing.T) {
 		r.apply()
 		r.reboot()
 		r.advance(6 * time.Minute)
-		require.Contains(r, r.cause(agentapi.ProblemUnavailable), "it has not worked since it started with the edited Secret env")
+		require.Contains(r, r.cause(apps.ProblemUnavailable), "it has not worked since it started with the edited Secret env")
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -51,7 +50,7 @@ func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
 				r.applyFor(time.Minute)
 				r.restart()
 				r.apply()
-				for _, text := range []string{r.cause(agentapi.ProblemReleaseFailed), r.rollout("web").Message} {
+				for _, text := range []string{r.cause(apps.ProblemReleaseFailed), r.rollout("web").Message} {
 					require.Contains(r, text, "release 2 ("+tt.want+") has failed: container main")
 					require.NotContains(r, text, "hunter2")
 					require.Equal(r, tt.secret != "a", strings.Contains(text, "no rollback restores a Secret"))
@@ -74,8 +73,8 @@ func TestFailedReleaseNamesItsProbe(t *testing.T) {
 			r.applyFor(time.Minute)
 			edit(r.mainContainer())
 			r.applyFor(90 * time.Second)
-			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
-			require.NotContains(r, r.cause(agentapi.ProblemReleaseFailed), "hunter2", "a notification quotes no probe")
+			require.Contains(r, r.cause(apps.ProblemReleaseFailed), want)
+			require.NotContains(r, r.cause(apps.ProblemReleaseFailed), "hunter2", "a notification quotes no probe")
 			if strings.HasPrefix(want, "deadline") { // the problem has the whole cause already
 				require.Equal(r, "the probe's last answer: hunter2", r.a.Problems()[0].Detail)
 			}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -84,7 +84,7 @@ func TestUpdateThatWaitsIsAProblem(t *testing.T) {
 					require.Empty(r, r.problems())
 					require.Equal(r, []string{"", "UpdateWaiting shop/deployment/web"}, r.announcements(90*time.Second))
 					require.Regexp(r, `^the application is serving \(1 of 1 pods are ready\); its update waits for `+awaited+` \(\w+\)$`,
-						r.cause(agentapi.ProblemUpdateWaiting))
+						r.cause(apps.ProblemUpdateWaiting))
 					rollout := r.a.RolloutsOf(r.Context(), r.a.Snapshot())[0]
 					require.Equal(r, awaited == "image typo:1", rollout.Pod.ImageNotFound)
 					require.Len(r, r.announcements(30*time.Minute), 1)
@@ -119,7 +119,7 @@ func TestSidecarUpdateThatWaitsIsAProblem(t *testing.T) {
 			r.applyFor(time.Minute)
 		}
 		require.Equal(r, []string{"", "UpdateWaiting sidecarset/logs"}, r.announcements(30*time.Minute))
-		require.Equal(r, "its update waits for image typo:1", r.cause(agentapi.ProblemUpdateWaiting))
+		require.Equal(r, "its update waits for image typo:1", r.cause(apps.ProblemUpdateWaiting))
 	})
 }
 
@@ -143,8 +143,8 @@ func TestFailedJobsAreProblems(t *testing.T) {
 		require.Equal(c, "the previous version is serving (1 of 1 pods are ready); release 3 has failed: "+
 			"the Helm hook shop/job/migrate (image task:1) has ended with BackoffLimitExceeded; "+
 			"the change is not applied",
-			c.cause(agentapi.ProblemReleaseFailed))
-		require.Equal(c, c.cause(agentapi.ProblemReleaseFailed)+"; correct the release, or retry with `nodelet restart shop/job/migrate`",
+			c.cause(apps.ProblemReleaseFailed))
+		require.Equal(c, c.cause(apps.ProblemReleaseFailed)+"; correct the release, or retry with `nodelet restart shop/job/migrate`",
 			c.rollout("web").Message)
 	})
 }
@@ -172,7 +172,7 @@ func TestStartupProbeAllowsASlowStart(t *testing.T) {
 		})}
 		r.applyFor(14 * time.Minute)
 		require.Equal(r, []string{"", "Unavailable shop/pod/slow"}, r.announcements(30*time.Minute))
-		require.Regexp(r, `^the application is down .*; startup probe has (not passed yet|failed) \(exec\)$`, r.cause(agentapi.ProblemUnavailable))
+		require.Regexp(r, `^the application is down .*; startup probe has (not passed yet|failed) \(exec\)$`, r.cause(apps.ProblemUnavailable))
 	})
 }
 
@@ -194,7 +194,7 @@ func TestHookThatCannotStartNamesItsImageAfterFiveMinutes(t *testing.T) {
 		apis.TemplateOf(c.set.Workloads[0]).Spec.Containers[0].Image = "typo:1"
 		c.mainContainer().Image = "typo:1"
 		c.applyFor(6 * time.Minute)
-		require.Contains(c, c.cause(agentapi.ProblemUpdateWaiting), "the Helm hook shop/job/migrate, which waits for image typo:1 (")
+		require.Contains(c, c.cause(apps.ProblemUpdateWaiting), "the Helm hook shop/job/migrate, which waits for image typo:1 (")
 	})
 }
 
@@ -224,7 +224,7 @@ func TestUnavailableNamesTheFailingProbe(t *testing.T) {
 				r.advance(monitorPeriod)
 			}
 			require.Regexp(r, `^the application is down \(0 of 1 pods are ready\); pod web-0 is \w+; `+regexp.QuoteMeta(want)+"$",
-				r.cause(agentapi.ProblemUnavailable))
+				r.cause(apps.ProblemUnavailable))
 		})
 	}
 }

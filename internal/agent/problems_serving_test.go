@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -40,7 +39,7 @@ func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
 	)
 	udp, headless, ignored := webService("web", 53, 9090), webService("peers", 81), webService("web", 9090)
 	udp.Spec.Ports[0].Protocol, headless.Spec.ClusterIP = corev1.ProtocolUDP, corev1.ClusterIPNone
-	ignored.Annotations[apps.IgnoreProblemsAnnotation] = agentapi.ProblemNotListening
+	ignored.Annotations[apps.IgnoreProblemsAnnotation] = apps.ProblemNotListening
 	for name, tt := range map[string]struct {
 		services []objects.Object
 		want     string
@@ -60,7 +59,7 @@ func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
 				f.set.Objects = tt.services
 				f.apply()
 				f.release("bad", 4*time.Minute)
-				require.Contains(f, f.cause(agentapi.ProblemReleaseFailed), tt.want)
+				require.Contains(f, f.cause(apps.ProblemReleaseFailed), tt.want)
 				require.Contains(f, f.rollout("web").Message, tt.want)
 				require.Equal(f, tt.want == serving, f.rollout("web").Serving)
 			})

@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/controller"
@@ -274,7 +273,7 @@ func TestReadyPodKeepsServingUntilAJobHasLeftItsClaim(t *testing.T) {
 		d.advance(6 * time.Minute)
 		require.Equal(d, uid, d.uid("web-0"))
 		require.True(d, d.ready("web-0"))
-		require.Contains(d, d.cause(agentapi.ProblemUpdateWaiting), "its update waits for Job shop/job (ClaimInUse)")
+		require.Contains(d, d.cause(apps.ProblemUpdateWaiting), "its update waits for Job shop/job (ClaimInUse)")
 
 		d.advance(time.Minute + failureTime)
 		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")

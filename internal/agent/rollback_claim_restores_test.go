@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -29,7 +28,7 @@ func TestFailedMigrationGoesBackWithItsData(t *testing.T) {
 		d.applyFor(failureTime)
 		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
 		require.Equal(d, 1, d.status().Available)
-		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+ .*may hold work`, d.cause(agentapi.ProblemReleaseFailed))
+		require.Regexp(d, `no retry is left.*stays in /\S+/data\.failed-\d+-\d+ .*may hold work`, d.cause(apps.ProblemReleaseFailed))
 
 		uid = d.uid("web-0")
 		d.advance(2 * time.Minute)

@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
@@ -74,7 +73,7 @@ func TestRepairKeepsRunningUntilTheUserEndsIt(t *testing.T) {
 		require.Contains(f, f.a.Status(f.Context()).Workloads[0].Status.Rollback.Next, "it is not rolled back, because it is a repair")
 		f.applyFor(90 * time.Second)
 		require.Regexp(f, "the application is down.*not rolled back, because it is a repair, in which container main only waits",
-			f.cause(agentapi.ProblemReleaseFailed))
+			f.cause(apps.ProblemReleaseFailed))
 		container := f.getPod("web-0").Status.ContainerStatuses[0].ContainerID
 
 		f.otherPort.Store(5433) // a temporary server
@@ -102,7 +101,7 @@ func TestRepairOutlastsAServerThatIsStartedByHand(t *testing.T) {
 		f.otherPort.Store(0)
 		require.NoError(f, os.Remove(up))
 		f.advance(3 * time.Minute)
-		require.Contains(f, f.cause(agentapi.ProblemReleaseFailed), "it is a repair")
+		require.Contains(f, f.cause(apps.ProblemReleaseFailed), "it is a repair")
 		require.True(f, f.keepsRelease())
 	})
 }
@@ -139,7 +138,7 @@ func TestWhichReleasesCountAsARepair(t *testing.T) {
 				c.release(f)
 				f.applyFor(90 * time.Second)
 				require.Equal(f, c.isKept, f.keepsRelease(), f.rollout("web").Message)
-				require.Contains(f, f.problems(), agentapi.ProblemReleaseFailed)
+				require.Contains(f, f.problems(), apps.ProblemReleaseFailed)
 			})
 		})
 	}
@@ -162,7 +161,7 @@ func TestFailedServerDoesNotGoBackToARepair(t *testing.T) {
 				require.Equal(r, "-web-0", r.applyFor(5*time.Minute))
 				r.restart()
 				require.Empty(r, r.apply())
-				require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), "not rolled back, because the last good revision is a repair")
+				require.Contains(r, r.cause(apps.ProblemReleaseFailed), "not rolled back, because the last good revision is a repair")
 
 				r.onFailure(apps.OnFailureRollback)
 				require.Equal(r, "+web-0=1", r.apply())
@@ -214,7 +213,7 @@ containers:
 			r.apply()
 			r.setEnvValue("x") // only a new pod gets another command
 			r.applyFor(3 * time.Minute)
-			require.Contains(r, r.cause(agentapi.ProblemReleaseFailed), want)
+			require.Contains(r, r.cause(apps.ProblemReleaseFailed), want)
 		})
 	}
 }

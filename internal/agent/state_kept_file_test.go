@@ -113,7 +113,7 @@ func TestKeptFileThatIsRestoredUnderARunningAgentIsMovedAside(t *testing.T) {
 			require.NoError(s, os.WriteFile(s.keptPath(), backup, 0o600))
 			s.sendVault("other")
 			s.advance(2 * time.Minute)
-			require.Equal(s, agentapi.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
+			require.Equal(s, apps.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
 			require.Contains(s, fmt.Sprint(s.events("edge")), "stop the agent before you restore")
 			data, err := os.ReadFile(s.a.loop.keptFile.faults.Load().Unused[0])
 			require.NoError(s, err)
@@ -154,7 +154,7 @@ func TestUnwritableKeptFileIsReportedAndWrittenLater(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		require.NoError(s, os.Mkdir(s.keptPath(), 0o700))
 		s.sendVault("first")
-		require.Equal(s, agentapi.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
+		require.Equal(s, apps.ProblemKeptObjectsAtRisk, s.a.Problems()[0].Kind)
 		require.Contains(s, s.a.Problems()[0].Cause, "it cannot be written")
 		require.NoError(s, os.Remove(s.keptPath()))
 		s.advance(3 * time.Minute)

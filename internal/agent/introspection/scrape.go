@@ -3,7 +3,7 @@ package introspection
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -21,7 +21,7 @@ func (v *View) Scrape() metrics.State {
 		Volumes: map[string]metrics.Volumes{}, Revisions: revisionsOf(snapshot),
 	}
 	s.Problems = map[string]int{}
-	for _, kind := range agentapi.ProblemKinds() {
+	for _, kind := range apps.ProblemKinds() {
 		s.Problems[kind] = 0
 	}
 	for _, p := range v.Problems() {

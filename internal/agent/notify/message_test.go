@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func confirmed(list ...agentapi.Problem) (notices []problems.Notice) {
@@ -27,9 +28,9 @@ func seemsOver(p agentapi.Problem) problems.Notice {
 
 var (
 	began  = time.Unix(0, 0)
-	outage = agentapi.Problem{Kind: agentapi.ProblemReleaseFailed, Object: "pod/a", Cause: "it is down", Remedy: "mend it", Since: began, Down: true}
-	backup = agentapi.Problem{Kind: agentapi.ProblemJobFailed, Object: "job/b", Cause: "it has failed", Remedy: "see its log", Since: began}
-	disk   = agentapi.Problem{Kind: agentapi.ProblemPressure, Object: "node", Cause: "it is full", Remedy: "free it", Since: began}
+	outage = agentapi.Problem{Kind: apps.ProblemReleaseFailed, Object: "pod/a", Cause: "it is down", Remedy: "mend it", Since: began, Down: true}
+	backup = agentapi.Problem{Kind: apps.ProblemJobFailed, Object: "job/b", Cause: "it has failed", Remedy: "see its log", Since: began}
+	disk   = agentapi.Problem{Kind: apps.ProblemPressure, Object: "node", Cause: "it is full", Remedy: "free it", Since: began}
 )
 
 // conversation is a receiver that accepts every message that is due.
@@ -119,7 +120,7 @@ func TestMessageIsShortAndMentionsNobody(t *testing.T) {
 		list := make([]agentapi.Problem, 500)
 		for i := range list {
 			list[i] = agentapi.Problem{
-				Kind: agentapi.ProblemNotificationsFailing, Object: fmt.Sprint(i, "/@everyone <!channel> \x1b[31m", long), Cause: long, Remedy: long,
+				Kind: apps.ProblemNotificationsFailing, Object: fmt.Sprint(i, "/@everyone <!channel> \x1b[31m", long), Cause: long, Remedy: long,
 				Detail: "password",
 			}
 		}

@@ -5,6 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // reported is what a receiver was last told about each problem. It is nil until the receiver has accepted a message.
@@ -78,5 +79,5 @@ func (before reported) covers(p *agentapi.Problem) bool {
 	if old, known := before[problems.KeyOf(p)]; known {
 		return !problems.IsNews(&old.Problem, p)
 	}
-	return p.Kind == agentapi.ProblemUnavailable && before[problems.Key{Kind: agentapi.ProblemReleaseFailed, Object: p.Object}].Down
+	return p.Kind == apps.ProblemUnavailable && before[problems.Key{Kind: apps.ProblemReleaseFailed, Object: p.Object}].Down
 }

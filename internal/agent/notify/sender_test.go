@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // receiver records the requests of a Sender as "SECONDS:TOTAL", and answers with a status. 0 is a failed connection.
@@ -61,7 +62,7 @@ func (r *receiver) after(wait time.Duration, change func()) string {
 }
 
 func (r *receiver) add() {
-	r.list = append(r.list, agentapi.Problem{Kind: agentapi.ProblemJobFailed, Object: fmt.Sprint("job/", len(r.list))})
+	r.list = append(r.list, agentapi.Problem{Kind: apps.ProblemJobFailed, Object: fmt.Sprint("job/", len(r.list))})
 }
 
 func withSender(t *testing.T, period time.Duration, test func(t *testing.T, r *receiver)) {

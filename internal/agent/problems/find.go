@@ -180,7 +180,7 @@ func ignoredKinds(s *State) map[string][]string {
 
 func (f *findings) addNotifications(d Delivery) {
 	p := agentapi.Problem{
-		Kind: agentapi.ProblemNotificationsFailing, Object: "notificationURL", Detail: d.Failure,
+		Kind: apps.ProblemNotificationsFailing, Object: "notificationURL", Detail: d.Failure,
 		Remedy: "check the receiver, the URL and its headers; nodelet status shows the error",
 	}
 	switch {
@@ -196,18 +196,18 @@ func (f *findings) addNotifications(d Delivery) {
 func (f *findings) addNode(s *State) {
 	if s.RuntimeErr != nil {
 		f.add(runtimeGrace, agentapi.Problem{
-			Kind: agentapi.ProblemRuntimeDown, Object: "node", Cause: "the container runtime does not answer",
+			Kind: apps.ProblemRuntimeDown, Object: "node", Cause: "the container runtime does not answer",
 			Remedy: "see systemctl status containerd", Detail: s.RuntimeErr.Error(),
 		})
 	}
 	if s.Drained {
 		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemDrained, Object: "node", Cause: "it is drained, so no pod runs", Remedy: "run nodelet undrain",
+			Kind: apps.ProblemDrained, Object: "node", Cause: "it is drained, so no pod runs", Remedy: "run nodelet undrain",
 		})
 	}
 	if s.ConfigProblem != "" {
 		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemInvalidConfig, Object: "node", Cause: "its configuration has an error, so no pod would start after a reboot",
+			Kind: apps.ProblemInvalidConfig, Object: "node", Cause: "its configuration has an error, so no pod would start after a reboot",
 			Remedy: "correct it, and run systemctl reload nodelet", Detail: s.ConfigProblem,
 		})
 	}
@@ -218,13 +218,13 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 	switch {
 	case p.Reason == objects.ReasonSecretsExposed:
 		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemSecretsExposed, Object: source.Origin, Cause: "every user of the machine can read Secrets in its manifests",
+			Kind: apps.ProblemSecretsExposed, Object: source.Origin, Cause: "every user of the machine can read Secrets in its manifests",
 			Remedy: "run chmod o-rwx " + printable.ShellWord(source.Origin), Detail: p.Message,
 		})
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {
 			f.add(0, agentapi.Problem{
-				Kind: agentapi.ProblemManifestMoved, Object: p.Origin, Cause: "it was in force, and has moved into a subdirectory, which is not read",
+				Kind: apps.ProblemManifestMoved, Object: p.Origin, Cause: "it was in force, and has moved into a subdirectory, which is not read",
 				Remedy: "move it back; if its pods should stay stopped, delete it or begin the directory's name with a dot",
 			})
 		}
@@ -232,7 +232,7 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 	case source.Name == pod.ClusterSource, p.Reason == objects.ReasonUnreachable,
 		p.Reason == objects.ReasonUnreadable && p.Origin == source.Origin:
 		f.add(unreadableGrace, agentapi.Problem{
-			Kind: agentapi.ProblemSourceUnreadable, Object: nameOfOrigin(source), Cause: "it cannot be read, so no release arrives",
+			Kind: apps.ProblemSourceUnreadable, Object: nameOfOrigin(source), Cause: "it cannot be read, so no release arrives",
 			Remedy: "see nodelet status", Detail: p.Message,
 		})
 	default:
@@ -266,7 +266,7 @@ func (f *findings) addInvalid(p objects.Problem) {
 		cause = fmt.Sprintf("it is rejected for an error (%s), and its last good version stays in force", p.Reason)
 	}
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemInvalidManifest, Object: nameOfOrigin(Source{Origin: p.Origin}), Cause: cause,
+		Kind: apps.ProblemInvalidManifest, Object: nameOfOrigin(Source{Origin: p.Origin}), Cause: cause,
 		Remedy: "correct or remove the file; nodelet status shows the error", Detail: p.Message,
 	})
 }
@@ -279,7 +279,7 @@ func (f *findings) addTags(followed []agentapi.FollowedTag) {
 		key := apps.Key{Kind: t.Kind}
 		key.Namespace, key.Name = t.Namespace, t.Name
 		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemTagCheckFailed, Object: key.String(), Cause: "its image tag cannot be checked, so no new build arrives",
+			Kind: apps.ProblemTagCheckFailed, Object: key.String(), Cause: "its image tag cannot be checked, so no new build arrives",
 			Remedy: "check the registry and its credentials; nodelet status " + key.String() + " shows its answer",
 			Detail: t.Problem,
 		})

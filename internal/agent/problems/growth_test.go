@@ -65,7 +65,7 @@ func TestWorkGrowsNoFasterThanTheNode(t *testing.T) {
 			t.Helper()
 			undecided := Undecided(s)
 			for i := range s.Workloads {
-				require.Nil(t, undecided(agentapi.Problem{Kind: agentapi.ProblemReleaseFailed, Object: s.Workloads[i].Key.String()}))
+				require.Nil(t, undecided(agentapi.Problem{Kind: apps.ProblemReleaseFailed, Object: s.Workloads[i].Key.String()}))
 			}
 		},
 	} {

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -24,7 +25,7 @@ func jobRemedy(name string, pods []*corev1.Pod) string {
 
 // addJob adds the problems of a Job or a CronJob. The failure of a hook counts as a failed release instead.
 func (f *findings) addJob(s subject, w *workload.Progress) {
-	failed := agentapi.Problem{Kind: agentapi.ProblemJobFailed, Object: s.name, Remedy: jobRemedy(s.name, s.pods), Release: s.release}
+	failed := agentapi.Problem{Kind: apps.ProblemJobFailed, Object: s.name, Remedy: jobRemedy(s.name, s.pods), Release: s.release}
 	switch stuck := s.stuckPod(s.pods); {
 	case w.State.LastFailure != "":
 		failed.Cause = fmt.Sprintf("its last run has failed (%s)", w.State.LastFailure)
@@ -41,7 +42,7 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 	f.addMissedRuns(s, w.State.Missed)
 	if w.Status.ScheduleBlocked != "" {
 		f.add(scheduleGrace, agentapi.Problem{
-			Kind: agentapi.ProblemJobMissed, Object: s.name, Cause: w.Status.ScheduleBlocked,
+			Kind: apps.ProblemJobMissed, Object: s.name, Cause: w.Status.ScheduleBlocked,
 			Remedy: "check the clock with timedatectl, and that the package tzdata is installed",
 		})
 	}
@@ -58,7 +59,7 @@ func (in *inventory) stuckPod(pods []*corev1.Pod) *corev1.Pod {
 }
 
 func (f *findings) addMissedRuns(s subject, missed workload.MissedRuns) {
-	p := agentapi.Problem{Kind: agentapi.ProblemJobMissed, Object: s.name}
+	p := agentapi.Problem{Kind: apps.ProblemJobMissed, Object: s.name}
 	switch {
 	case missed.Overlapped && s.Now.Sub(missed.Since) >= successInterval:
 		p.Cause = "no run has succeeded since " + formatTime(missed.Since) + ", and a run was still active when the next run was due"

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 )
@@ -26,7 +25,7 @@ func TestPendingJobIsNotStuckDuringADownload(t *testing.T) {
 
 	found := Find(&state)
 	require.Len(t, found, 1)
-	require.Equal(t, agentapi.ProblemJobFailed, found[0].Kind)
+	require.Equal(t, apps.ProblemJobFailed, found[0].Kind)
 	require.Equal(t, stuckJobGrace, found[0].Grace)
 
 	state.Downloading = true

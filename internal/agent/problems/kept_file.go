@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // KeptFile has the faults of the file that holds the kept objects for a backup.
@@ -16,7 +17,7 @@ type KeptFile struct {
 }
 
 func (f *findings) addKeptFile(file KeptFile) {
-	p := agentapi.Problem{Kind: agentapi.ProblemKeptObjectsAtRisk, Object: file.Path}
+	p := agentapi.Problem{Kind: apps.ProblemKeptObjectsAtRisk, Object: file.Path}
 	switch {
 	case len(file.Unused) > 0:
 		p.Cause = "it was damaged or did not fit this machine's state, so a restored application may have the wrong keys"

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/controller/workload"
@@ -36,7 +37,7 @@ func (f *findings) addMissingObjects(s subject, owner objects.Object, pods []*co
 	}
 	if slices.Sort(names); len(names) > 0 {
 		f.add(grace, agentapi.Problem{
-			Kind: agentapi.ProblemMissingObject, Object: s.name,
+			Kind: apps.ProblemMissingObject, Object: s.name,
 			Cause:  "its next start will fail, because no manifest has " + printable.List(slices.Compact(names), ", ", missingNamesMax),
 			Remedy: "add what is missing to a manifest, or remove the reference",
 		})

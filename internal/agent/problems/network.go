@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network"
@@ -33,7 +34,7 @@ type Network struct {
 
 // addNodeNetwork adds the most serious fault of the node's network.
 func (f *findings) addNodeNetwork(s *State) {
-	p := agentapi.Problem{Kind: agentapi.ProblemNetworkBroken, Object: "node"}
+	p := agentapi.Problem{Kind: apps.ProblemNetworkBroken, Object: "node"}
 	grace := networkGrace
 	switch conflict := slices.IndexFunc(s.Network.Conflicts, s.hasPodIn); {
 	case s.Network.ServicesError != "":
@@ -69,7 +70,7 @@ func blocksHostPorts(f network.RuleFault) bool { return f.LostHostPorts || len(f
 func (f *findings) addServiceOutages(list []services.Service) {
 	for _, s := range list {
 		f.add(networkGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: s.LacksAllPorts(),
+			Kind: apps.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: s.LacksAllPorts(),
 			Cause: "connections do not reach its endpoints, because " + s.Outages[0].Cause, Remedy: s.Outages[0].Remedy,
 		})
 	}
@@ -96,7 +97,7 @@ func (f *findings) addRuleFaults(s subject) {
 			steps = append(steps, "run "+s.stopAndStartCommand())
 		}
 		f.add(rulesGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNetworkBroken, Object: s.name, Down: blocksHostPorts(fault),
+			Kind: apps.ProblemNetworkBroken, Object: s.name, Down: blocksHostPorts(fault),
 			Cause: printable.Sentence(causes...), Remedy: printable.Sentence(steps...),
 		})
 	}

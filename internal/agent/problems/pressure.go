@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -37,7 +38,7 @@ func (f *findings) addPressure(s *State) {
 		commands = "nodelet top, nodelet images and nodelet claims"
 	}
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemPressure, Object: "node", Cause: printable.Sentence(causes...),
+		Kind: apps.ProblemPressure, Object: "node", Cause: printable.Sentence(causes...),
 		Remedy: "free the resource; see " + commands, Detail: strings.Join(details, "; "),
 	})
 }

@@ -104,7 +104,7 @@ func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
 //	2  the condition is present for a later release
 //	?  the condition is absent, but undecided
 func TestTracker(t *testing.T) {
-	problem := agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Detail: "private", Release: 1}
+	problem := agentapi.Problem{Kind: apps.ProblemUnavailable, Object: "web", Detail: "private", Release: 1}
 	for name, tt := range map[string]struct {
 		grace                      time.Duration
 		wasConfirmed               bool
@@ -179,7 +179,7 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 		var listed []agentapi.Problem
 		for _, c := range measured {
 			now = now.Add(time.Minute)
-			found := map[rune][]Finding{'x': {{Problem: agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web"}}}}[c]
+			found := map[rune][]Finding{'x': {{Problem: agentapi.Problem{Kind: apps.ProblemUnavailable, Object: "web"}}}}[c]
 			listed = tracker.Update(found, undecidedIf(c == '?'), now)
 		}
 		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
@@ -187,7 +187,7 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 }
 
 func TestMomentWithoutAProblemDoesNotMakeItIntermittent(t *testing.T) {
-	outage := Finding{Problem: agentapi.Problem{Kind: agentapi.ProblemUnavailable, Object: "web", Down: true}}
+	outage := Finding{Problem: agentapi.Problem{Kind: apps.ProblemUnavailable, Object: "web", Down: true}}
 	start := outage
 	start.IsOrdinary, start.Grace = true, time.Hour
 	for name, between := range map[string][][]Finding{

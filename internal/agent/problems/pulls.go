@@ -2,6 +2,7 @@ package problems
 
 import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
@@ -20,7 +21,7 @@ func refusalProblem(r images.Refusal) agentapi.Problem {
 		answer, remedy = "no longer has", "push the image again, or name another tag"
 	}
 	return agentapi.Problem{
-		Kind: agentapi.ProblemPullRefused, Object: r.Owner.String(), Detail: r.Message,
+		Kind: apps.ProblemPullRefused, Object: r.Owner.String(), Detail: r.Message,
 		Cause: "the registry " + answer + " image " + printable.Image(r.Image) + ", so container " + r.Container +
 			" starts from the image that it last ran",
 		Remedy: remedy + "; nodelet asks the registry again every five minutes",

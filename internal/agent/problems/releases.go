@@ -96,7 +96,7 @@ func (f *findings) addFailedRelease(r *failedRelease) {
 	next := printable.Sentence(printable.Sentence(r.Warnings...), r.Outlook.String())
 	cause := printable.Sentence(r.Serving.Effect, r.DescribeFailure(r.brief, changesMax), next)
 	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemReleaseFailed, Object: r.object.String(),
+		Kind: apps.ProblemReleaseFailed, Object: r.object.String(),
 		Cause: cause, Remedy: r.remedy, Down: r.Serving.Down, Release: r.Release, Detail: r.detail,
 	}})
 }

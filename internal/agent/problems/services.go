@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -59,7 +60,7 @@ func (f *findings) addClosedServices(list []ClosedService) {
 		}
 		targets := printable.List(ports, " or ", addressesMax)
 		f.add(notListeningGrace, agentapi.Problem{
-			Kind: agentapi.ProblemNotListening, Object: objects.RefOf(closed.Service).String(), Down: closed.isOutage(),
+			Kind: apps.ProblemNotListening, Object: objects.RefOf(closed.Service).String(), Down: closed.isOutage(),
 			Cause:  "it refuses every connection, because no ready pod accepts any on target port " + targets + "; " + actual,
 			Remedy: "correct targetPort, or make the program listen on that port of 0.0.0.0",
 		})

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -42,7 +43,7 @@ type Mount struct {
 func (f *findings) addReadOnlyDirs(dirs []string) {
 	if len(dirs) > 0 {
 		f.add(0, agentapi.Problem{
-			Kind: agentapi.ProblemReadOnlyDisk, Object: "node", Remedy: repairDisk,
+			Kind: apps.ProblemReadOnlyDisk, Object: "node", Remedy: repairDisk,
 			Cause: "the disk of " + strings.Join(dirs, " and ") + " is read-only or has failed, so nothing is saved there and no pod can start",
 		})
 	}
@@ -76,7 +77,7 @@ func (f *findings) addVolumeFaults(s subject) {
 	}
 	m := hiding[0]
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemHiddenVolume, Object: s.name, Detail: printable.List(locations, "; ", locationsMax),
+		Kind: apps.ProblemHiddenVolume, Object: s.name, Detail: printable.List(locations, "; ", locationsMax),
 		Cause: fmt.Sprintf("the image of container %s declares the VOLUME %.200s, so the files there are not in volume %s, "+
 			"and are lost when the container restarts", m.Container, m.Path, m.Volume),
 		Remedy: fmt.Sprintf("copy the data out first, while the container runs; then add a second mount of the volume, "+
@@ -87,7 +88,7 @@ func (f *findings) addVolumeFaults(s subject) {
 
 func (f *findings) addFormerDisk(s subject, m Mount) {
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemHiddenVolume, Object: s.name,
+		Kind: apps.ProblemHiddenVolume, Object: s.name,
 		Cause: fmt.Sprintf("a disk was mounted or unmounted after container %s had started, so what it writes to %s does not reach %s",
 			m.Container, m.Path, m.HostPath),
 		Remedy: "copy the new data out first, while the container runs; then mount the right disk, and run " + s.restartCommand(),
@@ -96,7 +97,7 @@ func (f *findings) addFormerDisk(s subject, m Mount) {
 
 func (f *findings) addReadOnlyVolume(s subject, m Mount) {
 	f.add(0, agentapi.Problem{
-		Kind: agentapi.ProblemReadOnlyDisk, Object: s.name, Detail: "the volume is at " + m.HostPath,
+		Kind: apps.ProblemReadOnlyDisk, Object: s.name, Detail: "the volume is at " + m.HostPath,
 		Cause: fmt.Sprintf("the disk of volume %s is read-only or has failed, so container %s cannot write to %s",
 			m.Volume, m.Container, m.Path),
 		Remedy: repairDisk + "; if the disk is meant to be read-only, set readOnly: true in the volumeMount",
@@ -107,12 +108,12 @@ func (f *findings) addReadOnlyVolume(s subject, m Mount) {
 func (f findings) putHiddenDataFirst() {
 	hasHiddenData := map[string]bool{}
 	for _, found := range f {
-		if found.Kind == agentapi.ProblemHiddenVolume {
+		if found.Kind == apps.ProblemHiddenVolume {
 			hasHiddenData[found.Object] = true
 		}
 	}
 	for i, found := range f {
-		if hasHiddenData[found.Object] && found.Kind != agentapi.ProblemHiddenVolume {
+		if hasHiddenData[found.Object] && found.Kind != apps.ProblemHiddenVolume {
 			f[i].Remedy = "first copy out the data that its problem HiddenVolume names, which a restart would lose; then " + found.Remedy
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -220,9 +221,8 @@ func (t *Tracker) Notices() (out []Notice) {
 
 // CompareUrgency orders problems: outages come first, and problems that seem to be over come last.
 func CompareUrgency(a, b agentapi.Problem) int {
-	kinds := agentapi.ProblemKinds()
 	return cmp.Or(
 		pod.CompareBool(a.SeemsOver, b.SeemsOver), pod.CompareBool(b.Down, a.Down),
-		cmp.Compare(slices.Index(kinds, a.Kind), slices.Index(kinds, b.Kind)), cmp.Compare(a.Object, b.Object),
+		cmp.Compare(apps.ProblemRank(a.Kind), apps.ProblemRank(b.Kind)), cmp.Compare(a.Object, b.Object),
 	)
 }

@@ -29,7 +29,7 @@ type attempts struct {
 }
 
 func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
-	isFailure := p.Kind == agentapi.ProblemReleaseFailed || p.Kind == agentapi.ProblemJobFailed
+	isFailure := p.Kind == apps.ProblemReleaseFailed || p.Kind == apps.ProblemJobFailed
 	switch key, isTried := a.byName()[p.Object]; {
 	case p.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), p.Kind): // a problem of the node or of a file
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
@@ -30,7 +31,7 @@ func describeWait(reason string, awaited pod.Awaited) string {
 func (f *findings) addWaiting(s subject, grace time.Duration, what, detail string) {
 	measured := s.measure()
 	*f = append(*f, Finding{Grace: grace, IsOrdinary: s.isStarting, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemUpdateWaiting, Object: s.name, Down: measured.isDown(), Release: s.release,
+		Kind: apps.ProblemUpdateWaiting, Object: s.name, Down: measured.isDown(), Release: s.release,
 		Cause:  printable.Sentence(measured.describe(applicationIsServing), "its update waits for "+what),
 		Remedy: "see nodelet status " + s.name, Detail: detail,
 	}})

@@ -184,7 +184,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	state := fmt.Sprintf("pod %s is %s", p.Name, row.Status)
 	isOrdinary, measured := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback), s.measure()
 	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
-		Kind: agentapi.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
+		Kind: apps.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
 		Cause:  printable.Sentence(measured.describe(applicationIsServing), state, faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
 	}})
@@ -208,7 +208,7 @@ func (f *findings) addOutdated(s subject) {
 	for _, p := range s.pods {
 		if names := s.Outdated[p.UID]; len(names) > 0 {
 			f.add(outdatedGrace, agentapi.Problem{
-				Kind: agentapi.ProblemOutdatedValues, Object: s.name,
+				Kind: apps.ProblemOutdatedValues, Object: s.name,
 				Cause:  "a ConfigMap or Secret was edited, but the old variables or subPath files stay in container " + strings.Join(names, ", "),
 				Remedy: "run " + s.restartCommand() + "; the annotation " + pod.RestartOnChangeAnnotation + " does that by itself",
 			})
@@ -228,7 +228,7 @@ func (f *findings) addMemoryKills(s subject) {
 				continue
 			}
 			problem := agentapi.Problem{
-				Kind: agentapi.ProblemOutOfMemory, Object: s.name, Detail: status.OutOfMemoryMessage(p, name),
+				Kind: apps.ProblemOutOfMemory, Object: s.name, Detail: status.OutOfMemoryMessage(p, name),
 				Cause:  fmt.Sprintf("container %s of pod %s was killed for memory %d times within an hour", name, p.Name, memoryKillsMax),
 				Remedy: "look for a memory leak, or raise the container's memory limit; see nodelet top",
 			}

@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
-
-	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // Problem is something that needs a person. There is at most one of each kind for an object.
@@ -37,43 +35,4 @@ func (p *Problem) DescribeDuration(now time.Time) string {
 		return "on and off " + text
 	}
 	return text
-}
-
-// The kinds of problems.
-const (
-	ProblemReleaseFailed        = apps.ProblemReleaseFailed
-	ProblemUpdateWaiting        = apps.ProblemUpdateWaiting
-	ProblemInvalidManifest      = "InvalidManifest"
-	ProblemInvalidConfig        = "InvalidConfig"
-	ProblemSourceUnreadable     = "SourceUnreadable"
-	ProblemManifestMoved        = "ManifestMoved"
-	ProblemTagCheckFailed       = apps.ProblemTagCheckFailed
-	ProblemPullRefused          = apps.ProblemPullRefused
-	ProblemJobFailed            = apps.ProblemJobFailed
-	ProblemJobMissed            = apps.ProblemJobMissed
-	ProblemUnavailable          = apps.ProblemUnavailable
-	ProblemNotListening         = apps.ProblemNotListening
-	ProblemNetworkBroken        = apps.ProblemNetworkBroken
-	ProblemReadOnlyDisk         = apps.ProblemReadOnlyDisk
-	ProblemHiddenVolume         = apps.ProblemHiddenVolume
-	ProblemOutOfMemory          = apps.ProblemOutOfMemory
-	ProblemOutdatedValues       = apps.ProblemOutdatedValues
-	ProblemMissingObject        = apps.ProblemMissingObject
-	ProblemPressure             = "Pressure"
-	ProblemDrained              = "Drained"
-	ProblemRuntimeDown          = "RuntimeDown"
-	ProblemSecretsExposed       = "SecretsExposed"
-	ProblemKeptObjectsAtRisk    = "KeptObjectsAtRisk"
-	ProblemNotificationsFailing = "NotificationsFailing"
-)
-
-// ProblemKinds returns all kinds of problems, the most urgent first.
-func ProblemKinds() []string {
-	return []string{
-		ProblemReadOnlyDisk, ProblemRuntimeDown, ProblemDrained, ProblemReleaseFailed, ProblemUnavailable, ProblemNotListening,
-		ProblemNetworkBroken, ProblemHiddenVolume, ProblemKeptObjectsAtRisk, ProblemPressure, ProblemMissingObject,
-		ProblemNotificationsFailing, ProblemInvalidManifest, ProblemInvalidConfig, ProblemManifestMoved, ProblemJobFailed, ProblemJobMissed,
-		ProblemOutOfMemory, ProblemUpdateWaiting, ProblemSourceUnreadable, ProblemPullRefused, ProblemTagCheckFailed, ProblemOutdatedValues,
-		ProblemSecretsExposed,
-	}
 }

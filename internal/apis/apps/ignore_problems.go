@@ -6,35 +6,8 @@ import (
 	"unicode"
 )
 
-// The kinds of problems that a workload, a Pod or a Service can have. Package agentapi has all kinds.
-const (
-	ProblemUnavailable    = "Unavailable"
-	ProblemNotListening   = "NotListening"
-	ProblemNetworkBroken  = "NetworkBroken"
-	ProblemReadOnlyDisk   = "ReadOnlyDisk"
-	ProblemHiddenVolume   = "HiddenVolume"
-	ProblemReleaseFailed  = "ReleaseFailed"
-	ProblemJobFailed      = "JobFailed"
-	ProblemJobMissed      = "JobMissed"
-	ProblemOutOfMemory    = "OutOfMemory"
-	ProblemUpdateWaiting  = "UpdateWaiting"
-	ProblemTagCheckFailed = "TagCheckFailed"
-	ProblemPullRefused    = "PullRefused"
-	ProblemOutdatedValues = "OutdatedValues"
-	ProblemMissingObject  = "MissingObject"
-)
-
 // IgnoreProblemsAnnotation lists the kinds of problems that a workload, a bare Pod or a Service does not raise, separated by commas.
 const IgnoreProblemsAnnotation = "nodelet.dev/ignore-problems"
-
-// IgnorableProblemKinds returns the kinds that [IgnoreProblemsAnnotation] can list.
-func IgnorableProblemKinds() []string {
-	return []string{
-		ProblemUnavailable, ProblemNotListening, ProblemReleaseFailed, ProblemJobFailed, ProblemJobMissed, ProblemOutOfMemory,
-		ProblemUpdateWaiting, ProblemTagCheckFailed, ProblemOutdatedValues, ProblemNetworkBroken, ProblemReadOnlyDisk, ProblemHiddenVolume,
-		ProblemPullRefused, ProblemMissingObject,
-	}
-}
 
 // IgnoredProblems returns the kinds that an object's [IgnoreProblemsAnnotation] lists, and the entries that are no such kind.
 func IgnoredProblems(annotations map[string]string) (kinds, unknown []string) {
