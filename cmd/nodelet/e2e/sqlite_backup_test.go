@@ -39,7 +39,7 @@ spec:
         - -ec
         - |
           test -f upload || { sqlite3 app.db "pragma journal_mode = wal; create table rows (x);
-            create table counter as select 0 as n, randomblob(2000000) as padding"; echo photo > upload; }
+            create table counter as select 0 as n, randomblob(2000000) as padding"; chmod 600 app.db; echo photo > upload; }
           while sleep 0.05; do
             echo "begin immediate; insert into rows values (1); update counter set n = n + 1, padding = randomblob(2000000); commit;"
           done | sqlite3 -bail -cmd '.timeout 30000' app.db
@@ -56,8 +56,8 @@ func TestRealSQLiteBackup(t *testing.T) {
 	importProgram(t, c, "alpine/sqlite:3.51.2", "sqlite3")
 	importProgram(t, c, "restic/restic:0.18.1", "restic")
 	n := startReader(t, newNode(t, binary(t), c.Endpoint()))
-	claims := filepath.Join(n.dir, "root", "claims")
-	page := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", claims, "/srv/restic", t.TempDir())
+	claims, repository := filepath.Join(n.dir, "root", "claims"), t.TempDir()
+	page := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", claims, "/srv/restic", repository)
 	backup, restore, found := strings.Cut(guideSection(t, page, "Back up SQLite every night"), "\n### Restore SQLite\n")
 	require.True(t, found)
 	query := func(sql string) string {
@@ -75,15 +75,20 @@ func TestRealSQLiteBackup(t *testing.T) {
 	require.Positive(t, before)
 	n.writeManifests(backup)
 	n.followAll(backup)
-	n.mustRun("nodelet create job --from cronjob/notes-backup --wait") // the repository exists now
+	n.mustRun("nodelet create job --from cronjob/notes-backup --wait")
+	const restic = "export RESTIC_PASSWORD=change-me RESTIC_CACHE_DIR=$PWD/cache\n"
+	require.Contains(t, n.mustRun(restic+"restic -r "+repository+" snapshots"), "2 snapshots", "a second backup of a day keeps the first")
+	n.mustRun(restic + "restic -r " + repository + " backup --host another-application notes.yaml")
 	require.Greater(t, rows(), before, "the application has kept writing")
 	require.Regexp(t, `notes-0 +1/1 +Running +0 `, n.mustRun("nodelet status"))
 
 	query("delete from rows")
 	n.mustRun("nodelet exec deployment/notes -- sh -c 'echo damaged > upload'")
-	n.mustRun("export RESTIC_PASSWORD=change-me RESTIC_CACHE_DIR=$PWD/cache\n" + fencedBlocks(restore, "sh")[0])
+	n.mustRun(restic + fencedBlocks(restore, "sh")[0])
 	n.mustRun("nodelet rollout status deployment/notes")
 	require.Equal(t, "ok", query("pragma integrity_check"))
+	require.Equal(t, "wal", query("pragma journal_mode"))
+	require.Equal(t, "1000 600\n", n.mustRun("stat -c '%u %a' "+claims+"/default/notes/app.db"))
 	require.Equal(t, "1", query("select n = (select count(*) from rows) from counter"), "the backup has only whole transactions")
 	require.Equal(t, "photo\n", n.mustRun("nodelet exec deployment/notes -- cat upload"))
 	restored := rows()
