@@ -63,15 +63,16 @@ func (g *generator) containerStatus(c *corev1.Container) corev1.ContainerStatus 
 	return s
 }
 
-// restartCount returns the restart count of a container. An instance that is only created does not count yet.
+// restartCount returns the restart count of a container. An instance that is only created does not count yet. Such an instance may
+// reuse an attempt number that was counted, so the published count is the minimum (INV-11).
 func (g *generator) restartCount(name string, cr pod.ContainerRecord, newest pod.Container) int32 {
 	n := max(cr.Attempts, 1) - 1
 	if n > 0 && newest.State == pod.StateCreated && newest.Attempt >= n {
 		n--
 	}
 	count := int32(n)
-	if g.Record.Status != nil {
-		for _, list := range [][]corev1.ContainerStatus{g.Record.Status.InitContainerStatuses, g.Record.Status.ContainerStatuses} {
+	if last := g.Record.Status; last != nil {
+		for _, list := range [][]corev1.ContainerStatus{last.InitContainerStatuses, last.ContainerStatuses, last.EphemeralContainerStatuses} {
 			if previous := findStatus(list, name); previous != nil {
 				count = max(count, previous.RestartCount)
 			}

@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -380,6 +381,26 @@ func TestContainerStatus(t *testing.T) {
 				c.want.Started = new(false)
 			}
 			require.Empty(t, cmp.Diff(c.want, got))
+		})
+	}
+}
+
+// The second instance is removed before it has started, and its replacement reuses the attempt number (INV-11).
+func TestRestartCountDoesNotFallWhenAttemptIsReused(t *testing.T) {
+	for _, name := range []string{"seed", "proxy", "web", "debug"} {
+		t.Run(name, func(t *testing.T) {
+			in := newInput(t)
+			publishCount := func() int32 {
+				in.Record.Status = new(status.Compute(in))
+				statuses := pod.Statuses(&corev1.Pod{Status: *in.Record.Status})
+				return statuses[slices.IndexFunc(statuses, func(s corev1.ContainerStatus) bool { return s.Name == name })].RestartCount
+			}
+			in.Record.Containers[name] = pod.ContainerRecord{Attempts: 2, Retry: true}
+			require.EqualValues(t, 1, publishCount())
+
+			in.Record.Containers[name] = pod.ContainerRecord{Attempts: 2}
+			in.Observed.Containers = []pod.Container{{ID: name + "-1", Name: name, SandboxID: "s0", Attempt: 1, State: pod.StateCreated}}
+			require.EqualValues(t, 1, publishCount())
 		})
 	}
 }
