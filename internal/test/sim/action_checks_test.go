@@ -38,7 +38,7 @@ func (t *oracle) checkDecisionPersisted(k *worker, a plan.Action) {
 		return
 	}
 	want, got := decided.Containers[a.Container], stored.Containers[a.Container]
-	if k.withdrewStop(want, got) {
+	if got.Replacing != want.Replacing && t.w.exempts(limitWithdrawnStop, k.withdrewStop(want, got)) {
 		got.Replacing = want.Replacing
 	}
 	if stored.Phase < decided.Phase || got.Replacing != want.Replacing || (got.Exit == nil) != (want.Exit == nil) {

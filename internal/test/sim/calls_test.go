@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -62,6 +63,26 @@ type request struct {
 	reply  func(error)
 }
 
+// A stall delays the effect of the calls whose description begins with op.
+type stall struct {
+	op    string
+	until simTime
+}
+
+func (s stall) delay(op string, now simTime) time.Duration {
+	if !strings.HasPrefix(op, s.op) {
+		return 0
+	}
+	return max(0, s.until-now)
+}
+
+// stallCalls makes matching calls hang for a while, or until the caller times out.
+func (m *nodeModel) stallCalls(op string, duration time.Duration) {
+	m.w.logf("calls to %s hang for %v", op, duration)
+	m.stall = stall{op: op, until: m.w.now + duration}
+	m.w.oracle.recordNodeFault(duration + callTimeout)
+}
+
 // issue sends a request. It gets exactly one response, unless the agent dies.
 func (m *nodeModel) issue(s *callScope, r request) {
 	w := m.w
@@ -114,7 +135,7 @@ func (c *call) arrived(r request) {
 		}
 		c.release = release
 	}
-	latency := r.latency
+	latency := max(r.latency, m.stall.delay(c.op, w.now))
 	switch fault {
 	case faultResponseLost:
 		c.loseResponse = true

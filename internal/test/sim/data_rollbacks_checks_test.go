@@ -84,7 +84,10 @@ func (m *claimModel) migration(dir *directory) *write {
 }
 
 // mayBeForgotten is the limit "unrecorded release" in INVARIANTS.md.
-func (x *write) mayBeForgotten() bool { return x.unrecordedBy != nil && !x.unrecordedBy.alive() }
+func (x *write) mayBeForgotten() bool {
+	a := x.unrecordedBy
+	return a != nil && a.w.exempts(limitUnrecordedRelease, !a.alive())
+}
 
 // checkRestore checks that a whole copy without a migration displaces only writes of the release's own containers, which were never
 // ready.

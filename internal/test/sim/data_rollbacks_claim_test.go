@@ -289,11 +289,11 @@ func (m *claimModel) onEvent(e podmanager.RecordEvent) {
 }
 
 func (m *claimModel) onReport(r podsync.Report) {
-	if m == nil || isReconstructedOrphan(r) {
+	if m == nil {
 		return
 	}
 	for _, s := range r.Status.ContainerStatuses {
-		if s.Ready && m.reportedReady[s.ContainerID] == 0 {
+		if s.Ready && m.reportedReady[s.ContainerID] == 0 && !m.w.exempts(limitReadyOrphan, isReconstructedOrphan(r)) {
 			m.reportedReady[s.ContainerID] = m.w.now
 		}
 	}

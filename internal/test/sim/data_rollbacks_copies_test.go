@@ -27,13 +27,13 @@ func (d *dataRollbacks) expectCopy(since simTime, occasion string) *copyTry {
 func (d *dataRollbacks) correctServedRelease() {
 	w, m := d.w, d.claim
 	since, good := w.now, d.r.served
-	d.publish(d.newBuild(qualityLate))
+	d.publish(d.r.newBuild(qualityLate))
 	w.run(w.now + w.between(4*time.Minute, 6*time.Minute))
 	d.expectCopy(since, "a release")
 	first := m.copies[len(m.copies)-1]
 
 	since = w.now
-	d.publish(d.newBuild(pick(w, []string{qualityCrash, qualityUnready})))
+	d.publish(d.r.newBuild(pick(w, []string{qualityCrash, qualityUnready})))
 	w.run(w.now + w.between(time.Minute, 3*time.Minute))
 	d.expectCopy(since, "the correction of a release that has served")
 	pick(w, []func(){d.restart, d.editTemplate, w.chaos.reboot, d.revert})()
@@ -51,7 +51,7 @@ func (d *dataRollbacks) correctServedRelease() {
 func (d *dataRollbacks) retryWithoutRestore() {
 	w := d.w
 	d.claim.faults.atEvent = map[string]func(){"ClaimCopied": d.runJob}
-	d.publish(d.newBuild(qualityCrash))
+	d.publish(d.r.newBuild(qualityCrash))
 	w.run(w.now + w.between(5*time.Minute, 15*time.Minute))
 	d.restart()
 	w.run(w.now + 2*time.Minute)
@@ -66,7 +66,7 @@ func (d *dataRollbacks) loseResultOfCopy() {
 		m.fillDisk()
 		w.after(w.between(5*time.Second, 15*time.Second), w.chaos.crashKeepingState)
 	}
-	d.publish(d.newBuild(qualityUnready))
+	d.publish(d.r.newBuild(qualityUnready))
 	w.run(w.now + 4*time.Minute)
 	d.passGoodRelease()
 }
@@ -91,7 +91,7 @@ func (d *dataRollbacks) failAfterRestore() {
 			w.after(time.Second, func() { m.faults = taskFaults{} })
 		}
 	}
-	d.publish(d.newBuild(qualityUnready))
+	d.publish(d.r.newBuild(qualityUnready))
 	w.run(w.now + releaseBound + time.Minute)
 	d.passGoodRelease()
 }
@@ -123,7 +123,7 @@ func (d *dataRollbacks) releaseDuringJobs() {
 // restart tries the release again.
 func (d *dataRollbacks) releaseWithoutRoom() {
 	w, m := d.w, d.claim
-	next, copies := d.newBuild(qualityGood), len(m.copies)
+	next, copies := d.r.newBuild(qualityGood), len(m.copies)
 	m.room = noRoom
 	d.setHold(w.chance(0.5))
 	d.publish(next)
@@ -167,7 +167,7 @@ func (d *dataRollbacks) releaseWithoutHistory() {
 	since := w.now
 	pick(w, []func(){d.loseState, d.loseState, d.loseStateAndReboot, d.uninstall})()
 	if old.alive || w.chance(0.5) {
-		serve(d.newBuild(qualityGood), "release without a history")
+		serve(d.r.newBuild(qualityGood), "release without a history")
 	} else {
 		serve(d.r.served, "start without a history")
 	}
@@ -193,7 +193,7 @@ func (d *dataRollbacks) uninstall() {
 // restored.
 func (d *dataRollbacks) upgradeInTwoSteps() {
 	w, m := d.w, d.claim
-	steps := []release{d.newBuild(qualityCrash), d.newBuild(qualityCrash)}
+	steps := []release{d.r.newBuild(qualityCrash), d.r.newBuild(qualityCrash)}
 	d.setHold(true)
 	for _, step := range steps {
 		d.publish(step)

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 // Every container writes to the claim when it starts, so every new build migrates the data. claimModel checks INV-47.
 func TestDataRollbacks(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
-	runSeed(t, t.Name(), 500130, withDataRollbacks(t)) // the limit "unrecorded release"
 	// The migrating release is postponed before it was ready, and its claim is restored.
 	runSeed(t, t.Name(), 1460, withDataRound(t, func(*dataRollbacks) {}))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).correctUnreadyRelease))
@@ -79,19 +77,7 @@ func (d *dataRollbacks) runAnyRound() {
 	}
 }
 
-// newBuild returns the last good release with a new image.
-func (d *dataRollbacks) newBuild(quality string) release {
-	d.r.edits++
-	next := d.r.served
-	next.image, next.build = fmt.Sprint("app:", d.r.edits), fmt.Sprint(quality, "-", d.r.edits)
-	return next
-}
-
-// publish releases without faults of the runtime, which could postpone the release.
-func (d *dataRollbacks) publish(next release) {
-	d.r.publish(next)
-	d.w.chaos.on, d.r.disturbedUntil = false, d.w.now
-}
+func (d *dataRollbacks) publish(next release) { d.r.publishWithoutFaults(next) }
 
 // chooseFaults allows slow tasks, failing tasks, or interruptions at their steps. Several together could exceed the limit of a task.
 func (d *dataRollbacks) chooseFaults() {
@@ -118,7 +104,7 @@ func (d *dataRollbacks) releaseGood() {
 // passGoodRelease releases a good build, and waits for the end of its trial. If the copy has no room, the user makes room.
 func (d *dataRollbacks) passGoodRelease() {
 	w, m := d.w, d.claim
-	d.r.served = d.newBuild(qualityGood)
+	d.r.served = d.r.newBuild(qualityGood)
 	d.publish(d.r.served)
 	for {
 		since := w.now
@@ -143,10 +129,10 @@ func (d *dataRollbacks) passGoodRelease() {
 func (d *dataRollbacks) releaseBad() {
 	w, qualities := d.w, []string{qualityCrash, qualityUnready}
 	d.expectRestore(func() {
-		d.publish(d.newBuild(pick(w, qualities)))
+		d.publish(d.r.newBuild(pick(w, qualities)))
 		if w.chance(0.4) {
 			w.run(w.now + w.between(0, pick(w, []time.Duration{10 * time.Second, time.Minute})))
-			d.publish(pick(w, []release{d.r.served, d.newBuild(pick(w, qualities))}))
+			d.publish(pick(w, []release{d.r.served, d.r.newBuild(pick(w, qualities))}))
 		}
 	})
 	if d.r.declared != d.r.served && !d.claim.inDoubt && w.chance(0.5) {
@@ -159,7 +145,7 @@ func (d *dataRollbacks) releaseBad() {
 
 // correctUnreadyRelease corrects a release while its copy is restorable. The correction must start on restored data.
 func (d *dataRollbacks) correctUnreadyRelease() {
-	d.publish(d.newBuild(qualityUnready))
+	d.publish(d.r.newBuild(qualityUnready))
 	d.w.run(d.w.now + time.Minute)
 	since := d.w.now
 	d.passGoodRelease()
@@ -194,7 +180,7 @@ func (d *dataRollbacks) expectRestore(fail func()) {
 func (d *dataRollbacks) raceWithRevert() {
 	w, m := d.w, d.claim
 	becomesReady := w.chance(0.5)
-	d.publish(d.newBuild(qualityUnready))
+	d.publish(d.r.newBuild(qualityUnready))
 	for deadline := w.now + time.Minute; m.restorable == nil && w.now < deadline; {
 		w.run(w.now + 100*time.Millisecond)
 	}
@@ -218,7 +204,7 @@ func (d *dataRollbacks) raceWithRevert() {
 // repairBeforeRevert edits the data of an unready release by hand. The revert must not displace that edit.
 func (d *dataRollbacks) repairBeforeRevert() {
 	w := d.w
-	d.publish(d.newBuild(qualityUnready))
+	d.publish(d.r.newBuild(qualityUnready))
 	w.run(w.now + time.Minute)
 	d.repair()
 	w.run(w.now + time.Minute)

@@ -15,7 +15,7 @@ func (d *dataRollbacks) releaseAny() {
 	if d.w.chance(0.2) {
 		d.publish(d.r.edit(quality)) // also a moved tag or an edited value
 	} else {
-		d.publish(d.newBuild(quality))
+		d.publish(d.r.newBuild(quality))
 	}
 }
 

@@ -73,26 +73,21 @@ type scriptedScenario struct {
 	manifest *corev1.Pod
 }
 
-func runScripted(t *testing.T, number uint64, script func(*scriptedScenario)) {
+func runScripted(t *testing.T, seed uint64, script func(*scriptedScenario)) {
 	t.Helper()
-	d := &scriptedScenario{newSimulation(number), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
+	w := newSimulation(seed)
+	if text := w.failureOf(func() { w.runScript(script) }); text != "" {
+		t.Errorf("seed %d fails:\n%s\n%s", seed, text, w.logTail())
+	}
+}
+
+func (w *simulation) runScript(script func(*scriptedScenario)) {
+	d := &scriptedScenario{w, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
 	for _, name := range []string{"first", "second", "third"} {
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
 	}
 	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyAlways
 	d.manifest.Spec.TerminationGracePeriodSeconds = new(int64(300))
-	defer func() {
-		if d.agent != nil {
-			d.agent.scheduler.kill()
-		}
-		switch r := recover().(type) {
-		case nil:
-		case violation:
-			t.Errorf("seed %d fails:\n%s\n%s", number, r.text, d.logTail())
-		default:
-			panic(r)
-		}
-	}()
 	d.startAgent()
 	d.sleep(resyncPeriod) // the relist period backs off, and the next resync is as late as possible
 	script(d)
@@ -101,10 +96,10 @@ func runScripted(t *testing.T, number uint64, script func(*scriptedScenario)) {
 func (d *scriptedScenario) sleep(duration time.Duration) { d.run(d.now + duration) }
 
 // await runs the simulation until cond holds, and reports a violation if that takes longer than timeout.
-func (d *scriptedScenario) await(invariant, expected string, timeout time.Duration, cond func() bool) {
-	for deadline := d.now + timeout; !cond(); d.run(d.events[0].at) {
-		if d.events[0].at > deadline {
-			d.violate(invariant, "expected within %v: %s", timeout, expected)
+func (w *simulation) await(invariant, expected string, timeout time.Duration, cond func() bool) {
+	for deadline := w.now + timeout; !cond(); w.run(w.events[0].at) {
+		if w.events[0].at > deadline {
+			w.violate(invariant, "expected within %v: %s", timeout, expected)
 		}
 	}
 }

@@ -26,6 +26,7 @@
 //   - TestCommands: stops, drains, shutdowns, evictions, restarts and the other commands.
 //   - TestCluster: pods of an API server.
 //   - TestDirected: scripted cases that random runs rarely reach.
+//   - TestLimits: one case for each limit in internal/INVARIANTS.md, which must use its exemption and fail without it.
 //
 // A container reads its image and its ConfigMap values through the pod's pins when it is created. The model has no
 // mounted files, so it does not cover a program that reloads them, nor Secrets or the traffic of Services. By seed, the

@@ -30,6 +30,8 @@ type nodeModel struct {
 	delayedUntil simTime
 	// registryDownUntil is when the registry becomes reachable.
 	registryDownUntil simTime
+	// stall is the scripted fault of a directed test.
+	stall stall
 }
 
 type sandbox struct {

@@ -232,7 +232,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 // checkReadyIsStored checks that a container is reported as ready only when that result is on disk, unless the disk is full (INV-10).
 func (r *run) checkReadyIsStored(k *worker, ready bool) {
 	unstored := k.flushErr == nil && r.probeResults.Readiness != r.storedProbeResults.Readiness
-	if ready && unstored && !r.recoveredBeforeStop(k) {
+	if ready && unstored && !k.a.w.exempts(limitRecoveryBeforeStop, r.recoveredBeforeStop(k)) {
 		k.a.w.violate("INV-10", "%s of %s is reported as ready before that result is on disk", r.c.ID, k.uid)
 	}
 	r.reportedReady = ready

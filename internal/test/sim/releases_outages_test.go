@@ -17,7 +17,6 @@ func TestCorrectReleasesOutlastOutages(t *testing.T) {
 func TestBadReleasesStayRolledBackAfterOutages(t *testing.T) {
 	needs.Long(t)
 	runSeeds(t, defaultSeeds/4, withOutages(t, (*releases).releaseBadBeforeOutage))
-	runSeed(t, t.Name(), 227026738, withOutages(t, (*releases).releaseBadBeforeOutage)) // the limit "long back-off"
 }
 
 func withOutages(t *testing.T, round func(*releases)) func(*simulation, uint64) {
@@ -111,7 +110,7 @@ func (r *releases) releaseBadBeforeOutage() {
 	if quality == qualityUnready && r.outage.exits {
 		w.run(w.now + hangingRetryBound)
 	}
-	if r.badReleaseMayPass() && r.mismatch() != "" {
+	if r.mismatch() != "" && r.badReleaseMayPass() {
 		r.releaseGood()
 	}
 	r.expectServingNow("bad release and outage")
@@ -130,7 +129,9 @@ func (r *releases) countCrashWithoutBackend(c *container, crashesLate bool) {
 }
 
 // badReleaseMayPass reports whether a release could not crash three times in its trial. Only the user can then replace it.
-func (r *releases) badReleaseMayPass() bool { return r.reachedLongestBackoff() || r.trialWasStalled() }
+func (r *releases) badReleaseMayPass() bool {
+	return r.w.exempts(limitLongBackoff, r.reachedLongestBackoff()) || r.w.exempts(limitStalledTrial, r.trialWasStalled())
+}
 
 // trialWasStalled is the limit "stalled trial" in INVARIANTS.md.
 func (r *releases) trialWasStalled() bool {

@@ -30,18 +30,12 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	runSeed(t, t.Name(), 34, with)
 	// A cancelled call creates its sandbox late, and the next pod adopts that sandbox.
 	runSeed(t, t.Name(), 712653409, with)
-	runSeed(t, t.Name(), 227026612, with) // the limit "stalled trial"
-	runSeed(t, t.Name(), 17916449, with)  // the limit "recovery before a stop"
 }
 
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
 func TestReleasesThatConfigureSidecar(t *testing.T) {
 	needs.Long(t)
-	with := func(w *simulation, seed uint64) {
-		app := releaseWorkload(t, w, seed)
-		app.injectsProxy, app.reader = true, otherContainer
-		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
-	}
+	with := withConfiguredSidecar(t)
 	runSeeds(t, defaultSeeds/8, with)
 	runSeed(t, t.Name(), 4, with) // the restored application exits after a reboot, and is then reverted
 	runSeed(t, t.Name(), 43, with)
@@ -49,7 +43,15 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 	runSeed(t, t.Name(), 589465440, with) // a restart of the old sidecar is interrupted, and its container is removed
 	runSeed(t, t.Name(), 589465476, with) // the runtime loses the new sidecar before its start
 	runSeed(t, t.Name(), 589465577, with) // the new sidecar's start is blocked for a moment
-	runSeed(t, t.Name(), 227026576, with) // a good release fails after it was available, and a bad release follows
+}
+
+func withConfiguredSidecar(t *testing.T) func(*simulation, uint64) {
+	t.Helper()
+	return func(w *simulation, seed uint64) {
+		app := releaseWorkload(t, w, seed)
+		app.injectsProxy, app.reader = true, otherContainer
+		app.mounted, app.restartOnChange = false, app.kind != recreateDeployment // which restarts all containers anyway
+	}
 }
 
 // releaseWorkload sets up releases whose new builds are the workload's own, and returns the application for further settings.
@@ -133,12 +135,7 @@ type releases struct {
 func (r *releases) runScenario() {
 	w := r.w
 	defer w.objectNode.close()
-	r.trials.provenAt = map[string]simTime{}
-	w.logf("the application is %+v", r.app)
-	r.served = release{image: "app:0", build: "good-0", value: "good-0"}
-	r.publish(r.served)
-	w.startAgent()
-	r.expectServing("first install")
+	r.install()
 	for range rounds {
 		r.round(r)
 	}
@@ -150,6 +147,15 @@ func (r *releases) runScenario() {
 	w.user.notifyAgent()
 	w.run(w.now + cleanupBound)
 	w.checkNoLeaks()
+}
+
+func (r *releases) install() {
+	r.trials.provenAt = map[string]simTime{}
+	r.w.logf("the application is %+v", r.app)
+	r.served = release{image: "app:0", build: "good-0", value: "good-0"}
+	r.publish(r.served)
+	r.w.startAgent()
+	r.expectServing("first install")
 }
 
 func (r *releases) releaseAny() {
@@ -175,7 +181,7 @@ func (r *releases) releaseGood() {
 		r.w.chaos.reboot()
 		r.expectServing("good release after a reboot")
 	}
-	if r.trials.mustPass { // the limit "interrupted retry" in INVARIANTS.md
+	if r.w.exempts(limitInterruptedRetry, r.trials.mustPass) {
 		r.w.run(r.w.now + trialPeriod)
 		r.expectServing("good release after its retry")
 	}
@@ -207,12 +213,20 @@ func (r *releases) releaseMigration() {
 	w.run(w.now + 5*time.Minute)
 	w.chaos.reboot()
 	w.run(w.now + 3*time.Minute)
-	migrated := map[string]bool{}
+	r.checkMigrationKept(next)
+}
+
+// checkMigrationKept checks that no other build has started on the data of a release.
+func (r *releases) checkMigrationKept(next release) {
+	w := r.w
+	// By pod name, whether the new build has started, and whether it has had a run that the agent must count.
+	migrated, confirmed := map[string]bool{}, map[string]bool{}
 	for _, uid := range w.oracle.order {
 		for _, run := range w.oracle.pod(uid).runsOf(releasedContainer) {
 			if name := run.c.key.Name; run.c.build() == next.build {
-				migrated[name] = migrated[name] || !slices.Contains(r.unconfirmed, run.c)
-			} else if migrated[name] && !w.claim.startedOnDataWithout(run.c, next.build) {
+				migrated[name], confirmed[name] = true, confirmed[name] || !slices.Contains(r.unconfirmed, run.c)
+			} else if migrated[name] && !w.claim.startedOnDataWithout(run.c, next.build) &&
+				!w.exempts(limitUnconfirmedMigration, !confirmed[name]) {
 				w.violate("migration", "%s starts %s on the data of %s", name, run.c.build(), next.build)
 			}
 		}
@@ -276,6 +290,14 @@ func (r *releases) edit(quality string) release {
 	return next
 }
 
+// newBuild returns the last good release with a new image.
+func (r *releases) newBuild(quality string) release {
+	r.edits++
+	next := r.served
+	next.image, next.build = fmt.Sprint("app:", r.edits), fmt.Sprint(quality, "-", r.edits)
+	return next
+}
+
 func (r *releases) publish(next release) {
 	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
 	r.failed = r.failed && next.sameManifests(r.declared) || next != r.served
@@ -284,6 +306,12 @@ func (r *releases) publish(next release) {
 	r.w.node.tags[next.image] = next.build
 	r.w.user.notifyAgent()
 	r.disturbRuntime()
+}
+
+// publishWithoutFaults releases without faults of the runtime, which could postpone the release.
+func (r *releases) publishWithoutFaults(next release) {
+	r.publish(next)
+	r.w.chaos.on, r.disturbedUntil = false, r.w.now
 }
 
 // disturbRuntime makes runtime calls fail and loses events, for up to the length of a trial.
@@ -364,7 +392,7 @@ func (r *releases) backendReady() bool {
 // expectServing runs until every pod has served the last good release for stablePeriod.
 func (r *releases) expectServing(check string) {
 	text := r.w.awaitStable(max(0, r.disturbedUntil-r.w.now)+releaseBound, r.mismatch)
-	if text != "" && r.startWasPostponed && !r.failed { // the limit "postponed start" in INVARIANTS.md
+	if text != "" && r.w.exempts(limitPostponedStart, r.startWasPostponed && !r.failed) {
 		r.w.chaos.reboot()
 		text = r.w.awaitStable(releaseBound, r.mismatch)
 	}

@@ -94,9 +94,7 @@ func (t *oracle) checkDeletionRequested(p *podOracle) {
 		return
 	}
 	unedited := p.manifest != nil && p.manifest == t.delivered[p.key]
-	rolledBack := t.w.rollouts.createdWithBrokenSidecar(p.uid) || t.w.rollouts.failedSidecarTrialByItself(p.uid) ||
-		t.w.rollouts.cannotReturnUnderNotUpdate(p.uid)
-	if unedited && !p.recordLost && !p.deleted && !rolledBack {
+	if unedited && !p.recordLost && !p.deleted && !t.w.rollouts.rollbackMayReplace(p.uid) {
 		t.w.violate("INV-21", "%s is deleted although its manifest has not changed", p.uid)
 	}
 	p.deleted = true

@@ -112,7 +112,8 @@ func (r *rollouts) onCommit(in pod.Instance, decidedAt simTime) {
 	p.storedPod, p.submitted = in.Pod, in.Submitted
 	for _, s := range r.sets {
 		r.recordRevision(p, before, s, decidedAt)
-		if before != nil && r.versionOf(before, s) != r.versionOf(p.storedPod, s) && !r.repeatsReturn(p, s) {
+		versionChanged := before != nil && r.versionOf(before, s) != r.versionOf(p.storedPod, s)
+		if versionChanged && !r.w.exempts(limitEndlessReturn, r.repeatsReturn(p, s)) {
 			r.sidecarChangedAt = r.w.now
 		}
 	}

@@ -35,6 +35,13 @@ func (d *scriptedScenario) startWithHotSidecars(names ...string) *desiredSet {
 	return s
 }
 
+// addSelectedPod applies the manifest under a new name, with the label that the SidecarSet selects.
+func (d *scriptedScenario) addSelectedPod(name string) {
+	d.manifest.Name = name
+	d.rollouts.labels[pod.KeyOf(d.manifest)] = map[string]string{"app": "yes"}
+	d.apply()
+}
+
 // setImages gives each container of a SidecarSet a new image.
 func (d *scriptedScenario) setImages(s *desiredSet, images ...string) {
 	for i, image := range images {
@@ -94,9 +101,7 @@ func (d *scriptedScenario) retryInAnotherPod() {
 	s := d.startWithHotSidecars("mesh")
 	r := d.rollouts
 	older := r.pods[d.worker().uid]
-	d.manifest.Name = "beta"
-	r.labels[pod.KeyOf(d.manifest)] = map[string]string{"app": "yes"}
-	d.apply()
+	d.addSelectedPod("beta")
 	d.sleep(3 * time.Minute)
 	newer := r.pods[d.worker().uid]
 

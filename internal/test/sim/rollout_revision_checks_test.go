@@ -223,15 +223,25 @@ func (r *rollouts) keepsShare(p *rolloutPod, s *desiredSet) bool {
 	return r.rolledBack(p, s) && !beginsAgain && r.w.oracle.pod(p.uid).stop == nil
 }
 
-// createdWithBrokenSidecar reports whether a pod is down with a broken sidecar that it has had from the start. Its rollback
-// may need a new pod. A sidecar that has never started because its image cannot be pulled for now counts as broken.
-func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
-	if r == nil || r.pods[uid] == nil || r.pods[uid].available {
+// rollbackMayReplace reports whether the rollback of a SidecarSet may replace a pod whose manifest is unchanged.
+func (r *rollouts) rollbackMayReplace(uid types.UID) bool {
+	if r == nil || r.pods[uid] == nil {
 		return false
 	}
 	p := r.pods[uid]
+	return r.createdWithBrokenSidecar(p) ||
+		r.w.exempts(limitBlamedSidecar, r.failedSidecarTrialByItself(p)) ||
+		r.w.exempts(limitRollbackUnderNotUpdate, r.cannotReturnUnderNotUpdate(p))
+}
+
+// createdWithBrokenSidecar reports whether a pod is down with a broken sidecar that it has had from the start. Its rollback
+// may need a new pod. A sidecar that has never started because its image cannot be pulled for now counts as broken.
+func (r *rollouts) createdWithBrokenSidecar(p *rolloutPod) bool {
+	if p.available {
+		return false
+	}
 	for c := range pod.Containers(&p.storedPod.Spec) {
-		lacksImage := r.setOf(c.Name) != nil && r.cannotPull(c.Image) && r.latestContainer(uid, c.Name) == nil
+		lacksImage := r.setOf(c.Name) != nil && r.cannotPull(c.Image) && r.latestContainer(p.uid, c.Name) == nil
 		if !r.isBrokenSidecar(c) && !lacksImage {
 			continue
 		}
@@ -245,11 +255,7 @@ func (r *rollouts) createdWithBrokenSidecar(uid types.UID) bool {
 
 // failedSidecarTrialByItself is the exception for the limit "blamed sidecar" of INV-21. It reports whether a pod's application
 // keeps exiting, and the pod was created with the newest version of a SidecarSet that has announced a rollback.
-func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
-	if r == nil || r.pods[uid] == nil {
-		return false
-	}
-	p := r.pods[uid]
+func (r *rollouts) failedSidecarTrialByItself(p *rolloutPod) bool {
 	keepsExiting := func(c corev1.Container) bool { return !runScriptFor(&c, len(c.Args)).forever }
 	isBlamed := func(s *desiredSet) bool {
 		postponed, announced := r.postponed[s.name]
@@ -263,10 +269,10 @@ func (r *rollouts) failedSidecarTrialByItself(uid types.UID) bool {
 // cannotReturnUnderNotUpdate is the exception for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
 // upgrade has taken a pod back to its first revision, with which it has never been available, and the set has announced a rollback
 // that its strategy forbids in place.
-func (r *rollouts) cannotReturnUnderNotUpdate(uid types.UID) bool {
-	return r != nil && r.pods[uid] != nil && slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
+func (r *rollouts) cannotReturnUnderNotUpdate(p *rolloutPod) bool {
+	return slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
 		_, announced := r.postponed[s.name]
-		h := r.pods[uid].history(s.name)
+		h := p.history(s.name)
 		isBackAtUnprovenRevision := h.previous != nil && h.current == h.initial && !h.provedInitial
 		return announced && isBackAtUnprovenRevision && s.strategy.Type == kruise.NotUpdate
 	})

@@ -33,6 +33,11 @@ func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure strin
 	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.objectNode == nil && w.commands == nil && w.cluster == nil {
 		w.startLogs(seed)
 	}
+	return w.failureOf(w.runSelectedScenario), w
+}
+
+// failureOf runs a scenario, and returns its failure or "".
+func (w *simulation) failureOf(scenario func()) (failure string) {
 	defer func() {
 		if w.agent != nil {
 			w.agent.scheduler.kill()
@@ -52,6 +57,11 @@ func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure strin
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
+	scenario()
+	return ""
+}
+
+func (w *simulation) runSelectedScenario() {
 	switch {
 	case w.updates != nil:
 		w.updates.runScenario()
@@ -64,7 +74,6 @@ func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure strin
 	default:
 		w.runScenario()
 	}
-	return "", w
 }
 
 func withInjections(w *simulation, seed uint64) { w.injector = newInjector(w, seed) }

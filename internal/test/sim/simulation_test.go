@@ -58,6 +58,9 @@ type simulation struct {
 	commands        *commands   // likewise
 	cluster         *cluster    // likewise
 
+	usedLimits    map[limit]bool // the limits whose exemptions a check has used
+	enforcedLimit limit          // the limit whose exemption is switched off, or ""
+
 	sentEvents map[string]bool // the kinds of events that the pod manager received
 	lines      []string        // the tail of the log
 	hash       uint32          // of the whole log
@@ -67,7 +70,7 @@ type simulation struct {
 type violation struct{ text string }
 
 func newSimulation(seed uint64) *simulation {
-	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}}
+	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}, usedLimits: map[limit]bool{}}
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
 	w.sockets = socketModeOf(seed)
 	w.node.tags = map[string]string{}

@@ -54,9 +54,9 @@ func (s *testWorkload) effectiveMaxUnavailable() int {
 
 // onSurgeSkipped accepts the agent's reason to exceed maxUnavailable only if the user's manifests allow for it.
 func (k *updateChecks) onSurgeSkipped(s *testWorkload) {
-	startIsUnknown := !s.probed && (k.w.sockets == noService || k.cannotAskOldVersion(s))
-	mustSkip := s.writesToVolume || startIsUnknown
-	if !mustSkip && !k.nodeMayBeFull && !k.node.backupRestored {
+	startIsUnknown := !s.probed && k.w.sockets == noService
+	maySkip := s.writesToVolume || startIsUnknown || k.nodeMayBeFull || k.node.backupRestored
+	if !maySkip && !k.w.exempts(limitReleaseWhileDown, !s.probed && k.cannotAskOldVersion(s)) {
 		k.w.violate("INV-39", "%s is updated without a surge pod, although the node has room for one", s.name)
 	}
 	s.surgeSkipped = true

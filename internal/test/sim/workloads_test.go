@@ -64,8 +64,6 @@ type workloads struct {
 // maxUnavailable, and a completed Job never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withWorkloads)
-	runSeed(t, t.Name(), 589465463, withWorkloads) // a pod becomes ready again while its update waits for the image
-	runSeed(t, t.Name(), 17916435, withWorkloads)  // the limit "update found late"
 }
 
 func withWorkloads(w *simulation, seed uint64) { w.workloads = newWorkloads(w, seed) }
@@ -236,7 +234,7 @@ func (u *workloads) onStart(c *container) {
 	if !neverReady(c.spec.Image) {
 		delete(u.foundLate, c.key.Name)
 	}
-	if !u.foundLate[c.key.Name] {
+	if !u.w.exempts(limitUpdateFoundLate, u.foundLate[c.key.Name]) {
 		u.checkBadVersionLimit(c)
 	}
 }
@@ -286,8 +284,8 @@ func (u *workloads) onStop(c *container) {
 	if sb := u.w.node.sandbox(c.SandboxID); sb == nil || !sb.Ready || c.run.probeResults.Readiness != pod.Passed {
 		return // it is down already
 	}
-	if slices.Contains(u.updatedWhileUnready, c.ID) {
-		return // the limit "recovery during a pull"
+	if u.w.exempts(limitRecoveryDuringPull, slices.Contains(u.updatedWhileUnready, c.ID)) {
+		return
 	}
 	if a := u.w.agent; a != nil {
 		if k := a.workers[c.uid]; k != nil && !k.deleting && imageOf(&k.pod().Spec) == c.spec.Image {
