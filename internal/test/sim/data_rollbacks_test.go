@@ -16,6 +16,8 @@ func TestDataRollbacks(t *testing.T) {
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).correctUnreadyRelease))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).crashBeforeCopy))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).failAfterRestore))
+	// A Job arrives between the old pod's stop and the copy. The planted fault claim-copy/job-starts-before-copy needs such a run.
+	runSeed(t, t.Name(), 3, withDataRound(t, (*dataRollbacks).releaseDuringJobs))
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {
