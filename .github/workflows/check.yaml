@@ -31,6 +31,12 @@ jobs:
       - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
         with:
           go-version-file: go.mod
+      # tools.mk installs shellcheck and actionlint from conda-forge.
+      - if: matrix.name == 'check'
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          micromamba-version: 2.9.0-0
+          init-shell: none
       # Without root, the tests that mount or run an agent need a user namespace, which Ubuntu restricts.
       - if: matrix.name == 'test'
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
