@@ -21,9 +21,14 @@ jobs:
         with:
           fetch-depth: 0 # the version counts the commits
           persist-credentials: false
+      # go.mod names the oldest patch that works, and go-version-file would install exactly that patch, without later security fixes.
+      - name: Select the newest patch of the Go version in go.mod
+        id: go
+        run: sed -n 's/^go /version=~/p' go.mod >> "$GITHUB_OUTPUT"
       - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
         with:
-          go-version-file: go.mod
+          go-version: ${{ steps.go.outputs.version }}
+          check-latest: true # otherwise an older patch in the runner's image would satisfy the range
           cache: false # a release must not depend on what another run has stored
       # The packages keep the version of every other build of this commit. With the bare tag, they would sort before earlier builds.
       - name: Check that the tag is the version of the code

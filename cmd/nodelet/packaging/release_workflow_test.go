@@ -50,19 +50,24 @@ func TestReleaseWorkflowAttachesThePackagesOfItsTag(t *testing.T) {
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
 		"cmd/nodelet/packaging/version.sh": {Data: script, Mode: 0o755},
 		"cmd/nodelet/version.go":           {Data: []byte("const release = \"1.2.30\"\n")},
+		"go.mod":                           {Data: []byte("module example\n\ngo 1.26.6\n")},
 	}))
 	t.Setenv("GIT_CONFIG_GLOBAL", "/dev/null")
 	command(t, "git", "init", "-q", dir)
 	command(t, "git", "-C", dir, "-c", "user.name=test", "-c", "user.email=test@example.invalid", "commit", "-qm", "first", "--allow-empty")
 	artifact := filepath.Join(dir, "bin", "packages")
+	outputs := filepath.Join(t.TempDir(), "outputs")
 
-	out, err := runReleaseJob(t, "build", dir, "TAG=v1.2.3")
+	out, err := runReleaseJob(t, "build", dir, "TAG=v1.2.3", "GITHUB_OUTPUT=/dev/null")
 	require.Error(t, err)
 	require.Contains(t, out, "The tag is v1.2.3, but the code is v1.2.30+1.g")
 	require.NoDirExists(t, artifact)
 
-	out, err = runReleaseJob(t, "build", dir, "TAG=v1.2.30")
+	out, err = runReleaseJob(t, "build", dir, "TAG=v1.2.30", "GITHUB_OUTPUT="+outputs)
 	require.NoError(t, err, out)
+	selected, err := os.ReadFile(outputs)
+	require.NoError(t, err)
+	require.Equal(t, "version=~1.26.6\n", string(selected), "setup-go must get a range that allows later patches")
 	for exists, verb := range map[string]string{"true": "upload", "false": "create"} {
 		out, err = runReleaseJob(t, "publish", artifact, "TAG=v1.2.30", "EXISTS="+exists)
 		require.NoError(t, err, out)
