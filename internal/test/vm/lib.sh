@@ -1,7 +1,9 @@
 # Helpers of the scripts in this directory. Set $packages and $result first: the steps are recorded in $result on exit.
+# A script that installs no package sets $build, the name of the build under test, instead of $packages.
 # shellcheck shell=bash
 : "${VM:?set it to a command prefix that runs commands on the machine, such as ssh root@HOST}"
-: "${packages:?}" "${result:?}"
+: "${result:?}"
+build=${build:-$(basename "${packages:?}"/nodelet_*_amd64.deb .deb)}
 wait_seconds=${PATIENCE:-300} # an emulated machine is slow
 began=$SECONDS title=
 
@@ -65,7 +67,7 @@ image() (
 	if (($#)); then { ldd /bin/sh "$@" 2>&1 || true; } | grep -o '/[^ ]*\.so[^ ]*' | sort -u | xargs cp -L --parents -t root; fi
 	tar -C root -cf layer.tar .
 	printf '{"os":"linux","architecture":"%s","config":{"Env":["PATH=/bin"],"Cmd":["sleep","2147483647"]},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
-		"$(dpkg --print-architecture)" "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
+		"$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')" "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
 	printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "$name" >manifest.json
 	tar -cf - manifest.json config.json layer.tar
 )
@@ -73,7 +75,7 @@ image() (
 finish() {
 	{
 		date +'%F'
-		basename "$packages"/nodelet_*_amd64.deb .deb
+		echo "$build"
 		echo "$machine"
 		cat "$result.new"
 		if [ "$title" != passed ]; then echo "failed:  $title"; fi
