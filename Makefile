@@ -321,11 +321,22 @@ endif
 		-focus '$(RUN)' -logs $(LOGS)-$(SPECS) -kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) \
 		-control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
 
-test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=disk, nfs, kubeadm or tune selects another script of internal/test/vm
-	internal/test/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
+VM_PACKAGE = $(if $(filter arm64,$(RUN)),package-arm64,package)
+test-vm: $(VM_PACKAGE) $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=arm64, disk, nfs, kubeadm or tune selects another script of internal/test/vm
+	internal/test/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/$(VM_PACKAGE) $(KUBERNETES_DIR)/bin
+
+# Only arm64.sh builds its own machine.
+ifeq ($(RUN),arm64)
+test-vm: PACKAGES := mmdebstrap qemu-system-arm e2fsprogs kmod cpio xz-utils
+test-vm: SERVERS :=
+test-vm: deps
+endif
+
+package-arm64: $(TOOLS)/nfpm
+	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/package-arm64 arm64
 
 RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
-	sim-seeds sim-faults test-conformance 'test-conformance SPECS=storage' test-vm
+	sim-seeds sim-faults test-conformance 'test-conformance SPECS=storage' test-vm 'test-vm RUN=arm64'
 test-release: ## run every test that has not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
@@ -375,7 +386,7 @@ record-apiserver: controlplane ## record the real API server's verdicts, with wh
 help:
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot demo-build build docs reference tree install uninstall package packages
+.PHONY: demo demo-down demo-hot demo-build build docs reference tree install uninstall package package-arm64 packages
 .PHONY: check fmt vet lint shellcheck actionlint arch compat surface api-baseline deadcode vulncheck lean
 .PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
 .PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden help
