@@ -42,16 +42,16 @@ func TestReadmeFiguresAreThoseOfTheBenchmark(t *testing.T) {
 
 func TestInstallationNamesTheTestedSystemsAndGo(t *testing.T) {
 	guide, _ := findGuide("installation")
-	releases := []string{"12", "13"}
-	for _, release := range releases {
-		result := readMarkdown(t, "../../internal/test/vm/debian-"+release+"-result.txt")
-		m := regexp.MustCompile(`_(\w+)\nDebian GNU/Linux (\d+) .* containerd (\d+\.\d+)`).FindSubmatch(result)
-		require.NotNil(t, m, release)
+	for _, system := range []string{"debian-12", "debian-13", "arm64"} {
+		result := readMarkdown(t, "../../internal/test/vm/"+system+"-result.txt")
+		require.NotContains(t, string(result), "failed:", system)
+		m := regexp.MustCompile(`(amd64|arm64)\)?\nDebian GNU/Linux (\d+) .* containerd (\d+\.\d+)`).FindSubmatch(result)
+		require.NotNil(t, m, system)
 		require.Contains(t, guide.Text, fmt.Sprintf("| Debian %s on %s, with its containerd %s |", m[2], m[1], m[3]))
 	}
 	goVersion := regexp.MustCompile(`(?m)^go (.*)`).FindSubmatch(readMarkdown(t, "../../go.mod"))[1]
 	for _, page := range []string{guide.Text, readme(t)} {
-		require.Contains(t, page, "nodelet is tested on Debian "+strings.Join(releases, " and ")+" on amd64")
+		require.Contains(t, page, "nodelet is tested on Debian 12 and 13 on amd64")
 		require.Contains(t, page, fmt.Sprintf("Go %s or later", goVersion))
 	}
 }
