@@ -160,7 +160,10 @@ func TestVerdictNamesOtherCrashes(t *testing.T) {
 }
 
 func TestVerdictWaitsForASecondRollback(t *testing.T) {
-	named := func(r agentapi.Rollout) agentapi.Rollout { r.Name = "api"; return r }
+	named := func(r agentapi.Rollout) agentapi.Rollout {
+		r.Name, r.Message = "api", strings.ReplaceAll(r.Message, "web-0", "api-0") // an equal message would become "see above"
+		return r
+	}
 	screen := waitScript{polls: [][]agentapi.Rollout{
 		{rolledBack(true), named(waitingFor("api-0", apps.Progress{Total: 1}))},
 		{rolledBack(false), named(rolledBack(true))},
