@@ -71,11 +71,7 @@ func restartableBuilds(plan *manifests.Plan, namespaceLabels map[string]map[stri
 	podsOf := map[objects.Ref][]*corev1.Pod{}
 	for i := range pods {
 		p := &pods[i]
-		owner, isOwned := apps.OwnerOf(p)
-		if !isOwned {
-			owner = objects.Ref{Kind: apis.KindPod, NamespacedName: pod.KeyOf(p)}
-		}
-		if p.DeletionTimestamp == nil && !pod.FromCluster(p) {
+		if owner := objects.OwnerOf(p); p.DeletionTimestamp == nil && !pod.FromCluster(p) {
 			podsOf[owner] = append(podsOf[owner], p)
 		}
 	}

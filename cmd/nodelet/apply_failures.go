@@ -22,11 +22,7 @@ func newInstalledRollouts(ctx context.Context, c *client.Client, manifestDir str
 		if err != nil || !sameFile(manifestDir, list.ManifestDir) {
 			return nil
 		}
-		byRef := map[manifests.Ref]agentapi.Rollout{}
-		for _, r := range list.Items {
-			byRef[manifests.NewRef(r.Kind, r.Namespace, r.Name)] = r
-		}
-		return byRef
+		return rolloutsByRef(list.Items)
 	})
 }
 

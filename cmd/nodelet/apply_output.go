@@ -14,7 +14,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
@@ -85,14 +84,11 @@ func publishedAddresses(services []agentapi.ServiceState, pods []corev1.Pod) map
 	for i := range pods {
 		p := &pods[i]
 		nodeIP = cmp.Or(nodeIP, p.Status.HostIP)
-		owner, isOwned := apps.OwnerOf(p)
-		if !isOwned {
-			owner = objects.RefOf(p)
-		}
+		owner := manifests.Ref(objects.OwnerOf(p))
 		for c := range pod.Containers(&p.Spec) {
 			for _, port := range c.Ports {
 				if port.HostPort != 0 {
-					add(manifests.Ref(owner), hostAddress(port.HostIP, p.Status.HostIP), port.HostPort, port.Protocol)
+					add(owner, hostAddress(port.HostIP, p.Status.HostIP), port.HostPort, port.Protocol)
 				}
 			}
 		}

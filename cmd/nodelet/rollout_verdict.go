@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // rollbackWait limits how long a verdict waits for the good revision. Without the wait, a working rollback would end with an outage.
@@ -35,9 +33,10 @@ func (w *rolloutWaiter) awaitRollbacks(ctx context.Context, began time.Time, tim
 		if err != nil || list.Pending != "" {
 			return false, err
 		}
+		states := rolloutsByRef(list.Items)
 		for _, r := range w.rollouts {
-			if i := slices.IndexFunc(list.Items, r.isSameRelease); i >= 0 {
-				r.observe(ctx, w.client, list.Items[i])
+			if state, found := states[r.ref]; found && r.isSameRelease(state) {
+				r.observe(ctx, w.client, state)
 			} else {
 				r.isReplaced = true
 			}
@@ -61,10 +60,10 @@ func (w *rolloutWaiter) announceRollbacks() (inProgress bool) {
 	return inProgress
 }
 
-// isSameRelease reports whether a state is a later state of the rollout, and keeps its verdict if it has one.
+// isSameRelease reports whether a later state of the rollout has the same revision, and still has a verdict if the rollout has failed.
 func (r *watchedRollout) isSameRelease(s agentapi.Rollout) bool {
 	keepsVerdict := !r.hasFailed() || s.Verdict != nil
-	return manifests.NewRef(s.Kind, s.Namespace, s.Name) == r.ref && s.Revision == r.state.Revision && keepsVerdict
+	return s.Revision == r.state.Revision && keepsVerdict
 }
 
 // crashesOfUnfinished returns an error with the log of each rollout that has crashed, but has not failed. Such a crash may be the cause

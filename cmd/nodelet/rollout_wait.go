@@ -99,10 +99,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	if list.Pending != "" {
 		return false, w.reportPending(list.Pending)
 	}
-	states := map[manifests.Ref]agentapi.Rollout{}
-	for _, s := range list.Items {
-		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
-	}
+	states := rolloutsByRef(list.Items)
 	if !w.synced {
 		w.watchDependents(list.Items) // a rollout that starts later has another cause
 		w.skipComplete(states)
@@ -124,6 +121,14 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	}
 	w.pendingReason = ""
 	return done || w.once || w.hasFailure(), err
+}
+
+func rolloutsByRef(all []agentapi.Rollout) map[manifests.Ref]agentapi.Rollout {
+	states := map[manifests.Ref]agentapi.Rollout{}
+	for _, s := range all {
+		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
+	}
+	return states
 }
 
 func (w *rolloutWaiter) hasFailure() bool {
