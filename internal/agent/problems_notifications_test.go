@@ -192,7 +192,8 @@ func TestPreviousVersionIsNotServingIfItsServiceHasMovedOn(t *testing.T) {
 			}}}
 			r.applyFor(3 * time.Minute)
 		}
-		require.Regexp(r, `^the application is down \(shop/service/front selects none of its ready pods\); release 2 `, r.cause(apps.ProblemReleaseFailed))
+		require.Regexp(r, `^the application is down \(shop/service/front selects none of its ready pods\); release 2 `,
+			r.cause(apps.ProblemReleaseFailed))
 		require.True(r, r.a.Problems()[0].Down)
 	})
 }

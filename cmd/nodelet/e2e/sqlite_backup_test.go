@@ -11,7 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
-// busyNotes is not root, and rewrites a database of 2 MB all the time. Each transaction adds a row, and sets the counter to the number of rows.
+// busyNotes is not root, and rewrites a database of 2 MB all the time. Each transaction adds a row, and sets the counter to the
+// number of rows.
 const busyNotes = `apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: notes}

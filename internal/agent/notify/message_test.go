@@ -28,7 +28,9 @@ func seemsOver(p agentapi.Problem) problems.Notice {
 
 var (
 	began  = time.Unix(0, 0)
-	outage = agentapi.Problem{Kind: apps.ProblemReleaseFailed, Object: "pod/a", Cause: "it is down", Remedy: "mend it", Since: began, Down: true}
+	outage = agentapi.Problem{
+		Kind: apps.ProblemReleaseFailed, Object: "pod/a", Cause: "it is down", Remedy: "mend it", Since: began, Down: true,
+	}
 	backup = agentapi.Problem{Kind: apps.ProblemJobFailed, Object: "job/b", Cause: "it has failed", Remedy: "see its log", Since: began}
 	disk   = agentapi.Problem{Kind: apps.ProblemPressure, Object: "node", Cause: "it is full", Remedy: "free it", Since: began}
 )

@@ -152,7 +152,8 @@ func (s *testCluster) startStandaloneShop() {
 		nodelet apply --name shop -f /root/shop.yaml --wait --timeout %s
 		nodelet exec db-0 -- psql -U postgres shop -c 'create table orders (id serial)'
 		echo '---
-{apiVersion: v1, kind: Secret, metadata: {name: generated}, stringData: {password: rendered-again}}' >> /root/shop.yaml`, s.password, waitTimeout)
+{apiVersion: v1, kind: Secret, metadata: {name: generated}, stringData: {password: rendered-again}}' >> /root/shop.yaml`,
+		s.password, waitTimeout)
 }
 
 func (s *testCluster) startStandalone() {
