@@ -2,7 +2,7 @@
 # build.sh DIR [COMPONENT] builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules
 # into DIR, or only coredns or one component of Kubernetes. It skips the programs that exist.
 set -euo pipefail
-kubernetes=v1.37.2 coredns=v1.14.6
+kubernetes=v1.37.3 coredns=v1.14.6
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "$1/module"
 cd "$1/module"
