@@ -10,7 +10,9 @@ license: Apache-2.0
 description: |
   Run Kubernetes Pods on one machine, without a control plane
   nodelet keeps the Pods of a manifest directory running through containerd. It
-  restarts what ends, updates what changes, and says why a pod waits.
+  restarts what ends, updates what changes, and says why a pod waits. If a
+  release crashes or never becomes ready, nodelet rolls back to the previous
+  version, and can notify you.
 contents:
   - {src: "${TREE}/usr", dst: /usr, type: tree, expand: true}
   - {src: "${TREE}/var", dst: /var, type: tree, expand: true}
