@@ -320,7 +320,7 @@ func (r *releases) disturbRuntime() {
 	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0.03, 0.1}), pick(w, []float64{0, 0.5, 1})
 	r.disturbedUntil = w.now + w.between(0, pick(w, []time.Duration{2 * time.Minute, trialPeriod}))
 	w.logf("until %v, calls fail at the rate %v, and events are lost at the rate %v", r.disturbedUntil, c.callRate, c.eventRate)
-	w.at(r.disturbedUntil, func() { c.on = w.now < r.disturbedUntil })
+	w.at(r.disturbedUntil, func() { c.on = c.on && w.now < r.disturbedUntil })
 }
 
 // publishUnderFaults publishes a release, sometimes with a new backend, and disturbs its first minutes.
