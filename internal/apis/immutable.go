@@ -112,7 +112,8 @@ func mountsVolume(spec *corev1.PodSpec, name string) bool {
 // name would generate for it.
 func isSingleReplicaClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
 	first := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
-	return apps.CountOrDefault(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+apps.PodName(set.Name, int(first))
+	generated := apps.ReplicaClaimName(v.Name, apps.PodName(set.Name, int(first)))
+	return apps.CountOrDefault(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == generated
 }
 
 func isSet(b *bool) bool { return b != nil && *b }

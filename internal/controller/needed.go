@@ -210,7 +210,7 @@ func (c *referenceCollector) addStoredSpec(user objects.Referrer, spec corev1.Po
 	}
 	if stateful, is := c.declared[owner].(*appsv1.StatefulSet); is {
 		for _, v := range spec.Volumes { // the revision is stored with the claims of one ordinal
-			if claim := v.PersistentVolumeClaim; claim != nil && claim.ClaimName == v.Name+"-"+spec.Hostname {
+			if claim := v.PersistentVolumeClaim; claim != nil && claim.ClaimName == apps.ReplicaClaimName(v.Name, spec.Hostname) {
 				spec.Volumes = c.addOrdinalClaims(user, stateful, v.Name, spec.Volumes)
 			}
 		}

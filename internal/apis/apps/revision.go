@@ -41,7 +41,7 @@ func withoutOrdinalFields(p *corev1.Pod) corev1.Pod {
 	shared.Spec.Volumes = slices.Clone(p.Spec.Volumes)
 	for i := range shared.Spec.Volumes {
 		volume := &shared.Spec.Volumes[i]
-		if claim := volume.PersistentVolumeClaim; claim != nil && claim.ClaimName == volume.Name+"-"+p.Spec.Hostname {
+		if claim := volume.PersistentVolumeClaim; claim != nil && claim.ClaimName == ReplicaClaimName(volume.Name, p.Spec.Hostname) {
 			volume.PersistentVolumeClaim = nil // from a volumeClaimTemplate
 		}
 	}
