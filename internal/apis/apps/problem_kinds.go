@@ -37,6 +37,7 @@ type problemKind struct {
 	ofObject bool
 }
 
+// problemKinds is in the order in which the warning about an unknown kind lists the kinds, which is not the order of their ranks.
 func problemKinds() []problemKind {
 	return []problemKind{
 		{name: ProblemUnavailable, rank: 50, ofObject: true},

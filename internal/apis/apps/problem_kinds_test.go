@@ -24,3 +24,14 @@ func TestEveryKindOfProblemHasARowAndIsInTheManual(t *testing.T) {
 		require.ElementsMatch(t, apps.ProblemKinds(), kinds, path)
 	}
 }
+
+// A row without a rank would be the most urgent problem.
+func TestEveryKindOfProblemHasItsOwnRank(t *testing.T) {
+	kindOfRank := map[int]string{}
+	for _, kind := range apps.ProblemKinds() {
+		rank := apps.ProblemRank(kind)
+		require.Positive(t, rank, kind)
+		require.Empty(t, kindOfRank[rank], "%s has the same rank", kind)
+		kindOfRank[rank] = kind
+	}
+}
