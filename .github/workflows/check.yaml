@@ -28,9 +28,16 @@ jobs:
         with:
           fetch-depth: 0 # the version counts the commits
           persist-credentials: false
+      # The checks and tests use the oldest patch that go.mod allows. The scan uses the newest patch, as the release does.
+      - name: Select the version of Go
+        id: go
+        env:
+          RANGE: ${{ matrix.name == 'vulnerabilities' && '~' || '' }}
+        run: sed -n "s/^go /version=$RANGE/p" go.mod >> "$GITHUB_OUTPUT"
       - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
         with:
-          go-version-file: go.mod
+          go-version: ${{ steps.go.outputs.version }}
+          check-latest: true
       # tools.mk installs shellcheck and actionlint from conda-forge.
       - if: matrix.name == 'check'
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
