@@ -21,7 +21,7 @@ import (
 // An agent that cannot use its state file still reports, and refuses every other route with its reason.
 func TestEveryRouteOfAnAgentWithoutState(t *testing.T) {
 	request := serveStartupError(t, errors.New("the state file is too new"))
-	reports := regexp.MustCompile(`^GET /(healthz|livez|metrics|pods|events|status|sidecarsets|services$)`)
+	reports := regexp.MustCompile(`^GET /((healthz|metrics)(/.*)?|livez|pods|events|status|sidecarsets|services)$`)
 	routes := grepFiles(t, surfaceFile, `route socket (.+)`)
 	require.NotEmpty(t, routes)
 	for _, route := range routes {

@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// StubAgent stands in for the agent when the state file has an unsupported format. It leaves the pods untouched and
+// StubAgent runs instead of the agent when the state file has an unsupported format. It leaves the pods untouched and
 // only reports the reason.
 type StubAgent struct {
 	cause     error
