@@ -46,7 +46,7 @@ func (t *oracle) checkDecisionPersisted(k *worker, a plan.Action) {
 	}
 }
 
-// withdrewStop is the exception for the limit "withdrawn stop". It reports whether the worker has dropped its decision to replace a
+// withdrewStop is the exemption for the limit "withdrawn stop". It reports whether the worker has dropped its decision to replace a
 // running container after a failed flush, and the store's own retry has written that decision nevertheless.
 func (k *worker) withdrewStop(decided, stored pod.ContainerRecord) bool {
 	return k.diskFailed && decided.Replacing == "" && stored.Replacing == decided.Running
@@ -238,6 +238,8 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		return
 	}
 	if w.lastCounted == last {
+		// The restart after this run has failed to start so far. A spec change since then resets the back-off too.
+		w.uncertain = w.uncertain || p.specChangedAt[a.Container] >= last.startedAt
 		return
 	}
 	if runs := p.runsOf(a.Container); len(runs) > 1 && runs[len(runs)-2] != w.lastCounted {

@@ -17,6 +17,7 @@ import (
 // operations that package lifecycle selects. It checks INV-33, INV-34 and INV-35. See TestSimulator.
 func TestCSI(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withCSI)
+	runSeed(t, t.Name(), 109380127, withCSI) // the image changes after a failed start, which resets the back-off
 }
 
 func withCSI(w *simulation, _ uint64) {
