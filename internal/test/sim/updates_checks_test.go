@@ -244,6 +244,9 @@ func (k *updateChecks) onExit(c *container) {
 	if !c.run.selfExited || k.w.agent == nil || k.w.oracle.pod(c.uid).faultsUntil >= k.w.now {
 		return
 	}
+	if worker := k.w.agent.workers[c.uid]; worker != nil && worker.deleting {
+		return // a terminating pod no longer counts against its revision
+	}
 	if !k.otherWorkloadMayBeStarting(c) {
 		k.crashes = append(k.crashes, c.run)
 	} else if s := k.workloadOf(c.key.Name); s == k.app && k.w.now < s.retryEndsBy {

@@ -33,6 +33,8 @@ func TestUpdates(t *testing.T) {
 	runSeed(t, t.Name(), 712653447, withUpdates(t))
 	// A scale-down deletes a pod before the agent has seen its third crash.
 	runSeed(t, t.Name(), 17916480, withUpdates(t))
+	// The third crash comes while a scale-down is deleting the pod.
+	runSeed(t, t.Name(), 109380191, withUpdates(t))
 	// A revert needs an image that was pulled for an earlier update, and has been collected since.
 	runSeed(t, t.Name(), 17916543, withUpdates(t))
 	runSeed(t, t.Name(), 17916438, withUpdates(t))
