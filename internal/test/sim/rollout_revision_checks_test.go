@@ -253,20 +253,23 @@ func (r *rollouts) createdWithBrokenSidecar(p *rolloutPod) bool {
 	return false
 }
 
-// failedSidecarTrialByItself is the exception for the limit "blamed sidecar" of INV-21. It reports whether a pod's application
-// keeps exiting, and the pod was created with the newest version of a SidecarSet that has announced a rollback.
+// failedSidecarTrialByItself is the exemption for the limit "blamed sidecar" of INV-21. It reports whether a pod's application
+// or native sidecar keeps exiting, and the pod was created with the newest version of a SidecarSet that has announced a rollback.
 func (r *rollouts) failedSidecarTrialByItself(p *rolloutPod) bool {
 	keepsExiting := func(c corev1.Container) bool { return !runScriptFor(&c, len(c.Args)).forever }
+	sidecarKeepsExiting := func(c corev1.Container) bool { return pod.IsSidecar(&c) && keepsExiting(c) }
 	isBlamed := func(s *desiredSet) bool {
 		postponed, announced := r.postponed[s.name]
 		initial := p.history(s.name).initial
 		createdWithNewest := initial != nil && sameContainers(initial, r.delivered[s.name])
 		return announced && !postponed && createdWithNewest
 	}
-	return slices.ContainsFunc(p.submitted.Spec.Containers, keepsExiting) && slices.ContainsFunc(r.sets, isBlamed)
+	spec := &p.submitted.Spec
+	failsByItself := slices.ContainsFunc(spec.Containers, keepsExiting) || slices.ContainsFunc(spec.InitContainers, sidecarKeepsExiting)
+	return failsByItself && slices.ContainsFunc(r.sets, isBlamed)
 }
 
-// cannotReturnUnderNotUpdate is the exception for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
+// cannotReturnUnderNotUpdate is the exemption for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
 // upgrade has taken a pod back to its first revision, with which it has never been available, and the set has announced a rollback
 // that its strategy forbids in place.
 func (r *rollouts) cannotReturnUnderNotUpdate(p *rolloutPod) bool {
@@ -278,7 +281,7 @@ func (r *rollouts) cannotReturnUnderNotUpdate(p *rolloutPod) bool {
 	})
 }
 
-// repeatsReturn is the exception for the limit "endless return". It reports whether a pod that keeps restarting all its containers
+// repeatsReturn is the exemption for the limit "endless return". It reports whether a pod that keeps restarting all its containers
 // has failed to return to the good revision, and tries again.
 func (r *rollouts) repeatsReturn(p *rolloutPod, s *desiredSet) bool {
 	h := p.history(s.name)

@@ -56,6 +56,7 @@ func TestRollouts(t *testing.T) {
 	runSeeds(t, defaultSeeds, withRollouts)
 	runSeed(t, t.Name(), 712653325, withRollouts) // a slow start delays the first good revision
 	runSeed(t, t.Name(), 712653391, withRollouts) // a new pod cannot pull its sidecar for a while, under NotUpdate
+	runSeed(t, t.Name(), 109380233, withRollouts) // a SidecarSet is blamed for the pod's own native sidecar
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions
 	runSeed(t, t.Name(), 17916562, withRollouts)  // the image of the good revision is gone, and cannot be pulled
 	// A hot upgrade fails and must not be repeated at once. The planted fault sidecarset/rolled-back-revision-retried needs such a run.

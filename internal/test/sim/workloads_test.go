@@ -239,7 +239,7 @@ func (u *workloads) onStart(c *container) {
 	}
 }
 
-// recordUpdatesFoundLate is the exception for the limit "update found late" of INV-32. It is called when a restarted agent gives
+// recordUpdatesFoundLate is the exemption for the limit "update found late" of INV-32. It is called when a restarted agent gives
 // a pod a bad version before the initial relist. The agent has then spent its budget without counting the other pods whose bad
 // update was never stored.
 func (u *workloads) recordUpdatesFoundLate(updatedPod string) {
