@@ -33,8 +33,9 @@ END
 step install the package as its guide shows
 example installation sh | sed 's/^apt install/& -y/; s/^nodelet setup/& --yes/' |
 	on 'cd /tmp && DEBIAN_FRONTEND=noninteractive bash -exc "$(cat)"'
-until_shows 'web +1/1 +Running' 'nodelet status'
-on 'nodelet delete pod/web'
+until_shows 'deployment/site +2/2 +Available' 'nodelet status'
+on 'rm /etc/nodelet/manifests/deployment.yaml'
+until_shows '^no pods' 'nodelet status'
 
 step reload the configuration as its guide shows
 example configuration yaml | on 'cat > /etc/nodelet/config.d/site.yaml'
