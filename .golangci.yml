@@ -21,7 +21,7 @@ linters:
     - errorlint # wrapped errors are compared with errors.Is
     - exhaustive # a switch over an enum names every value
     - fatcontext
-    - forbidigo # clocks in pure code, timers in simulated code, and reads without a limit
+    - forbidigo # timers in simulated code, and reads without a limit
     - funlen # functions of at most 70 lines
     - gochecknoglobals
     - gochecknoinits
@@ -87,12 +87,11 @@ linters:
           msg: simulated code must use its Scheduler, or a seed does not replay
         - pattern: ^context\.(TODO|WithoutCancel)$
           msg: pass the context on
-        - pattern: ^time\.(Now|Since|Until|Sleep|After|Tick|NewTimer|NewTicker)$
-          msg: the decision core takes now as an argument
         - pattern: ^((os|fs)\.ReadFile|os\.Root\.ReadFile|io\.ReadAll|json\.NewDecoder|bufio\.Reader\.Read(String|Bytes))$
           msg: who else writes it can make it endless, so read it with a limit, by internal/host/readlimit
     depguard:
       rules:
+        # The only list of the pure packages. The Makefile reads it, and so does make arch, which denies them goroutines and the clock.
         pure:
           list-mode: lax
           files:
@@ -136,6 +135,7 @@ linters:
             - "**/internal/podsync/*.go"
             - "**/internal/podsync/plan/*.go"
             - "**/internal/podsync/status/*.go"
+            - "**/internal/test/hotstates/*.go"
             - "**/podworkers/sidecars/*.go"
             - "**/runtime/convert/*.go"
             - "!**/*_test.go"
@@ -184,12 +184,9 @@ linters:
         - name: var-declaration
   exclusions:
     rules:
-      # Table tests are long and branch little; the clock is theirs to read.
+      # Table tests are long and branch little.
       - path: _test\.go$
         linters: [lll, funlen, cyclop, gocognit, gochecknoglobals, noctx, unparam]
-      - path: _test\.go$
-        linters: [forbidigo]
-        text: the decision core takes now
       - path: _test\.go$
         linters: [errcheck]
         source: '\.\(\*?\w+(\.\w+)?\)'
@@ -199,10 +196,6 @@ linters:
       # The reason of an exception stands behind the code.
       - linters: [lll]
         source: //nolint
-      # Only the pure packages are denied the clock.
-      - path-except: ^(docs|internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|controller(/[a-z]+)?|host/(backoff|criinfo|printable)|injection|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod(/(probetiming|values))?|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|podworkers/sidecars|runtime/convert|cmd/nodelet/internal/(markdown|top|wrap))/[^/]+$
-        linters: [forbidigo]
-        text: the decision core takes now
 
       # Only the packages that the simulator runs must use its Scheduler.
       - path-except: ^(podworkers|pleg|internal/agent/executor)/

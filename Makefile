@@ -87,8 +87,8 @@ demo-build:
 	@go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o '$(DEMO_DIR)/bin/' $(DEMO_PROGRAMS)
 
 # The unit tests compute while the others mostly wait, so all run at once, after their common packages are compiled.
-test: ## run the short unit and integration tests, or with FULL=1 all of them; as root, also four scenarios on containerd
-	@$(if $(MAY_ISOLATE),$(MAKE) deps,echo "==> the scenarios on containerd are skipped: they need root"; [ "$(CI)" != true ])
+test: ## run the short unit and integration tests, or with FULL=1 all of them; as root, also four scenarios on containerd, whose Debian packages it installs
+	@$(if $(MAY_ISOLATE),$(MAKE) smoke-deps,echo "==> the scenarios on containerd are skipped: they need root"; [ "$(CI)" != true ])
 	go list -export -test $(INTEGRATION) > /dev/null
 	@$(MAKE) -j3 unit test-integration $(if $(MAY_ISOLATE),smoke)
 
@@ -150,7 +150,7 @@ packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into
 
 ## Checks
 
-check: lint shellcheck actionlint arch compat deadcode lean ## check format, lint, scripts, workflows, architecture, compatibility, dead code and binary size
+check: lint shellcheck actionlint arch tidy deadcode lean ## check format, lint, scripts, workflows, architecture, go.mod, dead code and binary size
 
 fmt: $(TOOLS)/golangci-lint ## format the code
 	$(TOOLS)/golangci-lint fmt ./...
@@ -171,18 +171,12 @@ ARCH = ./internal/test/arch
 arch: ## check the import rule and the size limits
 	go test -count=1 $(ARCH)
 
-compat: $(TOOLS)/apidiff ## check that the Go API, commands, flags, configuration, routes and metrics only grow
-	internal/test/arch/apidiff.sh $(TOOLS)/apidiff
-	go test -count=1 ./cmd/nodelet -run '^TestSurface$$'
+tidy: ## check that go mod tidy would change nothing
+	go mod tidy -diff
 
-surface: ## add new commands, flags, configuration fields, routes and metrics to the checked-in list
-	go test -count=1 ./cmd/nodelet -run '^TestSurface$$' -rewrite
-
-api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make compat
-	internal/test/arch/apidiff.sh $(TOOLS)/apidiff $(VERSION)
-
+# Tests count as users only of the public packages and of test code. Shipped code in internal must be reachable from a program.
 deadcode: $(TOOLS)/deadcode ## find unreachable code
-	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
+	@found="$$($< -test ./... && $< -filter '^$(MODULE)/(.*/)?internal/' ./cmd/...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
 vulncheck: $(TOOLS)/govulncheck ## look up the code's dependencies in Go's vulnerability database, which needs a network
 	go run ./internal/test/vulncheck $(TOOLS)/govulncheck ./cmd/...
@@ -222,6 +216,11 @@ test test-integration test-race check tools: export GOGC = 400
 # Many packages mostly wait, so twice as many run as there are cores.
 unit:
 	$(GO_TEST) -p $$((2 * $$(nproc))) $(SHORT) $(UNIT)
+
+smoke-deps: PACKAGES := $(SMOKE_PACKAGES)
+smoke-deps: SERVERS := nginx
+smoke-deps: PURPOSE := the four scenarios on containerd
+smoke-deps: deps
 
 smoke:
 	TEST_CONTAINERD=debian $(GO_TEST) $(ISOLATED) -parallel 4 -run '^TestRealSmoke' ./cmd/nodelet/e2e
@@ -337,7 +336,7 @@ package-arm64: $(TOOLS)/nfpm
 
 RELEASE_TESTS ?= 'test FULL=1' 'test-race FULL=1' test-real 'test-real RUN=Soak SOAK=30m' test-kubeadm test-interop test-packages \
 	sim-seeds sim-faults test-conformance 'test-conformance SPECS=storage' test-vm 'test-vm RUN=arm64'
-test-release: ## run every test that has not yet passed on this code, as root; test-vm needs VM
+test-release: deps ## run every test that has not yet passed on this code, as root; test-vm needs VM
 	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
 record-kubelet: deps containerd controlplane ## record the kubelet's results for TestRealKubeletTable, as root
@@ -376,17 +375,17 @@ bench-alone: deps containerd build ## run the stages of bench that match RUN wit
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -run '$(RUN)' -baseline '$(BASELINE)'
 
 golden: ## rewrite the transcripts
-	go test ./internal/podsync/plan -count=1 -args -rewrite
+	go test ./internal/podsync/plan ./internal/controller/revision -count=1 -args -rewrite
 	go test ./runtime/convert -count=1 -rewrite
 
 .PHONY: record-apiserver
 record-apiserver: controlplane ## record the real API server's verdicts, with which the tests compare nodelet apply, as root
-	$(GO_TEST) $(ISOLATED) -run '^TestRealAPIServerVerdicts$$' ./cmd/nodelet -rewrite
+	$(GO_TEST) $(ISOLATED) -run '^TestRealAPIServerVerdicts$$' ./cmd/nodelet/internal/command/deploy -rewrite
 
 help:
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo demo-down demo-hot demo-build build docs reference tree install uninstall package package-arm64 packages
-.PHONY: check fmt vet lint shellcheck actionlint arch compat surface api-baseline deadcode vulncheck lean
-.PHONY: test unit smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
+.PHONY: check fmt vet lint shellcheck actionlint arch tidy deadcode vulncheck lean
+.PHONY: test unit smoke-deps smoke test-integration test-race test-real test-kubeadm test-interop test-packages suite test-conformance test-vm
 .PHONY: test-release record-kubelet record-releases sim-seeds sim-faults fuzz bench bench-alone golden help

@@ -2,7 +2,6 @@
 
 # Pinned tools. They are built from their own modules, or installed from conda-forge.
 GOLANGCI_VERSION   := v2.15.0
-APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
 DEADCODE_VERSION   := v0.52.0
 GOTESTSUM_VERSION  := v1.13.0
 VULNCHECK_VERSION  := v1.10.0
@@ -48,9 +47,11 @@ SUITE_DIR          := $(TOOLS)/conformance
 DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
 # Debian packages. The tests build images from PostgreSQL, Redis, nginx and HAProxy; liblua and libopentracing are HAProxy's.
-# The race detector needs gcc and libc6-dev.
-PACKAGES      := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base \
-                 postgresql redis-tools age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
+# The race detector needs gcc and libc6-dev. make test installs only SMOKE_PACKAGES, which the TestRealSmoke scenarios need.
+SMOKE_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 redis-tools
+PURPOSE       := the tests
+PACKAGES      := $(SMOKE_PACKAGES) systemd groff-base \
+                 postgresql age curl rsync xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev sqlite3 restic socat
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry
@@ -73,11 +74,18 @@ unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
 NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
 
+# $(call stamp,TOOL,VERSIONS) is a prerequisite for a tool whose path lacks a version. It is newer than the tool after any change of VERSIONS.
+stamp = $(TOOLS)/.versions/$(1)/$(subst $() ,_,$(subst =,-,$(2)))
+
+# The old stamp is removed, so that a return to its version also counts as a change.
+$(TOOLS)/.versions/%:
+	@rm -rf $(@D); mkdir -p $(@D); touch $@
+
 ## Tools
 
 deps: ## install the Debian packages that are missing
 	@missing=""; for p in $(PACKAGES); do dpkg-query -W -f='$${Status}' $$p 2>/dev/null | grep -q 'ok installed' || missing="$$missing $$p"; done; \
-	if [ -n "$$missing" ]; then echo "==> installing$$missing"; \
+	if [ -n "$$missing" ]; then echo "==> $(PURPOSE) need Debian packages; installing on this machine:$$missing"; \
 		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
 			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
@@ -102,7 +110,7 @@ $(PODMAN_DIR)/usr/bin/podman:
 $(DOCKER_DIR)/usr/sbin/dockerd:
 	@echo "==> unpacking Docker"; $(call unpack,docker.io,$(DOCKER_DIR))
 
-tools: $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
+tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum $(TOOLS)/critest containerd ## build the pinned tools
 tools: $(SHELLCHECK_BINARY) $(ACTIONLINT_BINARY)
 
 containerd: $(CONTAINERD_DIR)/ctr $(SHIM_STAMP) ## build the newer of the two containerd versions that the tests use
@@ -133,21 +141,33 @@ $(CRUN_BINARY):                    CONDA = crun=$(CRUN_VERSION)
 $(SHELLCHECK_BINARY):              CONDA = shellcheck=$(SHELLCHECK_VERSION)
 $(ACTIONLINT_BINARY):              CONDA = actionlint=$(ACTIONLINT_VERSION)
 
+$(KUBERNETES_DIR)/bin/etcd:        $(call stamp,controlplane,$(KUBERNETES_VERSION) $(ETCD_VERSION))
+$(KUBEADM_DIR)/bin/helm:           $(call stamp,helm,$(HELM_VERSION))
+$(TOOLS)/clients/bin/ntfy:         $(call stamp,clients,$(CLIENTS))
+$(TOOLS)/applications/bin/traefik: $(call stamp,applications,$(APPLICATIONS))
+
+# The tests take the newest control plane that they find, so no other version may remain.
+STALE :=
+$(KUBERNETES_DIR)/bin/etcd: STALE = $(TOOLS)/kubernetes-*
+
+# An installed file has the time of its package, which is older than the stamp.
 $(KUBERNETES_DIR)/bin/etcd $(KUBEADM_DIR)/bin/helm $(TOOLS)/clients/bin/ntfy $(TOOLS)/applications/bin/traefik \
 $(POSTGRES_OLD_DIR)/bin/postgres $(POSTGRES_NEW_DIR)/bin/postgres \
 $(CADDY_BINARY) $(COMPOSE_BINARY) $(CRUN_BINARY) $(SHELLCHECK_BINARY) $(ACTIONLINT_BINARY):
-	@command -v micromamba > /dev/null || { echo "install micromamba, or put the programs of these packages into $(@D): $(CONDA)"; exit 1; }
+	@command -v micromamba > /dev/null || { echo "install micromamba, or copy the programs of these packages into $(@D): $(CONDA)"; exit 1; }
+	rm -rf $(@D:/bin=) $(STALE)
 	micromamba create -q -y -p $(@D:/bin=) -c conda-forge $(CONDA)
+	@touch -c $@
 
 # $(call download,MODULE@VERSION) is the module's directory.
 download = "$$(go -C / mod download -json $(1) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"
 
 # The suite is a test binary, which `go install` cannot build.
-$(TOOLS)/critest:
+$(TOOLS)/critest: $(call stamp,critest,$(CRITEST_VERSION))
 	GOWORK=off go -C $(call download,sigs.k8s.io/cri-tools@$(CRITEST_VERSION)) test -c -vet=off -o $@ ./cmd/critest
 
 # `go install` builds no module that has replace lines, so it is built in a copy.
-$(TOOLS)/openkruise/manager:
+$(TOOLS)/openkruise/manager: $(call stamp,openkruise,$(OPENKRUISE_VERSION))
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D); mkdir -p $(TOOLS)
 	cp -r --no-preserve=mode $(call download,github.com/openkruise/kruise@$(OPENKRUISE_VERSION)) $(@D)
 	cd $(@D) && GOWORK=off go build -mod=mod -o manager .
@@ -155,22 +175,19 @@ $(TOOLS)/openkruise/manager:
 $(KUBE_ROUTER_BINARY):
 	GOBIN=$(@D) go install github.com/cloudnativelabs/kube-router/v2/cmd/kube-router@$(KUBE_ROUTER_VERSION)
 
-$(TOOLS)/golangci-lint:
+$(TOOLS)/golangci-lint: $(call stamp,golangci-lint,$(GOLANGCI_VERSION))
 	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 
-$(TOOLS)/apidiff:
-	GOBIN=$(TOOLS) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
-
-$(TOOLS)/deadcode:
+$(TOOLS)/deadcode: $(call stamp,deadcode,$(DEADCODE_VERSION))
 	GOBIN=$(TOOLS) go install golang.org/x/tools/cmd/deadcode@$(DEADCODE_VERSION)
 
-$(TOOLS)/govulncheck:
+$(TOOLS)/govulncheck: $(call stamp,govulncheck,$(VULNCHECK_VERSION))
 	GOBIN=$(TOOLS) go install golang.org/x/vuln/cmd/govulncheck@$(VULNCHECK_VERSION)
 
-$(TOOLS)/gotestsum:
+$(TOOLS)/gotestsum: $(call stamp,gotestsum,$(GOTESTSUM_VERSION))
 	GOBIN=$(TOOLS) go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 
-$(TOOLS)/nfpm:
+$(TOOLS)/nfpm: $(call stamp,nfpm,$(NFPM_VERSION))
 	GOBIN=$(TOOLS) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 .PHONY: deps tools containerd controlplane

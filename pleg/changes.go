@@ -13,12 +13,7 @@ import (
 type Change struct {
 	UID      types.UID
 	Observed PodStatus
-	// Events are the state transitions since the last Take, up to the newest 1024.
-	Events []Event
 }
-
-// maxEvents limits Change.Events while the consumer takes nothing.
-const maxEvents = 1024
 
 // Changes is the set of changed pods. It keeps the latest status of each pod, so a slow consumer never blocks the PLEG.
 type Changes struct {
@@ -76,8 +71,6 @@ func (c *Changes) putRelistSnapshot(l Listed) {
 
 func (c *Changes) put(change Change) {
 	c.mu.Lock()
-	events := slices.Concat(c.set[change.UID].Events, change.Events)
-	change.Events = events[max(0, len(events)-maxEvents):]
 	c.set[change.UID] = change
 	c.mu.Unlock()
 	c.signal()

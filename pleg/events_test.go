@@ -10,21 +10,17 @@ import (
 	"nodelet.dev/nodelet/pleg"
 )
 
-func TestChangeAccumulatesEvents(t *testing.T) {
+func TestChangeKeepsOnlyTheLatestStatus(t *testing.T) {
 	withPLEG(t, nil, func(g fixture) {
 		g.set("a", "sandbox=running")
 		g.settle()
-		for _, step := range [][]string{{"web=created"}, {"web=running"}, {"web=exited", "db=running"}, nil} {
+		for _, step := range [][]string{{"web=created"}, {"web=running"}, {"web=exited", "db=running"}} {
 			g.set("a", append(step, "sandbox=running")...)
 			time.Sleep(2 * time.Minute)
 		}
 		list := g.Changes().Take()
 		require.Len(g, list, 1)
-		var events []string
-		for _, e := range list[0].Events {
-			events = append(events, e.Name+" "+e.Kind.String())
-		}
-		require.Equal(g, []string{"web changed", "web started", "db started", "web died", "db died", "db removed", "web removed"}, events)
+		require.Equal(g, []string{"db=running", "sandbox=running", "web=exited"}, states(list[0].Observed))
 	})
 }
 

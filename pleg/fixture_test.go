@@ -188,7 +188,7 @@ type fixture struct {
 func withPLEG(t *testing.T, prepare func(*testRuntime, *pleg.Options), test func(fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m, o := newTestRuntime(t), pleg.Defaults()
+		m, o := newTestRuntime(t), pleg.Options{}
 		if prepare != nil {
 			prepare(m, &o)
 		}

@@ -85,8 +85,8 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 		heap.Push(&p.scheduled, in)
 	}
 
-	if events := DiffPod(in.uid, p.statuses[in.uid], status); len(events) > 0 {
-		p.changes.put(Change{UID: in.uid, Observed: status, Events: events})
+	if statesDiffer(p.statuses[in.uid], status) {
+		p.changes.put(Change{UID: in.uid, Observed: status})
 	}
 	p.setStatus(in.uid, status)
 }
@@ -107,7 +107,7 @@ func (p *PLEG) handleFetchedStatus(uid types.UID, status PodStatus) {
 		}
 	}
 	for i := range status.Containers {
-		if kindOf(status.Containers[i].State) == Changed { // created, or in an unknown state
+		if state := status.Containers[i].State; state == pod.StateCreated || state == pod.StateUnknown {
 			return
 		}
 	}

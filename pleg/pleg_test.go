@@ -450,7 +450,7 @@ func TestChangesKeepTheNewest(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pleg.NewEvented(newTestRuntime(t), pleg.Defaults())
+		p := pleg.NewEvented(newTestRuntime(t), pleg.Options{})
 		require.EqualError(t, p.Check(time.Now()), "pleg has not listed the pods yet")
 	})
 	withPLEG(t, func(m *testRuntime, _ *pleg.Options) { m.noStream, m.listErr = true, errors.New("connection refused") }, func(g fixture) {

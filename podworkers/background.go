@@ -15,7 +15,7 @@ import (
 // be inspected.
 const preStopSlack = time.Second
 
-// backgroundState tracks image pulls, hooks and graceful stops. These tasks keep running after the sync that started them.
+// backgroundState tracks image pulls, hooks, graceful stops and searches. These tasks keep running after the sync that started them.
 type backgroundState struct {
 	desired    []*task // the tasks that the last sync queued and that have not completed
 	running    []*runningTask
@@ -35,12 +35,17 @@ func (t *task) sameTarget(other *task) bool {
 	return t.Op == other.Op && t.Container == other.Container && (t.Op == plan.OpPullImage || t.ID == other.ID)
 }
 
+// leavesContainersAlone reports whether a task is a pull or a search. Such a task needs no flush, and can be abandoned at any time.
+func (t *task) leavesContainersAlone() bool {
+	return t.Op == plan.OpPullImage || t.Op == plan.OpSearchForTrace
+}
+
 // syncBackground cancels the tasks that are no longer desired and starts the desired tasks that are not running.
 func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 	w.background.desired = desired
 	for _, t := range w.background.running {
 		switch i := slices.IndexFunc(desired, t.sameTarget); {
-		case i < 0, t.Op == plan.OpPullImage && t.Action != desired[i].Action:
+		case i < 0, t.leavesContainersAlone() && t.Action != desired[i].Action:
 			t.obsolete = true
 			t.cancel()
 		case t.Op == plan.OpStopContainer && t.deadline.Until(w.now) > time.Duration(desired[i].GraceSeconds+1)*time.Second:
@@ -58,7 +63,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 func (w *podWorker) startBackground(ctx context.Context) {
 	for _, t := range w.background.desired {
 		running := slices.ContainsFunc(w.background.running, func(r *runningTask) bool { return r.sameTarget(t) })
-		if !running && (t.Op == plan.OpPullImage || w.mayActWithoutFlush()) {
+		if !running && (t.leavesContainersAlone() || w.mayActWithoutFlush()) {
 			w.startTask(ctx, t)
 		}
 	}
@@ -74,7 +79,7 @@ func (w *podWorker) startTask(ctx context.Context, queued *task) {
 		ctx, t.cancel = context.WithCancel(ctx)
 	}
 	done := func([]ActionResult) {}
-	if t.Op != plan.OpPullImage {
+	if !t.leavesContainersAlone() {
 		w.background.started[t.ID] = true
 		ctx, done = w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.podState.Phase, Actions: []Action{t.Action}, Background: true})
 	}
@@ -102,7 +107,7 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 		err = b.countStop(t.ID)
 	}
 	interrupted := w.exiting && pod.ClassOf(err) == pod.ClassCancelled
-	if t.obsolete && (interrupted || t.Op == plan.OpPullImage) {
+	if t.obsolete && (interrupted || t.leavesContainersAlone()) {
 		return
 	}
 	if interrupted {
@@ -115,7 +120,7 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	if w.exiting && t.Op == plan.OpPreStop && !t.obsolete { // only the next agent can deliver the stop signal
 		w.podState = plan.PostponeGracePeriod(w.podState, t.Container)
 	}
-	result := ActionResult{Action: t.Action, Err: err, Image: t.image.Ref}
+	result := t.result(err)
 	w.podState = plan.ApplyResults(w.podState, []ActionResult{result}, w.config.Limits(), w.now)
 	if t.Op == plan.OpPullImage && err == nil {
 		w.recordEvent(pulledEvent(t.Action, t.image))
@@ -140,9 +145,9 @@ func (b *backgroundState) countStop(id string) error {
 	return pod.Errorf(pod.ClassDeadline, "", "container %s is still running although the container runtime reported it stopped", id)
 }
 
-func (b *backgroundState) cancelPulls() {
+func (b *backgroundState) cancelPullsAndSearches() {
 	for _, t := range b.running {
-		if t.Op == plan.OpPullImage {
+		if t.leavesContainersAlone() {
 			t.cancel()
 		}
 	}

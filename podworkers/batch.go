@@ -131,11 +131,11 @@ func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult
 	parallel := make([]ActionResult, len(s.parallel))
 	group := sched.NewGroup(s.config.Scheduler)
 	for i, t := range s.parallel {
-		group.Go(func() { parallel[i] = ActionResult{Action: t.Action, Err: t.run(ctx)} })
+		group.Go(func() { parallel[i] = t.result(t.run(ctx)) })
 	}
 	results := make([]ActionResult, 0, len(planned))
 	for _, t := range s.sequential {
-		results = append(results, ActionResult{Action: t.Action, Err: t.run(ctx)})
+		results = append(results, t.result(t.run(ctx)))
 	}
 	group.Wait()
 	results = append(results, parallel...)

@@ -23,7 +23,7 @@ import (
 //	no eviction        ephemeral-storage, and the sizeLimit of an emptyDir on disk
 //	no API, Services   serviceAccountName, automountServiceAccountToken, readinessGates, the DNS name of a subdomain
 //	no pull secrets    imagePullSecrets; see Credentials in [runtime.Options]
-//	annotations        nodelet.dev/stopped, pull-fallback and, without Settings.Uses, restart-on-change
+//	annotations        nodelet.dev/stopped, pull-fallback and, without Uses, restart-on-change
 //
 // Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets the IgnoredField warning.
 // runtimeClassName needs RuntimeHandler, hostUsers needs Users, and a local seccomp profile must exist (see
@@ -33,7 +33,6 @@ import (
 // images are never removed. To remove an older instance of a container, find its ID in [Report].Observed, and call
 // [runtime.Client.RemoveContainer].
 type Config struct {
-	Settings
 	// Runtime must be or embed a [runtime.Client], unless Now, Prober, Hooks, Volumes and Messages are all set. A wrapper
 	// that does not embed its client should forward SetDefaultOwner and Adopt. Otherwise the client gets no default owner,
 	// and does not adopt the pods that the program created before it had an owner.
@@ -70,6 +69,21 @@ type Config struct {
 	// Sink defaults to logging events.
 	Sink Sink
 
+	// RuntimeName is the scheme of container IDs in a status. The default is "containerd".
+	RuntimeName string
+	// HostIPs returns the node's addresses, primary first. It defaults to Node.HostIPs in [runtime.Options], and then to the detected
+	// addresses. Like Limits and Uses, it must be safe for concurrent use, and must not block.
+	HostIPs func() []string
+	// Limits returns the back-off periods, which default to the kubelet's.
+	Limits func() Limits
+	// Uses, if set, enables the annotation nodelet.dev/restart-on-change. It returns [convert.UsesKey.Hash] of the container, with the
+	// UsesKey of [runtime.Options] and the result of [runtime.Client.Objects].
+	Uses func(p *corev1.Pod, container, runningHash string) string
+
+	// Traces serves the rollbacks of the nodelet agent. Other programs leave it unset.
+	Traces Traces
+	// Plan replaces the planner in nodelet's simulator.
+	Plan Planner
 	// Now defaults to the node's wall and boot clocks.
 	Now func() Timestamp
 	// Scheduler defaults to the Go runtime.
@@ -91,9 +105,6 @@ func (c *Config) setDefaults() {
 	if c.Limits == nil {
 		c.Limits = plan.DefaultLimits
 	}
-	if c.CurrentHostIPs == nil {
-		c.CurrentHostIPs = func() []string { return c.HostIPs }
-	}
 	if c.OnBatch == nil {
 		c.OnBatch = func(ctx context.Context, _ Batch) (context.Context, func([]ActionResult)) {
 			return ctx, func([]ActionResult) {}
@@ -105,9 +116,13 @@ func (c *Config) setDefaults() {
 	if c.Sink == nil {
 		c.Sink = logSink{}
 	}
+	if c.Traces == nil {
+		c.Traces = unknownTraces{}
+	}
 	if c.Scheduler == nil {
 		c.Scheduler = sched.Real{}
 	}
+	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
 	c.InspectTimeout = cmp.Or(c.InspectTimeout, 2*time.Minute)
 }
 

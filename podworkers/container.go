@@ -38,10 +38,13 @@ func (s *podSync) startContainers(actions []Action) {
 	}
 }
 
-// killContainers advances each container by one stage: run the preStop hook, stop, kill if stopping fails, remove.
+// killContainers advances each container by one stage: run the preStop hook, stop, kill if stopping fails, remove. Before a
+// rollback, a search comes before and after the stop.
 func (s *podSync) killContainers(actions []Action) {
 	for _, a := range actions {
 		switch a.Op {
+		case plan.OpSearchForTrace:
+			s.searchForTrace(a)
 		case plan.OpPreStop:
 			s.inBackground(a, s.runHook)
 		case plan.OpStopContainer:
@@ -168,7 +171,7 @@ func (s *podSync) removeContainer(ctx context.Context, a Action) error {
 
 // runHook runs a postStart or preStop hook.
 func (s *podSync) runHook(ctx context.Context, a Action) error {
-	r := HookRequest{Pod: s.pod, ContainerID: a.ID, Address: plan.Address(s.pod, &s.podState, s.config.CurrentHostIPs())}
+	r := HookRequest{Pod: s.pod, ContainerID: a.ID, Address: plan.Address(s.pod, &s.podState, s.config.HostIPs())}
 	if r.Container, _ = pod.Find(&s.pod.Spec, a.Container); r.Container == nil {
 		r.Container = &corev1.Container{Name: a.Container}
 	}

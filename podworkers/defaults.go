@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node"
@@ -20,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/probes"
+	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -40,7 +40,9 @@ type defaults struct {
 type nodeRuntime interface {
 	probes.Execer
 	SetNodeDefaults(defaults convert.Node)
-	Node() (convert.Node, error)
+	Node() convert.Node
+	Objects() convert.Objects
+	CheckSandbox(r runtime.SandboxRequest) []convert.Warning
 	SubPaths(p *corev1.Pod, container string, podIPs []string) ([]string, error)
 }
 
@@ -56,6 +58,9 @@ func (d *defaults) open(ctx context.Context, c *Config) error {
 		if err := d.openNode(ctx, c); err != nil {
 			return err
 		}
+	}
+	if c.HostIPs == nil {
+		c.HostIPs = func() []string { return nil }
 	}
 	if c.Ports == nil {
 		c.Ports = network.NewHostPorts()
@@ -88,17 +93,18 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 			return err
 		}
 	}
+	nodeDefaults := convert.Node{Name: machine.Name, Allocatable: machine.Allocatable, MinOOMScoreAdj: machine.MinOOMScoreAdj}
+	if c.HostIPs != nil {
+		nodeDefaults.HostIPs = c.HostIPs()
+	} else {
+		nodeDefaults.HostIPs = hostnet.ReadAddresses().NodeIPs
+	}
+	client.SetNodeDefaults(nodeDefaults)
+	info := client.Node()
+	d.nodeName = info.Name
 	if c.HostIPs == nil {
-		c.HostIPs = hostnet.ReadAddresses().NodeIPs
+		c.HostIPs = func() []string { return info.HostIPs }
 	}
-	client.SetNodeDefaults(convert.Node{
-		Name: machine.Name, HostIPs: c.HostIPs, Allocatable: machine.Allocatable, MinOOMScoreAdj: machine.MinOOMScoreAdj,
-	})
-	info, err := client.Node()
-	if err != nil {
-		return err
-	}
-	d.nodeName, c.HostIPs = info.Name, info.HostIPs
 	if c.Now == nil {
 		clock, err := node.NewClock(machine.BootID)
 		if err != nil {
@@ -116,7 +122,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 		c.Hooks = &HookRunner{Execer: client, Event: c.Sink.Event}
 	}
 	manager := volumes.New(volumes.Options{
-		Root: c.RootDir, Objects: objectsOf(client), MemoryBytes: info.Allocatable.Memory().Value(),
+		Root: c.RootDir, Objects: volumeObjects{client.Objects()}, MemoryBytes: info.Allocatable.Memory().Value(),
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, info)
 		},
@@ -137,16 +143,6 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 type volumeObjects struct{ convert.Objects }
 
 func (volumeObjects) Claim(pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) { return nil, false }
-
-// objectSource is an optional method of the runtime, which [runtime.Client] has.
-type objectSource interface{ Objects() convert.Objects }
-
-func objectsOf(client nodeRuntime) volumes.Objects {
-	if source, ok := client.(objectSource); ok {
-		return volumeObjects{source.Objects()}
-	}
-	return objects.NewCache()
-}
 
 // storedPods returns the pods of the default state file, or nil if the caller provided the store.
 func (d *defaults) storedPods() []pod.Instance {

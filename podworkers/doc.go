@@ -1,6 +1,7 @@
 // Package podworkers runs one worker per pod, which syncs the pod's containers with its spec. With packages runtime, pleg and probes it
 // forms a complete pod engine, and package sidecars injects SidecarSets. The example follows one pod through its life, cmd/miniagent is
-// a complete small agent, and docs/embedding.md shows how to depend on the module. [Config] says what works without the nodelet agent.
+// a complete small agent, and docs/embedding.md shows how to depend on the module. Only the names in that agent and on that page are
+// stable; the rest of the API can change in any version. [Config] says what works without the nodelet agent.
 //
 // A sync loop passes desired pods and PLEG events to [Workers], and takes the resulting statuses. Each worker
 // coalesces its updates and calls SyncPod (syncpod.go), which differs from the kubelet's in three ways:

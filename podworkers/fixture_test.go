@@ -63,8 +63,7 @@ func newFixture(t *testing.T, m *testRuntime) *fixture {
 	}
 	b.config = podworkers.Config{
 		Volumes: b.volumes, Messages: b.volumes, Hooks: m, Ports: b.ports, Store: b.disk, Sink: b.sink, Now: b.now,
-		Settings: podworkers.Settings{Limits: b.limits, HostIPs: []string{"192.0.2.1"}, RuntimeName: "containerd"},
-		Prober:   b.prober,
+		Prober: b.prober, Limits: b.limits, HostIPs: func() []string { return []string{"192.0.2.1"} },
 	}
 	return b
 }
@@ -256,6 +255,14 @@ func (h *ports) Claim(_ context.Context, p *corev1.Pod) error {
 		h.holders[port.Port] = p.UID
 	}
 	return nil
+}
+
+func (h *ports) Adopt(p *corev1.Pod) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, port := range pod.HostPorts(&p.Spec) {
+		h.holders[port.Port] = p.UID
+	}
 }
 
 func (h *ports) Release(uid types.UID) {

@@ -20,12 +20,7 @@ const reasonIgnoredField = "IgnoredField"
 type limitations struct {
 	client         nodeRuntime
 	defaultVolumes bool
-	hashesValues   bool // Settings.Uses is set
-}
-
-// sandboxChecker is an optional method of the runtime, which [runtime.Client] has.
-type sandboxChecker interface {
-	CheckSandbox(r runtime.SandboxRequest) []convert.Warning
+	hashesValues   bool // Config.Uses is set
 }
 
 // warnings returns the events for the fields of a defaulted pod that have no effect. It reads resolv.conf.
@@ -45,11 +40,9 @@ func (l limitations) warnings(p *corev1.Pod) (out []Event) {
 	for _, f := range apis.IgnoredFields(p) {
 		out = append(out, warningEvent("", f.Reason, f.Message))
 	}
-	if checker, ok := l.client.(sandboxChecker); ok {
-		for _, w := range checker.CheckSandbox(runtime.SandboxRequest{Pod: p}) {
-			if w.Reason != convert.ReasonMissingClusterDNS { // the default dnsPolicy would cause this warning for every pod
-				out = append(out, warningEvent("", w.Reason, w.Message))
-			}
+	for _, w := range l.client.CheckSandbox(runtime.SandboxRequest{Pod: p}) {
+		if w.Reason != convert.ReasonMissingClusterDNS { // the default dnsPolicy would cause this warning for every pod
+			out = append(out, warningEvent("", w.Reason, w.Message))
 		}
 	}
 	return out
@@ -110,19 +103,17 @@ func ignoredResources(p *corev1.Pod) (m fieldMessages) {
 
 // missingDependencies lists the fields that would work with other options.
 func (l limitations) missingDependencies(p *corev1.Pod) (m fieldMessages) {
-	if node, err := l.client.Node(); err == nil && p.Spec.DNSPolicy != corev1.DNSNone {
+	if p.Spec.DNSPolicy != corev1.DNSNone {
+		node := l.client.Node()
 		dns, _, _ := convert.DNS(p, node)
 		m.addIf(node.ResolvConf == convert.NoResolvConf && slices.Contains(dns.GetServers(), "127.0.0.1"), "spec.dnsPolicy",
 			"Options.ResolvConf is empty, so the pod gets none of the node's nameservers")
 	}
-	m.addIf(!l.hashesValues && len(pod.RestartsOnChange(p)) > 0, annotationPath(pod.RestartOnChangeAnnotation), "Settings.Uses is nil")
-	_, hasObjects := l.client.(objectSource)
+	m.addIf(!l.hashesValues && len(pod.RestartsOnChange(p)) > 0, annotationPath(pod.RestartOnChangeAnnotation), "Config.Uses is nil")
 	for i, v := range p.Spec.Volumes {
 		path := fmt.Sprintf("spec.volumes[%d]", i)
 		m.addIf(l.defaultVolumes && v.PersistentVolumeClaim != nil, path+".persistentVolumeClaim",
 			"the default volumes have no claims, so a pod that mounts one waits")
-		m.addIf(l.defaultVolumes && !hasObjects && (v.ConfigMap != nil || v.Secret != nil || v.Projected != nil), path,
-			"Config.Runtime has no method Objects, so the volume gets no ConfigMap or Secret")
 	}
 	return m
 }

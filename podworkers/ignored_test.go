@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -111,6 +112,39 @@ var agentFields = []struct{ field, pod, want string }{
 	{"SeccompProfile.localhostProfile", "spec: {securityContext: {seccompProfile: {type: Localhost, localhostProfile: a.json}}}", "seccomp profile a.json does not exist"},
 }
 
+// supportedPodFields returns the fields that a local pod may use, each as TYPE.FIELD. It descends only into the fields in enter.
+func supportedPodFields(t *testing.T, enter map[string]bool) []string {
+	t.Helper()
+	rows, err := apis.Explain("Pod") // a field precedes its descendants
+	require.NoError(t, err)
+	entered := map[string]reflect.Type{"": reflect.TypeFor[corev1.Pod]()} // by path, with a trailing dot
+	found := map[string]bool{}
+	for _, row := range rows {
+		split := strings.LastIndex(row.Field, ".") + 1
+		parent, name := entered[row.Field[:split]], strings.TrimSuffix(row.Field[split:], "[]")
+		if parent == nil || row.Support != apis.SupportHonoured {
+			continue
+		}
+		field := parent.Name() + "." + name
+		found[field] = true
+		if enter[field] {
+			entered[row.Field+"."] = elementType(parent, name)
+		}
+	}
+	return slices.Collect(maps.Keys(found))
+}
+
+// elementType returns the type of the field with a JSON name, without pointers and slices.
+func elementType(parent reflect.Type, jsonName string) reflect.Type {
+	fields := reflect.VisibleFields(parent)
+	i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return strings.HasPrefix(f.Tag.Get("json")+",", jsonName+",") })
+	typ := fields[i].Type
+	for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice {
+		typ = typ.Elem()
+	}
+	return typ
+}
+
 func TestEveryFieldWorksOrIsNamed(t *testing.T) {
 	listed := map[string]bool{}
 	for typ, names := range sharedFields {
@@ -122,7 +156,7 @@ func TestEveryFieldWorksOrIsNamed(t *testing.T) {
 	for _, f := range agentFields {
 		listed[f.field] = true
 	}
-	supported := apis.SupportedPodFields(func(field string) bool { return isShared[field] })
+	supported := supportedPodFields(t, isShared)
 	require.ElementsMatch(t, supported, slices.Collect(maps.Keys(listed)), "make a new field work with the defaults, or add it to ignored.go")
 }
 

@@ -32,7 +32,7 @@ type ownership struct {
 // the owner that is stored with them. Otherwise it derives the owner from RootDir, so that a program that has lost its state
 // file gets the same owner again and still finds its pods.
 func (w *Workers) claimOwner(hasStoredPods bool) error {
-	c, file := w.config(), w.defaults.store
+	c, file := w.config, w.defaults.store
 	client, ok := c.Runtime.(ownedRuntime)
 	if !ok {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Errors of [Workers.UpdatePod] and [Workers.ValidateUpdate], for use with [errors.Is].
+// Errors of [Workers.UpdatePod], for use with [errors.Is].
 var (
 	// ErrNeedsNewPod means that a valid change cannot be applied in place. Delete the running pod, and submit the new pod
 	// only after [Workers.TakeReports] lists the old pod as finished. Otherwise both pods would use their host paths at
@@ -31,8 +31,9 @@ var (
 // state file, and starts or updates the pod's worker. A deletion timestamp deletes the pod. Metadata, CPU, memory, ephemeral
 // containers and the images of normal and sidecar containers change in place.
 //
-// If UpdatePod rejects the pod, as described at [Workers.ValidateUpdate], nothing has changed. Any other error comes from
-// the state file, and the call can be repeated. Fields that the defaults ignore cause no error; see [Config].
+// UpdatePod rejects a pod with [ErrNeedsNewPod], with [ErrPodDeleting], or with an error of class [runtime.ClassInvalid] if the
+// pod is invalid or unsupported. Nothing has changed then. Any other error comes from the state file, and the call can be
+// repeated. Fields that the defaults ignore cause no error; see [Config].
 //
 // A pod that already runs with this UID, as after the loss of the state file, is adopted. If its spec has changed meanwhile, it
 // starts again in a new sandbox.
@@ -40,32 +41,16 @@ var (
 // UpdatePod performs no admission: the caller decides whether the pod fits the node and whether its name is free. The UID
 // must be unique on the machine, also among programs, because it names the pod's logs.
 func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
-	in := w.newInstance(submitted)
+	in := pod.Instance{Submitted: submitted.DeepCopy(), Pod: apis.Default(submitted)}
+	in.Pod.Spec.NodeName = cmp.Or(in.Pod.Spec.NodeName, w.defaults.nodeName)
 	err := w.validate(in)
 	if err == nil {
 		err = w.apply(in)
 	}
-	return updateError(in, err)
-}
-
-// ValidateUpdate returns the error with which [Workers.UpdatePod] would reject a pod, and changes nothing. For an invalid or unsupported
-// pod, the error's class is [runtime.ClassInvalid]. Otherwise the result is nil, [ErrPodDeleting] or [ErrNeedsNewPod].
-func (w *Workers) ValidateUpdate(submitted *corev1.Pod) error {
-	in := w.newInstance(submitted)
-	return updateError(in, w.validate(in))
-}
-
-func (w *Workers) newInstance(submitted *corev1.Pod) pod.Instance {
-	in := pod.Instance{Submitted: submitted.DeepCopy(), Pod: apis.Default(submitted)}
-	in.Pod.Spec.NodeName = cmp.Or(in.Pod.Spec.NodeName, w.defaults.nodeName)
-	return in
-}
-
-func updateError(in pod.Instance, err error) error {
-	if err == nil {
-		return nil
+	if err != nil {
+		return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
 	}
-	return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
+	return nil
 }
 
 func (w *Workers) validate(in pod.Instance) error {
@@ -130,7 +115,7 @@ func (w *Workers) validatePod(p *corev1.Pod) error {
 	if errs := append(apis.Validate(p), apis.Unsupported(p)...); len(errs) > 0 {
 		return errs.ToAggregate()
 	}
-	if _, unwrapped := w.config().Runtime.(*runtime.Client); !unwrapped {
+	if _, unwrapped := w.config.Runtime.(*runtime.Client); !unwrapped {
 		return nil
 	}
 	if fields := needsWrapper(p); len(fields) > 0 {
@@ -140,11 +125,9 @@ func (w *Workers) validatePod(p *corev1.Pod) error {
 }
 
 func (w *Workers) resume(stored []pod.Instance) {
-	if ports, ok := w.config().Ports.(portAdopter); ok { // reserve the ports of running pods before a waiting pod can take them
-		for _, in := range stored {
-			if in.Record.Sandbox.Attempts > 0 && in.Record.Phase < pod.PhaseTerminated {
-				ports.Adopt(in.Pod)
-			}
+	for _, in := range stored { // reserve the ports of running pods before a waiting pod can take them
+		if in.Record.Sandbox.Attempts > 0 && in.Record.Phase < pod.PhaseTerminated {
+			w.config.Ports.Adopt(in.Pod)
 		}
 	}
 	for _, in := range stored {
@@ -154,9 +137,9 @@ func (w *Workers) resume(stored []pod.Instance) {
 
 func (w *Workers) startInstance(in pod.Instance) {
 	if deletion := deletionOf(in.Submitted); deletion != nil {
-		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config().Now())
+		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config.Now())
 	}
-	worker := newPodWorker(w.config(), w.reports, in.Pod, pod.SpecHash(in.Submitted), in.Record)
+	worker := newPodWorker(w.config, w.reports, in.Pod, pod.SpecHash(in.Submitted), in.Record)
 	if in.Record.Sandbox.Attempts == 0 { // an existing sandbox with this UID may have been created from another spec
 		worker.requiredSpec = worker.specHash
 	}

@@ -92,38 +92,17 @@ func TestUpdatePodRejectsWhatItCannotApply(t *testing.T) {
 			p := running.DeepCopy()
 			p.Spec.HostNetwork = true // nobody should delete a running pod for an invalid one
 			edit(p)
-			err := workers.ValidateUpdate(p)
+			err := workers.UpdatePod(p)
 			require.ErrorContains(t, err, "pod default/web: "+want)
 			require.Equal(t, runtime.ClassInvalid, runtime.ClassOf(err))
-			require.EqualError(t, workers.UpdatePod(p), err.Error())
 		}
 		replaced := running.DeepCopy()
 		replaced.Spec.HostNetwork = true
-		require.ErrorIs(t, workers.ValidateUpdate(replaced), podworkers.ErrNeedsNewPod)
 		require.ErrorIs(t, workers.UpdatePod(replaced), podworkers.ErrNeedsNewPod)
 		workers.Dispatch(running.UID, podworkers.Update{Stop: &podworkers.StopRequest{Delete: true}})
 		for _, p := range []*corev1.Pod{running, replaced} {
-			require.ErrorIs(t, workers.ValidateUpdate(p), podworkers.ErrPodDeleting)
 			require.ErrorIs(t, workers.UpdatePod(p), podworkers.ErrPodDeleting)
 		}
-	})
-}
-
-func TestValidateUpdateChangesNothing(t *testing.T) {
-	withDefaults(t, func(t *testing.T, fake *fakecri.Server, open func(string) *podworkers.Workers) {
-		t.Helper()
-		workers, running := open(t.TempDir()), sleeper(func(*corev1.PodSpec) {})
-		defer workers.Stop(t.Context())
-		update(t, workers, running)
-		swapped, deleted := running.DeepCopy(), running.DeepCopy()
-		swapped.Spec.Containers[0].Image, deleted.DeletionTimestamp = "other:1", new(metav1.Now())
-		for _, p := range []*corev1.Pod{running, swapped, deleted, crashOnce()} {
-			require.NoError(t, workers.ValidateUpdate(p))
-		}
-		time.Sleep(time.Minute)
-		require.Equal(t, []types.UID{running.UID}, workers.UIDs())
-		require.Equal(t, 1, countCalls(fake, "CreateContainer"))
-		require.Zero(t, countCalls(fake, "StopContainer"))
 	})
 }
 

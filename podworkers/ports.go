@@ -76,12 +76,9 @@ type HostPorts interface {
 	// Claim reserves all host ports of a pod. If a port is taken, Claim reserves nothing, and returns an error that names
 	// the port's holder. It is idempotent.
 	Claim(ctx context.Context, p *corev1.Pod) error
-	Release(uid types.UID)
-}
-
-// portAdopter is an optional method of [HostPorts] that reserves the ports of a running pod without a conflict check.
-type portAdopter interface {
+	// Adopt reserves the ports of a running pod without a conflict check.
 	Adopt(p *corev1.Pod)
+	Release(uid types.UID)
 }
 
 // Store persists the records of pods. The caller that provides a Store must also store, load and delete the pods' specs.

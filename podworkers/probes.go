@@ -34,7 +34,7 @@ func (w *podWorker) applyProbeResults(results map[string]pod.ProbeResults) {
 
 func (w *podWorker) syncProbes() {
 	w.setProbes(plan.Probes(plan.ProbeInput{
-		Pod: w.pod, Observed: w.lastSync.status, Record: w.podState, HostIPs: w.config.CurrentHostIPs(), Now: w.now,
+		Pod: w.pod, Observed: w.lastSync.status, Record: w.podState, HostIPs: w.config.HostIPs(), Now: w.now,
 	}))
 }
 

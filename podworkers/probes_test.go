@@ -177,7 +177,7 @@ func TestProbesUseNewNodeIPDuringSlowAction(t *testing.T) {
 		var ip atomic.Pointer[string]
 		ip.Store(new("192.0.2.1"))
 		b.shutdown()
-		b.config.CurrentHostIPs = func() []string { return []string{*ip.Load()} }
+		b.config.HostIPs = func() []string { return []string{*ip.Load()} }
 		b.restart()
 		p := newPod("p", container("main"), container("db"))
 		p.Spec.HostNetwork, p.Spec.Containers[0].LivenessProbe = true, &corev1.Probe{}

@@ -12,8 +12,7 @@ import (
 
 // reportQueue holds the latest report of each worker for the sync loop. Its methods do not block.
 type reportQueue struct {
-	ready   chan struct{}
-	discard bool // callers of the deprecated New never take reports
+	ready chan struct{}
 
 	mu       sync.Mutex // guards the fields below
 	latest   map[types.UID]Report
@@ -31,9 +30,6 @@ func (q *reportQueue) addFinished(uid types.UID) {
 }
 
 func (q *reportQueue) modify(change func()) {
-	if q.discard {
-		return
-	}
 	q.mu.Lock()
 	change()
 	q.mu.Unlock()

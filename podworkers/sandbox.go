@@ -59,12 +59,12 @@ func (s *podSync) createSandbox(a *Action) {
 // syncHostPorts releases the ports of a terminated pod, and reserves the ports of a sandbox that this agent did not create.
 func (w *podWorker) syncHostPorts() {
 	sandbox, _ := w.cache.status.Newest()
-	switch ports, canAdopt := w.config.Ports.(portAdopter); {
+	switch {
 	case w.podState.Phase >= pod.PhaseTerminated:
 		w.config.Ports.Release(w.pod.UID)
-	case sandbox.Ready && canAdopt && !w.portsAdopted:
+	case sandbox.Ready && !w.portsAdopted:
 		w.portsAdopted = true
-		ports.Adopt(w.pod)
+		w.config.Ports.Adopt(w.pod)
 	}
 }
 

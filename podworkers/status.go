@@ -28,7 +28,7 @@ func (w *podWorker) updateStatus(p plan.Plan) {
 func (w *podWorker) generateAPIStatus() {
 	generated := status.Compute(status.Input{
 		Pod: w.pod, Observed: w.lastSync.status, Record: w.podState, Waits: w.lastSync.plan.Why,
-		HostIPs: w.config.CurrentHostIPs(), Runtime: w.config.RuntimeName, Now: w.now,
+		HostIPs: w.config.HostIPs(), Runtime: w.config.RuntimeName, Now: w.now,
 	})
 	if w.podState.Status == nil || !equality.Semantic.DeepEqual(*w.podState.Status, generated) {
 		w.podState.Status = &generated
@@ -39,7 +39,7 @@ func (w *podWorker) generateAPIStatus() {
 func (w *podWorker) hostIPsChanged() bool {
 	same := func(reported corev1.HostIP, current string) bool { return reported.IP == current }
 	return !w.lastSync.status.TakenAt.IsZero() && w.podState.Status != nil &&
-		!slices.EqualFunc(w.podState.Status.HostIPs, w.config.CurrentHostIPs(), same)
+		!slices.EqualFunc(w.podState.Status.HostIPs, w.config.HostIPs(), same)
 }
 
 // publishStatus reports the pod's status. It defers the report until the probe results are on disk, so that readiness does

@@ -32,8 +32,16 @@ func (w *podWorker) newPodSync() *podSync {
 // task is a queued action.
 type task struct {
 	Action
-	run   func(ctx context.Context) error
-	image runtime.Image // the result of a pull
+	run func(ctx context.Context) error
+
+	// The results besides the error.
+	image       runtime.Image
+	connections *pod.Connections
+	trace       pod.Trace
+}
+
+func (t *task) result(err error) ActionResult {
+	return ActionResult{Action: t.Action, Err: err, Image: t.image.Ref, Connections: t.connections, Trace: t.trace}
 }
 
 type actionFunc func(ctx context.Context, a Action) error
@@ -55,18 +63,21 @@ func (s *podSync) inBackground(a Action, f actionFunc) {
 }
 
 func (s *podSync) newTask(a Action, f actionFunc) *task {
-	return &task{Action: a, run: func(ctx context.Context) error {
+	t := &task{Action: a}
+	t.run = func(ctx context.Context) error {
 		klog.V(4).InfoS("Running action", "pod", klog.KObj(s.pod), "action", a)
 		defer s.config.OnAction(s.pod, a)()
 		if a.Message != "" && a.Op != plan.OpRemoveContainer {
 			s.config.Sink.Event(s.pod, normalEvent(a.Container, "Killing", a.Message))
 		}
+		t.connections = s.countConnections(ctx, a)
 		err := f(ctx, a)
 		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // a dependency need not classify its errors
 			return pod.Errorf(pod.ClassCancelled, "", "%w", err)
 		}
 		return err
-	}}
+	}
+	return t
 }
 
 func (s *podSync) inspect(ctx context.Context) (PodStatus, error) {

@@ -10,9 +10,6 @@ import (
 // PodStatus is the state of a pod in the runtime: TakenAt, DoneAt, Sandboxes and Containers. See [runtime.PodStatus].
 type PodStatus = pod.Observation
 
-// SandboxStatus is a sandbox in a [PodStatus], with its ID, Ready, IPs and the pod's UID and Key. See [runtime.Sandbox].
-type SandboxStatus = pod.Sandbox
-
 // ContainerStatus is a container in a [PodStatus], with its ID, Name, State and ExitCode. See [convert.ContainerStatus].
 type ContainerStatus = pod.Container
 
@@ -76,18 +73,14 @@ type RestartRequest = pod.RestartRequest
 //	Generation int64      of the pod
 type PendingResize = pod.PendingResize
 
-// Settings apply to all pods of a node, and are optional. The functions must be safe for concurrent use, and must not block.
-//
-//	HostIPs        []string         the node's addresses, primary first; detected by default
-//	CurrentHostIPs func() []string  replaces HostIPs on a node whose addresses change
-//	RuntimeName    string           the scheme of container IDs in a status; "containerd" by default
-//	Limits         func() Limits    the back-off periods; the same as in the kubelet by default
-//	Plan           func             replaces the planner; for nodelet's own tests
-//	Uses           func(p *corev1.Pod, container, runningHash string) string
-//
-// Uses enables the annotation nodelet.dev/restart-on-change. It returns [convert.UsesKey.Hash] of the container, with the
-// UsesKey of [runtime.Options] and the result of [runtime.Client.Objects].
-type Settings = podsync.Settings
+// Planner computes the actions of one sync. Its input and its result are internal to nodelet.
+type Planner = func(plan.Input) plan.Plan
+
+// Trace is the result of a search by [Traces]. It is internal to nodelet.
+type Trace = pod.Trace
+
+// Connections has the counters that [Traces] reads. It is internal to nodelet.
+type Connections = pod.Connections
 
 // Limits are the back-off periods, each a [time.Duration]. A delay doubles after each failure.
 //

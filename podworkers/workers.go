@@ -17,7 +17,7 @@ import (
 
 // Workers manages one worker per pod UID. Its methods must be called from one goroutine, the sync loop.
 type Workers struct {
-	config    func() *Config // a function because the deprecated Deps can change after New
+	config    *Config
 	defaults  defaults
 	ownership ownership
 	pods      map[types.UID]*podEntry
@@ -44,17 +44,18 @@ type podEntry struct {
 // file, and sets a default owner on a [runtime.Client] that has no owner. The PLEG must use the same client.
 func Open(ctx context.Context, c Config) (*Workers, error) {
 	c.setDefaults()
-	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
-	w := newWorkers(ctx, func() *Config { return &c })
-	if err := w.open(ctx, &c); err != nil {
+	w := &Workers{config: &c, pods: map[types.UID]*podEntry{}, reports: newReportQueue(), group: sched.NewGroup(c.Scheduler)}
+	w.actionCtx, w.cancelActions = context.WithCancel(ctx)
+	w.workerCtx, w.stopWorkers = context.WithCancel(w.actionCtx)
+	if err := w.open(ctx); err != nil {
 		w.Stop(ctx)
 		return nil, fmt.Errorf("cannot start the pod workers: %w", err)
 	}
 	return w, nil
 }
 
-func (w *Workers) open(ctx context.Context, c *Config) error {
-	if err := w.defaults.open(ctx, c); err != nil {
+func (w *Workers) open(ctx context.Context) error {
+	if err := w.defaults.open(ctx, w.config); err != nil {
 		return err
 	}
 	stored := w.defaults.storedPods()
@@ -65,18 +66,11 @@ func (w *Workers) open(ctx context.Context, c *Config) error {
 	return nil
 }
 
-func newWorkers(ctx context.Context, config func() *Config) *Workers {
-	w := &Workers{config: config, pods: map[types.UID]*podEntry{}, reports: newReportQueue(), group: sched.NewGroup(config().Scheduler)}
-	w.actionCtx, w.cancelActions = context.WithCancel(ctx)
-	w.workerCtx, w.stopWorkers = context.WithCancel(w.actionCtx)
-	return w
-}
-
 // StartWorker starts the worker of a pod that the caller has defaulted, validated and stored. Most callers use
 // [Workers.UpdatePod] instead. specHash, which may be empty, labels the pod's sandboxes. If observed is not zero, the worker uses it
 // instead of a first inspection. StartWorker panics if the pod already has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
-	w.start(newPodWorker(w.config(), w.reports, p, specHash, rec), observed)
+	w.start(newPodWorker(w.config, w.reports, p, specHash, rec), observed)
 }
 
 func (w *Workers) start(worker *podWorker, observed PodStatus) {
@@ -180,13 +174,10 @@ func (w *Workers) Forget(uid types.UID) {
 // UIDs returns the pods that have a worker, sorted.
 func (w *Workers) UIDs() []types.UID { return slices.Sorted(maps.Keys(w.pods)) }
 
-// Len returns the number of workers.
-func (w *Workers) Len() int { return len(w.pods) }
-
 // Stop stops all workers and leaves their pods running. It waits for actions in flight, and cancels them when ctx is done.
 func (w *Workers) Stop(ctx context.Context) {
 	defer w.cancelActions()
-	scheduler := w.config().Scheduler
+	scheduler := w.config.Scheduler
 	stopped := scheduler.NewSignal()
 	defer stopped.Notify()
 	scheduler.Go(func() {

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -20,31 +19,12 @@ const (
 	EventsNone       = "none"       // no stream is open
 )
 
-const (
-	eventCreated = "created"
-	eventStarted = "started"
-	eventStopped = "stopped"
-	eventDeleted = "deleted"
-	eventOOM     = "oom"
-)
-
-// streamEvent is an event decoded from either source.
-type streamEvent struct {
-	uid  types.UID
-	id   string
-	kind string
-}
-
 // WatchEvents calls handle for each container and sandbox event until ctx is done or the stream breaks. It always
 // returns an error. handle must not block, because a slow subscriber stalls containerd's publishers.
 //
 // An event can arrive before Inspect shows its effect, and events can be lost, so the caller must poll and relist as package pleg does.
 // An event about another owner's pod is dropped if the runtime identifies the pod. Otherwise the event is delivered without a UID.
 func (c *Client) WatchEvents(ctx context.Context, handle func(ContainerEvent)) error {
-	return c.watch(ctx, func(e streamEvent) { handle(ContainerEvent{UID: e.uid, ID: e.id, Exited: e.kind == eventStopped}) })
-}
-
-func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
 	if err := c.transport.ready(ctx); err != nil {
 		return err
 	}
@@ -63,7 +43,7 @@ func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
 	return wrapError(err, "", "watch container runtime events")
 }
 
-func (c *Client) watchCRI(ctx context.Context, handle func(streamEvent)) error {
+func (c *Client) watchCRI(ctx context.Context, handle func(ContainerEvent)) error {
 	stream, err := c.cri.GetContainerEvents(ctx, &runtimeapi.GetEventsRequest{})
 	if err != nil {
 		return err
@@ -79,22 +59,13 @@ func (c *Client) watchCRI(ctx context.Context, handle func(streamEvent)) error {
 	}
 }
 
-func (c *Client) decodeCRIEvent(response *runtimeapi.ContainerEventResponse) (event streamEvent, owned bool) {
-	event.id = response.GetContainerId()
-	switch response.GetContainerEventType() {
-	case runtimeapi.ContainerEventType_CONTAINER_CREATED_EVENT:
-		event.kind = eventCreated
-	case runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT:
-		event.kind = eventStarted
-	case runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT:
-		event.kind = eventStopped
-	case runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT:
-		event.kind = eventDeleted
-	}
+func (c *Client) decodeCRIEvent(response *runtimeapi.ContainerEventResponse) (event ContainerEvent, owned bool) {
+	event.ID = response.GetContainerId()
+	event.Exited = response.GetContainerEventType() == runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT
 	if sandbox := response.GetPodSandboxStatus(); sandbox != nil {
-		event.uid, owned = c.owner.owns(sandbox)
+		event.UID, owned = c.owner.owns(sandbox)
 		return event, owned
 	}
-	event.uid = c.cache.owner(event.id)
+	event.UID = c.cache.owner(event.ID)
 	return event, true
 }

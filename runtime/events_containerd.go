@@ -15,7 +15,7 @@ const criNamespace = "k8s.io"
 
 // watchContainerd subscribes to containerd's event service on the CRI socket, because version 1.6 lacks GetContainerEvents.
 // It omits creation events, which arrive long before CRI shows the container, and a start follows anyway.
-func (c *Client) watchContainerd(ctx context.Context, handle func(streamEvent)) error {
+func (c *Client) watchContainerd(ctx context.Context, handle func(ContainerEvent)) error {
 	stream, err := eventsapi.NewEventsClient(c.transport).Subscribe(
 		metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace),
 		&eventsapi.SubscribeRequest{Filters: []string{
@@ -32,39 +32,39 @@ func (c *Client) watchContainerd(ctx context.Context, handle func(streamEvent)) 
 			return err
 		}
 		if event, ok := decodeContainerdEvent(envelope); ok {
-			event.uid = c.cache.owner(event.id)
+			event.UID = c.cache.owner(event.ID)
 			handle(event)
 		}
 	}
 }
 
 // decodeContainerdEvent converts an event. It ignores the exit of an exec process, whose ID differs from the container's ID.
-func decodeContainerdEvent(envelope *apitypes.Envelope) (streamEvent, bool) {
-	var decoded streamEvent
+func decodeContainerdEvent(envelope *apitypes.Envelope) (ContainerEvent, bool) {
+	var decoded ContainerEvent
 	var err error
 	payload := envelope.GetEvent().GetValue()
 	switch envelope.GetTopic() {
 	case "/tasks/start":
 		event := &apievents.TaskStart{}
 		err = proto.Unmarshal(payload, event)
-		decoded = streamEvent{id: event.GetContainerID(), kind: eventStarted}
+		decoded = ContainerEvent{ID: event.GetContainerID()}
 	case "/tasks/exit":
 		event := &apievents.TaskExit{}
 		err = proto.Unmarshal(payload, event)
 		if event.GetID() == event.GetContainerID() {
-			decoded = streamEvent{id: event.GetContainerID(), kind: eventStopped}
+			decoded = ContainerEvent{ID: event.GetContainerID(), Exited: true}
 		}
 	case "/tasks/oom":
 		event := &apievents.TaskOOM{}
 		err = proto.Unmarshal(payload, event)
-		decoded = streamEvent{id: event.GetContainerID(), kind: eventOOM}
+		decoded = ContainerEvent{ID: event.GetContainerID()}
 	case "/containers/delete":
 		event := &apievents.ContainerDelete{}
 		err = proto.Unmarshal(payload, event)
-		decoded = streamEvent{id: event.GetID(), kind: eventDeleted}
+		decoded = ContainerEvent{ID: event.GetID()}
 	}
-	if err != nil || decoded.id == "" {
-		return streamEvent{}, false
+	if err != nil || decoded.ID == "" {
+		return ContainerEvent{}, false
 	}
 	return decoded, true
 }

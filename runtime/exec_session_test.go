@@ -1,7 +1,6 @@
 package runtime
 
 import (
-	"bytes"
 	"io"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -24,10 +24,11 @@ type fakeContainer struct {
 
 func newFakeContainer(t *testing.T) *fakeContainer {
 	t.Helper()
-	text, err := os.ReadFile("/proc/self/cgroup")
+	self, err := procfs.Self()
 	require.NoError(t, err)
-	line, _, _ := bytes.Cut(text, []byte("\n"))
-	p := &fakeContainer{t: t, id: string(line), results: make(chan execResult, 1)}
+	groups, err := self.Cgroups()
+	require.NoError(t, err)
+	p := &fakeContainer{t: t, id: groups[0].Path, results: make(chan execResult, 1)}
 	initPID, _ := p.start("sleep", "1000")
 	p.initPID = initPID
 	return p

@@ -314,19 +314,21 @@ func TestEphemeralTarget(t *testing.T) {
 	})
 }
 
-// Client.Events delivers only the events of nodelet's pods, and returns an error when the stream breaks.
+// WatchEvents delivers only the events of nodelet's pods, and returns an error when the stream breaks.
 func TestEvents(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
 	withFake(t, server, runtime.Options{}, func(f fake) {
-		out := make(chan runtime.Hint, 100)
+		out := make(chan runtime.ContainerEvent, 100)
+		record := func(e runtime.ContainerEvent) { out <- e }
 		streamErr := make(chan error, 1)
-		go func() { streamErr <- f.Events(f.Context(), out) }()
+		go func() { streamErr <- f.WatchEvents(f.Context(), record) }()
 		synctest.Wait()
 		runOtherAgentsSandbox(f, f.server)
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		sandbox, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
 		synctest.Wait()
+		require.NotEmpty(f, out)
 		for len(out) > 0 {
 			event := <-out
 			require.Equal(f, p.UID, event.UID)
@@ -337,21 +339,21 @@ func TestEvents(t *testing.T) {
 		require.Equal(f, runtime.EventsCRI, got.Events)
 		f.server.Crash()
 		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(<-streamErr))
-		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(f.Events(f.Context(), out)))
+		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(f.WatchEvents(f.Context(), record)))
 		require.NoError(f, f.server.Resume())
 		ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
 		defer cancel()
-		for f.Events(ctx, out) != nil && ctx.Err() == nil {
+		for f.WatchEvents(ctx, record) != nil && ctx.Err() == nil {
 			time.Sleep(time.Second) // a caller's retry delay
 		}
 		require.NotNil(f, ctx.Err(), "the stream reconnects")
 	})
 }
 
-// Events fails immediately if the runtime has no event service.
+// WatchEvents fails immediately if the runtime has no event service.
 func TestNoEvents(t *testing.T) {
 	withFake(t, fakecri.Options{NoEvents: true}, runtime.Options{}, func(f fake) {
-		err := f.Events(f.Context(), make(chan runtime.Hint))
+		err := f.WatchEvents(f.Context(), func(runtime.ContainerEvent) {})
 		require.Equal(f, pod.ClassInvalid, pod.ClassOf(err), "%v", err)
 		got, err := f.Status(f.Context())
 		require.NoError(f, err)

@@ -1,6 +1,7 @@
 package runtime_test
 
 import (
+	"context"
 	"regexp"
 	"testing"
 
@@ -25,5 +26,21 @@ func TestAdviceForAnUnreachableRegistry(t *testing.T) {
 			require.Regexp(f, "no route to host|x509", err.Error())
 			require.Equal(f, []string{advice}, regexp.MustCompile("imagePullFallback|images import").FindAllString(err.Error(), -1))
 		}
+	})
+}
+
+func TestPrePullCallsThePullHooks(t *testing.T) {
+	var calls []string
+	o := runtime.Options{
+		WaitForImport: func(context.Context) bool { calls = append(calls, "import"); return false },
+		PullStarted: func(image string, _ func()) func() {
+			calls = append(calls, image)
+			return func() { calls = append(calls, "done") }
+		},
+	}
+	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1"}}}, o, func(f fake) {
+		_, err := f.PrePullImage(f.Context(), "example/a:1", nil, false)
+		require.NoError(f, err)
+		require.Equal(f, []string{"import", "example/a:1", "done"}, calls)
 	})
 }

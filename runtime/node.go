@@ -33,14 +33,13 @@ func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }
 func (c *Client) SetNodeDefaults(defaults convert.Node) { c.nodeDefaults.Store(&defaults) }
 
 // Node returns the current node settings. It rereads resolv.conf, which counts as empty if it cannot be read.
-// The error is always nil.
-func (c *Client) Node() (convert.Node, error) {
+func (c *Client) Node() convert.Node {
 	node := c.node()
 	node.ResolvConf = convert.NoResolvConf
 	if c.options.ResolvConf != "" {
 		node.ResolvConf = hostnet.ReadResolvConf(c.options.ResolvConf).Text
 	}
-	return node, nil
+	return node
 }
 
 // Objects returns the ConfigMaps and Secrets of Options.Objects as containers get them, with stringData merged into data.

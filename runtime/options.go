@@ -25,9 +25,6 @@ type Options struct {
 	// and with the nodelet agent. The name becomes the label [convert.LabelOwned], so it must be a label value, such as "my-agent", and
 	// must not be "true", which the agent uses. The name must not change while pods exist. If Owner is empty, podworkers.Open derives an
 	// owner from its RootDir. A client without any owner uses the agent's value, and also reports the agent's pods.
-	//
-	// Older releases of this module, which lack this field, cannot see pods that have an owner. Delete those pods before you
-	// downgrade to such a release.
 	Owner string
 	// Node holds the node's settings. PodLogsDir defaults to /var/log/pods. The client sets ResolvConf, SELinux and
 	// MaskedPaths itself.
@@ -87,37 +84,6 @@ type Options struct {
 	WrapPull func(ctx context.Context, image string, pull func(context.Context) error) error
 	// Pulled, if set, receives the duration, excluding time in the queue, and the image size of each successful pull.
 	Pulled func(took time.Duration, sizeBytes int64)
-
-	// Deprecated: Use WaitForImport.
-	Arriving func(ctx context.Context) bool
-	// Deprecated: Use PullStarted.
-	Flying func(image string, stalled func()) (done func())
-	// Deprecated: Use Node.Name.
-	NodeName string
-	// Deprecated: Use Node.HostIPs.
-	HostIPs []string
-	// Deprecated: Use Node.PodLogsDir.
-	PodLogsDir string
-	// Deprecated: Use Node.ClusterDNS.
-	ClusterDNS []string
-	// Deprecated: Use Node.ClusterDomain.
-	ClusterDomain string
-	// Deprecated: Use Node.Allocatable.
-	Allocatable corev1.ResourceList
-	// Deprecated: Use Node.MemoryCapacityBytes.
-	MemoryCapacityBytes int64
-	// Deprecated: Use Node.MinOOMScoreAdj.
-	MinOOMScoreAdj int64
-	// Deprecated: Use Node.CPU.
-	CPU convert.CPUPolicy
-	// Deprecated: Use Node.Memory.
-	Memory convert.MemoryPolicy
-	// Deprecated: Use Node.HugepageSizes.
-	HugepageSizes []string
-	// Deprecated: Use Node.SeccompDir.
-	SeccompDir string
-	// Deprecated: Use Node.SeccompDefault.
-	SeccompDefault bool
 }
 
 // noObjects is the default for Objects and Files.
@@ -145,7 +111,6 @@ func (d withStringData) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 const DefaultContainerLogLinksDir = "/var/log/containers"
 
 func (o Options) withDefaults() Options {
-	o = o.withDeprecated()
 	if o.Dialer == nil {
 		o.RuntimeEndpoint = endpointURL(o.RuntimeEndpoint)
 		o.ImageEndpoint = endpointURL(o.ImageEndpoint)

@@ -1,27 +1,39 @@
 package runtime
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
-
-	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // clockTick is the unit of start times in /proc on every architecture.
 const clockTick = 10 * time.Millisecond
 
+// inCgroup reports whether any cgroup path of a process matches.
+func inCgroup(pid int, matches func(path string) bool) (bool, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return false, err
+	}
+	groups, err := p.Cgroups()
+	return slices.ContainsFunc(groups, func(g procfs.Cgroup) bool { return matches(g.Path) }), err
+}
+
+// ofContainer matches the cgroup paths of a container.
+func ofContainer(id string) func(path string) bool {
+	return func(path string) bool { return strings.Contains(path, id) }
+}
+
 // inContainer reports whether a process is in a container's cgroup.
 func inContainer(pid int, containerID string) bool {
-	content, err := readlimit.File(fmt.Sprintf("/proc/%d/cgroup", pid), readlimit.System)
-	return err == nil && bytes.Contains(content, []byte(containerID))
+	inside, err := inCgroup(pid, ofContainer(containerID))
+	return err == nil && inside
 }
 
 // process is an entry of /proc.
@@ -54,7 +66,8 @@ func processes() []process {
 	return list
 }
 
-// fdTarget returns the target of a file descriptor, such as pipe:[4711].
+// fdTarget returns the target of a file descriptor, such as pipe:[4711]. procfs would read all descriptors, of which a container
+// can open millions.
 func fdTarget(pid, descriptor int) string {
 	to, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, descriptor)) // empty if it is closed
 	return to
@@ -79,14 +92,14 @@ func pipesOf(pid int) map[string]bool {
 // signalByPidfd signals a process only if it belongs to the container.
 func signalByPidfd(pid int, containerID string, signal unix.Signal) error {
 	return signalIf(pid, signal, func() (bool, error) {
-		cgroup, err := readlimit.File("/proc/"+strconv.Itoa(pid)+"/cgroup", readlimit.System)
+		inside, err := inCgroup(pid, ofContainer(containerID))
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 			return false, nil
 		}
 		if err != nil {
 			return false, fmt.Errorf("cannot read the cgroup of process %d: %w", pid, err)
 		}
-		if !strings.Contains(string(cgroup), containerID) {
+		if !inside {
 			return false, fmt.Errorf("process %d does not belong to the container", pid)
 		}
 		return true, nil

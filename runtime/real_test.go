@@ -259,13 +259,19 @@ func TestRealListing(t *testing.T) {
 	}
 }
 
-// eventRecorder records the events from Client.Events.
+// eventRecorder records the events from Client.WatchEvents.
 type eventRecorder struct {
 	mu   sync.Mutex
-	seen []runtime.Hint
+	seen []runtime.ContainerEvent
 }
 
-func (h *eventRecorder) has(want runtime.Hint) bool {
+func (h *eventRecorder) add(e runtime.ContainerEvent) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.seen = append(h.seen, e)
+}
+
+func (h *eventRecorder) has(want runtime.ContainerEvent) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Contains(h.seen, want)
@@ -274,21 +280,10 @@ func (h *eventRecorder) has(want runtime.Hint) bool {
 func watchEvents(t *testing.T, c *runtime.Client) (*eventRecorder, <-chan error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	out := make(chan runtime.Hint)
 	streamErr := make(chan error, 1)
 	seen := &eventRecorder{}
 	var tasks sync.WaitGroup
-	tasks.Go(func() {
-		streamErr <- c.Events(ctx, out)
-		close(out)
-	})
-	tasks.Go(func() {
-		for event := range out {
-			seen.mu.Lock()
-			seen.seen = append(seen.seen, event)
-			seen.mu.Unlock()
-		}
-	})
+	tasks.Go(func() { streamErr <- c.WatchEvents(ctx, seen.add) })
 	t.Cleanup(func() {
 		cancel()
 		tasks.Wait()
@@ -310,21 +305,22 @@ func TestRealEvents(t *testing.T) {
 
 			p := newPod("events", shell("main", "sleep 0.3; exit 4"))
 			sandbox, ids := r.start(t, p)
-			for _, want := range []runtime.Hint{
-				{UID: p.UID, ID: ids["main"], What: runtime.HintStarted},
-				{UID: p.UID, ID: ids["main"], What: runtime.HintStopped},
+			for _, want := range []runtime.ContainerEvent{
+				{UID: p.UID, ID: ids["main"]},
+				{UID: p.UID, ID: ids["main"], Exited: true},
 			} {
 				require.Eventually(t, func() bool { return seen.has(want) }, waitTimeout, time.Millisecond, "%+v in %+v", want, seen)
 			}
-			// By the time an event is delivered, the status reflects it.
-			o, err := r.Inspect(t.Context(), p.UID)
-			require.NoError(t, err)
+			// An event can arrive before the status reflects it.
+			o := r.eventually(t, p.UID, func(o runtime.PodStatus) bool {
+				main, _ := o.Latest("main")
+				return main.State == pod.StateExited
+			})
 			main, _ := o.Latest("main")
-			require.Equal(t, pod.StateExited, main.State)
 			require.EqualValues(t, 4, main.ExitCode)
 
 			require.NoError(t, r.StopSandbox(t.Context(), sandbox.ID))
-			stopped := runtime.Hint{UID: p.UID, ID: sandbox.ID, What: runtime.HintStopped}
+			stopped := runtime.ContainerEvent{UID: p.UID, ID: sandbox.ID, Exited: true}
 			require.Eventually(t, func() bool { return seen.has(stopped) }, waitTimeout, time.Millisecond)
 
 			require.NoError(t, r.containerd.Kill9(t.Context()))
@@ -362,7 +358,7 @@ func TestRealReconnect(t *testing.T) {
 			other := newPod("later", shell("main", "true"))
 			_, ids = r.start(t, other)
 			require.Eventually(t, func() bool {
-				return seen.has(runtime.Hint{UID: other.UID, ID: ids["main"], What: runtime.HintStopped})
+				return seen.has(runtime.ContainerEvent{UID: other.UID, ID: ids["main"], Exited: true})
 			}, waitTimeout, 10*time.Millisecond)
 		})
 	}

@@ -104,6 +104,19 @@ func (c *Client) StopSandbox(ctx context.Context, id string) error {
 	return wrapError(err, ReasonKillSandbox, "stop sandbox %s", id)
 }
 
+// SandboxPID returns the host's PID of the process that holds the namespaces of a ready sandbox.
+func (c *Client) SandboxPID(ctx context.Context, id string) (int, error) {
+	response, err := c.cri.PodSandboxStatus(ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: id, Verbose: true})
+	if err != nil {
+		return 0, wrapError(err, "", "inspect sandbox %s", id)
+	}
+	pid, err := pidOf(response.GetInfo())
+	if err == nil && !inContainer(pid, id) {
+		return 0, pod.Errorf(pod.ClassNotFound, "", "the process of sandbox %s is not visible", id)
+	}
+	return pid, err
+}
+
 // RemoveSandbox removes a sandbox and its containers. A missing sandbox is not an error.
 func (c *Client) RemoveSandbox(ctx context.Context, id string) error {
 	_, err := c.cri.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: id})

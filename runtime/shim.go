@@ -2,7 +2,6 @@ package runtime
 
 import (
 	"errors"
-	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -106,12 +105,11 @@ func shimCommand(pid int) (id string, cleanup bool) {
 	if !strings.HasPrefix(filepath.Base(args[0]), "containerd-shim") || at == 0 || at == len(args) {
 		return "", false
 	}
-	groups, err := readlimit.File(fmt.Sprintf("/proc/%d/cgroup", pid), readlimit.System)
-	if err != nil || containerCgroupPattern.Match(groups) {
+	if inside, err := inCgroup(pid, containerCgroupPattern.MatchString); err != nil || inside {
 		return "", false
 	}
 	return args[at], slices.Contains(args, "delete")
 }
 
-// containerCgroupPattern matches a container ID in /proc/PID/cgroup, with either cgroup driver.
+// containerCgroupPattern matches a container ID in a cgroup path, with either cgroup driver.
 var containerCgroupPattern = regexp.MustCompile(`(?m)[/:-][0-9a-f]{64}(\.scope)?(/|$)`)

@@ -49,7 +49,7 @@ func TestLeakedShims(t *testing.T) {
 	c.processes.removed.add("other")
 	c.KillOrphanedShims()
 	require.Equal(t, "gone", shimSandboxID(shim.Process.Pid))
-	c.EndLeftShims() // the deprecated alias of KillOrphanedShims
+	c.KillOrphanedShims()
 	require.ErrorContains(t, shim.Wait(), "killed")
 	require.Empty(t, c.processes.removed.shims())
 }

@@ -149,3 +149,30 @@ func TestFileHoldsOnePod(t *testing.T) {
 	require.ErrorContains(t, desired.add([]byte(manifest+manifest), "/"), "one Pod")
 	require.NoError(t, desired.add([]byte(manifest), "/"))
 }
+
+func TestLoaderReportsEachErrorOnceAndRecovers(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "pods")
+	loader := manifestLoader{dir: dir, rootDir: "/"}
+	requireErrorOnce := func(want string) {
+		t.Helper()
+		_, _, err := loader.load()
+		require.ErrorContains(t, err, want)
+		_, changed, err := loader.load()
+		require.NoError(t, err)
+		require.False(t, changed)
+	}
+	requireErrorOnce("no such file or directory")
+
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	path := filepath.Join(dir, "web.yaml")
+	require.NoError(t, os.WriteFile(path, []byte(web+strings.Repeat(" ", maxFileBytes)), 0o600))
+	requireErrorOnce("web.yaml: the file is larger than 1 MiB")
+	require.NoError(t, os.WriteFile(path, []byte("kind: Service"), 0o600))
+	requireErrorOnce("web.yaml: the file must hold one Pod")
+
+	require.NoError(t, os.WriteFile(path, []byte(web), 0o600))
+	desired, changed, err := loader.load()
+	require.NoError(t, err)
+	require.True(t, changed)
+	require.Len(t, desired.pods, 1)
+}

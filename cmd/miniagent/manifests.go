@@ -22,88 +22,164 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const maxFileBytes = 1 << 20
+const (
+	pollPeriod   = time.Second
+	maxFileBytes = 1 << 20
+)
 
-var secondDocument = regexp.MustCompile(`(?ms)^[^#\s-].*^---`) // a separator after some content
+// secondDocument matches a YAML document separator that follows some content. yaml.Unmarshal would silently ignore the rest of the file.
+var secondDocument = regexp.MustCompile(`(?ms)^[^#\s-].*^---`)
 
+// desiredState is what the manifests declare.
 type desiredState struct {
 	pods        map[types.UID]*corev1.Pod
-	sidecarSets [][]byte
+	sidecarSets [][]byte // as YAML, which sidecars.Inject decodes
 }
 
-// watchManifests reads dir every second, and sends the desired state when the files have changed. It sends nothing while a file
-// fails to load, because that file may hold any pod or sidecar.
-func watchManifests(ctx context.Context, dir, root string, configCh chan<- *desiredState) {
-	var lastFiles map[string][]byte
-	var lastErr error
-	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		files, err := readFiles(dir)
-		if lastFiles != nil && maps.EqualFunc(files, lastFiles, bytes.Equal) && fmt.Sprint(err) == fmt.Sprint(lastErr) {
-			continue
-		}
-		lastFiles, lastErr = files, err
-		desired := &desiredState{pods: map[types.UID]*corev1.Pod{}}
-		for _, name := range slices.Sorted(maps.Keys(files)) {
-			if invalid := desired.add(files[name], root); invalid != nil {
-				err = cmp.Or(err, fmt.Errorf("%s: %w", name, invalid))
-			}
-		}
+func (d *desiredState) hasPod(uid types.UID) bool {
+	return d.pods[uid] != nil
+}
+
+// watchManifests polls dir, and sends the desired state whenever the files have changed. It sends nothing while a file fails to load,
+// because that file may hold any pod or sidecar.
+func watchManifests(ctx context.Context, dir, rootDir string, configCh chan<- *desiredState) {
+	loader := manifestLoader{dir: dir, rootDir: rootDir}
+	ticker := time.NewTicker(pollPeriod)
+	defer ticker.Stop()
+	for {
+		desired, changed, err := loader.load()
 		if err != nil {
 			log.Println("cannot load the manifests:", err)
-			continue
+		} else if changed {
+			select {
+			case configCh <- desired:
+			case <-ctx.Done():
+				return
+			}
 		}
+
 		select {
-		case configCh <- desired:
+		case <-ticker.C:
 		case <-ctx.Done():
+			return
 		}
 	}
 }
 
-// readFiles returns the content of each *.yaml file by name. The map is never nil.
-func readFiles(dir string) (map[string][]byte, error) {
-	files := map[string][]byte{}
+// manifestLoader loads a directory of manifests, and remembers what it has read.
+type manifestLoader struct {
+	dir     string
+	rootDir string
+
+	lastFiles   map[string][]byte // nil unless the last read succeeded
+	lastReadErr string            // empty unless the last read failed
+}
+
+// load reads and decodes the manifests. If nothing has changed since the previous call, it returns neither a state nor an error, so
+// that the caller applies each edit once and logs each error once.
+func (l *manifestLoader) load() (desired *desiredState, changed bool, err error) {
+	files, err := readManifests(l.dir)
+	if err != nil {
+		if err.Error() == l.lastReadErr {
+			return nil, false, nil
+		}
+		l.lastFiles = nil
+		l.lastReadErr = err.Error()
+		return nil, true, err
+	}
+
+	if l.lastFiles != nil && maps.EqualFunc(files, l.lastFiles, bytes.Equal) {
+		return nil, false, nil
+	}
+	l.lastFiles = files
+	l.lastReadErr = ""
+	desired, err = decodeManifests(files, l.rootDir)
+	return desired, true, err
+}
+
+// readManifests returns the content of each *.yaml file by name.
+func readManifests(dir string) (map[string][]byte, error) {
 	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string][]byte{}
 	for _, entry := range entries {
 		if filepath.Ext(entry.Name()) != ".yaml" {
 			continue
 		}
-		file, err := os.Open(filepath.Join(dir, entry.Name()))
+		text, err := readManifest(filepath.Join(dir, entry.Name()))
 		if err != nil {
-			return files, err
+			return nil, err
 		}
-		files[entry.Name()], err = io.ReadAll(io.LimitReader(file, maxFileBytes+1))
-		if err = errors.Join(err, file.Close()); err != nil {
-			return files, err
-		}
+		files[entry.Name()] = text
 	}
-	return files, err
+	return files, nil
 }
 
-// add decodes a file. A pod's UID is derived from root and the pod's name, so the pod is adopted even if the state file is lost.
-func (d *desiredState) add(text []byte, root string) error {
+// readManifest is os.ReadFile with a limit, so that a huge file cannot exhaust the memory.
+func readManifest(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	text, readErr := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if err := errors.Join(readErr, file.Close()); err != nil {
+		return nil, err
+	}
+	if len(text) > maxFileBytes {
+		return nil, fmt.Errorf("%s: the file is larger than 1 MiB", filepath.Base(path))
+	}
+	return text, nil
+}
+
+// decodeManifests returns the desired state, or the error of the first invalid file.
+func decodeManifests(files map[string][]byte, rootDir string) (*desiredState, error) {
+	desired := &desiredState{pods: map[types.UID]*corev1.Pod{}}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if err := desired.add(files[name], rootDir); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return desired, nil
+}
+
+// add decodes one file, which holds either one Pod or any number of SidecarSets.
+func (d *desiredState) add(text []byte, rootDir string) error {
 	var header metav1.TypeMeta
-	switch err := yaml.Unmarshal(text, &header); {
-	case len(text) > maxFileBytes:
-		return errors.New("the file is larger than 1 MiB")
-	case err != nil:
+	if err := yaml.Unmarshal(text, &header); err != nil {
 		return err
+	}
+	switch {
 	case header.Kind == "SidecarSet":
 		d.sidecarSets = append(d.sidecarSets, text)
 		return nil
-	case header.Kind != "Pod" || secondDocument.Match(text):
+	case header.Kind == "Pod" && !secondDocument.Match(text):
+		return d.addPod(text, rootDir)
+	default:
 		return errors.New("the file must hold one Pod, or SidecarSets")
 	}
+}
+
+func (d *desiredState) addPod(text []byte, rootDir string) error {
 	p := &corev1.Pod{}
 	if err := yaml.UnmarshalStrict(text, p); err != nil {
 		return err
 	}
-	name := filepath.Join(root, cmp.Or(p.Namespace, "default"), p.Name)
-	p.UID = types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte(name)).String())
-	if d.pods[p.UID] != nil {
+	p.UID = podUID(p, rootDir)
+	if d.hasPod(p.UID) {
 		return fmt.Errorf("a second Pod is named %q", p.Name)
 	}
 	if p.DeletionTimestamp == nil { // a pod with a deletion timestamp is not desired
 		d.pods[p.UID] = p
 	}
 	return nil
+}
+
+// podUID derives a UID from the pod's name, so that the agent adopts the pod even if the state file is lost. The UID also depends on
+// rootDir, because it must be unique among all programs on the machine.
+func podUID(p *corev1.Pod, rootDir string) types.UID {
+	namespace := cmp.Or(p.Namespace, metav1.NamespaceDefault)
+	name := filepath.Join(rootDir, namespace, p.Name)
+	return types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte(name)).String())
 }

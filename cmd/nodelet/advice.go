@@ -2,20 +2,18 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-)
 
-// anyArgument stands for every argument or subcommand that a command does not have.
-const anyArgument = "*"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+)
 
 // advice says what to use in place of the commands and flags of kubectl, docker and podman that nodelet lacks.
 type advice struct {
 	// parent is the command of nodelet, such as "rollout", or "" for nodelet itself.
 	parent string
-	// words are its missing subcommands, its missing flags, each with two dashes, or anyArgument.
+	// words are its missing subcommands, its missing flags, each with two dashes, or cli.AnyArgument.
 	words   string
 	instead string
 }
@@ -84,40 +82,25 @@ var adviceTable = []advice{
 	{"restart", adviceAll, "to restart all pods, run nodelet drain and then nodelet undrain"},
 }
 
-func (a advice) isFor(cmd *cobra.Command) bool {
-	return cmd.CommandPath() == strings.TrimSpace("nodelet "+a.parent)
-}
-
-// adviceFor returns the advice for a word that a command does not know, or "".
-func adviceFor(cmd *cobra.Command, word string) string {
-	for _, a := range adviceTable {
-		if a.isFor(cmd) && slices.Contains(strings.Fields(a.words), word) {
-			return a.instead
-		}
-	}
-	return ""
-}
-
-// addRedirects adds the missing subcommands of the table to a tree of commands. They are hidden, and fail with their
-// advice whatever follows them.
-func addRedirects(parent *cobra.Command) {
+// addAdvice adds the table to a tree of commands. A missing subcommand is hidden, and fails with its advice whatever follows it.
+func addAdvice(parent *cobra.Command) {
 	for _, sub := range parent.Commands() {
-		if sub.HasSubCommands() {
-			addRedirects(sub)
-		}
+		addAdvice(sub)
 	}
+	path := strings.TrimSpace(strings.TrimPrefix(parent.CommandPath(), "nodelet"))
 	for _, a := range adviceTable {
-		if !a.isFor(parent) {
+		if a.parent != path {
 			continue
 		}
-		for name := range strings.FieldsSeq(a.words) {
-			if name == anyArgument || strings.HasPrefix(name, "--") {
+		for word := range strings.FieldsSeq(a.words) {
+			if word == cli.AnyArgument || strings.HasPrefix(word, "--") {
+				cli.SetAdvice(parent, word, a.instead)
 				continue
 			}
-			err := fmt.Errorf("there is no command %q: %s", strings.TrimSpace(a.parent+" "+name), a.instead)
+			err := fmt.Errorf("there is no command %q: %s", strings.TrimSpace(a.parent+" "+word), a.instead)
 			parent.AddCommand(&cobra.Command{
-				Use: name, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
-				RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, err} },
+				Use: word, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
+				RunE: func(*cobra.Command, []string) error { return cli.WithExitCode(cli.ExitUsage, err) },
 			})
 		}
 	}

@@ -6,11 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/internal/apis"
 )
 
 func explainSupportCommand() *cobra.Command {
-	var out *output
+	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "explain-support [KIND[.FIELD...]]",
 		Short: "Show which manifest fields nodelet supports",
@@ -22,14 +23,14 @@ The list comes from the rules that validate manifests, so no agent is needed.`,
 		Example: `  nodelet explain-support
   nodelet explain-support pod.spec.securityContext
   nodelet explain-support secret -o yaml`,
-		Args: maxArgs(1),
+		Args: cli.MaxArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rows, err := apis.Explain(strings.Join(args, ""))
 			if err != nil {
-				return &exitError{exitUsage, err}
+				return cli.WithExitCode(cli.ExitUsage, err)
 			}
-			if out.structured() {
-				return out.print(cmd.OutOrStdout(), rows)
+			if out.Structured() {
+				return out.Print(cmd.OutOrStdout(), rows)
 			}
 			return printSupport(cmd.OutOrStdout(), rows)
 		},
@@ -40,7 +41,7 @@ The list comes from the rules that validate manifests, so no agent is needed.`,
 			return supportPaths(prefix), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		},
 	}
-	out = addOutput(cmd)
+	out = cli.AddOutput(cmd)
 	return cmd
 }
 
@@ -58,7 +59,7 @@ func printSupport(w io.Writer, rows []apis.FieldSupport) error {
 		}
 		lines = append(lines, line)
 	}
-	return printTable(w, lines)
+	return cli.PrintTable(w, lines)
 }
 
 // supportPaths completes the next segment of a field path.

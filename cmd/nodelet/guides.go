@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -46,28 +45,10 @@ func guides() (all []manual.Guide) {
 	return all
 }
 
-// mergedTopics maps each topic that has no guide of its own to the guide that covers it.
-func mergedTopics() map[string]string {
-	return map[string]string{
-		"annotations": "pods", "network": "services", "rollouts": "rollbacks", "recipes": "secrets",
-		"compose": "application", "restore": "backup", "canary": "sidecars",
-	}
-}
-
-// guideAliases returns a guide under the name of each merged topic.
-func guideAliases() (all []manual.Guide) {
-	for _, topic := range slices.Sorted(maps.Keys(mergedTopics())) {
-		g, _ := findGuide(topic)
-		all = append(all, g)
-	}
-	return all
-}
-
-// findGuide returns the guide that covers a topic.
+// findGuide returns the guide of a topic.
 func findGuide(topic string) (manual.Guide, bool) {
-	name := cmp.Or(mergedTopics()[topic], topic)
-	isGuide := slices.ContainsFunc(guideGroups(), func(g guideGroup) bool { return slices.Contains(g.topics, name) })
-	text, err := docs.Pages.ReadFile(name + ".md")
+	isGuide := slices.ContainsFunc(guideGroups(), func(g guideGroup) bool { return slices.Contains(g.topics, topic) })
+	text, err := docs.Pages.ReadFile(topic + ".md")
 	title, body, _ := strings.Cut(string(text), "\n")
 	return manual.Guide{Topic: topic, Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body)}, isGuide && err == nil
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -10,43 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 )
-
-// flagError turns a flag parsing error into a usage error, and suggests a similar flag for an unknown one.
-func flagError(cmd *cobra.Command, err error) error {
-	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-		return unknownError(cmd, "command", args[0]) // the real mistake is the unknown subcommand
-	}
-	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		name := missing.GetSpecifiedName()
-		if advice := adviceFor(cmd, "--"+name); advice != "" {
-			return &exitError{exitUsage, fmt.Errorf("%w; %s", err, advice)}
-		}
-		if near := nearestFlag(cmd, name); near != "" && missing.GetSpecifiedShortnames() == "" {
-			err = fmt.Errorf("%w (did you mean --%s?)", err, near)
-		}
-	}
-	return &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
-}
-
-// nearestFlag returns the flag most similar to a name, or "". Cobra only suggests commands, so each flag is wrapped in
-// one.
-func nearestFlag(cmd *cobra.Command, given string) string {
-	names := &cobra.Command{Use: "flags"}
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			names.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
-		}
-	})
-	for distance := range min(3, max(1, len(given)/2)) { // any short name is three edits from --help
-		names.SuggestionsMinimumDistance = distance + 1
-		if near := names.SuggestionsFor(given); len(near) > 0 {
-			return near[0]
-		}
-	}
-	return ""
-}
 
 const (
 	// helpWidthMax is the width of help on a wide terminal, and in a pipe.
@@ -56,7 +21,7 @@ const (
 )
 
 // helpWidthOf returns the width of help on the terminal behind w, or 0 for a file or pipe.
-func helpWidthOf(w io.Writer) int { return min(widthOf(w), helpWidthMax) }
+func helpWidthOf(w io.Writer) int { return min(cli.WidthOf(w), helpWidthMax) }
 
 // showHelp writes the description and the usage of a command. Cobra's function collects the usage in a buffer, which has no width.
 func showHelp(cmd *cobra.Command, _ []string) {
@@ -168,7 +133,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 			}
 			found, rest, err := root.Find(args)
 			if err != nil || len(rest) > 0 {
-				return unknownError(root, "command or topic", args[len(args)-max(len(rest), 1)])
+				return cli.UnknownError(root, "command or topic", args[len(args)-max(len(rest), 1)])
 			}
 			found.InitDefaultHelpFlag()
 			return found.Help()
@@ -214,7 +179,7 @@ func completionCommand() *cobra.Command {
 			if len(args) == 1 {
 				return nil
 			}
-			return usageError(cmd, "specify exactly one shell: bash, zsh, fish or powershell")
+			return cli.UsageError(cmd, "specify exactly one shell: bash, zsh, fish or powershell")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			out := cmd.OutOrStdout()
@@ -228,7 +193,7 @@ func completionCommand() *cobra.Command {
 			case "powershell":
 				return cmd.Root().GenPowerShellCompletionWithDesc(out)
 			}
-			return &exitError{exitUsage, fmt.Errorf("unsupported shell %q: must be bash, zsh, fish or powershell", args[0])}
+			return cli.WithExitCode(cli.ExitUsage, fmt.Errorf("unsupported shell %q: must be bash, zsh, fish or powershell", args[0]))
 		},
 	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,8 +17,11 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/source/manifests"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
+	"nodelet.dev/nodelet/internal/test/clitest"
 )
 
 // visibleCommands returns all commands that are not hidden, parents first.
@@ -125,42 +129,20 @@ func TestHelpListsGroupsAndGuides(t *testing.T) {
 	require.Len(t, guides(), len(files)-len(others), "add the guide to guideGroups")
 }
 
-// Every topic that any version has had shows text on its subject, even if its guide was merged or renamed since.
-func TestReleasedTopicsKeepWorking(t *testing.T) {
+// The manual's index names these topics, so each shows text on its subject.
+func TestDocumentedTopicsKeepWorking(t *testing.T) {
 	for topic, want := range map[string]string{
-		"alternatives": "Docker Swarm", "annotations": "nodelet.dev/swap-order", "application": "shop.yaml", "applying": "--prune",
-		"backup": "Back up a claim", "canary": "Canary rollouts", "clusters": "kubeadm", "compose": "From Docker Compose",
+		"alternatives": "Docker Swarm", "application": "shop.yaml", "applying": "--prune", "backup": "Back up a claim", "clusters": "kubeadm",
 		"configuration": "config.yaml", "container-images": "Private registries", "csi": "CSI", "delivery": "From git",
 		"devices": "device plug-in", "embedding": "Go library", "glossary": "good revision", "helm": "helm template",
 		"hooks": "helm.sh/hook-weight", "https": "Caddyfile", "ingress": "Ingress", "installation": "nodelet setup",
-		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "network": "NodeAddressChanged",
-		"performance": "make bench", "pods": "Manifest files", "recipes": "Rotate a password", "resources": "Eviction",
-		"restore": "Restore a claim", "rollback-rules": "When there is no rollback", "rollbacks": "Rollback and retries",
-		"rollouts": "nodelet.dev/on-failure", "secrets": "secretKeyRef", "security": "Pod Security", "services": "ClusterIP",
-		"sidecars": "SidecarSet", "storage": "PersistentVolumeClaim", "troubleshooting": "CrashLoopBackOff", "tutorial": "proxy.yaml",
+		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "performance": "make bench",
+		"pods": "Manifest files", "resources": "Eviction", "rollback-rules": "When there is no rollback", "rollbacks": "Rollback and retries",
+		"secrets": "secretKeyRef", "security": "Pod Security", "services": "ClusterIP", "sidecars": "SidecarSet",
+		"storage": "PersistentVolumeClaim", "troubleshooting": "CrashLoopBackOff", "tutorial": "proxy.yaml",
 		"updates": "What an edit does", "upgrading": "downgrade", "workloads": "CronJob",
 	} {
 		t.Run(topic, func(t *testing.T) { require.Contains(t, helpOf(t, topic), want) })
-	}
-}
-
-// If a part of a released topic has moved to another guide, the topic names that guide.
-func TestReleasedTopicsLeadToMovedSections(t *testing.T) {
-	for _, moved := range []struct{ from, to, section string }{
-		{"helm", "hooks", "Install hooks"},
-		{"rollbacks", "rollback-data", "Go back to a copy by hand"},
-		{"monitoring", "problems", "When a message is sent"},
-		{"applying", "differences", "Differences from kubectl apply"},
-		{"workloads", "differences", "Differences from the controllers"},
-		{"pods", "differences", "Differences from the kubelet"},
-		{"clusters", "cluster-nodes", "Cluster pods"},
-		{"installation", "performance", "Tune a small machine"},
-		{"recipes", "pods", "Use an env file"},
-		{"recipes", "delivery", "Set one tag in several places"},
-		{"recipes", "delivery", "Release only in a time window"},
-	} {
-		require.Regexp(t, `nodelet\s+help\s+`+moved.to, helpOf(t, moved.from))
-		require.Contains(t, helpOf(t, moved.to), "\n## "+moved.section+"\n")
 	}
 }
 
@@ -282,16 +264,46 @@ func TestDocumentedYAMLLoads(t *testing.T) {
 	})
 }
 
-// Only a similar flag is suggested.
-func TestNearestFlag(t *testing.T) {
-	cmd := &cobra.Command{Use: "x"}
-	for _, name := range []string{"root-dir", "run-dir", "static-pod-path", "secret"} {
-		cmd.Flags().String(name, "", "")
+func helpOnTerminal(t *testing.T, width uint16, args ...string) string {
+	t.Helper()
+	return clitest.OnTerminal(t, width, func(w io.Writer) error {
+		top := root()
+		top.SetOut(logging.Unwrap(w)) // the command adds its own filter
+		top.SetArgs(args)
+		return top.Execute()
+	})
+}
+
+// requireFits allows a longer line only if it is copied from verbatim, or cannot be broken.
+func requireFits(t *testing.T, text, verbatim string, width int) {
+	t.Helper()
+	for line := range strings.SplitSeq(text, "\n") {
+		if content := strings.TrimLeft(line, " -"); utf8.RuneCountInString(line) > width && !strings.Contains(verbatim, content) {
+			require.Equal(t, content, wrap.Line("", "", content, 1))
+		}
 	}
-	require.NoError(t, cmd.Flags().MarkHidden("secret"))
-	for given, want := range map[string]string{
-		"statc-pod-path": "static-pod-path", "root-dirr": "root-dir", "rundir": "run-dir", "secrets": "", "kubeconfig": "",
-	} {
-		require.Equal(t, want, nearestFlag(cmd, given), given)
+}
+
+func TestHelpFitsTheTerminal(t *testing.T) {
+	for _, cmd := range visibleCommands(root()) {
+		path := strings.Fields(cmd.CommandPath())[1:]
+		for _, width := range []uint16{60, 80, 200} {
+			got := helpOnTerminal(t, width, append(path, "--help")...)
+			require.Contains(t, got, cmd.Example)
+			requireFits(t, got, cmd.Example+"\n"+cmd.UseLine()+" [flags]", min(int(width), helpWidthMax))
+		}
+	}
+	for _, g := range guides() {
+		got := helpOnTerminal(t, 80, "help", g.Topic)
+		requireFits(t, got, g.Text, 80)
+		requireAllWordsPrinted(t, g.Text, got)
+		require.Equal(t, helpOf(t, g.Topic), helpOnTerminal(t, 200, "help", g.Topic))
+	}
+}
+
+// The package wrap has its own list of subcommands, by which it tells a command from a sentence about nodelet.
+func TestWrapKnowsEveryCommand(t *testing.T) {
+	for _, cmd := range visibleCommands(root())[1:] {
+		require.Equal(t, cmd.CommandPath()+" web", wrap.Line("", "", cmd.CommandPath()+" web", 1))
 	}
 }

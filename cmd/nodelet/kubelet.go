@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/kubelet"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cluster/registration"
@@ -17,9 +18,9 @@ func kubeletCommand() *cobra.Command {
 		Use: "kubelet",
 		Long: `This is nodelet, called as kubelet. It takes the kubelet's flags, configuration and directories.
 See: nodelet help clusters`,
-		Args: noArgs, SilenceUsage: true, SilenceErrors: true,
+		Args: cli.NoArgs, SilenceUsage: true, SilenceErrors: true,
 	}
-	cmd.SetFlagErrorFunc(flagError)
+	cmd.SetFlagErrorFunc(cli.FlagError)
 	cmd.SetUsageFunc(showUsage)
 	given := kubelet.AddFlags(cmd.Flags())
 	showVersion := cmd.Flags().String("version", "false", "print the Kubernetes version and exit")
@@ -30,7 +31,7 @@ See: nodelet help clusters`,
 			fmt.Fprintln(cmd.OutOrStdout(), "Kubernetes", v)
 			return nil
 		}
-		load := func() (config.Loaded, error) { return loadSources(config.FindKubelet(given)) }
+		load := func() (config.Loaded, error) { return cli.LoadSources(config.FindKubelet(given)) }
 		return run(cmd, load, kubelet.Prepare)
 	}
 	return cmd

@@ -63,7 +63,7 @@ func brokenNode() *problems.State {
 		s.Workloads, s.Pods = append(s.Workloads, w), append(s.Pods, p)
 	}
 	add(&appsv1.Deployment{}, "web", func(w *workload.Progress, p *corev1.Pod) {
-		history := &w.State.Rollout.History
+		history := &w.State.Rollout.ReleaseState
 		history.State, history.Failure = revision.Restored, revision.NewFailure(p.Name, revision.Container{}, "did not listen")
 		history.Failure.Overdue, history.Failure.DidNotListen, history.Release.Retries = true, true, 2
 		w.Status.Failure = history.Published()

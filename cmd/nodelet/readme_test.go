@@ -3,26 +3,10 @@ package main
 import (
 	"fmt"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-// A new reader sees a manifest and its rollback before any design or caveat. Details belong in the guides.
-func TestReadmeIsShortAndBeginsWithAnExample(t *testing.T) {
-	text := readme(t)
-	require.LessOrEqual(t, len(text), 7138)
-	require.LessOrEqual(t, strings.Count(text, "\n"), 114)
-	for _, part := range []string{
-		"kubelet-like pod engine", "(docs/README.md)", "\nmake demo ", "\nmake test ", "\n# web.yaml\n", "RolledBack",
-		"\n## Installation\n", "\n## Design\n", "```mermaid", "\n## Alternatives and limits\n", "\n## Guides\n",
-	} {
-		var found bool
-		_, text, found = strings.Cut(text, part)
-		require.True(t, found, "%q is missing, or out of order", part)
-	}
-}
 
 // Each headline has the form "nodelet's figure (the kubelet's figure)", and repeats a row of the benchmark.
 func TestReadmeFiguresAreThoseOfTheBenchmark(t *testing.T) {

@@ -3,21 +3,18 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"net"
 	"net/http"
-	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/test/clitest"
 )
 
 // completions returns the completions for a command line, and whether the shell would also offer files.
@@ -33,16 +30,6 @@ func completions(t *testing.T, words ...string) (offered []string, files bool) {
 	return lines[:len(lines)-1], lines[len(lines)-1] == ":0"
 }
 
-// serveFakeAgent serves a fake agent on the socket in dir.
-func serveFakeAgent(t *testing.T, dir string, handler http.HandlerFunc) {
-	t.Helper()
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
-	require.NoError(t, err)
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
-	go func() { _ = server.Serve(listener) }()
-	t.Cleanup(func() { _ = server.Close() })
-}
-
 // Pod arguments complete to pods, and only commands that take files complete to files.
 func TestCompletion(t *testing.T) {
 	dir := t.TempDir()
@@ -54,7 +41,7 @@ func TestCompletion(t *testing.T) {
 	}}
 	pods.Items[1].Spec.Containers = []corev1.Container{{Name: "postgres"}}
 	byPath := map[string]any{"/pods": pods, "/services": agentapi.ServiceList{Items: []agentapi.ServiceState{{Namespace: "shop", Name: "db"}}}}
-	serveFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
+	clitest.ServeFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
 	runDirFlags := []string{"--run-dir", dir}
 	for _, c := range []struct {
 		words []string
@@ -109,7 +96,7 @@ func TestNoCommandDropsAnArgument(t *testing.T) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			var warning strings.Builder
 			cmd.SetErr(&warning)
-			err := checkRepeatedFlags(cmd, []string{"--" + f.Name + "=0", "--" + f.Name + "=1"})
+			err := cli.CheckRepeatedFlags(cmd, []string{"--" + f.Name + "=0", "--" + f.Name + "=1"})
 			_, isList := f.Value.(pflag.SliceValue)
 			require.Equal(t, !isList, err != nil || warning.Len() > 0, "%s --%s", cmd.CommandPath(), f.Name)
 			require.False(t, f.Changed)
@@ -131,9 +118,7 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 		"/pods":   corev1.PodList{Items: []corev1.Pod{p}},
 	}
 	dir := t.TempDir()
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
-	require.NoError(t, err)
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	clitest.ServeFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) {
 		response, known := responses[r.URL.Path]
 		switch {
 		case known:
@@ -143,10 +128,7 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 		default:
 			http.Error(w, probeOutput, http.StatusNotFound)
 		}
-	}))
-	server.Listener = l
-	server.Start()
-	defer server.Close()
+	})
 	for _, tc := range []struct {
 		want string
 		args []string

@@ -36,6 +36,7 @@ import (
 func TestReleasesAreAlikeByEveryRoute(t *testing.T) {
 	needs.Long(t)
 	unshare.Require(t)
+	t.Parallel()
 	for name, sequence := range releaseSequences() {
 		for _, route := range []string{"apply", "file", "url"} {
 			t.Run(name+"/"+route, func(t *testing.T) {
@@ -204,6 +205,7 @@ func (m *routeMachine) inForce(c *assert.CollectT) (names []string) {
 
 func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
 	unshare.Require(t)
+	t.Parallel()
 	m := newRouteMachine(t, "file")
 	release := func(version int) {
 		m.deliver(chartWeb(version) + chartHook("Job", "seed", "pre-install"))
@@ -228,6 +230,7 @@ func TestFileThatComesBackStartsOnlyItsNewVersion(t *testing.T) {
 
 func TestUndoAndDeleteExplainTheOtherRoutes(t *testing.T) {
 	unshare.Require(t)
+	t.Parallel()
 	for _, c := range []struct{ route, app, undo, delete string }{
 		{"file", "shop", "put the earlier version into /tmp/", "use nodelet delete -f /tmp/"},
 		{"url", "url", "publish the earlier manifest", "publish a List without items"},

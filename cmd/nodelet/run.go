@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/heap"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -32,12 +33,12 @@ SIGUSR1 writes the agent's state to a file in the run directory, if enableStateD
 Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`,
 		Example: `  nodelet run
   nodelet run --static-pod-path ./pods --root-dir /tmp/nodelet --run-dir /tmp/nodelet/run`,
-		Args: noArgs,
+		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return run(cmd, func() (config.Loaded, error) { return loadConfig(cmd) }, nil)
+			return run(cmd, func() (config.Loaded, error) { return cli.LoadConfig(cmd) }, nil)
 		},
 	}
-	addConfigFlags(cmd.Flags())
+	cli.AddConfigFlags(cmd.Flags())
 	return cmd
 }
 
@@ -64,7 +65,7 @@ func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(ro
 		return err
 	}
 	defer flush()
-	for _, notice := range configWarnings(&l) {
+	for _, notice := range cli.ConfigWarnings(&l) {
 		klog.InfoS("Ignoring part of the configuration", "reason", notice)
 	}
 	if os.Geteuid() != 0 {
@@ -86,7 +87,7 @@ func runAgent(cmd *cobra.Command, c config.Configuration, load func() (config.Lo
 	a, err := agent.New(c, shortVersion())
 	if err != nil {
 		if _, held := errors.AsType[*store.LockedError](err); held {
-			return &exitError{exitTemporary, err}
+			return cli.WithExitCode(cli.ExitTemporary, err)
 		}
 		if _, newer := errors.AsType[*store.NewerFormatError](err); newer {
 			return runStubAgent(cmd.Context(), notifier, c, err)

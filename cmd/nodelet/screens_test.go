@@ -16,8 +16,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"golang.org/x/sys/unix"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/internal/test/clitest"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -28,6 +29,7 @@ import (
 //	compare              require that the screens of the script NAME equal the file golden/NAME-WIDTH.txt
 func TestScreens(t *testing.T) {
 	unshare.Require(t)
+	t.Parallel()
 	for _, width := range []int{80, 120} {
 		t.Run(strconv.Itoa(width), func(t *testing.T) {
 			t.Parallel()
@@ -99,7 +101,7 @@ func compareScreens(ts *testscript.TestScript, _ bool, _ []string) {
 var passingState = regexp.MustCompile(
 	`^(Waiting: |pod/|job/migrate Running|deployment/cache successfully|deployment/\w+(: | WaitingForHook))`)
 
-// withoutPassingStates removes such reports. The tests in rollout_terminal_test.go check them with a scripted agent.
+// withoutPassingStates removes such reports. The tests of package rolloutwatch check them with a scripted agent.
 func withoutPassingStates(lines []string) (out []string) {
 	isPassing := false
 	for _, line := range lines {
@@ -110,27 +112,11 @@ func withoutPassingStates(lines []string) (out []string) {
 	return out
 }
 
-// openTerminal returns both ends of a new pseudo-terminal.
-func openTerminal(width uint16) (master, terminal *os.File, err error) {
-	if master, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0); err != nil {
-		return nil, nil, err
-	}
-	fd := int(master.Fd())
-	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
-	size := &unix.Winsize{Col: width}
-	err = errors.Join(err, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0), unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, size))
-	if err != nil {
-		return nil, nil, errors.Join(err, master.Close())
-	}
-	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	return master, terminal, err
-}
-
 // terminalMain is the command `terminal WIDTH PROGRAM ARG...` of scripts. It prints what the program shows on a pseudo-terminal, and
 // exits with the program's code.
 func terminalMain() {
 	width, _ := strconv.ParseUint(os.Args[1], 10, 16)
-	master, terminal, err := openTerminal(uint16(width))
+	master, terminal, err := clitest.OpenTerminal(uint16(width))
 	cmd := exec.CommandContext(context.Background(), os.Args[2], os.Args[3:]...)
 	cmd.Stdout, cmd.Stderr = terminal, terminal
 	if err == nil {
@@ -138,7 +124,7 @@ func terminalMain() {
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		os.Exit(exitUnavailable)
+		os.Exit(cli.ExitUnavailable)
 	}
 	text, _ := io.ReadAll(master) // a closed terminal reports EIO instead of EOF
 	fmt.Print(strings.ReplaceAll(string(text), "\r\n", "\n"))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -10,7 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	goruntime "runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,8 +36,16 @@ import (
 // scriptTimeout is generous, because it only affects how long a failing test takes.
 const scriptTimeout = 5 * time.Minute
 
+var rewrite = flag.Bool("rewrite", false, "rewrite the scripts and screens under testdata")
+
+// testsPerCore replaces the default of -parallel, because a script spends three quarters of its time waiting for its agent.
+const testsPerCore = 4
+
 func TestMain(m *testing.M) {
 	unshare.Enter()
+	if err := flag.Set("test.parallel", strconv.Itoa(testsPerCore*goruntime.GOMAXPROCS(0))); err != nil {
+		panic(err)
+	}
 	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "httpget": httpGetMain, "terminal": terminalMain})
 }
 
@@ -54,6 +65,7 @@ func TestMain(m *testing.M) {
 // and $SHORT, a directory whose path is short enough for sockets.
 func TestScripts(t *testing.T) {
 	unshare.Require(t)
+	t.Parallel()
 	testscript.Run(t, scriptParams(t, "script"))
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,9 +23,7 @@ import (
 func TestEveryRouteOfAnAgentWithoutState(t *testing.T) {
 	request := serveStartupError(t, errors.New("the state file is too new"))
 	reports := regexp.MustCompile(`^GET /((healthz|metrics)(/.*)?|livez|pods|events|status|sidecarsets|services)$`)
-	routes := grepFiles(t, surfaceFile, `route socket (.+)`)
-	require.NotEmpty(t, routes)
-	for _, route := range routes {
+	for _, route := range append(literalRoutes(t), "POST /exec/{namespace}/{pod}/{container}", "GET /unknown") {
 		code, body := request(route)
 		switch {
 		case reports.MatchString(route):
@@ -39,12 +38,23 @@ func TestEveryRouteOfAnAgentWithoutState(t *testing.T) {
 			require.Equal(t, "the agent is not managing pods: the state file is too new\n", body, route)
 		}
 	}
+}
 
-	// Clients recognize an older agent by these two codes.
-	code, _ := request("GET /unknown")
-	require.Equal(t, http.StatusNotFound, code)
-	code, _ = request("DELETE /drain")
-	require.Equal(t, http.StatusMethodNotAllowed, code)
+// literalRoutes returns the patterns that the source of the server spells out, because a ServeMux cannot be listed.
+func literalRoutes(t *testing.T) (routes []string) {
+	t.Helper()
+	files, err := filepath.Glob("../../internal/server/*.go")
+	require.NoError(t, err)
+	literal := regexp.MustCompile(`\.Handle(?:Func)?\("([A-Z]+ /[^"]*)"`)
+	for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for _, m := range literal.FindAllStringSubmatch(string(text), -1) {
+			routes = append(routes, m[1])
+		}
+	}
+	require.Contains(t, routes, "POST /drain")
+	return routes
 }
 
 // serveStartupError serves a cause until the test ends, and returns a function that sends a valid request for a route's pattern.

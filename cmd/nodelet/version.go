@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	apiversion "k8s.io/apimachinery/pkg/version"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/store"
 )
@@ -39,12 +40,12 @@ func versionCommand() *cobra.Command {
 For the version of the running agent, use nodelet status.`,
 		Example: `  nodelet version
   nodelet version -o json`,
-		Args: noArgs,
+		Args: cli.NoArgs,
 	}
-	out := addOutput(cmd)
+	out := cli.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if out.structured() {
-			return out.print(cmd.OutOrStdout(), currentVersion())
+		if out.Structured() {
+			return out.Print(cmd.OutOrStdout(), currentVersion())
 		}
 		v := currentVersion()
 		fmt.Fprintf(cmd.OutOrStdout(), "nodelet version %s\nstate format %d, configuration %s\n", v.text(), v.StateFormat, v.ConfigVersion)

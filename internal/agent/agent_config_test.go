@@ -22,7 +22,7 @@ func TestLabelsMatchTheKubelets(t *testing.T) {
 		"kubernetes.io/hostname": "edge", "disk": "ssd",
 		"kubernetes.io/os": "linux", "beta.kubernetes.io/os": "linux",
 		"kubernetes.io/arch": goruntime.GOARCH, "beta.kubernetes.io/arch": goruntime.GOARCH,
-	}, nodeLabels(map[string]string{"disk": "ssd"}, "edge"))
+	}, node.Labels(map[string]string{"disk": "ssd"}, "edge"))
 }
 
 func TestOnlyAStandaloneNodeServesDNS(t *testing.T) {

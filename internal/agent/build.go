@@ -55,6 +55,7 @@ type hostOverrides struct {
 	sources         []podSource
 	checkPath       func(pod.RequiredPath) error
 	listeners       func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
+	traces          podworkers.Traces
 	// httpTransport carries notifications and heartbeats.
 	httpTransport http.RoundTripper
 	// serviceRules replace the nftables table, with noNetfilter.
@@ -185,7 +186,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped, pathChecker: newPathChecker(overrides.checkPath), listeners: r.Listeners,
 		claimTasks: newClaimTasks(a.controlLoops, r.Volumes.Claims.RunTask),
 	}
-	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports))
+	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports, overrides.traces))
 	if err != nil {
 		return err
 	}
@@ -227,7 +228,7 @@ func (a *Agent) newEvictor(source pressure.StatsSource, disk *pressure.DiskRecov
 		SetConditions: host.publishPressures, Stats: source, RemoveDeadContainers: r.RemoveDeadContainers,
 		PurgeImages: r.Images.Purge, CancelDownloads: r.Images.CancelDownloads, RemoveRollbackImage: r.Images.RemoveRollbackImage,
 		IsDownloading: r.Images.IsDownloading, ReclaimLogs: r.Logs.Reclaim, ReclaimKeptLogs: r.Logs.ReclaimKept, Disk: disk,
-		CollectImages: r.Images.Collect, SetLowDisks: host.view.SetLowDisks, RemoveSpareCopy: a.loop.removeSpareCopy,
+		CollectImages: r.Images.Collect, SetLowDisks: host.view.SetLowDisks, RemoveClaimCopy: a.loop.removeClaimCopy,
 	})
 }
 
@@ -258,8 +259,8 @@ func (a *Agent) newSyncLoop(
 	}
 }
 
-// workerConfig replaces the defaults of the pod workers with the node's components.
-func (c *components) workerConfig(ports *network.HostPorts) podworkers.Config {
+// workerConfig replaces the defaults of the pod workers with the node's components. traces is nil unless a test replaces it.
+func (c *components) workerConfig(ports *network.HostPorts, traces podworkers.Traces) podworkers.Config {
 	sink := workerdeps.Sink{
 		Pods: c.Pods, Activity: c.Activity, Services: c.Services, Events: c.Events, Logs: c.Logs, UserNamespaces: c.UserNamespaces,
 		Devices: c.Devices, Ports: ports,
@@ -269,6 +270,9 @@ func (c *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 			Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain, ServiceHosts: c.Services.Hosts,
 		},
 		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, DNS: c.PodDNS,
+	}
+	if traces == nil {
+		traces = workerdeps.Traces{Manager: c.Volumes, Client: c.Client}
 	}
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
@@ -280,11 +284,9 @@ func (c *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 			c.Metrics.HookFellBack()
 			sink.Event(p, e)
 		}},
-		Messages: c.Logs, Ports: ports, Store: c.Store.Async(), Sink: sink, Prober: c.Prober, Now: c.Now,
+		Messages: c.Logs, Ports: ports, Store: c.Store.Async(), Sink: sink, Prober: c.Prober, Now: c.Now, Traces: traces,
 		OnBatch: c.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: c.StartupConfig.RuntimeRequestTimeout.Duration,
-		Settings: podworkers.Settings{
-			Limits: func() plan.Limits { return planLimits(c.Current.Load()) }, Uses: c.hashContainerConfig, CurrentHostIPs: c.Network.NodeIPs,
-		},
+		Limits: func() plan.Limits { return planLimits(c.Current.Load()) }, Uses: c.hashContainerConfig, HostIPs: c.Network.NodeIPs,
 	}
 }
 

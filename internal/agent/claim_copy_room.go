@@ -29,13 +29,13 @@ func evictionThresholdOfClaims(current *config.Current, stats pressure.StatsSour
 	}
 }
 
-// removeSpareCopy erases the oldest spare copy that is on the file system of a directory, and that nothing uses.
-func (l *syncLoop) removeSpareCopy(ctx context.Context, dir string) (removed bool, errs error) {
-	spares := make(chan []types.NamespacedName, 1)
-	if err := l.call(ctx, func() error { spares <- l.controllers.SpareCopies(); return nil }); err != nil {
+// removeClaimCopy erases the least valuable copy that is on the file system of a directory, and that nothing uses or restores.
+func (l *syncLoop) removeClaimCopy(ctx context.Context, dir string) (removed bool, errs error) {
+	erasable := make(chan []types.NamespacedName, 1)
+	if err := l.call(ctx, func() error { erasable <- l.controllers.ErasableCopies(); return nil }); err != nil {
 		return false, err
 	}
-	for _, key := range <-spares {
+	for _, key := range <-erasable {
 		c, found := l.claims.Get(key)
 		if !found || c.Declared {
 			continue
@@ -45,7 +45,7 @@ func (l *syncLoop) removeSpareCopy(ctx context.Context, dir string) (removed boo
 		}
 		err := l.claims.CheckDelete(c)
 		if err == nil {
-			err = l.call(ctx, func() error { return l.deleteSpareCopy(c) })
+			err = l.call(ctx, func() error { return l.deleteClaimCopy(c) })
 		}
 		if err == nil {
 			return true, l.claims.Sweep(ctx)
@@ -55,9 +55,9 @@ func (l *syncLoop) removeSpareCopy(ctx context.Context, dir string) (removed boo
 	return false, errs
 }
 
-// deleteSpareCopy runs on the sync loop, so that no release can return to the copy's images between the check and the deletion.
-func (l *syncLoop) deleteSpareCopy(c volumes.Claim) error {
-	if !slices.Contains(l.controllers.SpareCopies(), c.Key) {
+// deleteClaimCopy runs on the sync loop, so that the copy cannot become active between the check and the deletion.
+func (l *syncLoop) deleteClaimCopy(c volumes.Claim) error {
+	if !slices.Contains(l.controllers.ErasableCopies(), c.Key) {
 		return fmt.Errorf("the copy %s is needed again", c.Key)
 	}
 	return l.deleteClaim(c, corev1.EventTypeWarning, "ClaimCopyRemoved", "The copy was removed because the disk is nearly full")

@@ -1,11 +1,7 @@
 package agent
 
 import (
-	"maps"
-	goruntime "runtime"
-
 	corev1 "k8s.io/api/core/v1"
-	kubeletapis "k8s.io/kubelet/pkg/apis"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
@@ -35,7 +31,7 @@ func podManagerConfig(c *config.Configuration, nodeInfo node.Info) podmanager.Co
 		classes[class.Name] = class.Overhead.ResourceList()
 	}
 	return podmanager.Config{
-		Labels: nodeLabels(c.NodeLabels, nodeInfo.Name), Allocatable: nodeInfo.Allocatable, MaxPods: int(c.MaxPods),
+		Labels: node.Labels(c.NodeLabels, nodeInfo.Name), Allocatable: nodeInfo.Allocatable, MaxPods: int(c.MaxPods),
 		RuntimeClasses: classes, NamespaceLabels: c.NamespaceLabels,
 		Security: admission.Policy{
 			AllowedUnsafeSysctls: c.AllowedUnsafeSysctls,
@@ -43,17 +39,6 @@ func podManagerConfig(c *config.Configuration, nodeInfo node.Info) podmanager.Co
 			Kernel: nodeInfo.Kernel,
 		},
 	}
-}
-
-// nodeLabels returns the node's labels. The configuration cannot override the stable hostname, OS and architecture labels.
-func nodeLabels(configured map[string]string, name string) map[string]string {
-	// The kubelet still sets the beta labels, and older manifests select them.
-	out := map[string]string{kubeletapis.LabelOS: goruntime.GOOS, kubeletapis.LabelArch: goruntime.GOARCH}
-	maps.Copy(out, configured)
-	out[corev1.LabelHostname] = name
-	out[corev1.LabelOSStable] = goruntime.GOOS
-	out[corev1.LabelArchStable] = goruntime.GOARCH
-	return out
 }
 
 // planLimits returns the planner's limits with the configured restart back-off.

@@ -88,7 +88,7 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 		}
 		schema, ready := d.path(d.claim, "schema"), d.path(d.claim, "ready")
 		found, err := os.ReadFile(schema)
-		if tag == "1" && err == nil && string(found) != tag || d.hasOutage() || os.WriteFile(schema, []byte(tag), 0o600) != nil {
+		if tag == "1" && err == nil && string(found) != tag || d.hasOutage() || d.storeSchema(tag) != nil {
 			return 1
 		}
 		if slices.Contains(p.Command, migrateOnly) {
@@ -109,6 +109,12 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 		}
 		return 1
 	}
+}
+
+// storeSchema writes the schema, and so leaves a trace.
+func (d *dataFixture) storeSchema(schema string) error {
+	d.traces.changeFile()
+	return os.WriteFile(d.path(d.claim, "schema"), []byte(schema), 0o600)
 }
 
 func (d *dataFixture) hasOutage() bool {
@@ -141,7 +147,7 @@ func (d *dataFixture) passTrial(tag string) {
 }
 
 func (d *dataFixture) writeSchema(schema string) {
-	require.NoError(d, os.WriteFile(d.path(d.claim, "schema"), []byte(schema), 0o600))
+	require.NoError(d, d.storeSchema(schema))
 }
 
 func (d *dataFixture) restartWorkload(wait time.Duration) {

@@ -360,6 +360,108 @@ func situationsOf(version string) map[string]string {
 				pod/removed   stop.gracePending
 				pod/stopped   pause.gracePending`,
 		}
+	case "v0.5.0":
+		return map[string]string{
+			"revisions": `
+				deployment/settled          !history.state good.0 !good.1 !candidate !laterImageRan pod-0=app:2
+				deployment/trial            state=Trial candidate migratedIn pod-0=app:2
+				deployment/crashed-once     state=Trial candidate migratedIn times.0 !times.1 pod-0=app:2
+				deployment/unready          state=Trial startingSince migratedIn !candidate pod-0=app:2
+				deployment/just-started     state=Trial startingSince laterImageRan !migratedIn pod-0=app:2
+				deployment/crashing         state=Trial times.1 laterImageRan !migratedIn pod-0=app:bad
+				deployment/hooked           state=Trial startingSince !candidate pod-0=app:2
+				job/hooked-pre              release=2 result.complete=true
+				deployment/post-hooked      state=Trial candidate pod-0=app:2
+				job/post-hooked-post        release=2 result.complete=true
+				statefulset/on-delete       state=Trial withheld pod-0=app:1
+				sidecarset/side             state=Trial candidate migratedIn
+				deployment/first-install    state=Held hold=FirstInstall !good pod-0=app:1
+				deployment/held-data        state=Held hold=Data migratedIn pod-0=app:migrates
+				deployment/held-on-failure  state=Held hold=OnFailure overdue pod-0=app:2
+				deployment/held-surge       state=Held hold=Surge overdue pod-0=app:1 pod-surge=app:2
+				deployment/restored         state=Restored retries=2 !migratedIn pod-0=app:1
+				deployment/retry-due        state=Restored retries=1 !migratedIn pod-0=app:1
+				deployment/retry            state=Retry retries=1 candidate earlierFailure pod-0=app:flaky
+				deployment/postponed        state=Restored failure.waiting failure.awaited.kind=ConfigMap
+				deployment/repair           state=Trial startingSince !failure
+				pod/repair-0                command.0=sleep claimName=repair running
+				deployment/repair-prints    state=Trial startingSince !failure
+				pod/repair-prints-0         command.2=echo claimName=repair-prints running
+				deployment/repair-held      state=Held hold=Repair mayBeRepair
+				pod/repair-held-0           command.0=sleep claimName=repair-held running
+				deployment/repair-ending    state=Held hold=Repair mayBeRepair
+				pod/repair-ending-0         !command.0=sleep claimName=repair-ending running`,
+			"claims": `
+				Deployment:/settled        readinessProbe dev/rollback-volume=data
+				deployment/settled         !history.state !claimCopy keptCopies.0.spare=true pod-0=app:2
+				deployment/copying         state=Trial stage=Copying writers.0=app:2 keptCopies.0.unfinished=true !copiedFor !pod-0
+				deployment/restorable      state=Trial stage=Restorable dirs.copy copiedFor.images.0=app:2 !candidate pod-0=app:2
+				deployment/hold            state=Held hold=OnFailure stage=Restorable overdue pod-0=app:2
+				deployment/restoring       state=Restored stage=Restoring migratedIn !hadRestore !pod-0
+				deployment/restored        state=Restored stage=Restored hadRestore retries=2 !migratedIn !copiedFor pod-0=app:1
+				deployment/abandoned       state=Trial stage=Abandoned claimCopy.why=container candidate pod-0=app:2
+				deployment/after-hook      state=Trial stage=Abandoned mayBeLate=true pod-0=app:2
+				deployment/corrected       state=Trial stage=Abandoned keptCopies.1.forCorrection=true pod-0=app:3
+				deployment/repair-held     state=Held hold=Repair mayBeRepair stage=Abandoned pod-0=app:2
+				deployment/copy-failed     state=Trial stage=CopyFailed claimCopy.why=cp !keptCopies pod-0=app:2
+				deployment/no-room         state=Restored stage=CopyFailed lacksRoom wasRefused retries=2 pod-0=app:1
+				deployment/restore-failed  state=Held hold=Data stage=RestoreFailed !keptCopies pod-0=app:2`,
+			"applications": `
+				PersistentVolumeClaim:/one-pod   accessModes.0=ReadWriteOncePod
+				pod/one-pod-replicas-0           claimName=one-pod running
+				pod/one-pod-replicas-1           claimName=one-pod running
+				PersistentVolumeClaim:/shared    accessModes.0=ReadWriteOncePod
+				pod/one-pod-a-0                  claimName=shared running
+				pod/one-pod-b-0                  claimName=shared running
+				PersistentVolume:/read-only      mountOptions.0=ro local.path claimRef.name=read-only
+				pod/read-only-0                  claimName=read-only !readOnly running
+				pod/mount-option-0               mountPath=/data:Z running
+				pod/image-volume-0               image=postgres:17 mountPath=/var/lib/postgresql running
+				Secret:/chart                    io/managed-by=Helm sh/chart=chart-2.0.0 WORD=other
+				pod/chart-0                      claimName=chart secretRef.name=chart running
+				Secret:/chart-removed            io/managed-by=Helm sh/resource-policy=keep WORD=first
+				meta:user.unownedObjects         0.ref.Name=chart-removed !1
+				pod/claim-renamed-0              claimName=claim-renamed-data running
+				pod/claim-dropped-0              mountPath=/data !claimName running
+				Application:/no-hook.yaml        partlyInstalled=true
+				Application:/no-secret.yaml      partlyInstalled=true
+				meta:user.omissions/file         objects.0.Name=no-hook-pre objects.0.Name=no-secret
+				pod/no-hook-0                    running
+				pod/no-secret-0                  secretRef.name=no-secret running
+				Job:/argo-pre-delete             io/hook=PreDelete
+				job/argo-pre-delete              result.complete=true
+				Job:/argo-post-delete            io/hook=PostDelete
+				pod/argo-post-delete-0           running
+				Job:/job-running                 backoffLimit=0
+				pod/job-running-0                running
+				Job:/job-repeated                backoffLimit=0
+				pod/job-repeated-1               running
+				Service:/balancer-ip             type=LoadBalancer loadBalancerIP=203.0.113.7
+				Service:/balancer-class          type=LoadBalancer loadBalancerClass=example.com/vpn
+				deployment/no-tag                state=Held hold=FirstInstall
+				pod/no-tag-0                     !running
+				deployment/no-tag-update         state=Trial withheld pod-0=app:1
+				cronjob/every                    schedule=@every scheduled result.complete=true
+				Passive:/policy%NetworkPolicy.networking.k8s.io          from.0.podSelector
+				Passive:/policy-typo%NetworkPolicy.networking.k8s.io     policyType.0=Ingress
+				Passive:/policy-invalid%NetworkPolicy.networking.k8s.io  cidr=192.0.2.0/33`,
+			"drained": `
+				Job:/exits-zero    backoffLimit=0
+				job/exits-zero     !result !pod-0
+				Job:/exits-one     backoffLimit=0
+				job/exits-one      !result !pod-0
+				Job:/hooked-pre    backoffLimit=0 sh/hook=pre-install
+				job/hooked-pre     !result !pod-0
+				deployment/hooked  awaitsHook !pod-0`,
+			"cluster": `
+				pod/static                 io/config.source=file running
+				pod/db-0                   io/config.source=api ownerReferences.0.kind=StatefulSet secretName=mounted running
+				pod/web-5d8f-q4n9z         io/config.source=api ownerReferences.0.kind=ReplicaSet secretRef.name=variables running
+				pod/logs-x7k2p             io/config.source=api ownerReferences.0.kind=DaemonSet serviceAccountToken running
+				cluster/Secret:/mounted    data.WORD
+				cluster/Secret:/variables  data.WORD
+				cluster/Secret::3600:      data.token`,
+		}
 	}
 	panic("no situations are listed for " + version)
 }

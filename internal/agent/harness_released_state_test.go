@@ -15,12 +15,13 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/hotstates"
 )
 
 // hotUpgradeFixtures returns the state file of v0.0.0-4 for each state of a hot upgrade that it could store.
 func hotUpgradeFixtures() map[pod.HotState]string {
 	files := map[pod.HotState]string{}
-	for _, state := range pod.HotStates() {
+	for _, state := range hotstates.All() {
 		files[state] = "hot-" + cmp.Or(string(state), "Stable")
 	}
 	delete(files, pod.HotDrainingWithoutPrevious)

@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/server/kubeapi"
 )
 
@@ -125,7 +126,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	in.HostIPs = a.components.Network.NodeIPs()
 	in.NodeInfo, in.MaxPods, in.Pressures = a.NodeInfoWithDevices(), c.MaxPods, a.Pressures()
 	return corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: a.NodeInfo.Name, Labels: nodeLabels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created},
+		ObjectMeta: metav1.ObjectMeta{Name: a.NodeInfo.Name, Labels: node.Labels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created},
 		Spec:       corev1.NodeSpec{Unschedulable: a.SuspensionReason() != ""},
 		Status:     registration.Status(*in),
 	}

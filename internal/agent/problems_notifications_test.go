@@ -162,10 +162,13 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		r.mainContainer().ReadinessProbe = readyAfter(15)
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:migrates"
-		r.applyFor(4 * time.Minute)
+		r.applyFor(10 * time.Second)
+		r.traces.changeFile()
+		r.advance(230 * time.Second)
 
 		const description = "the application is down (0 of 1 pods are ready); release 2 (image app:migrates) has failed: " +
-			"container main of pod web-0 exited 3 times, last with code 1 (Error); not rolled back, because it may have migrated data; " +
+			"container main of pod web-0 exited 3 times, last with code 1 (Error); " +
+			"not rolled back, because it may have migrated data: a file in volume data has changed; " +
 			"go back only if the previous version can read that data: revert the manifests, or set nodelet.dev/on-failure: Rollback"
 		require.Equal(r, []string{"edge: shop/deployment/web is down\n- shop/deployment/web: " + description +
 			". Next: correct the release; nodelet status shop/deployment/web shows the log"}, chat.take("chat"))

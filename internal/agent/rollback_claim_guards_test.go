@@ -22,7 +22,7 @@ import (
 // guardFixture is a dataFixture that records which schema each start of db:1 finds. Its images differ in these ways:
 //
 //	db:1         needs three seconds to become ready, and five seconds to stop
-//	db:quick     migrates and crashes at once, which is too short to count as a migration
+//	db:quick     migrates and crashes at once
 //	db:stubborn  migrates for ever, and ignores SIGTERM
 //	writer:1     writes a row, and then waits
 type guardFixture struct {
@@ -56,6 +56,9 @@ func withGuardedData(t *testing.T, test func(g *guardFixture)) {
 
 func (g *guardFixture) oldImage(ctx context.Context, p *fakecri.Process) int {
 	if slices.Contains(p.Command, "stubborn") { // a new build of the tag
+		if slices.Contains(p.Command, "--after-term") {
+			idle(ctx, p)
+		}
 		return g.stubbornImage(ctx, p)
 	}
 	if schema, err := os.ReadFile(g.path("data", "schema")); err == nil {
@@ -71,13 +74,13 @@ func (g *guardFixture) oldImage(ctx context.Context, p *fakecri.Process) int {
 }
 
 func (g *guardFixture) quickImage(_ context.Context, p *fakecri.Process) int {
-	_ = os.WriteFile(g.path("data", "schema"), []byte("quick"), 0o600) // the tests check the schema
+	_ = g.storeSchema("quick") // the tests check the schema
 	p.Sleep(time.Second)
 	return 1
 }
 
 func (g *guardFixture) stubbornImage(ctx context.Context, _ *fakecri.Process) int {
-	_ = os.WriteFile(g.path("data", "schema"), []byte("stubborn"), 0o600) // the tests check the schema
+	_ = g.storeSchema("stubborn") // the tests check the schema
 	ignoreTermFor(ctx, 24*time.Hour)
 	return 1
 }
@@ -170,12 +173,12 @@ func TestRollbackIsCancelledIfANewBuildMigratesBeforeItGoesBack(t *testing.T) {
 		g.web.Spec.ProgressDeadlineSeconds = new(int32(5))
 		g.applyFor(time.Second)
 		g.cri.SetImage(fakecri.Image{Ref: "db:old", ID: oldBuildID, Present: true}) // the fake runtime keeps no image without a name
-		g.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:new", Present: true, Command: []string{"stubborn"}})
+		g.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:new", Present: true, Command: []string{"stubborn", "--after-term"}})
 		require.NoError(g, g.cri.ExitNamed(containerKey(g.testAgent, "web-0", "main"), 1, "Error"))
 		g.advance(9 * time.Second)
-		require.Equal(g, "Restored", g.status().Rollback.State, "the build has not run for long enough to count as a migration")
+		require.Contains(g, g.status().Rollback.Next, "before a rollback", "the first search has found no trace")
 
-		// The build keeps migrating during its grace period. In a stopped pod, the agent sees that run before the next container starts.
+		// The build migrates during its grace period. The second search finds that in a stopped pod too.
 		g.whileStopped(func() { g.advance(30 * time.Second) })
 		g.requireOldImageSawOnlyItsSchema()
 		g.expectData(isHeld, "Bound=stubborn")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -109,9 +111,13 @@ func TestReleaseStartsWithoutRoomIfTheGoodRevisionIsNoWayOut(t *testing.T) {
 			d.release("3", 15*time.Second)
 			d.writeSchema("damaged")
 			d.crash("web-0")
-			d.advance(8 * time.Minute)
-			d.expectData(apps.ReasonRolledBack, "Bound=damaged") // only a long outage justifies a start without a copy
-			d.advance(2 * time.Minute)
+			d.advance(failureTime)
+		}, "Bound=3"},
+		"the release is the fix for a good revision that crashes": {func(d *dataFixture) {
+			d.writeSchema("damaged")
+			d.crash("web-0")
+			d.advance(time.Minute)
+			d.release("3", failureTime)
 		}, "Bound=3"},
 		"the copy would not be restorable": {func(d *dataFixture) {
 			d.setRoom(true)
@@ -247,7 +253,7 @@ func TestReleaseIsNoCorrectionOnceTheGoodRevisionHasProvenItself(t *testing.T) {
 	}
 }
 
-func TestReturnToTheImagesOfACopyNeverErasesIt(t *testing.T) {
+func TestCopyForTheImagesOfAReturnIsErasedLast(t *testing.T) {
 	needs.Long(t)
 	withData(t, func(d *dataFixture) {
 		d.passTrial("2")
@@ -258,7 +264,7 @@ func TestReturnToTheImagesOfACopyNeverErasesIt(t *testing.T) {
 		d.expectData(apps.ReasonAvailable, "Bound=1, Copy=1, Copy=1")
 
 		first := d.copies()[0]
-		d.causeDiskPressure(first)
+		d.causeDiskPressure(d.copies()[1])
 		require.Equal(d, []string{first}, d.copies())
 	})
 }
@@ -278,10 +284,35 @@ func TestDiskPressureRemovesASpareCopyBeforeItEvicts(t *testing.T) {
 	})
 }
 
+func TestDiskPressureRemovesOnlyAsManyCopiesAsNeeded(t *testing.T) {
+	needs.Long(t)
+	for name, c := range map[string]struct {
+		releases func(d *dataFixture)
+		// needed is the index of the copy whose removal ends the pressure.
+		needed int
+		want   string
+	}{
+		"of a release that has been ready": {func(d *dataFixture) { d.release("2", time.Minute) }, 0, "Bound=2"},
+		"the spare copy first":             {func(d *dataFixture) { d.passTrial("2"); d.release("3", time.Minute) }, 0, "Bound=3, Copy=2"},
+		"the copy for a correction first":  {func(d *dataFixture) { d.failAfterServing(); d.release("3", time.Minute) }, 1, "Bound=3, Copy=1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withData(t, func(d *dataFixture) {
+				c.releases(d)
+				erased := d.copies()[c.needed]
+				d.causeDiskPressure(erased)
+				d.expectData(apps.ReasonAvailable, c.want)
+				require.Len(d, d.eventsWithReason(filepath.Base(erased), "ClaimCopyRemoved"), 1)
+				require.NotContains(d, d.status().Rollback.Next, filepath.Base(erased))
+			})
+		})
+	}
+}
+
 func TestDiskPressureKeepsTheCopiesThatAreInUse(t *testing.T) {
 	needs.Long(t)
 	for name, use := range map[string]func(d *dataFixture){
-		"on trial": func(d *dataFixture) { d.release("2", time.Minute) },
+		"restorable": func(d *dataFixture) { d.release("slow", time.Minute) },
 		"declared": func(d *dataFixture) {
 			d.passTrial("2")
 			d.set.Objects = append(d.set.Objects, podAndClaimManifests(filepath.Base(d.copies()[0])).Objects...)
@@ -294,6 +325,26 @@ func TestDiskPressureKeepsTheCopiesThatAreInUse(t *testing.T) {
 				d.causeDiskPressure(d.copies()[0])
 				require.Len(d, d.copies(), 1)
 				require.NotEmpty(d, d.eventsWithReason("web-0", "Evicted"))
+			})
+		})
+	}
+}
+
+func TestReleaseThatStaysEvictedIsReported(t *testing.T) {
+	needs.Long(t)
+	for name, tag := range map[string]string{"before it was ready": "slow", "after it has served": "2"} {
+		t.Run(name, func(t *testing.T) {
+			withData(t, func(d *dataFixture) {
+				d.release(tag, time.Minute)
+				d.causeDiskPressure(d.path("data"))
+				for range 2 { // before and after the progress deadline
+					d.advance(7 * time.Minute)
+					require.Contains(d, d.status().Message, "waiting for web-0, which is evicted")
+					require.Regexp(d, "is down .*; its update waits for the evicted pod web-0 to run again", d.cause(apps.ProblemUpdateWaiting))
+					require.True(d, slices.ContainsFunc(d.a.Notices(), func(n problems.Notice) bool {
+						return n.Confirmed.Kind == apps.ProblemUpdateWaiting && !n.Latest.SeemsOver
+					}))
+				}
 			})
 		})
 	}

@@ -104,7 +104,11 @@ func TestGoodRevisionServesAfterBadRelease(t *testing.T) {
 				r.setConfig("env", "b")
 				r.applyImage("2")
 				r.expect(apps.ReasonAvailable, "web-0=2b")
-				require.NotContains(r, r.getPod("web-0").Annotations, pod.PinsAnnotation)
+				if r.web.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
+					require.Equal(r, pod.Directives{Guarded: true}, pod.DirectivesOf(r.getPod("web-0")), "until the trial is over")
+					r.advance(10 * time.Minute)
+				}
+				require.NotContains(r, r.getPod("web-0").Annotations, pod.DirectivesAnnotation)
 			})
 		})
 	}
@@ -206,7 +210,7 @@ func TestPodThatBecomesAvailableIsProgress(t *testing.T) {
 // Earlier nodelet versions stored a manifest's pins, which the sources now drop.
 func TestDroppingDeclaredPinsRestartsNothing(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
-		for _, annotations := range []map[string]string{{pod.PinsAnnotation: "mine"}, {}} {
+		for _, annotations := range []map[string]string{{pod.DirectivesAnnotation: "mine"}, {}} {
 			bare, job := newPod("bare"), jobOf("once", "tool:1")
 			bare.Annotations, apis.TemplateOf(job).Annotations, r.web.Spec.Template.Annotations = annotations, annotations, annotations
 			r.set = objects.Set{Pods: []*corev1.Pod{bare}, Workloads: []apps.Object{job}}

@@ -13,21 +13,21 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// An image has run for long before the upgrade, but that run is no migration of the newer data.
+// An image has changed files before the upgrade, but those changes are no migration of the newer data.
 func TestFailedUndoIsJudgedOnlyByItsOwnRuns(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		crashAfter time.Duration
-		reason     string
+		writes bool
+		reason string
 	}{
-		"exits at once":    {time.Second, apps.ReasonRolledBack},
-		"runs long enough": {12 * time.Second, apps.ReasonProgressDeadlineExceeded},
+		"only exits": {false, apps.ReasonRolledBack},
+		"writes":     {true, apps.ReasonProgressDeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var dataIsNewer atomic.Bool
 			old := func(ctx context.Context, p *fakecri.Process) int {
 				if dataIsNewer.Load() {
-					p.Sleep(c.crashAfter)
+					p.Sleep(12 * time.Second)
 					return 1
 				}
 				select {
@@ -43,9 +43,13 @@ func TestFailedUndoIsJudgedOnlyByItsOwnRuns(t *testing.T) {
 				}
 				r.mountClaim("data")
 				release("old", time.Minute)
+				r.traces.changeFile()
 				uid := r.uid("web-0")
 				release("2", time.Minute)
 				dataIsNewer.Store(true)
+				if c.writes {
+					r.traces.changeFileIn(10 * time.Second)
+				}
 				release("old", 70*time.Second)
 				require.Equal(r, uid, r.uid("web-0"), "all three releases are swaps")
 				require.Equal(r, c.reason, r.rollout("web").Reason, r.rollout("web").Message)

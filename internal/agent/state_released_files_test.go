@@ -86,6 +86,12 @@ func releases() []nodeletRelease {
 			Application Event Stopped WorkloadState ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems
 			user.keptObjectsHash user.omissions/file user.unownedObjects`, false},
+		{"v0.5.0", "2", slices.Collect(maps.Keys(situationsOf("v0.5.0"))), `instances records
+			Secret Service PersistentVolumeClaim PersistentVolume SidecarSet Passive Deployment StatefulSet Job CronJob
+			cluster/ConfigMap cluster/Secret
+			Application Event RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems user.drained
+			user.keptObjectsHash user.omissions/file user.unownedObjects`, false},
 	}
 }
 
@@ -198,7 +204,17 @@ func (rel nodeletRelease) withCandidatesAsGood(t *testing.T, value json.RawMessa
 // isRetired reports whether a stored field served a rule that no longer exists, or is converted. See
 // TestReleasedHistoriesGetTheirStates for the latter.
 func (rel nodeletRelease) isRetired(path string) bool {
-	return rel.converted && retiredFields.MatchString(path)
+	return derivedFields.MatchString(path) || rel.converted && retiredFields.MatchString(path)
+}
+
+// derivedFields matches the working slot of a hot upgrade, which the agent computes from the other fields.
+var derivedFields = regexp.MustCompile(`\.sidecars\.[^.]+\.hot\.[^.]+\.working$`)
+
+// isRenamedState reports whether a history's state has only changed from the name that 0.5.0 and earlier stored to its own name.
+func isRenamedState(path string, old, current json.RawMessage) bool {
+	renamed := map[string]string{`"Held"`: `"NoRollback"`, `"Restored"`: `"Postponed"`}
+	name, found := renamed[string(old)]
+	return strings.HasSuffix(path, ".state") && found && name == string(current)
 }
 
 var retiredFields = regexp.MustCompile(`\.rollout\.growth$|\.sidecars\.[^.]+\.(readySince|readyRestarts)$|` +
@@ -210,7 +226,7 @@ func (rel nodeletRelease) requireSameFields(t *testing.T, path string, old, curr
 	var oldFields, currentFields map[string]json.RawMessage
 	var oldItems, currentItems []json.RawMessage
 	switch {
-	case bytes.Equal(old, current):
+	case bytes.Equal(old, current), isRenamedState(path, old, current):
 	case json.Unmarshal(old, &oldFields) == nil && json.Unmarshal(current, &currentFields) == nil:
 		for name := range oldFields {
 			if !rel.isRetired(path + "." + name) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,7 +13,10 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/sets"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -58,7 +62,7 @@ func TestReleasedHistoriesGetTheirStates(t *testing.T) {
 		db, _, _ := openReleaseFixture(t, "v0.1.0-1", file)
 		for name, raw := range storedHistories(t, db) {
 			var before storedHistory
-			var after revision.History
+			var after revision.ReleaseState
 			require.NoError(t, json.Unmarshal(raw, &before))
 			require.NoError(t, json.Unmarshal(raw, &after))
 			require.Len(t, after.Proven(), len(before.Good), name)
@@ -97,8 +101,8 @@ func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 	} {
 		t.Run(file, func(t *testing.T) {
 			release, name, _ := strings.Cut(file, "/")
-			_, path, _ := openReleaseFixture(t, release, name)
-			content, err := os.ReadFile(path)
+			_, state, _ := openReleaseFixture(t, release, name)
+			content, err := os.ReadFile(state)
 			require.NoError(t, err)
 			crash := func(context.Context, *fakecri.Process) int { return 1 }
 			programs := map[string]fakecri.Program{"app:bad": crash, "side:bad": crash, "app:migrates": crash}
@@ -121,4 +125,96 @@ func TestReleasedPodsKeepTheirRevisions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// releaseProgress is the state of a release, and the stage of its copy.
+type releaseProgress struct {
+	state revision.State
+	stage revision.CopyStage
+}
+
+// storedProgress decodes the histories in a state file with today's types. The keys are those of storedHistories.
+func storedProgress(t *testing.T, db *store.Store) map[string]releaseProgress {
+	t.Helper()
+	out := map[string]releaseProgress{}
+	for name, raw := range storedHistories(t, db) {
+		var history revision.ReleaseState
+		require.NoError(t, json.Unmarshal(raw, &history))
+		out[name] = releaseProgress{history.State, history.Copy.Stage}
+	}
+	return out
+}
+
+func TestReleasedStateHasEveryStateAndStage(t *testing.T) {
+	states, stages := sets.New[revision.State](), sets.New[revision.CopyStage]()
+	for file := range situationsOf("v0.5.0") {
+		db, _, _ := openReleaseFixture(t, "v0.5.0", file)
+		for _, progress := range storedProgress(t, db) {
+			states.Insert(progress.state)
+			stages.Insert(progress.stage)
+		}
+	}
+	require.ElementsMatch(t, []revision.State{
+		revision.Settled, revision.Trial, revision.NoRollback, revision.Restored, revision.Retry, revision.Postponed,
+	}, sets.List(states))
+	require.ElementsMatch(t, []revision.CopyStage{
+		"", revision.Copying, revision.Restorable, revision.Restoring, revision.DataRestored, revision.Abandoned, revision.CopyFailed,
+		revision.RestoreFailed,
+	}, sets.List(stages))
+}
+
+// The upgraded agent continues each release where it was, and adopts each running container. TestUpgradeKeepsReleasedContainers
+// covers the next quarter of an hour.
+func TestUpgradeKeepsStatesAndStages(t *testing.T) {
+	needs.Long(t)
+	// The upgraded agent repeats the interrupted tasks at once, and then starts the pods that waited for them.
+	resumed := map[string]releaseProgress{
+		"shop/deployment/copying":   {revision.Trial, revision.Abandoned}, // the new pod is ready
+		"shop/deployment/restoring": {revision.Restored, revision.DataRestored},
+	}
+	started := map[string][]string{"claims": {"copying-0", "restoring-0"}}
+	for file := range situationsOf("v0.5.0") {
+		t.Run(file, func(t *testing.T) {
+			db, _, _ := openReleaseFixture(t, "v0.5.0", file)
+			want := storedProgress(t, db)
+			for name := range want {
+				if progress, found := resumed[name]; found {
+					want[name] = progress
+				}
+			}
+			withUpgradedMachine(t, "v0.5.0", file, func(s *testAgent, _ objects.Set) {
+				s.advance(3 * time.Second)
+				require.Equal(s, want, storedProgress(t, s.a.store))
+				for _, w := range s.a.Status(s.Context()).Workloads {
+					if progress, found := want[path.Join(w.Namespace, strings.ToLower(w.Kind), w.Name)]; found {
+						require.Equal(s, progress.state.String(), w.Status.Rollback.State, w.Name)
+					} else {
+						require.Contains(s, []string{"Job", "CronJob"}, w.Kind, "%s has no stored history", w.Name)
+					}
+				}
+				require.ElementsMatch(s, started[file], s.changedPods())
+				requireAdoptedContainers(s)
+			})
+		})
+	}
+}
+
+// requireAdoptedContainers checks that the agent reports exactly the running containers of the runtime as running. A container that
+// the agent has lost keeps running too, so the calls to the runtime do not show that.
+func requireAdoptedContainers(s *testAgent) {
+	s.Helper()
+	var running, reported []string
+	for _, c := range s.cri.Snapshot().Containers {
+		if c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
+			running = append(running, c.ID)
+		}
+	}
+	for _, p := range s.a.Pods(s.Context()).Items {
+		for _, c := range p.Status.ContainerStatuses {
+			if c.State.Running != nil {
+				reported = append(reported, path.Base(c.ContainerID))
+			}
+		}
+	}
+	require.ElementsMatch(s, running, reported)
 }

@@ -17,15 +17,14 @@ import (
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	needs.Long(t)
-	requireSituations(t, "v0.1.0-1")
-	requireSituations(t, "v0.1.0-2")
-	requireSituations(t, "v0.3.0")
-	requireSituations(t, "v0.4.0")
+	for _, release := range []string{"v0.1.0-1", "v0.1.0-2", "v0.3.0", "v0.4.0", "v0.5.0"} {
+		requireSituations(t, release, situationsOf(release))
+	}
 }
 
-func requireSituations(t *testing.T, release string) {
+func requireSituations(t *testing.T, release string, files map[string]string) {
 	t.Helper()
-	for file, situations := range situationsOf(release) {
+	for file, situations := range files {
 		t.Run(release+"/"+file, func(t *testing.T) {
 			db, _, content := openReleaseFixture(t, release, file)
 			for line := range strings.Lines(strings.TrimSpace(situations)) {

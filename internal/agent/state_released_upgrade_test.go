@@ -27,7 +27,7 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 		// invalid names the files that already had an invalid object before the upgrade.
 		invalid []string
 	}{
-		"v0.1.0-2/revisions": {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0", "unready-0"}},
+		"v0.1.0-2/revisions": {unstable: []string{"held-0", "held-side-0", "held-stateful-0"}, due: []string{"retry-due-0"}},
 		"v0.1.0-2/hooks":     {},
 		"v0.1.0-2/workloads": {},
 		"v0.1.0-2/problems":  {unstable: []string{"failed-surge"}},
@@ -46,6 +46,14 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 		"v0.4.0/revisions":    {},
 		"v0.4.0/applications": {invalid: []string{"partly-installed.yaml", "rejected.yaml"}},
 		"v0.4.0/stops":        {unstable: []string{"pre-stop", "removed", "stopped"}},
+		"v0.5.0/revisions": {
+			unstable: []string{"crashing-0", "held-data-0"},
+			due:      []string{"retry-due-0"},
+		},
+		"v0.5.0/claims":       {unstable: []string{"copying-0", "restoring-0"}, due: []string{"restorable-0"}},
+		"v0.5.0/applications": {invalid: []string{"no-hook.yaml", "no-secret.yaml"}},
+		"v0.5.0/drained":      {},
+		"v0.5.0/cluster":      {},
 	} {
 		t.Run(file, func(t *testing.T) {
 			withUpgradedMachine(t, path.Dir(file), path.Base(file), func(s *testAgent, manifests objects.Set) {
@@ -63,6 +71,37 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An earlier version has not watched the images that it started, so their pods stay if they fail.
+func TestReleaseThatSpansTheUpgradeDoesNotGoBack(t *testing.T) {
+	needs.Long(t)
+	const unwatched = "the new image started under an earlier version of nodelet"
+	for release, traces := range map[string]map[string]string{
+		"v0.1.0-2": {"unready": unwatched},
+		"v0.5.0": {
+			"unready": unwatched, "just-started": unwatched, "crashing": unwatched, "held-data": unwatched,
+			"hooked": "the hook shop/job/hooked-pre has started",
+		},
+	} {
+		t.Run(release, func(t *testing.T) {
+			withUpgradedMachine(t, release, "revisions", func(s *testAgent, _ objects.Set) {
+				s.advance(15 * time.Minute)
+				for name, trace := range traces {
+					require.Contains(s, s.rollout(name).Message, "not rolled back, because it may have migrated data: "+trace, name)
+				}
+			})
+		})
+	}
+}
+
+func TestRetryAfterTheUpgradeGoesBackWithAProof(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.5.0", "revisions", func(s *testAgent, _ objects.Set) {
+		s.await("the retry", func() bool { return s.images("retry-due-0") == "main=app:bad" })
+		s.crash("retry-due-0")
+		require.Equal(s, "main=app:1", s.images("retry-due-0"), s.rollout("retry-due").Message)
+	})
 }
 
 func TestUpgradeContinuesRunningHooksAndRepeatsNone(t *testing.T) {

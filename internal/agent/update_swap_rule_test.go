@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -175,6 +176,42 @@ func TestRestartStopsNativeSidecarsAfterTheProgram(t *testing.T) {
 		r.apply("")
 		require.Len(r, r.calls("RunPodSandbox", "web-0"), 1, "a restart of some containers stays in place")
 	})
+}
+
+func TestRestartOfAPodKeepsItsVersion(t *testing.T) {
+	needs.Long(t)
+	for name, withhold := range map[string]func(o apps.Object){
+		"StatefulSet OnDelete": func(o apps.Object) {
+			o.(*appsv1.StatefulSet).Spec.UpdateStrategy = appsv1.StatefulSetUpdateStrategy{Type: appsv1.OnDeleteStatefulSetStrategyType}
+		},
+		"DaemonSet OnDelete": func(o apps.Object) {
+			o.(*appsv1.DaemonSet).Spec.UpdateStrategy = appsv1.DaemonSetUpdateStrategy{Type: appsv1.OnDeleteDaemonSetStrategyType}
+		},
+		"StatefulSet partition": func(o apps.Object) {
+			o.(*appsv1.StatefulSet).Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(1))}
+		},
+		"Deployment paused": func(o apps.Object) { o.(*appsv1.Deployment).Spec.Paused = true },
+	} {
+		for setup, sandboxes := range map[string]int{"regular proxy": 1, "": 2, "mount init disk": 1, "mount init disk, netadmin main": 2} {
+			t.Run(name+"/"+setup, func(t *testing.T) {
+				withWebApp(t, newWebApp(strings.Fields(name)[0]).edit(setup), func(r *webFixture) {
+					uid, pending := r.uid("web-0"), r.app.edit("image main 2").manifests(r.testAgent)
+					withhold(pending.Workloads[0])
+					r.sendSet(pending)
+					r.advance(time.Minute)
+					_, err := r.a.Restart(r.Context(), "shop", "web-0", nil)
+					require.NoError(r, err)
+					r.advance(2 * time.Minute)
+					state, err := r.a.RestartState(pod.ParseKey("shop/web-0"))
+					require.NoError(r, err)
+					require.True(r, state.Succeeded, state.Steps)
+					require.Equal(r, uid, r.uid("web-0"))
+					require.Equal(r, "main:1", r.getPod("web-0").Spec.Containers[0].Image)
+					require.Len(r, r.calls("RunPodSandbox", "web-0"), sandboxes)
+				})
+			})
+		}
+	}
 }
 
 func TestNativeSidecarIsNotSwappedTogetherWithItsProgram(t *testing.T) {

@@ -82,7 +82,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 	}
 	const reserved = ": only nodelet sets it; remove it from the manifest"
 	if p, ok := object.(*corev1.Pod); ok {
-		warn(nil, p.Annotations, pod.PinsAnnotation, reserved)
+		warn(nil, p.Annotations, pod.DirectivesAnnotation, reserved)
 		out = append(out, misspelledAnnotations(nil, p.Annotations)...)
 	}
 	template := TemplateOf(object)
@@ -103,7 +103,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 		return out
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
-	warn(path, template.Annotations, pod.PinsAnnotation, reserved)
+	warn(path, template.Annotations, pod.DirectivesAnnotation, reserved)
 	own := workload.GetAnnotations()
 	for _, key := range workloadAnnotations() {
 		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")

@@ -2,13 +2,14 @@ package apis
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
 	"iter"
 	"regexp"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
@@ -23,7 +24,9 @@ type chunk struct {
 // split splits a file at the document markers "---" and "...", which YAML reserves in the first column even inside
 // quotes. Consecutive JSON values need no marker.
 func split(data []byte) iter.Seq[chunk] {
-	data = withoutHelmPreamble(toUTF8(data))
+	// Nop leaves invalid UTF-8 for the parser to report. Neither Nop nor the UTF-16 decoders fail.
+	data, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	data = withoutHelmPreamble(data)
 	return func(yield func(chunk) bool) {
 		start, startLine, line := 0, 1, 0
 		hasContent := false // the chunk has more than comments and directives
@@ -123,22 +126,4 @@ func asYAML(raw []byte) []byte {
 		}
 		return []byte(text)
 	})
-}
-
-// toUTF8 strips the byte order mark, and converts the text to UTF-8 if the mark indicates UTF-16.
-func toUTF8(data []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
-	}
-	units := make([]uint16, len(data)/2-1)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i+2:])
-	}
-	return []byte(string(utf16.Decode(units)))
 }

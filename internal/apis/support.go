@@ -71,30 +71,6 @@ func rejectedFields(object reflect.Value, applies func(rule) bool) field.ErrorLi
 	return errs
 }
 
-// SupportedPodFields returns the fields that a local pod may use, each as TYPE.FIELD. It includes those inside a field only if
-// enter returns true for that.
-func SupportedPodFields(enter func(field string) bool) (fields []string) {
-	var visit func(t reflect.Type)
-	visit = func(t reflect.Type) {
-		for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
-			t = t.Elem()
-		}
-		typeRules, ok := supportTable()[tableName(t)]
-		if !ok {
-			return
-		}
-		for _, f := range fieldsOf(t) {
-			if name := t.Name() + "." + f.name; typeRules[f.name].support == fieldSupported && !slices.Contains(fields, name) {
-				if fields = append(fields, name); enter(name) {
-					visit(f.t)
-				}
-			}
-		}
-	}
-	visit(reflect.TypeFor[corev1.Pod]())
-	return fields
-}
-
 // NoEffectMessages returns a message for each field that is set but has no effect on a single node.
 func NoEffectMessages(object runtime.Object) []string {
 	var messages []string

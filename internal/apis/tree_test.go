@@ -65,6 +65,15 @@ func TestDocumentMarkers(t *testing.T) {
 	}
 }
 
+func TestInvalidUTF8IsRejected(t *testing.T) {
+	for _, mark := range []string{"", "\ufeff"} {
+		documents, errs := decodeAll([]byte(mark + "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {drink: caf\xe9 noir}\n"))
+		require.Empty(t, documents)
+		require.Len(t, errs, 1)
+		require.ErrorContains(t, errs[0], "UTF-8")
+	}
+}
+
 // Explicit keys override merged ones in any position. Only a repeated explicit key is an error.
 func TestMergeKeys(t *testing.T) {
 	const text = `apiVersion: v1

@@ -18,7 +18,7 @@ type step uint
 const (
 	// These run before Handle returns.
 	stepPlan step = 1 << iota
-	stepPinAllSidecars
+	stepDirectAllSidecars
 	stepRetrySidecarSave
 	stepPublish
 
@@ -75,9 +75,9 @@ type podKeys = sets.Set[pod.ObjectKey]
 type changes struct {
 	due step
 
-	// toRollOut has the changed pods that may reopen the completed rollout of a SidecarSet. toPin has the pods whose pins must be
+	// toRollOut has the changed pods that may reopen the completed rollout of a SidecarSet. toDirect has the pods whose directives must be
 	// recomputed.
-	toRollOut, toPin podKeys
+	toRollOut, toDirect podKeys
 	// manifests has the workloads whose manifest has changed. owners has the workloads with a pod that has changed.
 	// ownersOfDroppedPods has the workloads with a pod that is no longer desired.
 	manifests, owners, ownersOfDroppedPods sets.Set[apps.Key]
@@ -91,7 +91,7 @@ type changes struct {
 
 func newChanges() *changes {
 	return &changes{
-		toRollOut: podKeys{}, toPin: podKeys{},
+		toRollOut: podKeys{}, toDirect: podKeys{},
 		manifests: sets.New[apps.Key](), owners: sets.New[apps.Key](), ownersOfDroppedPods: sets.New[apps.Key](),
 		objects: sets.New[objects.Ref](), described: map[pod.ObjectKey]map[string]revision.Container{},
 	}
@@ -106,7 +106,7 @@ func (c *changes) PodChanged(e *podmanager.Entry, previousOwner apps.Key) {
 	c.toRollOut.Insert(e.Key)
 	delete(c.described, e.Key)
 	if i := e.Active; i != nil && !e.Key.Cluster && (pod.FromWorkload(i.Desired) || len(i.Sidecars) > 0) {
-		c.toPin.Insert(e.Key)
+		c.toDirect.Insert(e.Key)
 	}
 	for _, owner := range []apps.Key{previousOwner, e.Owner()} {
 		if owner != (apps.Key{}) {

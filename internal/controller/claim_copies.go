@@ -56,7 +56,7 @@ type copyWatch struct {
 func sameStage(a, b *revision.ClaimCopy) bool { return a.Stage == b.Stage && a.Name == b.Name }
 
 func (w *workloads) copyOf(key apps.Key) *revision.ClaimCopy {
-	return new(w.states[key].Rollout.History.Copy)
+	return new(w.states[key].Rollout.ReleaseState.Copy)
 }
 
 // watchedKeys returns the workloads that have a copyWatch, in a fixed order. On most nodes there are none.
@@ -72,7 +72,7 @@ func (w *workloads) watchCopy(key apps.Key, saved revision.ClaimCopy) {
 }
 
 func (w *workloads) needsWatch(key apps.Key) bool {
-	h := w.history(key)
+	h := w.releaseState(key)
 	return w.dueTask(key).Kind != "" || h.Copy.IsActive() || len(h.Removals("")) > 0
 }
 
@@ -123,25 +123,25 @@ func (w *workloads) recordEvent(key apps.Key, kind, reason, message string) {
 	w.manager.Emit(podmanager.RecordEvent{Object: object, Type: kind, Reason: reason, Message: message})
 }
 
-func (w *workloads) setHistory(key apps.Key, h revision.History) {
-	w.editState(key, func(state *workload.State) { state.Rollout.History = h })
+func (w *workloads) setReleaseState(key apps.Key, h revision.ReleaseState) {
+	w.editState(key, func(state *workload.State) { state.Rollout.ReleaseState = h })
 	w.changes.schedule(stepPlan)
 }
 
 // checkCopies ends each copy that the pods, the user or the time have made unusable. It runs for every event, before the plan.
 func (w *workloads) checkCopies(now pod.Timestamp) {
 	for _, key := range w.watchedKeys() {
-		h, watch := w.history(key), w.copies[key]
+		h, watch := w.releaseState(key), w.copies[key]
 		if !w.needsWatch(key) && sameStage(&watch.saved, &h.Copy) {
 			delete(w.copies, key)
 			continue
 		}
 		if why := w.whyCopyIsAbandoned(key); why != "" {
-			w.setHistory(key, h.AbandonCopy(why))
+			w.setReleaseState(key, h.AbandonCopy(why))
 		} else if why := w.whyTaskFails(key, now); why != "" {
 			task := h.ClaimTask(key.Namespace)
 			cancelsRestore := task.Kind == claims.Restore && slices.Contains(w.claimTasks, task)
-			w.setHistory(key, h.FinishTask(task, claims.Result{Failure: why, MayBeRestored: cancelsRestore}))
+			w.setReleaseState(key, h.FinishTask(task, claims.Result{Failure: why, MayBeRestored: cancelsRestore}))
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (w *workloads) copiesWakeAt() (at pod.Timestamp) {
 // tasksOf returns the tasks of a workload that can run now. A copy or a restore waits until the state file says that it has begun,
 // and until the earlier pods are cleaned up, because their subPath mounts refer to the claim's directory.
 func (w *workloads) tasksOf(key apps.Key) []claims.Task {
-	h := w.history(key)
+	h := w.releaseState(key)
 	tasks := h.Removals(key.Namespace)
 	if due := w.dueTask(key); due.Kind == claims.Check && due.CanBegin {
 		tasks = append(tasks, claims.Task{Kind: claims.Check, Claim: types.NamespacedName{Namespace: key.Namespace, Name: due.Claim}})
@@ -242,7 +242,7 @@ func (w *workloads) finishTask(key apps.Key, task claims.Task, result claims.Res
 	if result.ErasedSpare {
 		w.recordEvent(key, corev1.EventTypeNormal, "ClaimCopyRemoved", "The copy "+task.Spare+" was removed to make room for the next copy")
 	}
-	w.setHistory(key, w.history(key).FinishTask(task, result))
+	w.setReleaseState(key, w.releaseState(key).FinishTask(task, result))
 	if task.Kind == claims.RemoveCopy && result.Failure != "" {
 		message := "The copy " + task.Copy + " stays until nodelet claims delete, because " + result.Failure
 		w.recordEvent(key, corev1.EventTypeWarning, "ClaimCopyKept", withDetail(message, result.Detail))
@@ -259,25 +259,34 @@ func (m *Manager) OwnerOfActiveCopy(claim types.NamespacedName) (owner apps.Key,
 	return apps.Key{}, false
 }
 
-// SpareCopies returns the copies that may be erased under disk pressure, oldest first.
-func (m *Manager) SpareCopies() (copies []types.NamespacedName) {
+// ErasableCopies returns the copies that disk pressure may erase, the least valuable first, and among equals the oldest first.
+func (m *Manager) ErasableCopies() []types.NamespacedName {
+	values := map[types.NamespacedName]revision.CopyValue{}
 	for key := range m.workloads.states {
-		if spare, found := m.workloads.history(key).SpareCopy(); found {
-			copies = append(copies, types.NamespacedName{Namespace: key.Namespace, Name: spare.Name})
+		for _, c := range m.workloads.releaseState(key).ErasableCopies() {
+			if !m.workloads.copies[key].isActiveAfterCrash(c.Name) {
+				values[types.NamespacedName{Namespace: key.Namespace, Name: c.Name}] = c.Value
+			}
 		}
 	}
-	slices.SortFunc(copies, func(a, b types.NamespacedName) int {
-		return cmp.Or(claims.CompareAge(a.Name, b.Name), pod.CompareKeys(a, b))
+	return slices.SortedFunc(maps.Keys(values), func(a, b types.NamespacedName) int {
+		return cmp.Or(cmp.Compare(values[a], values[b]), claims.CompareAge(a.Name, b.Name), pod.CompareKeys(a, b))
 	})
-	return copies
+}
+
+// isActiveAfterCrash reports whether a restarted agent could still restore the named copy, as when a full disk keeps the end of that
+// copy out of the state file. watch may be nil.
+func (watch *copyWatch) isActiveAfterCrash(name string) bool {
+	isActive := func(c *revision.ClaimCopy) bool { return c.IsActive() && c.Name == name }
+	return watch != nil && (isActive(&watch.saved) || isActive(&watch.saving))
 }
 
 // handle keeps the workloads from naming a directory that is gone, and from erasing another copy in its favour.
 func (e ClaimDeleted) handle(m *Manager) {
 	w := m.workloads
 	for key := range w.states {
-		if h, changed := w.history(key).ForgetDirectory(e.Key.Name); changed && key.Namespace == e.Key.Namespace {
-			w.setHistory(key, h)
+		if h, changed := w.releaseState(key).ForgetDirectory(e.Key.Name); changed && key.Namespace == e.Key.Namespace {
+			w.setReleaseState(key, h)
 		}
 	}
 }
@@ -297,7 +306,7 @@ func (w *workloads) finishSavingCopies(succeeded bool) {
 		if succeeded && !sameStage(&watch.saved, w.copyOf(key)) {
 			w.changes.schedule(stepPlan) // which saves again
 		}
-		maps.Copy(w.changes.toPin, w.pods.ByOwner[key])
+		maps.Copy(w.changes.toDirect, w.pods.ByOwner[key])
 		w.manager.RequestAdmission()
 	}
 }

@@ -39,7 +39,7 @@ func (w *workloads) ClaimWait(desired *corev1.Pod) *pod.Wait {
 		return awaitSave(pod.ReasonRestoringClaim, watch.saved.Claim)
 	case watch.saved.Stage == revision.Copying: // a restarted agent would copy again, and so copy what the release has written
 		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
-	case w.stored.hasUnsaved() && !w.stored.failed: // a full disk must not keep a release down
+	case w.stored.hasUnsaved() && !w.stored.failed: // after a failed save, the worker's own flush decides
 		return awaitSave(pod.ReasonCopyingClaim, watch.saved.Claim)
 	}
 	return nil
@@ -102,7 +102,7 @@ func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
 	case awaitsTask:
 		return &pod.Wait{Reason: pod.ReasonRestoringClaim, Message: "claim " + task.Claim + " is being restored for " + key.String()}
 	case c.Stage == revision.Restorable && canWrite(p, c.Claim):
-		w.setHistory(key, w.history(key).AbandonCopy(otherWriter(p)))
+		w.setReleaseState(key, w.releaseState(key).AbandonCopy(otherWriter(p)))
 		w.changes.schedule(stepRollOut) // the plan of this event is over, so the next Tick saves
 		return awaitSave(pod.ReasonCopyingClaim, c.Claim)
 	case saved.IsActive() && canWrite(p, saved.Claim): // in the stage Copying, a restarted agent would copy while the pod writes
@@ -116,7 +116,7 @@ func (w *workloads) requestClaimOf(key apps.Key, p *corev1.Pod) *pod.Wait {
 func (w *workloads) taskUnderWay(key apps.Key) workload.ClaimTask {
 	switch c := w.copyOf(key); {
 	case c.IsBusy():
-		return workload.ClaimTask{Kind: w.history(key).ClaimTask(key.Namespace).Kind, Claim: c.Claim}
+		return workload.ClaimTask{Kind: w.releaseState(key).ClaimTask(key.Namespace).Kind, Claim: c.Claim}
 	case len(w.podsOf(key)) > 0, w.isStoppedByUser(key): // a stopped workload's task waits for nodelet start
 		return workload.ClaimTask{}
 	}
@@ -127,7 +127,7 @@ func canWrite(p *corev1.Pod, claim string) bool { return len(pod.ImagesWritingTo
 
 func otherWriter(p *corev1.Pod) string { return "pod " + p.Name + " may have written to the claim" }
 
-// copiedClaim returns the value of [pod.Pins.CopiedClaim] for a pod.
+// copiedClaim returns the value of [pod.Directives.CopiedClaim] for a pod.
 func (w *workloads) copiedClaim(desired *corev1.Pod) string {
 	if len(w.copies) == 0 || !pod.FromWorkload(desired) {
 		return ""

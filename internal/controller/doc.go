@@ -9,7 +9,7 @@
 //
 //   - The controllers read the pod manager's tables of pods and sources directly (pod_view.go), and change them through its methods.
 //   - The pod manager calls back into the controllers in the middle of its own steps, through [podmanager.Controllers]. It reports
-//     each change, and asks for the sidecars and the pins of a pod.
+//     each change, and asks for the sidecars and the directives of a pod.
 //
 // # One decision
 //
@@ -17,7 +17,7 @@
 //  2. Each workload whose inputs have changed generates its pods (planner.go), and the pod manager reconciles those pods.
 //  3. On a Tick, each SidecarSet takes a step of its rollout (rollout.go, sidecars_rollout.go). A new pod gets its sidecars
 //     when it is admitted (sidecars_inject.go).
-//  4. A pod that must start from a stored revision gets pins for the images and ConfigMaps of that revision (pins.go).
+//  4. A pod that must start from a stored revision gets directives for the images and ConfigMaps of that revision (directives.go).
 //  5. A pod whose claim is copied before a release, or restored with a rollback, waits for admission meanwhile (claim_copies.go,
 //     claim_guards.go).
 //

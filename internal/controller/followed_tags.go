@@ -32,10 +32,10 @@ type Follower struct {
 }
 
 // followedTags returns the tags of a pod and its sidecars whose new builds arrive through scheduled checks. The result becomes
-// [pod.Pins.Followed], which affects the pull policy. A tag is listed only once a pod has been available with one of its builds,
+// [pod.Directives.Followed], which affects the pull policy. A tag is listed only once a pod has been available with one of its builds,
 // so a first start uses the pull policy in the pod's spec.
-func (p *pinner) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
-	add := func(h revision.History) {
+func (p *director) followedTags(desired *corev1.Pod, injections pod.Sidecars) (followed []string) {
+	add := func(h revision.ReleaseState) {
 		for _, c := range h.Newest().Containers {
 			followed = append(followed, pod.TagOf(c.Image))
 		}
@@ -45,7 +45,7 @@ func (p *pinner) followedTags(desired *corev1.Pod, injections pod.Sidecars) (fol
 		owner = command.From
 	}
 	if pod.FromWorkload(desired) && p.workloads.states[owner].FollowsTags {
-		add(*p.workloads.history(owner))
+		add(*p.workloads.releaseState(owner))
 	}
 	for name := range injections {
 		if latest, _ := p.sidecars.histories[name].Latest(); latest.Set != nil && apps.FollowsTags(latest.Set) {
@@ -192,9 +192,9 @@ func (e TagsChecked) describe(tag string) string {
 }
 
 // followedBuilds returns the stored state of the followed tags of a workload or a SidecarSet. It also returns the builds that are
-// known from the object's histories and from its pods.
+// known from the object's release states and from its pods.
 func (m *Manager) followedBuilds(key apps.Key) (tags.State, tags.Known) {
-	state, known := m.workloads.states[key].Followed, tags.KnownOf(*m.workloads.history(key))
+	state, known := m.workloads.states[key].Followed, tags.KnownOf(*m.workloads.releaseState(key))
 	if key.Kind == kruise.Kind {
 		latest, _ := m.sidecars.histories[key.Name].Latest()
 		state, known = sidecarset.FollowedOf(latest.Set), latest.Groups.KnownBuilds()

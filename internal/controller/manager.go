@@ -18,7 +18,7 @@ type Manager struct {
 	changes   *changes   // what has changed, and the steps that are due
 	workloads *workloads // the state of Deployments, Jobs and the other workloads
 	sidecars  *sidecars  // SidecarSet revisions and rollouts
-	pinner    *pinner    // computes the pins of all pods
+	director  *director  // computes the directives of all pods
 	planner   *planner   // decides the pods of the workloads
 	// whitelist is the ConfigMap that lists the pod annotations that SidecarSets may patch, as the sources last delivered it.
 	whitelist *corev1.ConfigMap
@@ -35,8 +35,8 @@ func New(pods *podmanager.Manager, loadZone func(name string) *time.Location, li
 	m.workloads = newWorkloads(pods, m.changes)
 	m.sidecars = newSidecars(pods, m.changes, m.workloads)
 	m.planner = &planner{workloads: m.workloads, sidecars: m.sidecars, loadZone: loadZone, listening: listening}
-	m.pinner = &pinner{podView: newPodView(pods, m.changes), workloads: m.workloads, sidecars: m.sidecars}
-	pods.Register(callbacks{m.changes, m.workloads, m.sidecars, m.pinner})
+	m.director = &director{podView: newPodView(pods, m.changes), workloads: m.workloads, sidecars: m.sidecars}
+	pods.Register(callbacks{m.changes, m.workloads, m.sidecars, m.director})
 	return m
 }
 
@@ -48,7 +48,7 @@ func (m *Manager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Eff
 	// Step 1: apply the event. What it changes decides which of the later steps are due.
 	m.apply(e)
 
-	// Step 2: decide the desired pods, their sidecars and their pins.
+	// Step 2: decide the desired pods, their sidecars and their directives.
 	m.decide(e)
 
 	// Step 3: assign the node's resources. New pods wait for the save of new SidecarSet revisions, which decides whether they
@@ -118,7 +118,7 @@ func (m *Manager) decide(e podmanager.Event) {
 	if isTick && (m.changes.isDue(stepRollOut) || m.sidecars.wakeAt.Reached(m.now)) {
 		m.rollOut(tick.DiskErr)
 	}
-	m.updatePins()
+	m.updateDirectives()
 }
 
 // scheduleRollout schedules a rollout step if a change has asked for one, and if there is a postponed update or a SidecarSet that
@@ -145,5 +145,5 @@ type callbacks struct {
 	*changes
 	*workloads
 	*sidecars
-	*pinner
+	*director
 }

@@ -184,7 +184,7 @@ func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 func (c *referenceCollector) addRevisions(w *workloads) {
 	for owner := range w.states {
 		state := w.states[owner]
-		if c.deleted(owner) && len(state.Rollout.History.Good) == 0 {
+		if c.deleted(owner) && len(state.Rollout.ReleaseState.Good) == 0 {
 			continue
 		}
 		user := objects.Referrer{Owner: owner, Use: objects.InRevision}
@@ -194,7 +194,7 @@ func (c *referenceCollector) addRevisions(w *workloads) {
 		if state.JobTemplate != nil {
 			c.addSpec(user, owner.Namespace, &state.JobTemplate.Spec.Template.Spec)
 		}
-		c.addHistory(user, owner.Namespace, state.Rollout.History)
+		c.addReleaseState(user, owner.Namespace, state.Rollout.ReleaseState)
 		for _, template := range append(slices.Collect(maps.Values(state.Rollout.Templates)), state.Rollout.Current) {
 			if template != nil {
 				c.addStoredSpec(user, template.Spec)
@@ -218,9 +218,9 @@ func (c *referenceCollector) addStoredSpec(user objects.Referrer, spec corev1.Po
 	c.addSpec(user, owner.Namespace, &spec)
 }
 
-// addHistory adds the image IDs and the ConfigMap versions of the good revisions.
-func (c *referenceCollector) addHistory(user objects.Referrer, namespace string, history revision.History) {
-	for _, good := range history.Proven() {
+// addReleaseState adds the image IDs and the ConfigMap versions of the good revisions.
+func (c *referenceCollector) addReleaseState(user objects.Referrer, namespace string, releaseState revision.ReleaseState) {
+	for _, good := range releaseState.Proven() {
 		c.addVersions(user, namespace, good.Mounted)
 		for _, start := range good.Containers {
 			c.addImages(user, start.ImageID)
@@ -275,7 +275,7 @@ func (c *referenceCollector) addGoodSidecars(s *sidecars, name string) {
 	latest, _ := s.histories[name].Latest()
 	for key, group := range latest.Groups {
 		namespace := sidecarset.NamespaceOfGroup(key)
-		c.addHistory(user, namespace, group)
+		c.addReleaseState(user, namespace, group)
 		for _, good := range group.Proven() {
 			if set := s.revisions[good.Template]; set != nil {
 				c.addSpec(user, namespace, injection.AsPodSpec(set))

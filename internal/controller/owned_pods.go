@@ -32,6 +32,7 @@ func (pl *planner) ownedPod(e *podmanager.Entry) workload.OwnedPod {
 		// An evicted pod does not count as stopped, because its revision may have caused the eviction.
 		Stopped:       suspended != nil && suspended.Reason != podmanager.ReasonEvicted,
 		StoppedByUser: suspended != nil && suspended.Reason == podmanager.ReasonStopped,
+		Evicted:       suspended != nil && suspended.Reason == podmanager.ReasonEvicted,
 	}
 	out.Stopping = isStoppingOldVersion(e)
 	out.AwaitsAdmission = instance == nil && len(e.Terminating) == 0 && suspended == nil && pl.pods.RuntimeListed

@@ -103,7 +103,7 @@ func (pl *planner) refreshInputs(changedOwners sets.Set[apps.Key], now pod.Times
 		lostHook := p.hooks != workload.Hooks{} && pl.charts[p.origin()] == nil
 		// If the workload has failed with a SidecarSet that has since been edited, a new trial must begin at once. Otherwise clients
 		// would still see the old failure.
-		editedSet := p.State.Rollout.History.HasEditedSet(pl.sidecars.versionsFor(p))
+		editedSet := p.State.Rollout.ReleaseState.HasEditedSet(pl.sidecars.versionsFor(p))
 		if all || lostHook || editedSet || p.WakeAt.Reached(now) || changedObjects.HasAny(p.refs...) {
 			outdated.Insert(p.key)
 		}
@@ -201,14 +201,14 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 		in.HookBuilds = pl.buildsOf(pl.charts[p.origin()])
 	}
 	decision := workload.Decide(in)
-	history := decision.State.Rollout.History
-	if !sameHistory(history, in.State.Rollout.History) || decision.Paused != p.Paused || decision.State.FollowsTags != in.State.FollowsTags {
-		maps.Copy(pl.changes.toPin, pl.pods.ByOwner[p.key])
+	hasChanged := !sameReleaseState(decision.State.Rollout.ReleaseState, in.State.Rollout.ReleaseState)
+	if hasChanged || decision.Paused != p.Paused || decision.State.FollowsTags != in.State.FollowsTags {
+		maps.Copy(pl.changes.toDirect, pl.pods.ByOwner[p.key])
 		maps.Copy(pl.changes.toRollOut, pl.pods.ByOwner[p.key])
 		pl.changes.schedule(stepRollOutIfSidecarSets)
 		pl.manager.RequestAdmission()
-		if decision.Failed && history.Failure.Evidence.Exists() {
-			out = append(out, ReadFailureLog{Owner: p.key, Evidence: history.Failure.Evidence})
+		if decision.Evidence.Exists() {
+			out = append(out, ReadFailureLog{Owner: p.key, Evidence: decision.Evidence})
 		}
 	}
 

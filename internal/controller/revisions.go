@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -11,28 +12,27 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
-	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // This file connects the controllers to package revision. It gathers the facts that involve more than one workload or SidecarSet,
-// and stores the histories and failure logs that result.
+// and stores the release states and failure logs that result.
 
-// history returns a copy of the history of a workload, which is empty for a Job or an unknown key.
-func (w *workloads) history(key apps.Key) *revision.History {
-	return new(w.states[key].Rollout.History)
+// releaseState returns a copy of the release state of a workload, which is empty for a Job or an unknown key.
+func (w *workloads) releaseState(key apps.Key) *revision.ReleaseState {
+	return new(w.states[key].Rollout.ReleaseState)
 }
 
-// actionOf returns the revision and the pins from which a pod's own containers start. Injected sidecars are not covered.
+// actionOf returns the revision and the directives from which a pod's own containers start. Injected sidecars are not covered.
 func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 	if !pod.FromWorkload(desired) {
 		return revision.Action{}
 	}
 	owner, _ := apps.OwnerOf(desired)
 	if command := w.states[owner].Command; command != nil {
-		return revision.Action{Pins: command.Pins}
+		return revision.Action{Directives: command.Directives}
 	}
 	rollout := w.states[owner].Rollout
 	return rollout.ActionFor(desired)
@@ -42,16 +42,16 @@ func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 // [podmanager.Controllers].
 func (w *workloads) HasServed(desired *corev1.Pod) bool {
 	owner, _ := apps.OwnerOf(desired)
-	return w.history(owner).IsProven(apps.RevisionOf(desired))
+	return w.releaseState(owner).IsProven(apps.RevisionOf(desired))
 }
 
 // keepsFailedRevision reports whether a pod still has its workload's desired revision although that revision has failed.
 func (w *workloads) keepsFailedRevision(instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
-	return w.history(owner).HasStopped() && w.actionOf(instance.Desired).Unproven
+	return w.releaseState(owner).HasStopped() && w.actionOf(instance.Desired).Unproven
 }
 
-// actionOf returns the revision from which the sidecars that the named set has injected into a pod start. The result has no pins
+// actionOf returns the revision from which the sidecars that the named set has injected into a pod start. The result has no directives
 // for the containers.
 func (s *sidecars) actionOf(name string, desired *corev1.Pod) revision.Action {
 	latest, _ := s.histories[name].Latest()
@@ -96,7 +96,7 @@ func (s *sidecars) hasUnproven(instance *podmanager.Instance, except string) boo
 // until the pod has been ready. The result becomes [sidecarset.PodState.OthersOnTrial].
 func (s *sidecars) othersOnTrial(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
-	hasNoGoodRevision := len(s.workloads.history(owner).Good) == 0
+	hasNoGoodRevision := len(s.workloads.releaseState(owner).Good) == 0
 	countsAsNew := hasNoGoodRevision && !instance.WasReady
 	return !instance.IsReady() && (s.hasUnproven(instance, name) || countsAsNew)
 }
@@ -115,9 +115,9 @@ func (s *sidecars) versionsFor(p *workloadPlan) func(name string) string {
 	}
 }
 
-func sameHistory(a, b revision.History) bool { return reflect.DeepEqual(a, b) }
+func sameReleaseState(a, b revision.ReleaseState) bool { return reflect.DeepEqual(a, b) }
 
-// storeGroups stores the histories of a set, one for each group of pods. They are saved as part of the set's latest revision.
+// storeGroups stores the release states of a set, one for each group of pods. They are saved as part of the set's latest revision.
 func (s *sidecars) storeGroups(name string, groups sidecarset.Groups) {
 	s.editHistories(func(state *historyState) {
 		history := state.histories[name]
@@ -149,9 +149,9 @@ func (s *sidecars) reportFailures(name string, d sidecarset.Decision) (out []pod
 		report := sidecarset.ReportOf(s.find(name), group)
 		message := "Revision " + d.Status.LatestRevision + ": " + report.Message
 		out = append(out, sidecarSetEvent(name, corev1.EventTypeWarning, report.EventReason, message))
-		if evidence := group.Failure.Evidence; evidence.Exists() {
-			out = append(out, ReadFailureLog{Owner: sidecarSetKey(name), Group: key, Evidence: evidence})
-		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.Evidence)) {
+		out = append(out, ReadFailureLog{Owner: sidecarSetKey(name), Group: key, Evidence: d.Evidence[key]})
 	}
 	return out
 }
@@ -166,7 +166,7 @@ type FailureLogRead struct {
 
 func (e FailureLogRead) handle(m *Manager) {
 	if e.Owner.Kind != kruise.Kind {
-		m.workloads.editState(e.Owner, func(s *workload.State) { s.Rollout.History = s.Rollout.History.WithLog(e.Lines, e.ProbeAnswer) })
+		m.workloads.setReleaseState(e.Owner, m.workloads.releaseState(e.Owner).WithLog(e.Lines, e.ProbeAnswer))
 		m.changes.schedule(stepPlan)
 		return
 	}

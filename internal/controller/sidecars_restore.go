@@ -35,13 +35,13 @@ func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 		return nil
 	}
 	owner, _ := apps.OwnerOf(desired)
-	history, plan := s.workloads.history(owner), s.workloads.plans[owner]
-	if history.Failure == nil && plan != nil && plan.Paused {
+	releaseState, plan := s.workloads.releaseState(owner), s.workloads.plans[owner]
+	if releaseState.Failure == nil && plan != nil && plan.Paused {
 		return nil
 	}
 	release := &sidecarset.Release{Workload: owner.String()}
-	if history.Published() != nil {
-		release.FailedAt = history.Failure.At
+	if releaseState.Published() != nil {
+		release.FailedAt = releaseState.Failure.At
 	}
 	return release
 }
@@ -51,7 +51,7 @@ func (s *sidecars) pendingRelease(desired *corev1.Pod) *sidecarset.Release {
 func (s *sidecars) requiredSets() sets.Set[string] {
 	out := sets.New[string]()
 	for owner := range s.workloads.states {
-		maps.Copy(out, s.workloads.history(owner).RequiredSidecarSets())
+		maps.Copy(out, s.workloads.releaseState(owner).RequiredSidecarSets())
 	}
 	return out
 }
@@ -60,7 +60,7 @@ func (s *sidecars) requiredSets() sets.Set[string] {
 // tries running without the set first. The pod keeps the set until that other pod has been available without the set.
 func (s *sidecars) awaitsTrialOfRemoval(name string, instance *podmanager.Instance) bool {
 	owner, _ := apps.OwnerOf(instance.Desired)
-	if !s.workloads.history(owner).Newest().Sets.Requires(name) {
+	if !s.workloads.releaseState(owner).Newest().Sets.Requires(name) {
 		return false
 	}
 	for key := range s.pods.ByOwner[owner] {
@@ -82,11 +82,11 @@ func (s *sidecars) selects(name string, desired *corev1.Pod) bool {
 // exclusion explains why a pod runs without the named set, which the good revision of the pod's workload does not have.
 func (s *sidecars) exclusion(name string, desired *corev1.Pod) *sidecarset.Exclusion {
 	owner, _ := apps.OwnerOf(desired)
-	history := s.workloads.history(owner)
+	releaseState := s.workloads.releaseState(owner)
 	out := &sidecarset.Exclusion{Reason: "the last good revision of " + owner.String() + " runs without it"}
-	if failure := history.Published(); failure != nil && history.Failure.SetVersions[name] != "" {
+	if failure := releaseState.Published(); failure != nil && releaseState.Failure.SetVersions[name] != "" {
 		out.Failure = failure
-		out.Reason = history.Failure.Summary() + "; " + out.Reason
+		out.Reason = releaseState.Failure.Summary() + "; " + out.Reason
 	}
 	return out
 }

@@ -50,7 +50,7 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions
 	if decision.UsedHotUpgradeVersion && !s.hotUpgradeVersions.use(in.HotUpgradeVersion) {
 		decision.PodUpdates = nil // a later step decides them again, once the hot-upgrade version is stored
 	}
-	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameHistory) {
+	if latest, _ := s.histories[name].Latest(); !maps.EqualFunc(latest.Groups, decision.Groups, sameReleaseState) {
 		s.storeGroups(name, decision.Groups)
 	}
 	if set == nil {
@@ -126,7 +126,7 @@ func (s *sidecars) startBlockReason(name string, instance *podmanager.Instance, 
 	if len(containers) == 0 {
 		return pod.Cause{}
 	}
-	next := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.Pod).ObjectMeta, Spec: corev1.PodSpec{Containers: containers}}
+	next := &corev1.Pod{ObjectMeta: pod.WithoutDirectives(instance.Pod).ObjectMeta, Spec: corev1.PodSpec{Containers: containers}}
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(instance.Pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -258,7 +258,7 @@ func (s *sidecars) addPrePulls(images map[string]pod.PrePullOptions, set *kruise
 		if !injection.Matches(set, instance.Desired, s.node.Namespaces) {
 			continue
 		}
-		p := &corev1.Pod{ObjectMeta: pod.WithoutPins(instance.Pod).ObjectMeta, Spec: *injection.AsPodSpec(set)}
+		p := &corev1.Pod{ObjectMeta: pod.WithoutDirectives(instance.Pod).ObjectMeta, Spec: *injection.AsPodSpec(set)}
 		p.Spec.ImagePullSecrets = slices.Concat(instance.Desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
 		needed := pod.NeededImages(p)
 		for _, image := range injection.Images(set) {

@@ -80,7 +80,7 @@ func (s *sidecars) editHistories(modify func(*historyState)) {
 		}
 	}
 	s.stored.replaceAll(encoded)
-	s.changes.schedule(stepPlanAllSidecarSets | stepPinAllSidecars) // the rollout waits for the save
+	s.changes.schedule(stepPlanAllSidecarSets | stepDirectAllSidecars) // the rollout waits for the save
 }
 
 func (s *sidecars) hasUnsaved() bool {

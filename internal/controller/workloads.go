@@ -80,7 +80,7 @@ func (w *workloads) recover(saved map[string][]byte) error {
 		w.stored.load(name, raw)
 		key := apps.ParseKey(name)
 		w.states[key] = state
-		w.watchCopy(key, state.Rollout.History.Copy)
+		w.watchCopy(key, state.Rollout.ReleaseState.Copy)
 	}
 	return errors.Join(errs...)
 }

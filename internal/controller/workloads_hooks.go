@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
@@ -81,7 +82,7 @@ func findCharts(plans []*workloadPlan) map[string]*chart {
 // a release number, or if a workload already has a good revision.
 func (w *workloads) isUpgrade(c *chart) bool {
 	return slices.ContainsFunc(c.all, func(p *workloadPlan) bool {
-		return apps.HookRelease(p.object) > 0 || (!p.isHook() && len(w.history(p.key).Good) > 0)
+		return apps.HookRelease(p.object) > 0 || (!p.isHook() && len(w.releaseState(p.key).Good) > 0)
 	})
 }
 
@@ -117,7 +118,7 @@ func (w *workloads) pendingRollout(c *chart) apps.Key {
 	for _, p := range c.all {
 		switch {
 		case p.isHook(), apps.RunsToCompletion(p.key.Kind):
-		case p.State.Rollout.History.Failure != nil: // stopping or pausing a failed release does not repair it
+		case p.State.Rollout.ReleaseState.Failure != nil: // stopping or pausing a failed release does not repair it
 			return p.key
 		case p.Paused:
 		case p.Status.Reason == apps.ReasonStopped && !slices.ContainsFunc(p.Pods, isInterrupted):
@@ -162,6 +163,8 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 		} else if c.followsRollout(h) {
 			out.Rollout = w.pendingRollout(c)
 		}
+	} else {
+		out.Upgrade = w.upgradeHooksOf(c)
 	}
 	for _, h := range c.predecessors(p, isUpgrade) {
 		if h.job == nil {
@@ -172,6 +175,24 @@ func (w *workloads) hooksOf(p *workloadPlan) (out workload.Hooks) {
 			out.Pending, out.HasFailed = h.plan.key, failed
 			out.MayNeedWorkload = !isUpgrade && !p.isHook() && h.plan.HookIsSlow
 			break
+		}
+	}
+	return out
+}
+
+// upgradeHooksOf returns which upgrade hooks of a chart have started. Such a hook may have migrated the data of any workload.
+func (w *workloads) upgradeHooksOf(c *chart) (out revision.Hooks) {
+	for _, h := range c.hooks {
+		if h.job == nil {
+			continue
+		}
+		startedFor := w.states[h.plan.key].Runs[h.job.Name].Release
+		out.Release = max(out.Release, startedFor, apps.HookRelease(h.job))
+		if startedFor > out.StartedFor {
+			out.Started, out.StartedFor = h.plan.key.String(), startedFor
+		}
+		if !h.PreUpgrade {
+			out.PostStartedFor = max(out.PostStartedFor, startedFor)
 		}
 	}
 	return out

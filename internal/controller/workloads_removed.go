@@ -28,7 +28,7 @@ func retention(key apps.Key, state *workload.State) time.Duration {
 		return 0
 	case key.Kind == "Job" && state.Runs[key.Name].Result != nil:
 		return rememberJobsFor
-	case len(state.Rollout.History.Good) > 0:
+	case len(state.Rollout.ReleaseState.Good) > 0:
 		return rememberRevisionsFor
 	}
 	return 0

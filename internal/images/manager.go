@@ -152,7 +152,7 @@ func (m *Manager) pinnedImage(ctx context.Context, p *corev1.Pod, c *corev1.Cont
 func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	auths, tag := m.podAuths(p, c.Image), pod.TagOf(c.Image)
 	image, err := m.pullWith(ctx, p, c, auths, pulling)
-	if pod.ClassOf(err) == pod.ClassNotFound && tag != c.Image && slices.Contains(pod.PinsOf(p).Followed, tag) {
+	if pod.ClassOf(err) == pod.ClassNotFound && tag != c.Image && slices.Contains(pod.DirectivesOf(p).Followed, tag) {
 		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
 			fmt.Sprintf("Image %q is neither on the node nor in the registry; using %q instead", c.Image, tag))
 		return m.pullWith(ctx, p, withImage(c, tag), auths, pulling)

@@ -15,6 +15,16 @@ import (
 // kubernetes.io/metadata.name.
 type Namespaces map[string]map[string]string
 
+// MergeNamespaces returns the labels of the Namespace manifests, overridden by those of the setting namespaceLabels.
+func MergeNamespaces(declared, configured Namespaces) Namespaces {
+	merged := Namespaces{}
+	maps.Copy(merged, declared)
+	for name, overrides := range configured {
+		merged[name] = labels.Merge(declared[name], overrides)
+	}
+	return merged
+}
+
 func (n Namespaces) labelsOf(namespace string) labels.Set {
 	if namespace == "" {
 		namespace = metav1.NamespaceDefault

@@ -128,7 +128,8 @@ func describeListener(p pod.HostPort) string {
 	return fmt.Sprintf(": %s (pid %d)", name, pid)
 }
 
-// socketInode finds the socket that is bound to a port in /proc/net.
+// socketInode finds the socket that is bound to a port in /proc/net. procfs would hold up to 4 GiB of a table that a pod in the
+// host's network can fill with connections.
 func socketInode(p pod.HostPort) string {
 	files := []string{"/proc/net/tcp", "/proc/net/tcp6"}
 	state := "0A" // listening

@@ -1,4 +1,4 @@
-// Package node describes the machine (name, addresses, capacity, clock) and allocates ID ranges for user
+// Package node describes the machine (name, labels, addresses, capacity, clock) and allocates ID ranges for user
 // namespaces. A range is stored before its sandbox is created, and kept until its pod is gone.
 //
 //   - cgroups, volumes and logs manage those resources of a pod.

@@ -51,7 +51,7 @@ type Definition struct {
 	ImageID string `json:"imageID,omitempty"`
 }
 
-// Matches reports whether a CRI container was created from the current container spec, and is not [Pins.Outdated].
+// Matches reports whether a CRI container was created from the current container spec, and is not [Directives.Outdated].
 func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
 	return SameHash(c.Hash, ContainerSpecHash(p, spec)) && !IsOutdated(p, c.ID)
 }

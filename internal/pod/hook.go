@@ -15,17 +15,6 @@ const (
 	PreStop
 )
 
-// String returns the name used in events.
-func (k HookKind) String() string {
-	switch k {
-	case PostStart:
-		return "PostStart"
-	case PreStop:
-		return "PreStop"
-	}
-	return "Unknown"
-}
-
 // HookOf returns the container's hook of the given kind, or nil.
 func HookOf(c *corev1.Container, kind HookKind) *corev1.LifecycleHandler {
 	switch {
@@ -84,11 +73,6 @@ type HookRun struct {
 	Mine bool `json:"-"`
 	// Again is the time of the next attempt after the runtime was unavailable.
 	Again Timestamp `json:"-"`
-}
-
-// HasReached reports whether the hook belongs to the given container ID and has reached at least the given stage.
-func (h HookRun) HasReached(containerID string, stage HookStage) bool {
-	return h.ContainerID == containerID && h.Stage >= stage
 }
 
 // EncodeHandler encodes a hook for a container annotation.

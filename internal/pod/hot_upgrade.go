@@ -5,6 +5,7 @@ package pod
 // version in place of the empty image, and then empties the old slot.
 //
 // Package sidecarset has the transitions between the states.
+// Add a new state to internal/test/hotstates too.
 type HotState string
 
 // HotStable means that one slot serves and the other runs the empty image.
@@ -39,16 +40,6 @@ const (
 	HotProbingOld             HotState = "ProbingOld"             // a network probe checks that the old container still serves
 	HotRestartingOld          HotState = "RestartingOld"          // the old container did not pass that probe, and restarts
 )
-
-// HotStates returns all states.
-func HotStates() []HotState {
-	return []HotState{
-		HotStable,
-		HotStarting, HotReady, HotStartingAfterTakeover, HotFailed, HotFailedAfterTakeover,
-		HotDraining, HotVerifying, HotRestoring, HotDrainingWithoutPrevious,
-		HotReverting, HotRevertingAfterTakeover, HotProbingOld, HotRestartingOld,
-	}
-}
 
 // Slots are the two containers of a hot-upgrade sidecar.
 //

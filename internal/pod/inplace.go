@@ -42,8 +42,8 @@ func RestartNeedsNewSandbox(p *corev1.Pod, containers []string) bool {
 	return mayLeaveSandbox(p, containers) && needsNewSandbox
 }
 
-// RestartNeedsNewPod reports whether a requested restart replaces a pod, because its native sidecar must stop last, and an init
-// container could fail in a new sandbox.
+// RestartNeedsNewPod reports whether the restart of a workload replaces a pod, because its native sidecar must stop last, and an init
+// container could fail in a new sandbox. The restart of a single pod never replaces it, because a new pod could get another version.
 func RestartNeedsNewPod(p *corev1.Pod, containers []string) bool {
 	return mayLeaveSandbox(p, containers) && hasNativeSidecar(&p.Spec) && InitFillsEmptyDir(&p.Spec)
 }

@@ -1,10 +1,7 @@
 package pod
 
 import (
-	"path"
-	"regexp"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -56,53 +53,4 @@ func accompaniesServerEdit(idle *corev1.Container, spec, other *corev1.PodSpec) 
 		isServer := WritesDurableVolume(spec, &c) && !isIdle(&c)
 		return isServer && (same == nil || WholeContainerHash(same) != WholeContainerHash(&c))
 	})
-}
-
-var (
-	shellName = regexp.MustCompile(`^(a|ba|da)?sh$`)
-	// scriptOption is -c, alone or among other options, as in -ec.
-	scriptOption = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
-	commentLine  = regexp.MustCompile(`(?m)^\s*#.*$`)
-	sleepTime    = regexp.MustCompile(`^(inf|infinity|[0-9.]+[smhd]?)$`)
-)
-
-// isIdle reports whether the command of a container only waits: it is sleep, tail -f /dev/null, or a script for sh -c that has only
-// those commands, perhaps in a loop.
-func isIdle(c *corev1.Container) bool {
-	words := slices.Concat(c.Command, c.Args)
-	if len(words) >= 3 && shellName.MatchString(path.Base(words[0])) && scriptOption.MatchString(words[1]) {
-		script := words[2]
-		if script == "--" && len(words) > 3 {
-			script = words[3]
-		}
-		script = commentLine.ReplaceAllString(script, "")
-		words = strings.FieldsFunc(script, func(r rune) bool { return strings.ContainsRune(" \t\r\n;&\"'", r) })
-	}
-	waits := false
-	for _, word := range words {
-		switch path.Base(word) {
-		case "sleep":
-			waits = true
-		case "tail":
-			waits = waits || slices.Contains(words, "/dev/null")
-		default:
-			if !isWordOfIdleScript(word) {
-				return false
-			}
-		}
-	}
-	return waits
-}
-
-// isWordOfIdleScript reports whether a word does no work: it is an argument of sleep or tail, or belongs to a loop, to the shell's
-// options or to the handling of a signal.
-func isWordOfIdleScript(word string) bool {
-	switch word {
-	case "exec", "-f", "-F", "/dev/null",
-		"while", "true", ":", "[", "]", "do", "done",
-		"set", "-e", "-eu", "-ex", "-eux",
-		"trap", "TERM", "INT", "SIGTERM", "SIGINT", "wait", "$!":
-		return true
-	}
-	return sleepTime.MatchString(word)
 }

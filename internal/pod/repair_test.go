@@ -7,41 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-func TestCommandIsIdleIfItOnlyWaits(t *testing.T) {
-	script := func(text string) []string { return []string{"/bin/sh", "-c", text} }
-	for want, commands := range map[bool][][]string{
-		true: {
-			{"sleep", "infinity"},
-			{"/bin/sleep", "3600"},
-			{"sleep", "1d"},
-			{"tail", "-f", "/dev/null"},
-			script("exec sleep inf"), script("while true; do sleep 30; done"), script("while :\ndo\n  sleep 0.5\ndone\n"),
-			script("trap : TERM INT; sleep infinity & wait"), script("tail -F /dev/null"),
-			script("#!/bin/sh\n  # repair the index\nset -eu\nsleep infinity\n"),
-			{"bash", "-ec", "--", "while [ 1 ]; do sleep 5; done;"},
-		},
-		false: {
-			nil,
-			{"server"},
-			{"true"},
-			{"sh", "-c"},
-			{"sh", "start.sh", "sleep"},
-			{"server", "sleep"},
-			{"tail", "-F", "app.log"},
-			{"tail", "-f"},
-			script(""), script("sleep 5; exec server"), script("sleep 5 && server"), script("sleep 12; exit 1"), script("sleep $(migrate)"),
-			script("# sleep 5\nserver"), script("set -e; sleep 5; server"),
-			script("server & tail -f /dev/null"), script("while true; do backup; sleep 1d; done"), script("sleep 1 > /data/file"),
-		},
-	} {
-		for _, words := range commands {
-			for split := range len(words) + 1 {
-				assert.Equal(t, want, isIdle(&corev1.Container{Command: words[:split], Args: words[split:]}), "%q", words)
-			}
-		}
-	}
-}
-
 func TestOnlyAWriterThatBecomesIdleBeginsARepair(t *testing.T) {
 	spec := func(source corev1.VolumeSource, readOnly bool, command ...string) *corev1.PodSpec {
 		mounts := []corev1.VolumeMount{{Name: "v", ReadOnly: readOnly}}

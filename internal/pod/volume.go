@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"path"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -73,6 +74,21 @@ func WrittenDurableVolumes(spec *corev1.PodSpec) []corev1.Volume {
 	return slices.DeleteFunc(slices.Clone(spec.Volumes), func(v corev1.Volume) bool {
 		return DurableVolumeKind(&v) == "" || !slices.ContainsFunc(containers, func(c *corev1.Container) bool { return writesVolume(c, v.Name) })
 	})
+}
+
+// ShareDurableVolume reports whether two pods can write to the same claim or hostPath.
+func ShareDurableVolume(a, b *corev1.Pod) bool {
+	for _, x := range WrittenDurableVolumes(&a.Spec) {
+		for _, y := range WrittenDurableVolumes(&b.Spec) {
+			isSamePath := x.HostPath != nil && y.HostPath != nil && path.Clean(x.HostPath.Path) == path.Clean(y.HostPath.Path)
+			claim, _, isClaim := ClaimOf(a, &x)
+			otherClaim, _, _ := ClaimOf(b, &y)
+			if isSamePath || isClaim && claim == otherClaim && a.Namespace == b.Namespace {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func writesVolume(c *corev1.Container, volume string) bool {

@@ -20,8 +20,8 @@ type Controllers interface {
 
 	// SidecarsOfOrphan finds the sidecars of a pod that runs without a record.
 	SidecarsOfOrphan(desired *corev1.Pod, observed pod.Observation, now pod.Timestamp) pod.Sidecars
-	// PinsFor returns the images and ConfigMap versions that a new pod starts from instead of today's, as after a rollback.
-	PinsFor(desired *corev1.Pod, sidecars pod.Sidecars) pod.Pins
+	// DirectivesFor returns the images and ConfigMap versions that a new pod starts from instead of today's, as after a rollback.
+	DirectivesFor(desired *corev1.Pod, sidecars pod.Sidecars) pod.Directives
 
 	// RequestClaims announces that admission has accepted a pod, and returns why that pod must wait for the claim of another
 	// workload, or nil.
@@ -44,8 +44,8 @@ type UpdateControllers interface {
 	SidecarRevisions() (revisions injection.RevisionIndex, stored bool)
 	// SidecarDrift says how the sidecars of a running pod will keep differing from those of a new one, or returns "".
 	SidecarDrift(desired *corev1.Pod, running, fresh pod.Sidecars) string
-	// WithPins adds the pins to next, which is the version of a running pod for desired and sidecars.
-	WithPins(next *corev1.Pod, instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) *corev1.Pod
+	// WithDirectives adds the directives to next, which is the version of a running pod for desired and sidecars.
+	WithDirectives(next *corev1.Pod, instance *Instance, desired *corev1.Pod, sidecars pod.Sidecars) *corev1.Pod
 	// ClaimWait returns why a workload's pod must wait for a copy or a restore of its claim, or nil. That takes a new pod, not an
 	// update in place.
 	ClaimWait(desired *corev1.Pod) *pod.Wait
@@ -108,12 +108,12 @@ func (m *Manager) CannotGrow(instance *Instance, next *corev1.Pod) string {
 	return ""
 }
 
-// SetPins gives a running pod a version that differs only in its pins.
-func (m *Manager) SetPins(instance *Instance, next *corev1.Pod) {
+// SetDirectives gives a running pod a version that differs only in its directives.
+func (m *Manager) SetDirectives(instance *Instance, next *corev1.Pod) {
 	instance.edit(func(s *instanceState) {
-		s.repinned = append(s.repinned, s.Pod)
+		s.equivalents = append(s.equivalents, s.Pod)
 		s.Pod = next
-		s.resize.desired = pod.WithPins(s.resize.desired, pod.PinsOf(next))
+		s.resize.desired = pod.WithDirectives(s.resize.desired, pod.DirectivesOf(next))
 	})
 	m.Emit(Save{instance.checkpoint()}, UpdateWorker{UID: next.UID, Pod: next})
 }

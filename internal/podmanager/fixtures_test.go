@@ -64,14 +64,15 @@ func (noControllers) ObjectChanged(objects.Ref)   {}
 func (noControllers) SidecarsFor(*corev1.Pod, pod.Timestamp) (pod.Sidecars, error) {
 	return pod.Sidecars{}, nil
 }
-func (noControllers) SidecarRevisions() (injection.RevisionIndex, bool) { return nil, true }
-func (noControllers) ClaimWait(*corev1.Pod) *pod.Wait                   { return nil }
-func (noControllers) WaitBeforeCopy(*corev1.Pod) *pod.Wait              { return nil }
-func (noControllers) RequestClaims(*corev1.Pod) *pod.Wait               { return nil }
-func (noControllers) PinsFor(*corev1.Pod, pod.Sidecars) pod.Pins        { return pod.Pins{} }
-func (noControllers) JobFailure(*corev1.Pod) (pod.StopRequest, bool)    { return pod.StopRequest{}, false }
+func (noControllers) SidecarRevisions() (injection.RevisionIndex, bool)      { return nil, true }
+func (noControllers) ClaimWait(*corev1.Pod) *pod.Wait                        { return nil }
+func (noControllers) WaitBeforeCopy(*corev1.Pod) *pod.Wait                   { return nil }
+func (noControllers) RequestClaims(*corev1.Pod) *pod.Wait                    { return nil }
+func (noControllers) DirectivesFor(*corev1.Pod, pod.Sidecars) pod.Directives { return pod.Directives{} }
 
-func (noControllers) WithPins(next *corev1.Pod, _ *Instance, _ *corev1.Pod, _ pod.Sidecars) *corev1.Pod {
+func (noControllers) JobFailure(*corev1.Pod) (pod.StopRequest, bool) { return pod.StopRequest{}, false }
+
+func (noControllers) WithDirectives(next *corev1.Pod, _ *Instance, _ *corev1.Pod, _ pod.Sidecars) *corev1.Pod {
 	return next
 }
 

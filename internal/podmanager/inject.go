@@ -13,7 +13,7 @@ import (
 // ReasonInjection means that a pod's sidecars cannot be injected. The pod waits instead of starting without them.
 const ReasonInjection = "InjectionFailed"
 
-// injector turns a declared pod into the effective one, with the sidecars and pins that the controllers choose.
+// injector turns a declared pod into the effective one, with the sidecars and directives that the controllers choose.
 type injector struct {
 	node        *Node
 	controllers Controllers
@@ -36,9 +36,9 @@ func (in *injector) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev
 	if err != nil {
 		return nil, sidecars, err
 	}
-	pins := in.controllers.PinsFor(desired, sidecars)
-	pins.Outdated = nil
-	return pod.WithPins(out, pins), sidecars, nil
+	directives := in.controllers.DirectivesFor(desired, sidecars)
+	directives.Outdated = nil
+	return pod.WithDirectives(out, directives), sidecars, nil
 }
 
 // injectOrphan is injectNewPod for a pod that is adopted. It gets only the sidecars that it runs. An orphan without containers
@@ -57,9 +57,10 @@ func (in *injector) injectOrphan(desired *corev1.Pod, o pod.Observation, now pod
 		message := "Adopted the running pod without its sidecars: " + err.Error()
 		return desired, nil, []Effect{PodEvent(desired, corev1.EventTypeWarning, ReasonInjection, message)}
 	}
-	pins := pod.PinsOf(out)
-	pins.CopiedClaim = in.controllers.PinsFor(desired, sidecars).CopiedClaim // the other pins can follow the worker's first report
-	return pod.WithPins(out, pins), sidecars, nil
+	directives := pod.DirectivesOf(out)
+	// The other directives can follow the worker's first report.
+	directives.CopiedClaim = in.controllers.DirectivesFor(desired, sidecars).CopiedClaim
+	return pod.WithDirectives(out, directives), sidecars, nil
 }
 
 // restore returns a stored pod with what its controllers have decided since its checkpoint. Their state reaches the disk first.
@@ -70,9 +71,9 @@ func (in *injector) restore(stored pod.Instance, now pod.Timestamp) pod.Instance
 	}
 	// Older checkpoints lack these values.
 	stored.Sidecars = injection.DeriveResourcesAndEnv(stored.Submitted, stored.Sidecars, in.rules().revisions())
-	pins := in.controllers.PinsFor(stored.Submitted, stored.Sidecars)
-	pins.Outdated = pod.PinsOf(stored.Pod).Outdated
-	stored.Pod = pod.WithPins(stored.Pod, pins)
+	directives := in.controllers.DirectivesFor(stored.Submitted, stored.Sidecars)
+	directives.Outdated = pod.DirectivesOf(stored.Pod).Outdated
+	stored.Pod = pod.WithDirectives(stored.Pod, directives)
 	return stored
 }
 

@@ -31,8 +31,8 @@ type instanceState struct {
 	Sidecars pod.Sidecars
 	resize   resize
 	update   pendingUpdate
-	// repinned has the versions that the worker may still report, and that differ from pod only in their pins.
-	repinned []*corev1.Pod
+	// equivalents has the versions that the worker may still report, and that differ from pod only in their directives.
+	equivalents []*corev1.Pod
 	// WasReady means that the pod has been ready since its worker started, and since it was last asked to change its containers.
 	WasReady bool
 

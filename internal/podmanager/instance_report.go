@@ -18,7 +18,7 @@ func (i *Instance) setReport(report podsync.Report, now pod.Timestamp) {
 		s.Report = report
 		s.reportCount++
 		if report.Pod == s.Pod {
-			s.repinned = nil
+			s.equivalents = nil
 		}
 		s.readySince, s.endedAt = i.statusTimes(now)
 		if !s.WasReady && i.IsReady() && i.IsReportCurrent() {
@@ -42,7 +42,17 @@ func (i *Instance) progressedSince(before *Instance) bool {
 	inspected := i.IsObserved() != before.IsObserved() || i.inspectRequestedAt != before.inspectRequestedAt
 	// The status does not show the probes that complete a hot upgrade, so every report counts.
 	handingOver := latest.Pod.Annotations[pod.HandoverAnnotation] != ""
-	return statusChanged || inspected || handingOver
+	return statusChanged || inspected || handingOver || searchAdvanced(old.Record, latest.Record)
+}
+
+// searchAdvanced reports whether a worker has come further with a [pod.Halt], which the status does not show either.
+func searchAdvanced(old, latest pod.Record) bool {
+	for name, c := range latest.Containers {
+		if c.Search != old.Containers[name].Search {
+			return true
+		}
+	}
+	return false
 }
 
 // IsObserved reports whether the report is based on the runtime, and not only on the checkpoint.
@@ -50,7 +60,7 @@ func (i *Instance) IsObserved() bool { return !i.Report.Observed.TakenAt.IsZero(
 
 // IsReportCurrent reports whether the worker has observed the pod since it received the latest version.
 func (i *Instance) IsReportCurrent() bool {
-	return (i.Report.Pod == i.Pod || slices.Contains(i.repinned, i.Report.Pod)) && i.IsObserved()
+	return (i.Report.Pod == i.Pod || slices.Contains(i.equivalents, i.Report.Pod)) && i.IsObserved()
 }
 
 // IsStopped reports whether the pod has terminated or is fully suspended.

@@ -60,7 +60,7 @@ type Manager struct {
 	Sources       *Sources       // declared objects
 	Pods          *Table         // desired, running and orphaned pods
 	suspensions   *suspensions   // stops, evictions, drains and shutdowns
-	injector      *injector      // adds sidecars and pins to a declared pod
+	injector      *injector      // adds sidecars and directives to a declared pod
 	queue         *queue         // admission, preemption and resizes
 	updatePlanner *updatePlanner // plans and checks the updates of running pods
 	problems      problems

@@ -3,12 +3,10 @@ package podmanager
 import (
 	"cmp"
 	"fmt"
-	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -57,11 +55,7 @@ type nodeState struct {
 // edit is the only way to modify the node's state.
 func (n *Node) edit(modify func(*nodeState)) {
 	modify(&n.nodeState)
-	n.Namespaces = injection.Namespaces{}
-	maps.Copy(n.Namespaces, n.declaredLabels)
-	for name, configured := range n.NamespaceLabels {
-		n.Namespaces[name] = labels.Merge(n.declaredLabels[name], configured)
-	}
+	n.Namespaces = injection.MergeNamespaces(n.declaredLabels, n.NamespaceLabels)
 	n.agenda.record(NodeChanged)
 }
 

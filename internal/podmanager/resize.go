@@ -75,7 +75,7 @@ func (i *Instance) applyResizeResult(result admission.ResizeResult) (out []Effec
 	if result.Reason == "" {
 		i.edit(func(s *instanceState) {
 			s.Pod = s.resize.desired
-			s.repinned = nil
+			s.equivalents = nil
 			s.resize.pending = nil
 		})
 		return []Effect{Save{i.checkpoint()}, i.resizeUpdate(), i.statusUpdate()}

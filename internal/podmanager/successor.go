@@ -165,7 +165,7 @@ func (r updateRules) render(instance *Instance, desired *corev1.Pod, sidecars po
 	}
 	next := specdiff.Apply(instance.Pod, injected, instance.Pod.UID)
 	instance.keepDebugContainers(next)
-	return r.controllers.WithPins(r.node.bind(next), instance, desired, sidecars), nil
+	return r.controllers.WithDirectives(r.node.bind(next), instance, desired, sidecars), nil
 }
 
 // RestartsContainers reports whether an update of the running pod to next would stop a container.

@@ -142,7 +142,7 @@ func (i *Instance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out []Ef
 		}
 		s.resize.desired = next
 		s.Pod = allocated
-		s.repinned = nil
+		s.equivalents = nil
 	})
 	out = append(out, Save{i.checkpoint()})
 	switch {

@@ -28,7 +28,7 @@ func jsonHandler[T any](f func(r *http.Request) (T, error)) http.HandlerFunc {
 type emptyResponse struct{}
 
 // commandRoutes registers the restart, stop, start and drain endpoints.
-func commandRoutes(mux router, a Commands) {
+func commandRoutes(mux *http.ServeMux, a Commands) {
 	mux.HandleFunc("POST /restart/{namespace}/{pod}", jsonHandler(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		containers := r.URL.Query()["container"]
 		if slices.Contains(containers, "") {

@@ -14,7 +14,7 @@ type Credentials interface {
 	DisableKubeAPI() error
 }
 
-func credentialRoutes(mux router, c Credentials) {
+func credentialRoutes(mux *http.ServeMux, c Credentials) {
 	mux.HandleFunc("POST /kubeconfig/admin", jsonHandler(func(r *http.Request) (*clientcmdv1.Config, error) {
 		return c.EnableKubeAPI(r.URL.Query().Get("address"), false)
 	}))

@@ -24,7 +24,7 @@ type Inspection interface {
 	AddDebugContainer(ctx context.Context, uid types.UID, c corev1.EphemeralContainer) error
 }
 
-func inspectionRoutes(mux router, a Inspection) {
+func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 	mux.HandleFunc("GET /usage", jsonHandler(func(r *http.Request) (*statsapi.Summary, error) {
 		return a.Usage(r.Context(), r.URL.Query().Get("disk") == "true")
 	}))

@@ -39,7 +39,7 @@ type Workloads interface {
 	DeleteJob(ctx context.Context, job types.NamespacedName, dryRun bool) error
 }
 
-func workloadRoutes(mux router, w Workloads) {
+func workloadRoutes(mux *http.ServeMux, w Workloads) {
 	mux.HandleFunc("POST /delete/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
 		return emptyResponse{}, w.DeleteJob(r.Context(), key, r.URL.Query().Has("dryRun"))

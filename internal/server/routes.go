@@ -10,17 +10,23 @@ import (
 func Handler(a Agent) http.Handler {
 	mux := http.NewServeMux()
 	reportRoutes(mux, a)
-	managementRoutes(mux, a, a.Inspection())
+	mux.HandleFunc("GET /logHistory", logHistory(a))
+	streamRoutes(mux, a)
+	commandRoutes(mux, a)
+	storageRoutes(mux, a)
+	workloadRoutes(mux, a)
+	inspectionRoutes(mux, a.Inspection())
+	credentialRoutes(mux, a)
 	return mux
 }
 
-// UnavailableHandler is [Handler] for an agent that manages no pods. It serves the reports, and answers every other route with 503 and
-// the cause. An unknown route still gets 404, by which clients recognize an older agent.
+// UnavailableHandler is [Handler] for an agent that manages no pods. It serves the reports, and answers every other request with 503
+// and the cause.
 func UnavailableHandler(r Reporter, cause error) http.Handler {
 	mux := http.NewServeMux()
 	reportRoutes(mux, r)
 	refusal := agentapi.NewStatusError(http.StatusServiceUnavailable, "the agent is not managing pods: %v", cause)
-	managementRoutes(refusingRouter{mux, refusal}, nil, nil) // the router drops the handlers, which would need an agent
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, refusal) })
 	return mux
 }
 
@@ -51,31 +57,4 @@ func reportRoutes(mux *http.ServeMux, a Reporter) {
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
 	debugHandlers(mux, a.Debug())
-}
-
-// managementRoutes registers the endpoints that only an agent which manages pods can answer. Only the handlers may use the agent.
-func managementRoutes(mux router, a Agent, inspection Inspection) {
-	mux.HandleFunc("GET /logHistory", logHistory(a))
-	streamRoutes(mux, a)
-	commandRoutes(mux, a)
-	storageRoutes(mux, a)
-	workloadRoutes(mux, a)
-	inspectionRoutes(mux, inspection)
-	credentialRoutes(mux, a)
-}
-
-// router is the part of [http.ServeMux] that registers a route.
-type router interface {
-	HandleFunc(pattern string, handler func(http.ResponseWriter, *http.Request))
-}
-
-// refusingRouter registers each route with one error in place of its handler.
-type refusingRouter struct {
-	mux     *http.ServeMux
-	refusal error
-}
-
-// HandleFunc implements router.
-func (r refusingRouter) HandleFunc(pattern string, _ func(http.ResponseWriter, *http.Request)) {
-	r.mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { writeError(w, r.refusal) })
 }

@@ -28,7 +28,7 @@ type Storage interface {
 	RevisionImages(ctx context.Context) (agentapi.RevisionImages, error)
 }
 
-func storageRoutes(mux router, s Storage) {
+func storageRoutes(mux *http.ServeMux, s Storage) {
 	key := func(r *http.Request) types.NamespacedName {
 		return types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
 	}
@@ -47,9 +47,6 @@ func storageRoutes(mux router, s Storage) {
 			return none, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the request: %v", err)
 		}
 		return s.DeleteKept(r.Context(), request)
-	}))
-	mux.HandleFunc("POST /forget/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenWorkload, error) {
-		return s.ForgetWorkload(r.Context(), apps.Key{Kind: "Job", NamespacedName: key(r)})
 	}))
 	mux.HandleFunc("POST /forget/{kind}/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenWorkload, error) {
 		return s.ForgetWorkload(r.Context(), apps.Key{Kind: apis.WorkloadKind(r.PathValue("kind")), NamespacedName: key(r)})

@@ -19,7 +19,7 @@ import (
 )
 
 // streamRoutes serves logs, exec, attach and portForward at the kubelet's paths.
-func streamRoutes(mux router, a Streams) {
+func streamRoutes(mux *http.ServeMux, a Streams) {
 	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", containerLogs(a))
 	for _, kind := range []agentapi.StreamKind{agentapi.StreamExec, agentapi.StreamAttach} {
 		for _, path := range []string{"{namespace}/{pod}/{container}", "{namespace}/{pod}/{uid}/{container}"} {

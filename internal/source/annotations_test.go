@@ -28,9 +28,9 @@ func TestRevisionAnnotationsOnlyWarn(t *testing.T) {
 			require.Len(t, m.Problems, 1)
 			require.True(t, m.Problems[0].Warning())
 			require.Contains(t, m.Problems[0].Message, "default/web: "+field)
-			require.NotContains(t, m.Objects[0].GetAnnotations(), pod.PinsAnnotation)
+			require.NotContains(t, m.Objects[0].GetAnnotations(), pod.DirectivesAnnotation)
 			if template := apis.TemplateOf(m.Objects[0]); template != nil {
-				require.NotContains(t, template.Annotations, pod.PinsAnnotation)
+				require.NotContains(t, template.Annotations, pod.DirectivesAnnotation)
 			}
 		})
 	}

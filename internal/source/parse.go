@@ -254,9 +254,9 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 // dropPins keeps a manifest from choosing the images and values of a stored revision.
 func dropPins(object runtime.Object) {
 	if p, ok := object.(*corev1.Pod); ok {
-		delete(p.Annotations, pod.PinsAnnotation)
+		delete(p.Annotations, pod.DirectivesAnnotation)
 	} else if template := apis.TemplateOf(object); template != nil {
-		delete(template.Annotations, pod.PinsAnnotation)
+		delete(template.Annotations, pod.DirectivesAnnotation)
 	}
 }
 

@@ -38,7 +38,6 @@ type storedDerived struct {
 type storedSlots struct {
 	Phase             string              `json:"phase,omitempty"`
 	Since             pod.Timestamp       `json:"since,omitzero"`
-	Working           int                 `json:"working"`
 	Serving           int                 `json:"serving"`
 	Slot              [2]storedSlot       `json:"slot"`
 	StartRestarts     int32               `json:"restarts,omitempty"`
@@ -145,7 +144,6 @@ func encodeSlots(in pod.Slots) storedSlots {
 		Restoring:         state.restoring,
 		Probing:           state.probing,
 		Since:             in.Since,
-		Working:           in.Working(),
 		Serving:           in.Serving,
 		Slot:              [2]storedSlot{storedSlot(in.Slot[0]), storedSlot(in.Slot[1])},
 		StartRestarts:     in.StartRestarts,

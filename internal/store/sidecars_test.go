@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/hotstates"
 )
 
 // Every field is set, so the test fails if the conversion forgets a new one.
@@ -69,13 +70,12 @@ func TestStoredHotStates(t *testing.T) {
 		pod.HotProbingOld:              `{"phase": "Reverting", "taken": 7, "alone": true}`,
 		pod.HotRestartingOld:           `{"phase": "Reverting", "alone": true}`,
 	}
-	require.ElementsMatch(t, pod.HotStates(), slices.Collect(maps.Keys(stored)))
+	require.ElementsMatch(t, hotstates.All(), slices.Collect(maps.Keys(stored)))
 	for state, text := range stored {
 		var slots storedSlots
 		require.NoError(t, json.Unmarshal([]byte(text), &slots))
 		require.NoError(t, slots.validate())
 		require.Equal(t, state, decodeSlots(slots).State)
-		slots.Working = 1 // neither slot is empty
 		require.Equal(t, slots, encodeSlots(decodeSlots(slots)))
 	}
 }

@@ -101,8 +101,8 @@ func TestConfigHashKey(t *testing.T) {
 	require.True(t, pod.SameHash(keyedHash, hash("another", "1234", keyedHash)), "hashes with different keys count as equal, so that losing the key restarts no container")
 }
 
-func TestDeprecatedUnkeyedHash(t *testing.T) {
+func TestUnkeyedHashOfMissingOptionalObject(t *testing.T) {
 	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
 	hash := sha256.Sum256([]byte(`{"` + values.KindConfigMap + `/":null}`))
-	require.Equal(t, "v1-"+hex.EncodeToString(hash[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))
+	require.Equal(t, "v1-"+hex.EncodeToString(hash[:8]), UsesKey("k").Hash(&corev1.Pod{}, c, fakeObjects{}, values.UnkeyedPrefix))
 }

@@ -39,10 +39,9 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 	}
 }
 
-// Sandbox decodes a listed sandbox. The optional argument is the node's boot ID. Without the boot ID, EarlierBoot is false.
+// Sandbox decodes a listed sandbox. bootID is the node's boot ID; if it is empty, EarlierBoot is false.
 // [SandboxDetails] adds the IPs and the network mode.
-func Sandbox(s *runtimeapi.PodSandbox, boot ...string) SandboxStatus {
-	bootID := cmp.Or(boot...)
+func Sandbox(s *runtimeapi.PodSandbox, bootID string) SandboxStatus {
 	createdIn := s.GetAnnotations()[AnnotationBootID]
 	var mirrorName string
 	if s.GetAnnotations()[annotationManifestName] != "" {

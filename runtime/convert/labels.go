@@ -55,11 +55,6 @@ const (
 // OwnedSelector selects the sandboxes and containers that have the agent's value of [LabelOwned].
 func OwnedSelector() map[string]string { return map[string]string{LabelOwned: pod.SharedOwnerLabel} }
 
-// PodSelector is [OwnedSelector] for one pod.
-func PodSelector(uid string) map[string]string {
-	return map[string]string{LabelOwned: pod.SharedOwnerLabel, LabelPodUID: uid}
-}
-
 func identityLabels(p *corev1.Pod) map[string]string {
 	return map[string]string{
 		LabelPodName:      p.Name,

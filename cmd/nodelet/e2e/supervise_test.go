@@ -199,7 +199,7 @@ func TestServiceManagerReload(t *testing.T) {
 			return !strings.HasPrefix(text, "READY=") && !strings.HasPrefix(text, "RELOADING=")
 		})
 		require.Len(t, steps, 2)
-		require.Regexp(t, `^RELOADING=1\nMONOTONIC_USEC=[1-9]\d+$`, steps[0])
+		require.Regexp(t, `^RELOADING=1\nMONOTONIC_USEC=[1-9]\d+\n$`, steps[0])
 		require.Equal(t, "READY=1", steps[1])
 	}
 	m.awaitWatchdog(n, "after a reload that failed")

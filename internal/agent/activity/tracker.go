@@ -277,12 +277,12 @@ func containerType(p *corev1.Pod, name string) string {
 	return metrics.TypeContainer
 }
 
-// InFlight lists a pod's in-flight actions. The JSON keys keep the fields' former names for compatibility.
+// InFlight lists a pod's in-flight actions.
 type InFlight struct {
-	Batch []string  `json:"wave,omitempty"`
+	Batch []string  `json:"batch,omitempty"`
 	Since time.Time `json:"since,omitzero"`
 	// Background holds the start times of hooks and stops.
-	Background map[string]time.Time `json:"beside,omitempty"`
+	Background map[string]time.Time `json:"background,omitempty"`
 	// Pulling holds the start times of pulls, by container and image.
 	Pulling map[string]time.Time `json:"pulling,omitempty"`
 }

@@ -30,7 +30,7 @@ func TestUnprovenPodServesOnlyWithoutOthers(t *testing.T) {
 				return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: tt.spec.Selector}}
 			}
 			tt.old.Pod, tt.old.Address = named("old"), netip.MustParseAddr("10.1.0.1")
-			unproven := services.Pod{Pod: pod.WithPins(named("new"), pod.Pins{Unproven: true}), Address: tt.old.Address.Next(), Ready: true}
+			unproven := services.Pod{Pod: pod.WithDirectives(named("new"), pod.Directives{Unproven: true}), Address: tt.old.Address.Next(), Ready: true}
 			state := services.Resolve([]services.Service{{Service: &corev1.Service{Spec: tt.spec}}}, []services.Pod{tt.old, unproven}, nil)[0]
 
 			var proxied, published []string

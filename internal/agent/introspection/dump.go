@@ -21,24 +21,23 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// Dump is the agent's internal state, for debugging. It omits pod specs, because environment values may be secret. Some
-// JSON keys keep the former names of their fields for compatibility.
+// Dump is the agent's internal state, for debugging. It omits pod specs, because environment values may be secret.
 type Dump struct {
 	TakenAt time.Time            `json:"takenAt"`
 	Agent   agentapi.Status      `json:"agent"`
 	Config  config.Configuration `json:"config"`
 	// IterationTime is the duration of the sync loop's current iteration.
-	IterationTime string    `json:"syncLoopInRound,omitempty"`
+	IterationTime string    `json:"iterationTime,omitempty"`
 	PLEG          *plegDump `json:"pleg,omitempty"`
 	Pods          []podDump `json:"pods"`
 }
 
 type plegDump struct {
-	LastIteration        time.Time `json:"looped,omitzero"`
-	LastRelist           time.Time `json:"relisted,omitzero"`
-	EventStreamConnected bool      `json:"stream"`
+	LastIteration        time.Time `json:"lastIteration,omitzero"`
+	LastRelist           time.Time `json:"lastRelist,omitzero"`
+	EventStreamConnected bool      `json:"eventStreamConnected"`
 	Problem              string    `json:"problem,omitempty"`
-	SlowestPod           string    `json:"slow,omitempty"`
+	SlowestPod           string    `json:"slowestPod,omitempty"`
 	SlowSince            time.Time `json:"slowSince,omitzero"`
 }
 
@@ -53,19 +52,19 @@ type podDump struct {
 	Phase          string            `json:"phase"`
 	Status         corev1.PodPhase   `json:"statusPhase,omitempty"`
 	Images         map[string]string `json:"images"`
-	WaitingReasons []pod.Wait        `json:"waits,omitempty"`
+	WaitingReasons []pod.Wait        `json:"waitingReasons,omitempty"`
 	Plan           planDump          `json:"plan"`
-	InFlight       activity.InFlight `json:"doing"`
-	RuntimeStatus  runtimeStatusDump `json:"observed"`
+	InFlight       activity.InFlight `json:"inFlight"`
+	RuntimeStatus  runtimeStatusDump `json:"runtimeStatus"`
 	// Record is the pod worker's checkpointed state. InMemory is lost when the agent restarts.
 	Record   pod.Record   `json:"record"`
-	InMemory inMemoryDump `json:"memory"`
+	InMemory inMemoryDump `json:"inMemory"`
 }
 
 // planDump is the pod's latest plan.
 type planDump struct {
-	Batch      []string  `json:"wave,omitempty"`
-	Background []string  `json:"beside,omitempty"`
+	Batch      []string  `json:"batch,omitempty"`
+	Background []string  `json:"background,omitempty"`
 	WakeAt     time.Time `json:"wakeAt,omitzero"`
 }
 

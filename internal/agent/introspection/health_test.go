@@ -14,7 +14,7 @@ import (
 
 func TestWatchdogNoticesAStuckLoopBeforeLivenessFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := NewHealth(HealthOptions{PLEG: pleg.NewEvented(nil, pleg.Defaults())})
+		h := NewHealth(HealthOptions{PLEG: pleg.NewEvented(nil, pleg.Options{})})
 		time.Sleep(3 * time.Minute)
 		loop, _ := h.Stalled()
 		require.Equal(t, "syncLoop", loop)

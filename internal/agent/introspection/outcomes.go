@@ -27,7 +27,7 @@ func (v *View) Outcomes() (_ map[string]apps.Outcome, known bool) {
 	for _, w := range v.published.Workloads {
 		if w.Status.Reason != apps.ReasonHookFailed { // the hook has the cause
 			r := workloadRollout(w, nil, nil)
-			r.Failure = cmp.Or(r.Failure, w.State.Rollout.History.RecoversFrom()) // a crash loop serves now and then
+			r.Failure = cmp.Or(r.Failure, w.State.Rollout.ReleaseState.RecoversFrom()) // a crash loop serves now and then
 			add(pod.Origin(w.Object), w.Key, r)
 		}
 	}

@@ -84,8 +84,8 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 		Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision, Failure: s.Failure,
 		Verdict: s.Verdict, Progress: s.Progress,
 	}
-	r.Unproven = w.State.Rollout.History.IsInDoubt()
-	if c := &w.State.Rollout.History.Copy; c.NeedsWarning() && s.Failure == nil {
+	r.Unproven = w.State.Rollout.ReleaseState.IsInDoubt()
+	if c := &w.State.Rollout.ReleaseState.Copy; c.NeedsWarning() && s.Failure == nil {
 		r.Warning = c.Describe()
 	}
 	if s.Stabilizing {

@@ -76,8 +76,8 @@ type Options struct {
 	ReclaimLogs func(dir string) (removed bool, err error)
 	// ReclaimKeptLogs removes the kept logs of removed containers from the file system of a directory.
 	ReclaimKeptLogs func(dir string) (removed bool, err error)
-	// RemoveSpareCopy erases one copy of a claim that has outlasted its trial, from the file system of a directory.
-	RemoveSpareCopy func(ctx context.Context, dir string) (removed bool, err error)
+	// RemoveClaimCopy erases one copy of a claim that is no longer restorable, from the file system of a directory.
+	RemoveClaimCopy func(ctx context.Context, dir string) (removed bool, err error)
 	// Disk is nil when tests fake the node's stats.
 	Disk *DiskRecovery
 }

@@ -140,7 +140,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 			RemoveDeadContainers: func(context.Context) error { return nil },
 			IsDownloading:        func() bool { return false },
 			ReclaimKeptLogs:      func(string) (bool, error) { return false, nil },
-			RemoveSpareCopy:      func(context.Context, string) (bool, error) { return false, nil },
+			RemoveClaimCopy:      func(context.Context, string) (bool, error) { return false, nil },
 			CancelDownloads:      func(context.Context) {},
 			RemoveRollbackImage:  func(context.Context) (bool, error) { return false, nil },
 			PurgeImages: func(context.Context) error {

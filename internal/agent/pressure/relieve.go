@@ -90,8 +90,8 @@ func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool,
 }
 
 // reclaim frees, in order, the kept logs, dead containers, unused images and running downloads, the emptyDirs of evicted pods, large
-// logs of exited containers, the images for rollbacks, and the spare copies of claims. It reports whether that was enough, and the
-// latest measurement.
+// logs of exited containers, the images for rollbacks, and the copies of claims that are no longer restorable. It reports whether
+// that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
 	if e.reclaimKeptLogs(t.Signal, separateImageFS) {
@@ -112,7 +112,7 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 		stillMet, newest, err = e.thresholdMet(ctx, t)
 	}
 	removeNext := func() bool {
-		return (imagesHelp && e.removeRollbackImage(ctx)) || e.removeSpareCopy(ctx, t.Signal, separateImageFS)
+		return (imagesHelp && e.removeRollbackImage(ctx)) || e.removeClaimCopy(ctx, t.Signal, separateImageFS)
 	}
 	for err == nil && stillMet && removeNext() {
 		stillMet, newest, err = e.thresholdMet(ctx, t)
@@ -158,16 +158,16 @@ func (e *Evictor) removeRollbackImage(ctx context.Context) bool {
 	return removed
 }
 
-// removeSpareCopy removes one spare copy of a claim if that relieves a signal, and reports whether there was one.
-func (e *Evictor) removeSpareCopy(ctx context.Context, s eviction.Signal, separateImageFS bool) (removed bool) {
+// removeClaimCopy removes one copy of a claim if that relieves a signal, and reports whether there was one.
+func (e *Evictor) removeClaimCopy(ctx context.Context, s eviction.Signal, separateImageFS bool) (removed bool) {
 	if !concernsNodeFS(s, separateImageFS) {
 		return false
 	}
 	// If low memory interrupts the erasure, the next measurement shows that, and housekeeping erases the rest.
 	_ = e.runInterruptible(ctx, func(ctx context.Context) {
 		var err error
-		if removed, err = e.RemoveSpareCopy(ctx, e.Config.Load().RootDirectory); err != nil {
-			klog.InfoS("Cannot remove a spare copy of a claim", "err", err)
+		if removed, err = e.RemoveClaimCopy(ctx, e.Config.Load().RootDirectory); err != nil {
+			klog.InfoS("Cannot remove a copy of a claim", "err", err)
 		}
 		removed = removed && ctx.Err() == nil
 	})

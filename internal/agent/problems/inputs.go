@@ -89,10 +89,10 @@ func (in *inventory) editedSecrets(r reader, edits []revision.SecretsEdit, chang
 // editedSecretsOfUnready names the Secrets with which a pod of a settled workload has started, but has not worked.
 func (s *subject) editedSecretsOfUnready(p *corev1.Pod) []apps.Change {
 	w := s.workload
-	if w == nil || w.State.Rollout.History.State != revision.Settled {
+	if w == nil || w.State.Rollout.ReleaseState.State != revision.Settled {
 		return nil
 	}
-	return s.editedSecrets(readerOf(w), w.State.Rollout.History.SecretsEditsOfUnready(w.OwnedPods[p.Name].Containers), nil)
+	return s.editedSecrets(readerOf(w), w.State.Rollout.ReleaseState.SecretsEditsOfUnready(w.OwnedPods[p.Name].Containers), nil)
 }
 
 // editedInputsOfHook names the objects of a hook that were changed after the last complete release of its application. No container

@@ -84,7 +84,7 @@ func (in *inventory) applicationOf(w *workload.Progress) []*workload.Progress {
 // releaseOf returns the number of the release that has brought the current revision of a workload, or the current run of a Job.
 // It returns 0 for a CronJob, whose runs do not belong to a release.
 func (in *inventory) releaseOf(w *workload.Progress) int {
-	since := w.State.Rollout.History.Since
+	since := w.State.Rollout.ReleaseState.Since
 	if w.Key.Kind == "Job" {
 		since = w.State.Runs[w.Key.Name].Started
 	}

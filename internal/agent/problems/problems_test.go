@@ -78,7 +78,7 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 		Changed: []apps.Change{revision.ImageChange("web:1", "web@sha256:"+strings.Repeat("a", 64))},
 	}
 	failed := newInventory(&State{}).describeRevision(failedRevision{
-		object: apps.ParseKey("deployment/web"), failure: failure, history: &revision.History{State: revision.Retry},
+		object: apps.ParseKey("deployment/web"), failure: failure, releaseState: &revision.ReleaseState{State: revision.Retry},
 		measured: readiness{desired: 1},
 	})
 	var f findings

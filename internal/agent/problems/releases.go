@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// failedRelease describes the failure of a release in a workload, a SidecarSet or a hook. The problem, the status and the history
+// failedRelease describes the failure of a release in a workload, a SidecarSet or a hook. The problem, the status and the release state
 // of releases all use its wording.
 type failedRelease struct {
 	apps.Verdict
@@ -109,7 +109,7 @@ func (in *inventory) failureOf(w *workload.Progress) *failedRelease {
 		manifest := workload.ManifestOf(w.Object)
 		manifest.IsPlainRestart = w.Status.IsPlainRestart
 		out = in.describeRevision(failedRevision{
-			object: w.Key, failure: w.Status.Failure, history: &w.State.Rollout.History, manifest: manifest,
+			object: w.Key, failure: w.Status.Failure, releaseState: &w.State.Rollout.ReleaseState, manifest: manifest,
 			reader: readerOf(w), pods: in.podsOf[w.Key], serving: listeningPods(w, readyPods(in.podsOf[w.Key])),
 			measured: in.readinessOfWorkload(w),
 		})
@@ -129,18 +129,18 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 		return nil
 	}
 	key, pods := objects.RefOf(set.Set), in.podsOfSet(set)
-	history, manifest := cmp.Or(progress.History, &revision.History{}), sidecarset.ManifestOf(set.Set)
-	manifest.IsPlainRestart = set.Revisions.IsPlainRestart(history)
+	releaseState, manifest := cmp.Or(progress.ReleaseState, &revision.ReleaseState{}), sidecarset.ManifestOf(set.Set)
+	manifest.IsPlainRestart = set.Revisions.IsPlainRestart(releaseState)
 	out := in.describeRevision(failedRevision{
-		object: key, failure: progress.Failure, history: history, manifest: manifest,
+		object: key, failure: progress.Failure, releaseState: releaseState, manifest: manifest,
 		reader: reader{namespace: progress.Pod.Namespace, spec: injection.AsPodSpec(set.Set)}, pods: pods, serving: readyPods(pods),
 		measured: in.readinessOfObject(key),
 	})
 	since := in.Now
-	if progress.History == nil {
+	if progress.ReleaseState == nil {
 		out.Warnings, out.Outlook = nil, apps.Outlook{Notes: []string{"the pod's workload runs without the set"}}
 	} else {
-		since = progress.History.Since.Wall
+		since = progress.ReleaseState.Since.Wall
 	}
 	out.Release = in.releaseAt(pod.Origin(set.Set), since).Number
 	return out
@@ -148,11 +148,11 @@ func (in *inventory) failureOfSidecarSet(set controller.SidecarSetView) *failedR
 
 // failedRevision has the facts about the failed revision of a workload or a SidecarSet.
 type failedRevision struct {
-	object   apps.Key
-	failure  *apps.RevisionFailure
-	history  *revision.History
-	manifest revision.Manifest
-	reader   reader
+	object       apps.Key
+	failure      *apps.RevisionFailure
+	releaseState *revision.ReleaseState
+	manifest     revision.Manifest
+	reader       reader
 	// serving has the pods that can answer requests.
 	pods, serving []*corev1.Pod
 	measured      readiness
@@ -160,7 +160,7 @@ type failedRevision struct {
 
 // previous returns the given pods without the pods that run an unproven revision.
 func (r *failedRevision) previous(pods []*corev1.Pod) []*corev1.Pod {
-	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return slices.Contains(r.history.Unproven, p.Name) })
+	return slices.DeleteFunc(slices.Clone(pods), func(p *corev1.Pod) bool { return slices.Contains(r.releaseState.Unproven, p.Name) })
 }
 
 // describePrevious returns a clause if the previous version is a cause of the outage, and otherwise "".
@@ -168,16 +168,16 @@ func (r *failedRevision) describePrevious() string {
 	switch {
 	case !r.measured.isDown():
 		return ""
-	case r.history.SinceFailure.GoodHasCrashed:
+	case r.releaseState.SinceFailure.GoodHasCrashed:
 		return "the previous version fails too"
-	case r.history.FailedOnlyInSurgePod() && len(r.previous(readyPods(r.pods))) == 0:
+	case r.releaseState.FailedOnlyInSurgePod() && len(r.previous(readyPods(r.pods))) == 0:
 		return "the previous version is not ready either"
 	}
 	return ""
 }
 
 func (in *inventory) describeRevision(r failedRevision) *failedRelease {
-	f, h, isDown := r.failure, r.history, r.measured.isDown()
+	f, h, isDown := r.failure, r.releaseState, r.measured.isDown()
 	serving := failedIsServing
 	if len(r.previous(r.serving)) > 0 {
 		serving = previousIsServing
@@ -222,7 +222,7 @@ func detailOf(f *apps.RevisionFailure) string {
 // shortCause returns [apps.Verdict.ShortCause].
 func (r *failedRevision) shortCause() string {
 	f, cause := r.failure, r.failure.Cause
-	if stored := r.history.Failure; stored != nil {
+	if stored := r.releaseState.Failure; stored != nil {
 		cause = cmp.Or(stored.ShortCause, cause)
 	}
 	if containers := r.manifest.Containers; f.Container != "" && (len(containers) != 1 || containers[0].Name != f.Container) {
@@ -270,7 +270,7 @@ func newestPod(pods []*corev1.Pod) *corev1.Pod {
 	return slices.MaxFunc(pods, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
 }
 
-// releaseAt returns the release of an origin that was the latest at the given time. It is zero if the history no longer has it.
+// releaseAt returns the release of an origin that was the latest at the given time. It is zero if the release state no longer has it.
 func (in *inventory) releaseAt(origin string, at time.Time) apps.Release {
 	for _, release := range slices.Backward(in.Releases[origin]) {
 		if !release.Time.After(at) {

@@ -70,5 +70,5 @@ func isBeingTried(w *workload.Progress) bool {
 	if apps.RunsToCompletion(w.Key.Kind) {
 		return apps.RolloutPhase(w.Key.Kind, &w.Status) == apps.RolloutProgressing
 	}
-	return !isIdle(w) && w.State.Rollout.History.IsUndecided()
+	return !isIdle(w) && w.State.Rollout.ReleaseState.IsUndecided()
 }

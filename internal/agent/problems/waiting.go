@@ -2,6 +2,7 @@ package problems
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -9,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
@@ -51,6 +53,21 @@ func (f *findings) addWaitForHook(s subject, w *workload.Progress) {
 	}
 	s.isStarting = true
 	f.addWaiting(s, hookGrace, "a Helm hook", w.Status.Message)
+}
+
+// addEvictedRelease adds the condition of a release whose pod is evicted in its trial. An eviction is no crash and stops the
+// revision's deadline, so no failure would ever report that release.
+func (f *findings) addEvictedRelease(s subject, w *workload.Progress) {
+	releaseState := &w.State.Rollout.ReleaseState
+	if releaseState.State != revision.Trial || releaseState.Failure != nil {
+		return
+	}
+	for _, p := range s.pods {
+		if w.OwnedPods[p.Name].Evicted && (s.ready == 0 || slices.Contains(releaseState.Unproven, p.Name)) {
+			f.addWaiting(s, waitingGrace, "the evicted pod "+p.Name+" to run again", p.Status.Message)
+			return
+		}
+	}
 }
 
 // addBlockedUpdate adds a condition for each pod whose update is postponed. If isUpdating is true, it also adds a condition for

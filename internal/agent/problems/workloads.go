@@ -108,7 +108,7 @@ func (f *findings) addPodFaults(s subject) {
 }
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
-	st, history := &w.Status, &w.State.Rollout.History
+	st, releaseState := &w.Status, &w.State.Rollout.ReleaseState
 	s := subject{inventory: in, workload: w, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w)}
 	s.ready, s.desired = countReady(s.pods, w.Status.Replicas), w.Status.Replicas
 	switch failed := in.failureOf(w); {
@@ -116,8 +116,8 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		f.addFailedRelease(failed)
 	case st.Reason == apps.ReasonWaitingForHook:
 		f.addWaitForHook(s, w)
-	case history.Failure != nil: // the pods run the good revision, because the desired revision cannot start yet
-		f.addWaiting(s, waitingGrace, describeWait("", history.Failure.Awaited), st.Message)
+	case releaseState.Failure != nil: // the pods run the good revision, because the desired revision cannot start yet
+		f.addWaiting(s, waitingGrace, describeWait("", releaseState.Failure.Awaited), st.Message)
 	}
 	f.addPodFaults(s)
 	f.addMissingObjects(s, w.Object, futurePods(w, s.pods))
@@ -126,6 +126,7 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		return
 	}
 	isUpdating := st.Updated < st.Replicas || st.Reason == apps.ReasonUpdating
+	f.addEvictedRelease(s, w)
 	f.addBlockedUpdate(s, isUpdating && st.Failure == nil)
 	if st.Reason == apps.ReasonAvailable {
 		f.addOutdated(s)
@@ -135,11 +136,11 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	if lacksPods := s.ready == 0 || s.ready+stoppedPods(w) < s.desired && st.Reason != apps.ReasonUpdating; lacksPods && len(s.pods) > 0 {
 		// A problem with a higher release number causes a new message. If there is a good revision, the problem ReleaseFailed
 		// already reports each release that fails. A first install never gets that problem, so it keeps its number here.
-		if len(history.Good) > 0 {
+		if len(releaseState.Good) > 0 {
 			s.release = 0
 		}
 		s.isStarting = !w.State.Rollout.Complete && st.Failure == nil
-		f.addUnavailable(s, history.IsRetrying())
+		f.addUnavailable(s, releaseState.IsRetrying())
 	}
 }
 

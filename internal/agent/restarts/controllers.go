@@ -37,19 +37,19 @@ func (c *controllers) SidecarDrift(desired *corev1.Pod, running, fresh pod.Sidec
 	})
 }
 
-// WithPins marks the containers that a new revision restarts for their values. No other pin applies without a rollback.
-func (c *controllers) WithPins(next *corev1.Pod, instance *podmanager.Instance, desired *corev1.Pod, _ pod.Sidecars) *corev1.Pod {
+// WithDirectives marks the containers that a new revision restarts for their values. No other pin applies without a rollback.
+func (c *controllers) WithDirectives(next *corev1.Pod, instance *podmanager.Instance, desired *corev1.Pod, _ pod.Sidecars) *corev1.Pod {
 	if c.owner == nil || apps.RevisionOf(desired) == apps.RevisionOf(c.running) || instance.AwaitsRestartRequestOf(next) {
 		return next
 	}
-	var pins pod.Pins
+	var directives pod.Directives
 	for spec := range pod.Containers(&next.Spec) {
 		latest, _ := instance.Report.Observed.Latest(spec.Name)
 		if !pod.Injected(spec) && latest.HasOldValues(next, values.Inputs(next, spec, c.after.values, nil)) {
-			pins.Outdated = append(pins.Outdated, latest.ID)
+			directives.Outdated = append(directives.Outdated, latest.ID)
 		}
 	}
-	return pod.WithPins(next, pins)
+	return pod.WithDirectives(next, directives)
 }
 
 func (c *controllers) ClaimWait(desired *corev1.Pod) *pod.Wait {

@@ -3,7 +3,6 @@ package restarts
 import (
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -32,11 +31,12 @@ type snapshot struct {
 }
 
 func newSnapshot(all []objects.Object, namespaceLabels map[string]map[string]string) *snapshot {
-	s := &snapshot{
-		byRef: map[objects.Ref]objects.Object{}, values: manifests.ValuesIn(all), namespaces: injection.Namespaces{}, matched: map[string]int{},
-		revisions: injection.RevisionIndex{}, priorityClasses: objects.OfType[*schedulingv1.PriorityClass](all),
-	}
 	declaredLabels, _ := objects.NamespaceLabels(all) // the plan reports conflicts
+	s := &snapshot{
+		byRef: map[objects.Ref]objects.Object{}, values: manifests.ValuesIn(all), matched: map[string]int{},
+		revisions: injection.RevisionIndex{}, priorityClasses: objects.OfType[*schedulingv1.PriorityClass](all),
+		namespaces: injection.MergeNamespaces(declaredLabels, namespaceLabels),
+	}
 	for _, o := range all {
 		_, isPod := o.(*corev1.Pod)
 		if set, isSet := o.(*kruise.SidecarSet); isSet {
@@ -45,7 +45,6 @@ func newSnapshot(all []objects.Object, namespaceLabels map[string]map[string]str
 		} else if (isPod || apis.TemplateOf(o) != nil) && !apis.IsHook(o.GetAnnotations()) {
 			full, _ := apis.DefaultObject(o).(objects.Object)
 			s.owners, s.byRef[objects.RefOf(full)] = append(s.owners, full), full
-			s.namespaces[full.GetNamespace()] = labels.Merge(declaredLabels[full.GetNamespace()], namespaceLabels[full.GetNamespace()])
 		}
 	}
 	for _, o := range s.owners {

@@ -1,6 +1,6 @@
 package agentapi
 
-// PodState classifies why a pod is not ready. It is empty for any other cause, and in the responses of older agents.
+// PodState classifies why a pod is not ready. It is empty for any other cause.
 type PodState string
 
 // The states of a pod.

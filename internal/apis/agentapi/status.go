@@ -137,7 +137,7 @@ type WorkloadState struct {
 	Status    apps.Status `json:"status"`
 	// IgnoredProblems are the kinds of problems that the workload's annotation turns off.
 	IgnoredProblems []string `json:"ignoredProblems,omitempty"`
-	// ManualJobs are the Jobs that create job has started from a CronJob. It is nil only for other kinds, and from an older agent.
+	// ManualJobs are the Jobs that create job has started from a CronJob.
 	ManualJobs []apps.JobState `json:"manualJobs,omitzero"`
 }
 

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	yaml3 "go.yaml.in/yaml/v3"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"nodelet.dev/nodelet/internal/apis/spelling"
 	"nodelet.dev/nodelet/internal/apis/yamldoc"
@@ -53,12 +55,12 @@ func (d *decoder) errorf(n *yaml3.Node, format string, args ...any) {
 // document returns the valid part of a file as a tree. It records errors in file order.
 func (d *decoder) document(text []byte) *value {
 	top := &yaml3.Node{Line: 1, Column: 1}
-	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))
-	switch {
-	case len(text) > bytesMax:
+	if len(text) > bytesMax { // before decoding, which can shrink a truncated file below the limit
 		d.errorf(top, "the file is larger than %s", printable.Bytes(bytesMax))
 		return object(d.origin(top))
-	case !utf8.Valid(text):
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	if err != nil || !utf8.Valid(text) {
 		d.errorf(top, "the file is not UTF-8 text")
 		return object(d.origin(top))
 	}

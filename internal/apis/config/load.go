@@ -141,7 +141,7 @@ func dropIns(dir string) (paths []string, err error) {
 
 // read truncates a file just above the size limit, so that the decoder reports it as too large.
 func read(path string) ([]byte, error) {
-	text, err := readlimit.File(path, bytesMax+4)
+	text, err := readlimit.File(path, bytesMax+1)
 	if _, tooLarge := errors.AsType[*readlimit.TooLargeError](err); tooLarge {
 		return text, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -264,7 +265,10 @@ func TestMalformedFileErrors(t *testing.T) {
 		{"no-break space as indentation", head + "logging:\n\u00a0\u00a0format: text\n", ":4:1: found a no-break space U+00A0"},
 		{"no-break space after a colon", head + "maxPods:\u00a07\n", ":3: the file is not YAML: found a no-break space U+00A0"},
 		{"no-break space after a value", head + "maxPods: 7\u00a0\n", ":3:10: found a no-break space U+00A0"},
-		{"not UTF-8", "\xff\xfe\x00", ":1:1: the file is not UTF-8 text"},
+		{"not UTF-8", head + "nodeName: caf\xe9\n", ":1:1: the file is not UTF-8 text"},
+		{"not UTF-8 after a byte order mark", "\ufeff" + head + "nodeName: caf\xe9\n", ":1:1: the file is not UTF-8 text"},
+		{"truncated UTF-16", "\xff\xfe\x00", ":1:1: the file is not a YAML mapping"},
+		{"too large in UTF-16", utf16Of(t, head+"# "+strings.Repeat("x", 1<<19)), ":1:1: the file is larger than 1.0 MiB"},
 		{"too large", head + "# " + strings.Repeat("x", 1<<20), ":1:1: the file is larger than 1.0 MiB"},
 		{"wrong capitalization", head + "NodeName: a\n", `:3:1: unknown field "NodeName" (did you mean nodeName?)`},
 		{"prefix of a field", head + "crash: {}\n", `:3:1: unknown field "crash" (did you mean crashLoopBackOff?)`},
@@ -275,11 +279,19 @@ func TestMalformedFileErrors(t *testing.T) {
 			require.ErrorContains(t, err, "config.yaml"+c.want)
 		})
 	}
-	for _, text := range []string{"\ufeff" + head + "nodeName: a\n", "---\n" + head + "nodeName: a\n---\n", strings.ReplaceAll(head+"nodeName: a\n", "\n", "\r\n"), `{"apiVersion": "config.nodelet.dev/v1alpha1", "kind": "NodeletConfiguration", "nodeName": "a"}`} {
+	for _, text := range []string{utf16Of(t, head+"nodeName: a\n"), "\ufeff" + head + "nodeName: a\n", "---\n" + head + "nodeName: a\n---\n", strings.ReplaceAll(head+"nodeName: a\n", "\n", "\r\n"), `{"apiVersion": "config.nodelet.dev/v1alpha1", "kind": "NodeletConfiguration", "nodeName": "a"}`} {
 		c, err := load(t, text)
 		require.NoError(t, err, "%q", text)
 		require.Equal(t, "a", c.NodeName)
 	}
+}
+
+// utf16Of encodes text as the > of Windows PowerShell does.
+func utf16Of(t *testing.T, text string) string {
+	t.Helper()
+	encoded, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+	require.NoError(t, err)
+	return encoded
 }
 
 // A validation error points to the source that set the value.

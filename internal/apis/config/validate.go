@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -26,16 +25,6 @@ type FieldError struct {
 
 // Error implements error.
 func (f *FieldError) Error() string { return f.Field + ": " + f.Reason }
-
-// Validate returns the joined errors of all invalid fields, sorted by field.
-func (c *Configuration) Validate() error {
-	errs := c.errs()
-	list := make([]error, 0, len(errs))
-	for _, f := range errs {
-		list = append(list, f)
-	}
-	return errors.Join(list...)
-}
 
 func (c *Configuration) errs() []*FieldError {
 	var all errorList

@@ -97,7 +97,7 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 		return ""
 	}
 	status, _ := r.Observed.Latest(c.Name)
-	if r.recreates(pod.WithoutPins(next), c) { // a restart for other values keeps the volumes
+	if r.recreates(pod.WithoutDirectives(next), c) { // a restart for other values keeps the volumes
 		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}

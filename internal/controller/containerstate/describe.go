@@ -44,6 +44,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.HasData = pod.WritesDurableVolume(&r.Pod.Spec, spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
+	r.addSearchResult(&out)
 
 	record := r.Record.Container(name)
 	// A failure stays in the record until the next attempt, so it may stem from a previous version of the pod. It concerns this
@@ -62,7 +63,7 @@ func (r *Report) Describe(name string) revision.Container {
 	if stuck := out.CreateError != "" || out.Blocked != ""; stuck && out.RunningSince.IsZero() && !out.Ready {
 		// The container cannot start, so no instance shows which image and values it is trying to start from. Earlier instances may
 		// have had other inputs. Describe the next instance instead.
-		out.ID, out.LongestRun, out.MayHaveCompleted = "", 0, false
+		out.ID, out.LongestRun = "", 0
 		out.Inputs = out.Next
 		out.TagLost = r.hasLostTag(spec)
 		if out.CreateError != "" {
@@ -73,6 +74,15 @@ func (r *Report) Describe(name string) revision.Container {
 		out.Next = pod.Inputs{}
 	}
 	return out
+}
+
+// addSearchResult adds the worker's answer to a halt. A report that is not current may answer a halt that has been lifted since.
+func (r *Report) addSearchResult(out *revision.Container) {
+	record := r.Record.Container(out.Name)
+	out.HasNoTrace = r.Current && record.Search == pod.NoTrace
+	if r.Current && record.Search == pod.FoundTrace {
+		out.Trace = record.Watch.Trace
+	}
 }
 
 // leavesValuesToRestart reports whether edited values must not restart a container while a requested restart makes its pod unready.
@@ -125,10 +135,7 @@ func (r *Report) addExits(spec *corev1.Container, out *revision.Container) {
 		}
 		out.ID, out.Inputs = exit.ContainerID, exit.Inputs
 		out.Started = r.inLiveSandbox(exit.SandboxID) || r.inAbandonedSandbox(exit) // the new sandbox does not restart the deadline
-		out.Ready = r.inLiveSandbox(exit.SandboxID) && out.Init && exit.ExitCode == 0
-		// After a reboot the exit code of an interrupted run is unknown, so the init container may have completed.
-		mayHaveSucceeded := exit.ExitCode == 0 || exit.Reason == pod.ReasonStatusUnknown
-		out.MayHaveCompleted = out.MayHaveCompleted || (out.Init && mayHaveSucceeded)
+		out.Ready = r.inLiveSandbox(exit.SandboxID) && out.Init && exit.ExitCode == 0 && !exit.Replaced
 		if !exit.StartedAt.IsZero() && exit.Reason != pod.ReasonStatusUnknown {
 			out.LongestRun = max(out.LongestRun, exit.FinishedAt.Sub(exit.StartedAt))
 		}

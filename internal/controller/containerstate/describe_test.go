@@ -93,19 +93,24 @@ func TestDescribeCompletedInitContainer(t *testing.T) {
 	assert.Equal(t, []revision.Crash{{Reason: "code 1 (Error)", ShortReason: "code 1"}}, got.Crashes)
 }
 
-func TestInitContainerMayHaveCompletedBeforeReboot(t *testing.T) {
-	for name, tt := range map[string]struct {
-		exit pod.Exit
-		want bool
-	}{
-		"completed": {pod.Exit{}, true},
-		"failed":    {pod.Exit{ExitCode: 1}, false},
-		"cut off":   {pod.Exit{ExitCode: 255, Reason: pod.ReasonStatusUnknown}, true},
+func TestHaltedInitContainerHasNotCompleted(t *testing.T) {
+	r := newReport()
+	r.Record.SetContainer("init", pod.ContainerRecord{Exit: &pod.Exit{SandboxID: "live", Replaced: true}})
+	assert.False(t, r.Describe("init").Ready)
+}
+
+func TestOnlyACurrentReportAnswersAHalt(t *testing.T) {
+	trace := pod.Trace{Kind: pod.TraceConnection}
+	for search, want := range map[pod.SearchResult]revision.Container{
+		pod.NotSearched: {}, pod.NoTraceYet: {}, pod.NoTrace: {HasNoTrace: true}, pod.FoundTrace: {Trace: trace},
 	} {
 		r := newReport()
-		tt.exit.SandboxID = "dead"
-		r.Record.SetContainer("init", pod.ContainerRecord{Previous: &tt.exit, Exit: &pod.Exit{SandboxID: "live", ExitCode: 1}})
-		assert.Equal(t, tt.want, r.Describe("init").MayHaveCompleted, name)
+		r.Record.SetContainer("main", pod.ContainerRecord{Search: search, Watch: pod.Watch{Trace: trace}})
+		got := r.Describe("main")
+		assert.Equal(t, want, revision.Container{HasNoTrace: got.HasNoTrace, Trace: got.Trace}, search)
+		r.Current = false
+		got = r.Describe("main")
+		assert.Zero(t, revision.Container{HasNoTrace: got.HasNoTrace, Trace: got.Trace}, search)
 	}
 }
 

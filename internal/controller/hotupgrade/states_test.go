@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/hotstates"
 )
 
 // combinations yields every assignment of the boolean fields of a struct. It finds them by reflection, so that a new fact
@@ -106,8 +107,8 @@ func TestEveryTransition(t *testing.T) {
 		pod.HotProbingOld:              {"observed": {pod.HotStable, pod.HotRestartingOld}, "edit": {pod.HotStartingAfterTakeover}},
 		pod.HotRestartingOld:           {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
 	}
-	require.ElementsMatch(t, pod.HotStates(), slices.Collect(maps.Keys(want)))
-	for _, state := range pod.HotStates() {
+	require.ElementsMatch(t, hotstates.All(), slices.Collect(maps.Keys(want)))
+	for _, state := range hotstates.All() {
 		got := map[string][]pod.HotState{}
 		for s := range allSteps(state) {
 			if problem := unsafeStep(s); problem != "" {
@@ -177,7 +178,7 @@ func TestSlotsMatchTheirState(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, reached, len(pod.HotStates()))
+	require.Len(t, reached, len(hotstates.All()))
 }
 
 func requireConsistent(t *testing.T, slots pod.Slots, how string) {

@@ -81,21 +81,9 @@ func (m *manifests) podsOf(owner objects.Ref, n int) []*corev1.Pod {
 		if !isPod {
 			p = workload.DeclaredPod(m.byRef[owner], i)
 		}
-		m.pods[owner] = append(m.pods[owner], m.withSidecars(p))
+		m.pods[owner] = append(m.pods[owner], injection.Preview(p, m.sidecarSets, m.namespaces))
 	}
 	return m.pods[owner]
-}
-
-func (m *manifests) withSidecars(p *corev1.Pod) *corev1.Pod {
-	var versions []injection.Version
-	revisions := injection.RevisionIndex{}
-	for _, set := range injection.ForNewPod(m.sidecarSets, p, m.namespaces) {
-		versions, revisions[set.Name] = append(versions, injection.Version{Set: set, Revision: set.Name}), set
-	}
-	if injected, err := injection.Inject(p, injection.NewInjections(versions, pod.Timestamp{}), revisions); err == nil {
-		return injected
-	}
-	return p // the conflict keeps the new pod from starting, and its status says so
 }
 
 // needsReferences reports whether an owner runs pods both before and after the edit.

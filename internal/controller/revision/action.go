@@ -37,8 +37,8 @@ type Action struct {
 	From Choice
 	// Reason says why the pod starts from a stored revision. It is "" for UseDesired.
 	Reason string
-	// Pins make the pod's containers start from the images and ConfigMap values of the chosen revision.
-	Pins pod.Pins
+	// Directives make the pod's containers start from the images and ConfigMap values of the chosen revision.
+	Directives pod.Directives
 	// Sets has the SidecarSets that a workload's pod gets. If it is nil, the pod gets the sets that select it.
 	Sets *SidecarSets
 	// Unproven means that the pod has the desired revision, and that no pod has been available with what this pod runs.
@@ -50,43 +50,45 @@ type Action struct {
 }
 
 // ActionFor returns the action for a pod with the given template, which is "" if the pod does not exist yet.
-func (h *History) ActionFor(podName, template string, progress Progress) Action {
+func (rs *ReleaseState) ActionFor(podName, template string, progress Progress) Action {
 	var a Action
-	a.From, a.Reason = h.choose(podName, progress)
-	a.Unproven = slices.Contains(h.Unproven, podName)
-	a.OnTrial = a.Unproven || h.Candidate != nil
-	a.Pins = pod.Pins{Outdated: h.Outdated, Unproven: len(h.Good) > 0 && (a.Unproven || !h.IsProven(template))}
-	if f := h.Failure; f != nil && !h.HasStopped() && progress == Reached {
+	a.From, a.Reason = rs.choose(podName, progress)
+	a.Unproven = slices.Contains(rs.Unproven, podName)
+	a.OnTrial = a.Unproven || rs.Candidate != nil
+	a.Directives = pod.Directives{Outdated: rs.Outdated, Unproven: len(rs.Good) > 0 && (a.Unproven || !rs.IsProven(template))}
+	a.Directives.Guarded, a.Directives.Halts = slices.Contains(rs.Migrated, podName) && !rs.LastGood().Trace.Exists(), rs.haltsOf(podName)
+	if f := rs.Failure; f != nil && !rs.HasStopped() && progress == Reached {
 		a.RetriesSets = f.Pod == podName && len(f.SetVersions) > 0
 	}
-	if h.dropsNewSet() {
-		a.Sets = h.LastGood().Sets
+	if rs.dropsNewSet() {
+		a.Sets = rs.LastGood().Sets
 	}
-	if i := h.find(template); i >= 0 && a.From != UseDesired {
-		good := h.Good[i]
-		a.Sets, a.Pins.Mounted, a.Pins.Containers = good.Sets, good.Mounted, map[string]pod.Inputs{}
+	if i := rs.find(template); i >= 0 && a.From != UseDesired {
+		good := rs.Good[i]
+		a.Directives.Halts = nil // the next start has the good image
+		a.Sets, a.Directives.Mounted, a.Directives.Containers = good.Sets, good.Mounted, map[string]pod.Inputs{}
 		for _, name := range slices.Sorted(maps.Keys(good.Containers)) {
-			a.Pins.Containers[name] = good.Containers[name].Inputs
-			a.Pins.Mounted = a.Pins.Mounted.Or(good.Containers[name].ConfigMaps)
+			a.Directives.Containers[name] = good.Containers[name].Inputs
+			a.Directives.Mounted = a.Directives.Mounted.Or(good.Containers[name].ConfigMaps)
 		}
 	}
 	return a
 }
 
 // choose returns the revision that a pod starts from. The first case that applies decides.
-func (h *History) choose(podName string, progress Progress) (from Choice, reason string) {
+func (rs *ReleaseState) choose(podName string, progress Progress) (from Choice, reason string) {
 	switch {
 	// A pod that may have migrated its data does not go back, even if the rollout has not reached it. Migrated is empty if the user
 	// has allowed the rollback, and once a rollback has been decided.
-	case slices.Contains(h.Migrated, podName):
+	case slices.Contains(rs.Migrated, podName):
 		return UseDesired, ""
 	case progress == LeftOut:
 		return UseCurrent, "the rollout leaves it out"
-	case len(h.Good) == 0:
+	case len(rs.Good) == 0:
 		return UseDesired, ""
-	case h.StartsFromGood(), h.KeepsFailedPods() && !slices.Contains(h.Unproven, podName):
+	case rs.StartsFromGood(), rs.KeepsFailedPods() && !slices.Contains(rs.Unproven, podName):
 		return UseGood, "the desired revision has failed"
-	case progress == Pending, h.AwaitsHook: // the new values may not suit the old template
+	case progress == Pending, rs.AwaitsHook: // the new values may not suit the old template
 		return UseGood, "the desired revision waits"
 	}
 	return UseDesired, ""
@@ -94,15 +96,15 @@ func (h *History) choose(podName string, progress Progress) (from Choice, reason
 
 // dropsNewSet reports whether a newly added sidecar has failed in a pod that must keep the new template because of its data. The pod
 // then goes back only to the SidecarSets that it had.
-func (h *History) dropsNewSet() bool {
-	return h.NoRollbackReason.concernsData() && h.Failure != nil && h.Failure.Set != ""
+func (rs *ReleaseState) dropsNewSet() bool {
+	return rs.NoRollbackReason.concernsData() && rs.Failure != nil && rs.Failure.Set != ""
 }
 
-// FollowsManifests reports whether every pod simply starts from the manifests, without pins. Callers can then skip ActionFor.
-func (h *History) FollowsManifests() bool {
-	onlyDesired := len(h.Good) == 1 && h.Good[0].Template == h.Desired.Template
-	isIdle := h.State == Settled && !h.AwaitsHook && len(h.Outdated) == 0
-	return len(h.Good) == 0 || (onlyDesired && isIdle)
+// FollowsManifests reports whether every pod simply starts from the manifests, without directives. Callers can then skip ActionFor.
+func (rs *ReleaseState) FollowsManifests() bool {
+	onlyDesired := len(rs.Good) == 1 && rs.Good[0].Template == rs.Desired.Template
+	isIdle := rs.State == Settled && !rs.AwaitsHook && len(rs.Outdated) == 0
+	return len(rs.Good) == 0 || (onlyDesired && isIdle)
 }
 
 // findOutdated lists the containers that must restart to get the revision of their pod. It covers revisions that have the same
@@ -153,7 +155,7 @@ func (j *judge) hasOtherInputs(p *Pod, c Container) bool {
 	if p.Reached {
 		progress = Reached
 	}
-	if pin, pinned := j.ActionFor(p.name(), p.Template, progress).Pins.Containers[c.Name]; pinned {
+	if pin, pinned := j.ActionFor(p.name(), p.Template, progress).Directives.Containers[c.Name]; pinned {
 		// A container that was created with this pin would only start from the same inputs again.
 		return c.Differs(pin) && c.PinHash != pin.Hash() && (j.StartsFromGood() || j.in.Withdrawn || !p.ready())
 	}

@@ -62,29 +62,29 @@ func (j *judge) observeSinceFailure() (out sinceFailure) {
 	return out
 }
 
-// SpecialAdvice returns the steps that help if the program is correct after all, or "". They come before [History.GeneralAdvice].
-func (h *History) SpecialAdvice(m Manifest) string {
-	f := h.Failure
+// SpecialAdvice returns the steps that help if the program is correct after all, or "". They come before [ReleaseState.GeneralAdvice].
+func (rs *ReleaseState) SpecialAdvice(m Manifest) string {
+	f := rs.Failure
 	switch {
 	case f == nil:
 		return ""
-	case h.keepsOngoingRepair() && f.StoppedByProbe:
+	case rs.keepsOngoingRepair() && f.StoppedByProbe:
 		return "remove the liveness and startup probes for the repair, because they restart its container"
-	case h.keepsOngoingRepair():
+	case rs.keepsOngoingRepair():
 		return "finish the repair"
-	case f.StoppedByProbe && !h.Release.WasAvailable:
+	case f.StoppedByProbe && !rs.Release.WasAvailable:
 		return "if the program only starts slowly or migrates data, give it a startupProbe that allows enough time"
 	case !f.Overdue:
 		return ""
 	}
-	return h.adviceAfterDeadline(m)
+	return rs.adviceAfterDeadline(m)
 }
 
 // adviceAfterDeadline returns the SpecialAdvice for a release that has missed its deadline without crashing.
-func (h *History) adviceAfterDeadline(m Manifest) string {
-	f := h.Failure
+func (rs *ReleaseState) adviceAfterDeadline(m Manifest) string {
+	f := rs.Failure
 	retry := "" // an edit of the deadline or of a Service begins no release
-	if h.State == Restored && m.Restart != "" {
+	if rs.State == Restored && m.Restart != "" {
 		retry = " and run " + m.Restart
 	}
 	var steps []string
@@ -93,11 +93,11 @@ func (h *History) adviceAfterDeadline(m Manifest) string {
 			", so make it listen on the target port of 0.0.0.0, or correct targetPort"+retry)
 	}
 	switch {
-	case h.SinceFailure.StillRuns && m.Deadline != "":
+	case rs.SinceFailure.StillRuns && m.Deadline != "":
 		steps = append(steps, "the program still runs, so wait if it is slow or migrates data, and raise "+m.Deadline+" for the next release")
-	case h.SinceFailure.StillRuns:
+	case rs.SinceFailure.StillRuns:
 		steps = append(steps, "the program still runs, so wait if it is slow or migrates data")
-	case h.State == Restored && m.Deadline != "":
+	case rs.State == Restored && m.Deadline != "":
 		steps = append(steps, "if the program only starts slowly, raise "+m.Deadline+retry)
 	}
 	if f.DidNotListen && f.ListenedElsewhere == "" {
@@ -107,20 +107,20 @@ func (h *History) adviceAfterDeadline(m Manifest) string {
 }
 
 // GeneralAdvice returns what to do if the release is at fault, or if it was refused.
-func (h *History) GeneralAdvice(m Manifest) string {
-	if h.LacksRoom() {
+func (rs *ReleaseState) GeneralAdvice(m Manifest) string {
+	if rs.LacksRoom() {
 		return waysToMakeRoom(m)
 	}
-	if m.IsPlainRestart && h.Failure != nil && len(m.KnownChanges(&h.Failure.RevisionFailure)) == 0 {
+	if m.IsPlainRestart && rs.Failure != nil && len(m.KnownChanges(&rs.Failure.RevisionFailure)) == 0 {
 		return "the manifest is unchanged, so check what the program needs at its start, such as a database, its data or a Secret"
 	}
 	// The previous version may be unable to read the data, or may only wait.
-	revertMayNotHelp := h.KeepsFailedPods() && !h.keepsOngoingRepair()
-	switch hasNewBuild := len(h.earlierBuilds(m)) > 0; {
+	revertMayNotHelp := rs.KeepsFailedPods() && !rs.keepsOngoingRepair()
+	switch hasNewBuild := len(rs.earlierBuilds(m)) > 0; {
 	case hasNewBuild && revertMayNotHelp:
 		return "push a corrected build"
 	case hasNewBuild:
-		return "push a corrected build, or " + h.wayBack(m)
+		return "push a corrected build, or " + rs.wayBack(m)
 	case revertMayNotHelp:
 		return "correct the release"
 	}
@@ -128,26 +128,26 @@ func (h *History) GeneralAdvice(m Manifest) string {
 }
 
 // wayBack says how the user makes the manifests declare the good revision. A revert does not move a tag back.
-func (h *History) wayBack(m Manifest) string {
-	builds := h.earlierBuilds(m)
+func (rs *ReleaseState) wayBack(m Manifest) string {
+	builds := rs.earlierBuilds(m)
 	if len(builds) == 0 {
 		return "revert the manifests"
 	}
 	nameBuilds := "name the earlier build in the manifests as " + strings.Join(builds, " and ")
-	if len(builds) < len(h.Failure.Changed) {
+	if len(builds) < len(rs.Failure.Changed) {
 		return "revert the other changes and " + nameBuilds
 	}
 	return nameBuilds
 }
 
 // earlierBuilds names the good build of each tag that the manifests have kept, and that has moved to another build.
-func (h *History) earlierBuilds(m Manifest) (builds []string) {
-	if h.Failure == nil {
+func (rs *ReleaseState) earlierBuilds(m Manifest) (builds []string) {
+	if rs.Failure == nil {
 		return nil
 	}
 	for i := range m.Containers {
-		tag, good := m.Containers[i].Image, h.LastGood().Containers[m.Containers[i].Name]
-		hasMoved := slices.ContainsFunc(h.Failure.Changed, func(c apps.Change) bool {
+		tag, good := m.Containers[i].Image, rs.LastGood().Containers[m.Containers[i].Name]
+		hasMoved := slices.ContainsFunc(rs.Failure.Changed, func(c apps.Change) bool {
 			return (c.What == apps.ChangedImage || c.What == changedBuild) && pod.TagOf(c.Name) == tag
 		})
 		switch {

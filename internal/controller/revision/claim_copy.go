@@ -13,31 +13,10 @@ import (
 // The claim is copied whenever an image that the good revision lacks is about to write to it. The copy is restorable only if it holds
 // the good revision's data, and only while nobody can have relied on newer data. Any other copy serves to go back by hand.
 //
-// The copy has its own stages, and adds no state to the release. The release sees two differences: while the copy is restorable, a
-// possible migration does not prevent a rollback, and the release fails if a restorable copy has no room.
-//
-//	no copy     the old pod has stopped, and the next pod has a new image  Copying, or no copy; see prepareCopy
-//	Copying     the task ends                                              Restorable, Abandoned or CopyFailed
-//	Copying     the release is reverted or stopped                         no copy
-//	Restorable  the pod has stopped, and the next pod has other images     Restoring
-//	Restorable  somebody may rely on the newer data                        Abandoned
-//	Restoring   the task ends                                              DataRestored, or RestoreFailed
+// The copy has its own stages (claim_copy_stages.go), and adds no state to the release. The release sees two differences: while the
+// copy is restorable, a possible migration does not prevent a rollback, and the release fails if a restorable copy has no room.
 
-// CopyStage says how far a [ClaimCopy] has come. The values are stored.
-type CopyStage string
-
-// The stages. No container mounts the claim in Copying and Restoring. The last four stages only serve to tell users what has happened.
-const (
-	Copying       CopyStage = "Copying"
-	Restorable    CopyStage = "Restorable"
-	Restoring     CopyStage = "Restoring"
-	DataRestored  CopyStage = "Restored"
-	Abandoned     CopyStage = "Abandoned"
-	CopyFailed    CopyStage = "CopyFailed"
-	RestoreFailed CopyStage = "RestoreFailed"
-)
-
-// ClaimCopy is the latest copy of a workload's claim. A nodelet version before 0.4.0 drops it from the history, so such a downgrade
+// ClaimCopy is the latest copy of a workload's claim. A nodelet version before 0.4.0 drops it from the release state, so such a downgrade
 // leaves the copy unused.
 type ClaimCopy struct {
 	Stage CopyStage `json:"stage"`
@@ -132,9 +111,9 @@ type NextPod struct {
 func (p *NextPod) NewImages() []string { return without(p.Writers.Images, p.GoodImages) }
 
 // PrepareClaim returns the task that must end before the pod starts, or "". If there is a task, the pod's predecessor must be
-// replaced, not updated in place. The returned history has begun a copy or a restore if the pod could otherwise start.
-func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKind) {
-	out := h.clone()
+// replaced, not updated in place. The returned release state has begun a copy or a restore if the pod could otherwise start.
+func (rs *ReleaseState) PrepareClaim(p NextPod, now time.Time) (ReleaseState, claims.TaskKind) {
+	out := rs.clone()
 	var task claims.TaskKind
 	switch c := &out.Copy; {
 	case c.Stage == Restoring:
@@ -143,7 +122,7 @@ func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKi
 		task = out.prepareRestore(p)
 	case len(p.NewImages()) == 0:
 		if c.Stage == Copying {
-			*c = ClaimCopy{}
+			c.apply(copyWasCancelled)
 		}
 		out.reportNewBuild(p, now)
 	case c.Stage == Copying:
@@ -156,54 +135,55 @@ func (h *History) PrepareClaim(p NextPod, now time.Time) (History, claims.TaskKi
 }
 
 // prepareRestore decides what becomes of a restorable copy. Only the images that the copy was made for may start on the newer data.
-func (h *History) prepareRestore(p NextPod) claims.TaskKind {
+func (rs *ReleaseState) prepareRestore(p NextPod) claims.TaskKind {
 	// An upgrade in two steps starts its second image on the data of the first. Nodelet 0.4.0 did that for every correction, and
 	// has not stored which images its copy was made for.
-	isFromEarlierVersion := h.CopiedFor.Claim == ""
+	isFromEarlierVersion := rs.CopiedFor.Claim == ""
 	allowsOtherImages := p.OnFailure == apps.OnFailureHold || isFromEarlierVersion
-	if h.Copy.Suits(p.Writers.Images) || (!allowsOtherImages && !h.CopiedFor.includes(p.Writers)) {
+	if rs.Copy.Suits(p.Writers.Images) || (!allowsOtherImages && !rs.CopiedFor.includes(p.Writers)) {
 		if p.CanStart {
-			h.Copy.Stage = Restoring
+			rs.Copy.apply(restoreBegan)
 		}
 		return claims.Restore
 	}
-	if !isFromEarlierVersion && !h.CopiedFor.includes(p.Writers) {
-		h.CopiedFor = p.Writers
+	if !isFromEarlierVersion && !rs.CopiedFor.includes(p.Writers) {
+		rs.CopiedFor = p.Writers
 	}
 	if p.IsRepair {
-		*h = h.AbandonCopy(repairText)
+		*rs = rs.AbandonCopy(repairText)
 	}
 	return ""
 }
 
 // prepareCopy handles a pod with new images for which the claim has not been copied.
-func (h *History) prepareCopy(p NextPod, now time.Time) claims.TaskKind {
+func (rs *ReleaseState) prepareCopy(p NextPod, now time.Time) claims.TaskKind {
 	switch {
 	case p.HasStarted: // the annotation was added, or the state file was lost, after that start
-		if p.GoodUsesClaim && h.Copy.Stage == "" {
-			h.skipCopy(p, laterImageText, now)
+		if p.GoodUsesClaim && rs.Copy.Stage == noCopy {
+			rs.skipCopy(p, laterImageText, now)
 		}
-		h.CopiedFor = p.Writers
+		rs.CopiedFor = p.Writers
 		return ""
 	case !p.GoodUsesClaim && (p.Content == ContentUnknown || !p.CanStart): // data may still arrive before the start
 		return claims.Check
 	case !p.GoodUsesClaim && p.Content == ClaimIsEmpty:
-		h.CopiedFor = p.Writers
+		rs.CopiedFor = p.Writers
 		return ""
 	case p.CanStart:
-		h.beginCopy(p, now)
+		rs.beginCopy(p, now)
 	}
 	return claims.Copy
 }
 
-func (h *History) beginCopy(p NextPod, now time.Time) {
-	ref, isCorrection := h.newCopyRef(p, now), h.isCorrection(p.Writers.Claim)
-	if isCorrection && h.CopiedFor.Claim == ref.Claim { // these images have run on the claim since the good revision
-		ref.Images = h.CopiedFor.Images
+func (rs *ReleaseState) beginCopy(p NextPod, now time.Time) {
+	ref, isCorrection := rs.newCopyRef(p, now), rs.isCorrection(p.Writers.Claim)
+	if isCorrection && rs.CopiedFor.Claim == ref.Claim { // these images have run on the claim since the good revision
+		ref.Images = rs.CopiedFor.Images
 	}
-	h.Copy = ClaimCopy{Stage: Copying, copyRef: ref}
-	h.Copy.addPurpose(p)
-	h.keep(keptCopy{copyRef: ref, Unfinished: true, OnTrial: true, ForCorrection: isCorrection})
+	rs.Copy.apply(copyBegan)
+	rs.Copy.copyRef = ref
+	rs.Copy.addPurpose(p)
+	rs.keep(keptCopy{copyRef: ref, Unfinished: true, OnTrial: true, ForCorrection: isCorrection})
 }
 
 // addPurpose records which pod an unfinished copy is made for, and whether that pod rules out a restore.
@@ -221,59 +201,61 @@ func (c *ClaimCopy) addPurpose(p NextPod) {
 }
 
 // laterImageRan reports whether the claim may no longer hold the good revision's data.
-func (h *History) laterImageRan() bool {
-	good := h.LastGood()
+func (rs *ReleaseState) laterImageRan() bool {
+	good := rs.LastGood()
 	return good.LaterImageRan || len(good.MigratedIn) > 0
 }
 
 // whyCopyIsNotRestorable returns why the unfinished copy will only serve to go back by hand, or "".
-func (h *History) whyCopyIsNotRestorable() string {
+func (rs *ReleaseState) whyCopyIsNotRestorable() string {
 	switch {
-	case h.laterImageRan():
+	case rs.laterImageRan():
 		return laterImageText
-	case h.Release.HadRestore: // or each round of an outage would leave another directory behind
+	case rs.Release.HadRestore: // or each round of an outage would leave another directory behind
 		return "the release has returned after an earlier restore"
 	}
-	return h.Copy.Why
+	return rs.Copy.Why
 }
 
 // reportNewBuild tells users that the annotation has not protected them from a tag that has moved. A tag is resolved only when its
 // container starts, which is too late for a copy.
-func (h *History) reportNewBuild(p NextPod, now time.Time) {
+func (rs *ReleaseState) reportNewBuild(p NextPod, now time.Time) {
 	isNewBuild := func(c Container) bool {
-		good := h.LastGood().Containers[c.Name]
+		good := rs.LastGood().Containers[c.Name]
 		return slices.Contains(p.Writers.Images, c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
 	}
-	mayReport := h.State == Trial && p.GoodUsesClaim && !h.Release.HadCopy
+	mayReport := rs.State == Trial && p.GoodUsesClaim && !rs.Release.HadCopy
 	if mayReport && slices.ContainsFunc(p.Containers, isNewBuild) {
-		h.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+apps.FollowTagsAnnotation, now)
+		rs.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+apps.FollowTagsAnnotation, now)
 	}
 }
 
-func (h *History) skipCopy(p NextPod, why string, now time.Time) {
-	h.Copy, h.Release.HadCopy = ClaimCopy{Stage: CopyFailed, copyRef: h.newCopyRef(p, now), Why: why}, true
+func (rs *ReleaseState) skipCopy(p NextPod, why string, now time.Time) {
+	ref := rs.newCopyRef(p, now)
+	rs.Copy.apply(copyWasMissed)
+	rs.Copy.copyRef, rs.Copy.Why, rs.Release.HadCopy = ref, why, true
 }
 
 // newCopyRef chooses a name that no other copy has, even if the clock has been set back.
-func (h *History) newCopyRef(p NextPod, at time.Time) copyRef {
+func (rs *ReleaseState) newCopyRef(p NextPod, at time.Time) copyRef {
 	for ; ; at = at.Add(time.Second) {
 		name := claims.CopyName(p.Writers.Claim, at)
-		if name != h.Copy.Name && h.findKept(name) < 0 {
+		if name != rs.Copy.Name && rs.findKept(name) < 0 {
 			return copyRef{Claim: p.Writers.Claim, Name: name, Images: p.GoodImages}
 		}
 	}
 }
 
-// AbandonCopy returns the history in which the copy is no longer restorable, because somebody other than the unready release may use
+// AbandonCopy returns the release state in which the copy is no longer restorable, because somebody other than the unready release may use
 // the claim. It cancels an unfinished copy, which the next start makes again. A restore that has begun runs to its end.
-func (h *History) AbandonCopy(why string) History {
-	out := h.clone()
+func (rs *ReleaseState) AbandonCopy(why string) ReleaseState {
+	out := rs.clone()
 	if out.Copy.Stage == Copying {
-		out.Copy = ClaimCopy{}
+		out.Copy.apply(copyWasCancelled)
 	}
 	if out.Copy.Stage == Restorable {
-		out.Copy.Stage, out.Copy.Why = Abandoned, why
-		out.Release.MissedRestore = out.StartsFromGood()
+		out.Copy.apply(newerDataIsReliedOn)
+		out.Copy.Why, out.Release.MissedRestore = why, out.StartsFromGood()
 	}
 	return out
 }
@@ -282,6 +264,14 @@ func (h *History) AbandonCopy(why string) History {
 // copy.
 func (j *judge) forgetOldCopy() {
 	if len(j.Good) > 0 && !j.Copy.IsActive() && !j.LastGood().LaterImageRan {
-		j.Copy, j.CopiedFor = ClaimCopy{}, ClaimWriters{}
+		j.Copy.forget()
+		j.CopiedFor = ClaimWriters{}
+	}
+}
+
+// forget drops the record of an inactive copy, if there is one.
+func (c *ClaimCopy) forget() {
+	if c.Stage != noCopy {
+		c.apply(copyWasForgotten)
 	}
 }

@@ -31,6 +31,7 @@ func (c *ClaimCopy) Describe() string {
 		return claim + " was not copied, because " + c.Why
 	case RestoreFailed:
 		return "the copy of " + claim + " in " + c.Path + " could not be restored, because " + c.Why
+	case noCopy:
 	}
 	return ""
 }
@@ -44,12 +45,12 @@ func describeDisplaced(path string) string {
 }
 
 // describeCopyBeforeCorrection returns a clause if the latest copy was made for a correction, and so has the data of an earlier release.
-func (h *History) describeCopyBeforeCorrection() string {
-	latest, earlier := h.findKept(h.Copy.Name), h.findLastingCopy()
-	if latest < 0 || !h.KeptCopies[latest].ForCorrection || earlier < 0 {
+func (rs *ReleaseState) describeCopyBeforeCorrection() string {
+	latest, earlier := rs.findKept(rs.Copy.Name), rs.findLastingCopy()
+	if latest < 0 || !rs.KeptCopies[latest].ForCorrection || earlier < 0 {
 		return ""
 	}
-	return "; the copy " + h.KeptCopies[earlier].Name + " has older data"
+	return "; the copy " + rs.KeptCopies[earlier].Name + " has older data"
 }
 
 // waysToMakeRoom says how users get a release to start whose copy has no room.
@@ -66,20 +67,20 @@ func (c *ClaimCopy) adviceForNewerData() string {
 	return ""
 }
 
-// notesOnClaim returns the clauses about the claim that complete [History.Outlook].
-func (h *History) notesOnClaim(m Manifest) []string {
-	c := &h.Copy
+// notesOnClaim returns the clauses about the claim that complete [ReleaseState.Outlook].
+func (rs *ReleaseState) notesOnClaim(m Manifest) []string {
+	c := &rs.Copy
 	switch {
-	case c.Stage == "" && h.NoRollbackReason == dataMigrated && m.CouldCopyClaim:
+	case c.Stage == "" && rs.NoRollbackReason == dataMigrated && m.CouldCopyClaim:
 		return []string{"next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"}
-	case c.Stage == "", h.LacksRoom(): // the cause of a refusal describes the copy
+	case c.Stage == "", rs.LacksRoom(): // the cause of a refusal describes the copy
 		return nil
 	}
-	notes := []string{c.Describe() + h.describeCopyBeforeCorrection() + c.adviceForNewerData()}
-	if c.Stage == Restorable && h.StartsFromGood() {
+	notes := []string{c.Describe() + rs.describeCopyBeforeCorrection() + c.adviceForNewerData()}
+	if c.Stage == Restorable && rs.StartsFromGood() {
 		notes = []string{c.describeComingRestore()}
 	}
-	if goesBack := c.MayBeRestored() || c.Stage == DataRestored; goesBack && h.State == Restored && h.Failure.Overdue {
+	if goesBack := c.MayBeRestored() || c.Stage == DataRestored; goesBack && rs.State == Restored && rs.Failure.Overdue {
 		settings := apps.OnFailureAnnotation + ": Hold"
 		if m.Deadline != "" {
 			settings += " or a longer deadline"

@@ -7,17 +7,17 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
-// This file turns the stages of claim_copy.go into tasks, and records their results.
+// This file turns the stages of claim_copy_stages.go into tasks, and records their results.
 
-// ClaimTask returns the task of a history whose copy is busy.
-func (h *History) ClaimTask(namespace string) claims.Task {
-	if h.Copy.Stage == Restoring {
-		task := h.Copy.task(claims.Restore, namespace)
-		task.Dirs = h.Copy.Dirs
+// ClaimTask returns the task of a release state whose copy is busy.
+func (rs *ReleaseState) ClaimTask(namespace string) claims.Task {
+	if rs.Copy.Stage == Restoring {
+		task := rs.Copy.task(claims.Restore, namespace)
+		task.Dirs = rs.Copy.Dirs
 		return task
 	}
-	task := h.Copy.task(claims.Copy, namespace)
-	if spare, found := h.SpareCopy(); found {
+	task := rs.Copy.task(claims.Copy, namespace)
+	if spare, found := rs.SpareCopy(); found {
 		task.Spare = spare.Name
 	}
 	return task
@@ -27,9 +27,9 @@ func (c copyRef) task(kind claims.TaskKind, namespace string) claims.Task {
 	return claims.Task{Kind: kind, Claim: types.NamespacedName{Namespace: namespace, Name: c.Claim}, Copy: c.Name}
 }
 
-// FinishTask returns the history after one of its tasks has ended.
-func (h *History) FinishTask(task claims.Task, result claims.Result) History {
-	out := h.clone()
+// FinishTask returns the release state after one of its tasks has ended. A copy or a restore must be the current [ReleaseState.ClaimTask].
+func (rs *ReleaseState) FinishTask(task claims.Task, result claims.Result) ReleaseState {
+	out := rs.clone()
 	c, failed := &out.Copy, result.Failure != ""
 	if result.ErasedSpare {
 		out.forgetKept(task.Spare)
@@ -42,13 +42,15 @@ func (h *History) FinishTask(task claims.Task, result claims.Result) History {
 		out.afterCopy(result)
 		return out
 	case failed: // the directories may be exchanged although the task has failed, so the copy is left to the user
-		c.Stage, c.Why, c.Detail = RestoreFailed, result.Failure, result.Detail
+		c.apply(restoreTaskFailed)
+		c.Why, c.Detail = result.Failure, result.Detail
 		out.Release.MissedRestore = out.StartsFromGood()
 		if result.MayBeRestored { // or the release would migrate the only directory that has the earlier data
 			out.CopiedFor = ClaimWriters{}
 		}
 	default:
-		c.Stage, c.Path = DataRestored, result.Path
+		c.apply(restoreSucceeded)
+		c.Path = result.Path
 		out.afterRestore()
 	}
 	out.forgetKept(task.Copy)
@@ -56,41 +58,50 @@ func (h *History) FinishTask(task claims.Task, result claims.Result) History {
 }
 
 // afterCopy records a complete copy.
-func (h *History) afterCopy(result claims.Result) {
-	c := &h.Copy
-	c.Stage, c.Path, c.Dirs = Restorable, result.Path, result.Dirs
-	if c.Why = h.whyCopyIsNotRestorable(); c.Why != "" {
-		c.Stage = Abandoned
+func (rs *ReleaseState) afterCopy(result claims.Result) {
+	c := &rs.Copy
+	c.Path, c.Dirs, c.Why = result.Path, result.Dirs, rs.whyCopyIsNotRestorable()
+	if c.Why == "" {
+		c.apply(goodDataWasCopied)
+	} else {
+		c.apply(otherDataWasCopied)
 	}
-	if i := h.findKept(c.Name); i >= 0 {
-		h.KeptCopies[i].Unfinished = false
+	if i := rs.findKept(c.Name); i >= 0 {
+		rs.KeptCopies[i].Unfinished = false
 	}
-	h.allowStart()
+	rs.allowStart()
 }
 
 // afterFailedCopy lets the pod start without a copy, unless the release is refused.
-func (h *History) afterFailedCopy(result claims.Result) {
-	c := &h.Copy
-	c.RefusesRelease = result.LacksRoom && h.whyCopyIsNotRestorable() == "" && h.mayRefuseRelease()
-	c.Stage, c.Why, c.Detail = CopyFailed, result.Failure, result.Detail
+func (rs *ReleaseState) afterFailedCopy(result claims.Result) {
+	c := &rs.Copy
+	c.RefusesRelease = result.LacksRoom && rs.whyCopyIsNotRestorable() == "" && rs.mayRefuseRelease()
+	c.apply(copyTaskFailed)
+	c.Why, c.Detail = result.Failure, result.Detail
 	if !c.RefusesRelease {
-		h.allowStart()
+		rs.allowStart()
 	}
 }
 
 // mayRefuseRelease reports whether the good revision is a way out. It is not if it has failed since an earlier refusal, or if the user
 // has withdrawn it.
-func (h *History) mayRefuseRelease() bool {
-	isOnTrial := h.State == Trial || h.State == Retry
-	return isOnTrial && !h.Release.WasRefused && !h.Release.GoodIsWithdrawn
+func (rs *ReleaseState) mayRefuseRelease() bool {
+	isOnTrial := rs.State == Trial || rs.State == Retry
+	return isOnTrial && !rs.Release.WasRefused && !rs.Release.GoodIsWithdrawn
 }
 
 // allowStart records that the images of the latest copy need no further copy.
-func (h *History) allowStart() {
-	h.Release.HadCopy, h.CopiedFor = true, ClaimWriters{}
-	if len(h.Copy.Writers) > 0 { // nodelet 0.4.0 may have begun the copy
-		h.CopiedFor = ClaimWriters{Claim: h.Copy.Claim, Images: h.Copy.Writers}
+func (rs *ReleaseState) allowStart() {
+	rs.Release.HadCopy, rs.CopiedFor = true, ClaimWriters{}
+	if len(rs.Copy.Writers) > 0 { // nodelet 0.4.0 may have begun the copy
+		rs.CopiedFor = ClaimWriters{Claim: rs.Copy.Claim, Images: rs.Copy.Writers}
 	}
+}
+
+// refuseRelease carries out the step refuse.
+func (rs *ReleaseState) refuseRelease() {
+	rs.Copy.RefusesRelease = false
+	rs.Release.WasRefused, rs.Release.Retries = true, maxRetries
 }
 
 // failureForLackOfRoom describes a refused release. Its pod has no containers from which recordFailure could derive the changes.
@@ -107,12 +118,12 @@ func (j *judge) failureForLackOfRoom() *Failure {
 }
 
 // afterRestore records that the claim has the good revision's data again.
-func (h *History) afterRestore() {
-	good := &h.Good[len(h.Good)-1]
+func (rs *ReleaseState) afterRestore() {
+	good := &rs.Good[len(rs.Good)-1]
 	good.MigratedIn, good.LaterImageRan = nil, false
-	h.CopiedFor = ClaimWriters{}
-	h.Release.HadCopy, h.Release.HadRestore = false, h.StartsFromGood()
-	if h.State == Restored {
-		h.Release.Retries = maxRetries
+	rs.CopiedFor = ClaimWriters{}
+	rs.Release.HadCopy, rs.Release.HadRestore = false, rs.StartsFromGood()
+	if rs.State == Restored {
+		rs.Release.Retries = maxRetries
 	}
 }

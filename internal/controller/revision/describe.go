@@ -15,6 +15,7 @@ import (
 const (
 	withdrawnText = "the version before it was undone while the pods were stopped"
 	migratedText  = "it may have migrated data"
+	searchingText = "nodelet is checking whether it has changed data"
 	orSetRollback = ", or set " + apps.OnFailureAnnotation + ": Rollback"
 )
 
@@ -108,11 +109,11 @@ func (m Manifest) KnownChanges(f *apps.RevisionFailure) []apps.Change {
 }
 
 // Published returns the failure that the status shows, or nil. A postponed release has not failed, and so has no such failure.
-func (h *History) Published() *apps.RevisionFailure {
-	if h.Failure == nil || h.Failure.Waiting {
+func (rs *ReleaseState) Published() *apps.RevisionFailure {
+	if rs.Failure == nil || rs.Failure.Waiting {
 		return nil
 	}
-	return &h.Failure.RevisionFailure
+	return &rs.Failure.RevisionFailure
 }
 
 // Report describes a failed or postponed release to users. It is zero otherwise.
@@ -130,71 +131,76 @@ type Report struct {
 }
 
 // Report describes the failure.
-func (h *History) Report(m Manifest) Report {
-	f := h.Failure
+func (rs *ReleaseState) Report(m Manifest) Report {
+	f := rs.Failure
 	if f == nil {
 		return Report{}
 	}
-	r := Report{Reason: apps.ReasonRolledBack, EventReason: apps.ReasonRolledBack, Message: f.Summary(), Pod: f.Pod, Failure: h.Published()}
+	r := Report{Reason: apps.ReasonRolledBack, EventReason: apps.ReasonRolledBack, Message: f.Summary(), Pod: f.Pod, Failure: rs.Published()}
 	if f.Waiting {
 		r.Reason, r.EventReason = apps.ReasonUpdating, "RolloutPostponed"
-	} else if h.KeepsFailedPods() {
+	} else if rs.KeepsFailedPods() {
 		// This is the only reason by which kubectl recognizes a failure.
 		r.Reason, r.EventReason = apps.ReasonProgressDeadlineExceeded, "RolloutFailed"
 	}
 	if len(f.Changes) > 0 {
 		r.Message += "; changed: " + strings.Join(f.Changes, ", ")
 	}
-	r.Message += "; " + h.Outlook(m).String()
+	r.Message += "; " + rs.Outlook(m).String()
 	return r
 }
 
 // Outlook says, after a failure, which revision the pods start from, and when the failed revision is retried or why nodelet does not
 // go back.
-func (h *History) Outlook(m Manifest) apps.Outlook {
-	outlook := h.whatPodsDoNext(m)
-	outlook.GoingBack = h.State == Restored && !h.SinceFailure.GoodIsAvailable && !h.goodIsDown()
-	outlook.Notes = append(outlook.Notes, h.notesOnClaim(m)...)
+func (rs *ReleaseState) Outlook(m Manifest) apps.Outlook {
+	outlook := rs.whatPodsDoNext(m)
+	outlook.GoingBack = rs.State == Restored && !rs.SinceFailure.GoodIsAvailable && !rs.goodIsDown()
+	outlook.Notes = append(outlook.Notes, rs.notesOnClaim(m)...)
 	return outlook
 }
 
-func (h *History) whatPodsDoNext(m Manifest) apps.Outlook {
+func (rs *ReleaseState) whatPodsDoNext(m Manifest) apps.Outlook {
 	switch {
-	case h.State == Postponed:
+	case rs.State == Postponed:
 		return notes("pods start from the last good revision, and the update is retried automatically")
-	case h.State == Restored && h.lacksValues():
-		return notes("pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost", h.nextTry(m))
-	case h.State == Restored:
-		return apps.Outlook{RolledBack: true, Notes: []string{h.nextTry(m)}}
-	case h.State == Retry:
-		return notes(fmt.Sprintf("retry %d of %d is running", h.Release.Retries, maxRetries))
-	case h.State == Trial:
+	case rs.State == Restored && rs.lacksValues():
+		return notes("pods start from the previous template, but its ConfigMap values predate nodelet's upgrade and are lost", rs.nextTry(m))
+	case rs.State == Restored:
+		return apps.Outlook{RolledBack: true, Notes: []string{rs.nextTry(m)}}
+	case rs.State == Retry:
+		return notes(fmt.Sprintf("retry %d of %d is running", rs.Release.Retries, maxRetries))
+	case rs.State == Trial && rs.Observed.MinDuration < time.Second:
+		return notes("the last good revision has failed too, so pods start from the manifests again")
+	case rs.State == Trial:
 		return notes(fmt.Sprintf("the last good revision has failed too, so pods start from the manifests again, for at least %s",
-			max(h.Observed.MinDuration, time.Second).Round(time.Second)))
+			rs.Observed.MinDuration.Round(time.Second)))
 	}
-	return h.whyNoRollback(m)
+	return rs.whyNoRollback(m)
 }
 
 // whyNoRollback is the outlook in the state NoRollback. The switch has no default, so that the linter requires a case for each reason.
-func (h *History) whyNoRollback(m Manifest) apps.Outlook {
-	if h.dropsNewSet() {
-		return notes("pods start without SidecarSet " + h.Failure.Set + ", but keep the new template, because " + h.describeRiskToData())
+func (rs *ReleaseState) whyNoRollback(m Manifest) apps.Outlook {
+	if rs.dropsNewSet() {
+		return notes("pods start without SidecarSet " + rs.Failure.Set + ", but keep the new template, because " + rs.describeRiskToData())
 	}
-	switch h.NoRollbackReason {
+	switch rs.NoRollbackReason {
 	case onlySurgePod:
-		if h.SinceFailure.GoodHasCrashed {
+		if rs.SinceFailure.GoodHasCrashed {
 			return notes("the surge pod keeps trying, and no other pod has the release")
 		}
-		return apps.Outlook{SurgePod: h.Failure.Pod}
+		return apps.Outlook{SurgePod: rs.Failure.Pod}
 	case userForbids:
 		return notes("not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying")
 	case goodWithdrawn:
 		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
 	case underRepair:
-		return notes("not rolled back, because "+h.describeRiskToData(), "to go back, "+h.wayBack(m)+orSetRollback)
+		return notes("not rolled back, because "+rs.describeRiskToData(), "to go back, "+rs.wayBack(m)+orSetRollback)
 	case dataMigrated:
-		return notes("not rolled back, because "+migratedText,
-			"go back only if the previous version can read that data: "+h.wayBack(m)+orSetRollback)
+		if len(rs.Halted) > 0 {
+			return notes("not rolled back yet, because " + searchingText)
+		}
+		return notes("not rolled back, because "+rs.describeRiskToData(),
+			"go back only if the previous version can read that data: "+rs.wayBack(m)+orSetRollback)
 	case isFirstInstall:
 		return notes("not rolled back, because no version has worked yet; the pods keep trying")
 	case rollbackAllowed:
@@ -205,9 +211,9 @@ func (h *History) whyNoRollback(m Manifest) apps.Outlook {
 func notes(clauses ...string) apps.Outlook { return apps.Outlook{Notes: clauses} }
 
 // ReplacedImages returns the images of the good revision that the manifest replaces.
-func (h *History) ReplacedImages(m Manifest) (images []string) {
+func (rs *ReleaseState) ReplacedImages(m Manifest) (images []string) {
 	for i := range m.Containers {
-		good := h.LastGood().Containers[m.Containers[i].Name].Image
+		good := rs.LastGood().Containers[m.Containers[i].Name].Image
 		if good != "" && good != m.Containers[i].Image && !slices.Contains(images, good) {
 			images = append(images, good)
 		}
@@ -216,117 +222,119 @@ func (h *History) ReplacedImages(m Manifest) (images []string) {
 }
 
 // describeRiskToData says why the data keeps a release from going back.
-func (h *History) describeRiskToData() string {
+func (rs *ReleaseState) describeRiskToData() string {
 	switch {
-	case h.Repair.Ends:
-		return "the last good revision is a repair, in which container " + h.Repair.Container + " only waits"
-	case h.Repair.Exists():
-		return "it is a repair, in which container " + h.Repair.Container + " only waits"
-	case h.NoRollbackReason == underRepair: // see [Failure.IsRepair]
+	case rs.Repair.Ends:
+		return "the last good revision is a repair, in which container " + rs.Repair.Container + " only waits"
+	case rs.Repair.Exists():
+		return "it is a repair, in which container " + rs.Repair.Container + " only waits"
+	case rs.NoRollbackReason == underRepair: // see [Failure.IsRepair]
 		return "it may be a repair"
+	case rs.LastGood().Trace.Exists():
+		return migratedText + ": " + rs.LastGood().Trace.String()
 	}
 	return migratedText
 }
 
 func clockTime(t pod.Timestamp) string { return t.Wall.UTC().Format(time.TimeOnly) + " UTC" }
 
-func (h *History) nextTry(m Manifest) string {
-	delay, left := h.retryDelay()
+func (rs *ReleaseState) nextTry(m Manifest) string {
+	delay, left := rs.retryDelay()
 	tryAgain := "edit the manifests"
 	if m.Restart != "" {
 		tryAgain += " or run `" + m.Restart + "`"
 	}
 	switch {
-	case h.LacksRoom():
-		return "there is no retry, so " + waysToMakeRoom(m)
+	case rs.LacksRoom():
+		return "the release starts without a copy only if that revision fails, so " + waysToMakeRoom(m)
 	case !left:
 		return "no retry is left, so " + tryAgain
-	case h.goodIsDown(): // it may never serve again, as after a conversion of its data
+	case rs.goodIsDown(): // it may never serve again, as after a conversion of its data
 		return "the previous version is not available, so to try the release again, " + tryAgain
-	case h.Observed.AvailableSince.IsZero():
+	case rs.Observed.AvailableSince.IsZero():
 		return fmt.Sprintf("the next try comes when that revision has served for %.0f min", delay.Minutes())
 	}
-	return "the next try comes at " + clockTime(h.Observed.AvailableSince.Add(delay))
+	return "the next try comes at " + clockTime(rs.Observed.AvailableSince.Add(delay))
 }
 
 // goodIsDown reports whether the good revision does not serve after a rollback, and is not merely starting for the first time.
-func (h *History) goodIsDown() bool {
-	seen := h.SinceFailure
-	hasServed := !h.Observed.AvailableSince.IsZero()
+func (rs *ReleaseState) goodIsDown() bool {
+	seen := rs.SinceFailure
+	hasServed := !rs.Observed.AvailableSince.IsZero()
 	return !seen.GoodIsAvailable && (hasServed || seen.GoodHasCrashed || seen.GoodIsStuck)
 }
 
 // UncountedCrashNote returns a clause for the status message while crashes do not count, or "".
-func (h *History) UncountedCrashNote() string {
-	if h.Observed.StartingDependency == "" {
+func (rs *ReleaseState) UncountedCrashNote() string {
+	if rs.Observed.StartingDependency == "" {
 		return ""
 	}
-	return "exits cause no rollback while " + h.Observed.StartingDependency + " is starting"
+	return "exits cause no rollback while " + rs.Observed.StartingDependency + " is starting"
 }
 
 // HasStopped reports whether the release has failed or is postponed, so that the rollout gives it to no further pod for now.
-func (h *History) HasStopped() bool {
-	return h.Failure != nil && (h.State == NoRollback || h.StartsFromGood())
+func (rs *ReleaseState) HasStopped() bool {
+	return rs.Failure != nil && (rs.State == NoRollback || rs.StartsFromGood())
 }
 
 // KeepsFailedPods reports whether the release has failed, and regular pods keep it instead of going back.
-func (h *History) KeepsFailedPods() bool {
-	return h.HasStopped() && h.State == NoRollback && h.NoRollbackReason != onlySurgePod
+func (rs *ReleaseState) KeepsFailedPods() bool {
+	return rs.HasStopped() && rs.State == NoRollback && rs.NoRollbackReason != onlySurgePod
 }
 
 // FailedOnlyInSurgePod reports whether the release has failed before any regular pod got it.
-func (h *History) FailedOnlyInSurgePod() bool { return h.NoRollbackReason == onlySurgePod }
+func (rs *ReleaseState) FailedOnlyInSurgePod() bool { return rs.NoRollbackReason == onlySurgePod }
 
 // keepsOngoingRepair reports whether the pods keep a failed release because the user is repairing their data.
-func (h *History) keepsOngoingRepair() bool {
-	return h.NoRollbackReason == underRepair && !h.Repair.Ends
+func (rs *ReleaseState) keepsOngoingRepair() bool {
+	return rs.NoRollbackReason == underRepair && !rs.Repair.Ends
 }
 
 // LacksRoom reports whether the pods run the good revision because the copy of their claim had no room.
-func (h *History) LacksRoom() bool {
-	return h.State == Restored && h.Failure != nil && h.Failure.LacksRoom
+func (rs *ReleaseState) LacksRoom() bool {
+	return rs.State == Restored && rs.Failure != nil && rs.Failure.LacksRoom
 }
 
 // IsRetrying reports whether a retry is running, or has failed and the good revision has not served since. An outage is then expected.
-func (h *History) IsRetrying() bool {
-	recoversFromRetry := h.StartsFromGood() && h.Release.Retries > 0 && h.Observed.AvailableSince.IsZero()
-	return h.State == Retry || recoversFromRetry
+func (rs *ReleaseState) IsRetrying() bool {
+	recoversFromRetry := rs.StartsFromGood() && rs.Release.Retries > 0 && rs.Observed.AvailableSince.IsZero()
+	return rs.State == Retry || recoversFromRetry
 }
 
 // DeadlineRuns reports whether the deadline is running, so that the revision fails unless a pod becomes available in time.
-func (h *History) DeadlineRuns() bool { return !h.Observed.StartingSince.IsZero() }
+func (rs *ReleaseState) DeadlineRuns() bool { return !rs.Observed.StartingSince.IsZero() }
 
 // IsInDoubt reports whether there is a good revision, and the desired revision has not been available yet, or has crashed or
 // failed in its trial.
-func (h *History) IsInDoubt() bool {
-	return len(h.Good) > 0 && (!h.IsProven(h.Desired.Template) || h.hasDoubtfulCandidate())
+func (rs *ReleaseState) IsInDoubt() bool {
+	return len(rs.Good) > 0 && (!rs.IsProven(rs.Desired.Template) || rs.hasDoubtfulCandidate())
 }
 
 // IsUndecided reports whether it is too early to tell users that an earlier failure is over. That is the case while the release is
 // failed or postponed, during a retry, and during a trial in which no pod has been available, or in which the release has crashed or
 // failed.
-func (h *History) IsUndecided() bool {
-	isOpenTrial := h.State == Trial && (h.Candidate == nil || h.hasDoubtfulCandidate())
-	return h.Failure != nil || h.State == Retry || isOpenTrial
+func (rs *ReleaseState) IsUndecided() bool {
+	isOpenTrial := rs.State == Trial && (rs.Candidate == nil || rs.hasDoubtfulCandidate())
+	return rs.Failure != nil || rs.State == Retry || isOpenTrial
 }
 
 // hasDoubtfulCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
-func (h *History) hasDoubtfulCandidate() bool {
-	return h.isRecovering() || (h.Candidate != nil && h.hasCrashed())
+func (rs *ReleaseState) hasDoubtfulCandidate() bool {
+	return rs.isRecovering() || (rs.Candidate != nil && rs.hasCrashed())
 }
 
-func (h *History) hasCrashed() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(h.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
+func (rs *ReleaseState) hasCrashed() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(rs.Observed.Crashes)), func(c crashCount) bool { return len(c.Times) > 0 })
 }
 
 // lacksValues reports whether the good revision comes from a nodelet version that stored no ConfigMap values, although the workload
 // reads ConfigMaps. A rollback then cannot restore those values.
-func (h *History) lacksValues() bool {
-	good := h.LastGood()
+func (rs *ReleaseState) lacksValues() bool {
+	good := rs.LastGood()
 	for _, start := range good.Containers {
 		if start.ConfigMaps != "" {
 			return false
 		}
 	}
-	return good.Adopted && h.Desired.Values.ConfigMaps != ""
+	return good.Adopted && rs.Desired.Values.ConfigMaps != ""
 }

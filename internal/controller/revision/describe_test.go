@@ -12,7 +12,7 @@ func TestOtherReasonsAgainstARollbackClaimNoMigration(t *testing.T) {
 		isFirstInstall: "not rolled back, because no version has worked yet; the pods keep trying",
 		"Unknown":      "not rolled back; the pods keep trying",
 	} {
-		h := History{NoRollbackReason: reason}
-		require.Equal(t, []string{want}, h.whyNoRollback(Manifest{}).Notes, reason)
+		rs := ReleaseState{NoRollbackReason: reason}
+		require.Equal(t, []string{want}, rs.whyNoRollback(Manifest{}).Notes, reason)
 	}
 }

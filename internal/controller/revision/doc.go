@@ -11,8 +11,8 @@
 // change, their template contains hashes of the values, and so changes too. A pod is available when it has stayed ready for a few
 // seconds, or for minReadySeconds.
 //
-// Each workload has a [History], and so has each SidecarSet (a set of injected sidecar containers) within a workload. Three
-// revisions matter in a History:
+// Each workload has a [ReleaseState], and so has each SidecarSet (a set of injected sidecar containers) within a workload. Three
+// revisions matter in a ReleaseState:
 //
 //   - The desired revision is what the manifests declare.
 //   - The good revision is the last revision that worked. The node can start it without a manifest or a registry.
@@ -39,12 +39,12 @@
 //  2. derives an event from those values, such as releaseFailed (events.go), and
 //  3. takes the transition for the current state and that event (states.go).
 //
-// It repeats these steps until no event is left, and returns the new History, which the caller stores. no_rollback.go has the reasons
-// for which a failed release is not rolled back, and limits.go has every count and period. advice.go and secrets.go
-// only serve messages.
+// It repeats these steps until no event is left, and returns the new ReleaseState, which the caller stores. no_rollback.go has the reasons
+// for which a failed release is not rolled back, traces.go has the proof that data is unchanged, and limits.go has every count and
+// period. advice.go and secrets.go only serve messages. The transcripts in testdata show each rule at work.
 //
-// The caller then asks [History.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
-// gets the good template by an ordinary update, together with pins. A pin makes a container start from a stored image ID and stored
+// The caller then asks [ReleaseState.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
+// gets the good template by an ordinary update, together with directives. A pin makes a container start from a stored image ID and stored
 // ConfigMap values. INV-44 in internal/INVARIANTS.md states what this guarantees.
 //
 // # An example
@@ -54,9 +54,10 @@
 //
 //	12:00:00  Input.Desired has a new template, which is the event newRelease. The state is now Trial, and ActionFor returns
 //	          UseDesired, so the pod is replaced.
-//	12:00:11  The container has crashed for the third time within crashWindow, so the pod is broken. findNoRollbackReason finds
-//	          nothing against a rollback, and the event is releaseFailed. The state is now Restored. The step recordFailure stores
-//	          the cause, and ActionFor returns UseGood.
+//	12:00:11  The container has crashed for the third time within crashWindow, so the pod is broken. With Recreate, the new image is
+//	          guarded, so awaitsProof halts it. The worker finds no trace, findNoRollbackReason finds nothing else against a rollback,
+//	          and the event is releaseFailed. The state is now Restored. The step recordFailure stores the cause, and ActionFor
+//	          returns UseGood.
 //	12:00:15  The pod is available with web:1, which starts the timer AvailableSince.
 //	12:01:15  web:1 has served for firstRetryDelay, which is the event goodRevisionServed. The state is now Retry, and the pod gets
 //	          web:2 again.
@@ -72,11 +73,11 @@
 //     revisions alternate in this way, without using up a retry, until the database is back. If web:2 is running then, the event
 //     releaseBecameAvailable ends the failure, and after trialPeriod the event releasePassed settles it. If web:1 is running then, it
 //     serves for firstRetryDelay, and the Retry succeeds.
-//   - The container can write to a claim, a hostPath or an NFS volume, and runs web:2 for migrationTime before it crashes. The new
-//     image may have migrated the data, which web:1 may be unable to read. The event is releaseFailedWithoutRollback, and the state
-//     is [NoRollback]. The pod keeps restarting with web:2. An init container that completes counts in the same way, however short
-//     its run. A container whose image is unchanged never counts, so a release that changes only a command is rolled back.
-//   - The container can write to such a volume, and its command is sleep in only one of the two revisions. The release then begins
+//   - web:2 changes a file in a claim, or connects to its database, before it crashes. It may have migrated data, which web:1 may be
+//     unable to read. The search for a proof finds that trace, the event is releaseFailedWithoutRollback, and the state is
+//     [NoRollback]. The pod keeps restarting with web:2. A container whose image is unchanged needs no proof, so a release that
+//     changes only a command is rolled back.
+//   - The container can write to a lasting volume, and its command is sleep in only one of the two revisions. The release then begins
 //     or ends a repair of the data, and the state is NoRollback too.
 //   - The Deployment first tries the release in an extra pod, the surge pod. Then only that pod has web:2, and web:1 never stops
 //     serving. There is nothing to roll back, so the state is NoRollback too, and the surge pod keeps restarting.

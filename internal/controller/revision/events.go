@@ -60,6 +60,9 @@ func (j *judge) trialEvent() event {
 		j.cause = j.failureForLackOfRoom()
 		return copyHasNoRoom
 	}
+	if failure := j.Observed.Unreported; failure != nil {
+		return j.failWith(new(*failure))
+	}
 	if returned := j.pods(j.hasReturned); len(returned) > 0 {
 		return j.failWith(new(*returned[0].Returned))
 	}
@@ -81,21 +84,32 @@ func (j *judge) eventOfPodsOnTrial() event {
 	case serves && reachedAll && j.elapsed(j.Observed.AvailableSince, trialPeriod):
 		return releasePassed
 	case failure == nil: // the release still has time
-	case failure.Waiting:
-		if j.findNoRollbackReason() == rollbackAllowed { // otherwise the pod keeps waiting, and the trial continues
-			return j.failWith(failure)
-		}
-	case j.elapsed(j.Observed.TriedSince, j.Observed.MinDuration):
+	case failure.Waiting, j.elapsed(j.Observed.TriedSince, j.Observed.MinDuration):
 		return j.failWith(failure)
 	}
 	return noEvent
 }
 
-// failWith keeps the cause for the step recordFailure, and returns the event that ends the trial.
+// failWith keeps the cause for the step recordFailure, and returns the event that ends the trial. That event depends on the proof
+// for the data, so a failure is reported only once the workers have answered, or after maxProofTime.
 func (j *judge) failWith(cause *Failure) event {
+	if j.Observed.Unreported == nil {
+		j.evidence = cause.Evidence
+	}
+	waits := j.awaitsProof()
+	j.runTimer(&j.Observed.FailedSince, waits)
+	if waits && (cause.Waiting || !j.elapsed(j.Observed.FailedSince, maxProofTime)) {
+		j.Observed.Unreported = cause
+		return noEvent
+	}
+	j.Observed.Unreported = nil
+	mayGoBack := j.findNoRollbackReason() == rollbackAllowed
+	if cause.Waiting && !mayGoBack { // the pod keeps waiting, and the trial continues
+		return noEvent
+	}
 	j.cause = cause
 	switch {
-	case j.findNoRollbackReason() != rollbackAllowed:
+	case !mayGoBack:
 		return releaseFailedWithoutRollback
 	case cause.Waiting:
 		return releaseCannotStart
@@ -121,7 +135,7 @@ func (j *judge) hasNothingToTry() bool {
 // deadline and no number of crashes ends the state NoRollback.
 func (j *judge) noRollbackEvent() event {
 	switch {
-	case j.findNoRollbackReason() != rollbackAllowed:
+	case j.awaitsProof(), j.findNoRollbackReason() != rollbackAllowed:
 		return noEvent
 	case j.Failure.Waiting:
 		return releaseCannotStart
@@ -133,7 +147,7 @@ func (j *judge) noRollbackEvent() event {
 // applies if the migrated data should have gone back with the pod, and does not.
 func (j *judge) hasMigratedLate() bool {
 	keepsMigration := j.findNoRollbackReason().concernsData() && len(j.heldByMigration()) > 0
-	return keepsMigration && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.hasMigrated))
+	return keepsMigration && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.isInDoubt))
 }
 
 // postponedEvent tries the release again after a waiting time. The release stays postponed while a ConfigMap or a Secret that it
@@ -146,8 +160,8 @@ func (j *judge) postponedEvent() event {
 }
 
 // waitingTime returns how long the state Postponed lasts.
-func (h *History) waitingTime() time.Duration {
-	return backoff.Delay(h.Release.Waits+1, resumeInitial, resumeMax)
+func (rs *ReleaseState) waitingTime() time.Duration {
+	return backoff.Delay(rs.Release.Waits+1, resumeInitial, resumeMax)
 }
 
 // restoredEvent returns what has happened to the good revision since the rollback.
@@ -155,8 +169,8 @@ func (j *judge) restoredEvent() event {
 	serves, failure := j.observe(j.pods(j.RunsGood))
 	// Normally the pods get the release again as soon as the good revision fails. In two cases, they get it only after the good
 	// revision has been down for as long as a trial lasts: if another trial is costly, and if the good revision has worked for a
-	// long time since the rollback.
-	needsLongOutage := j.Release.TrialIsCostly || j.Release.GoodHasServed
+	// long time since the rollback. Neither applies to a release that was refused for room, which has never run and may be the fix.
+	needsLongOutage := (j.Release.TrialIsCostly || j.Release.GoodHasServed) && !j.LacksRoom()
 	downSince := cmp.Or(j.Observed.StartingSince, j.Observed.BlockedSince)
 	if failure != nil && (!needsLongOutage || j.elapsed(downSince, trialPeriod)) {
 		return goodRevisionFailed
@@ -172,14 +186,14 @@ func (j *judge) restoredEvent() event {
 }
 
 // retryDelay returns how long the good revision must serve before the next retry, and whether a retry is left.
-func (h *History) retryDelay() (delay time.Duration, left bool) {
-	if h.Copy.MayBeRestored() {
+func (rs *ReleaseState) retryDelay() (delay time.Duration, left bool) {
+	if rs.Copy.MayBeRestored() {
 		return 0, false // the restore cancels the retries
 	}
-	if h.Release.Retries == 0 {
+	if rs.Release.Retries == 0 {
 		return firstRetryDelay, true
 	}
-	return secondRetryDelay, h.Release.Retries < maxRetries
+	return secondRetryDelay, rs.Release.Retries < maxRetries
 }
 
 // runsDesiredValues reports whether the release has changed only Secrets, and a pod that went back is now available. Every start

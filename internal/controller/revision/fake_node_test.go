@@ -3,6 +3,7 @@ package revision_test
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +25,7 @@ const (
 type fakeNode struct {
 	revision.Input
 	t        *testing.T
-	history  revision.History
+	state    revision.ReleaseState
 	requeue  minready.Requeue
 	a, b     *revision.Pod
 	attempts uint32
@@ -32,6 +33,11 @@ type fakeNode struct {
 	runtimeDown bool
 	starting    string
 	crashed     []string
+	// traces has what a search would find, by pod name. No search ends while searchHangs is set.
+	traces      map[string]pod.Trace
+	searchHangs bool
+	// afterJudge may be nil.
+	afterJudge func()
 }
 
 // inputs returns an image ID and a version of the ConfigMap conf.
@@ -42,7 +48,7 @@ func inputs(imageID, conf string) pod.Inputs {
 // firstInstall returns a node whose pods have just started from the template v1.
 func firstInstall(t *testing.T) *fakeNode {
 	t.Helper()
-	n := &fakeNode{t: t, Input: revision.Input{
+	n := &fakeNode{t: t, traces: map[string]pod.Trace{}, Input: revision.Input{
 		Desired: revision.Desired{Template: "v1", Values: inputs("", "1")}, Deadline: deadline,
 		Now: pod.Timestamp{Wall: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 	}}
@@ -71,7 +77,7 @@ func settledNode(t *testing.T) *fakeNode {
 	return n
 }
 
-// judge keeps only the stored fields of the history, as a restart of the agent does.
+// judge keeps only the stored fields of the release state, as a restart of the agent does.
 func (n *fakeNode) judge() {
 	for i := range n.Pods {
 		p := &n.Pods[i]
@@ -81,17 +87,43 @@ func (n *fakeNode) judge() {
 			p.InspectedAt = n.Now
 		}
 	}
-	before := n.encode(n.history)
+	before := n.encode(n.state)
 	n.requeue = minready.Requeue{}
-	result := revision.Judge(n.history, n.Input, &n.requeue)
-	require.Equal(n.t, before, n.encode(n.history), "Judge does not modify its argument")
-	n.history = revision.History{}
-	require.NoError(n.t, json.Unmarshal([]byte(n.encode(result.History)), &n.history))
-	n.history.SinceFailure, n.history.Repair = result.SinceFailure, result.Repair // only messages read them
+	result := revision.Judge(n.state, n.Input, &n.requeue)
+	require.Equal(n.t, before, n.encode(n.state), "Judge does not modify its argument")
+	n.state = revision.ReleaseState{}
+	require.NoError(n.t, json.Unmarshal([]byte(n.encode(result.ReleaseState)), &n.state))
+	n.state.SinceFailure, n.state.Repair = result.SinceFailure, result.Repair // only messages read them
+	if n.afterJudge != nil {
+		n.afterJudge()
+	}
+	if n.answerHalts() {
+		n.judge()
+	}
 }
 
-func (n *fakeNode) encode(h revision.History) string {
-	text, err := json.Marshal(h)
+// answerHalts does what the workers would do, and reports whether an answer has changed.
+func (n *fakeNode) answerHalts() (changed bool) {
+	for i := range n.Pods {
+		p := &n.Pods[i]
+		halts := n.directives(p).Halts
+		for _, list := range [][]revision.Container{p.Containers, p.Sidecars} {
+			for k := range list {
+				c, trace, hasNoTrace := &list[k], pod.Trace{}, false
+				if !n.searchHangs && slices.ContainsFunc(halts, func(h pod.Halt) bool { return h.Container == c.NameInPod }) {
+					trace = n.traces[p.Key.Name]
+					hasNoTrace = !trace.Exists()
+				}
+				changed = changed || c.Trace != trace || c.HasNoTrace != hasNoTrace
+				c.Trace, c.HasNoTrace = trace, hasNoTrace
+			}
+		}
+	}
+	return changed
+}
+
+func (n *fakeNode) encode(rs revision.ReleaseState) string {
+	text, err := json.Marshal(rs)
 	require.NoError(n.t, err)
 	return string(text)
 }
@@ -110,6 +142,9 @@ func (n *fakeNode) reboot() {
 
 func (n *fakeNode) start(p *revision.Pod, template string, in pod.Inputs) {
 	n.attempts++
+	if in.ImageID != p.Containers[0].ImageID { // the worker watches each image anew
+		delete(n.traces, p.Key.Name)
+	}
 	p.Template, p.ReadySince = template, pod.Timestamp{}
 	p.Containers[0] = revision.Container{
 		Name: "main", NameInPod: "main", ID: fmt.Sprint("c", n.attempts), Started: true, RunningSince: n.Now.Wall,
@@ -134,13 +169,11 @@ func (n *fakeNode) serve(p *revision.Pod) {
 // restore starts pod a from v1 again.
 func (n *fakeNode) restore() { n.start(n.a, "v1", inputs("v1", "1")) }
 
-// crash and finish make the container of pod a exit a number of times, with 1 and with 0.
-func (n *fakeNode) crash(times int)  { n.exit(times, false) }
-func (n *fakeNode) finish(times int) { n.exit(times, true) }
+// crash makes the container of pod a exit with code 1 a number of times.
+func (n *fakeNode) crash(times int) { n.exit(n.a, &n.a.Containers[0], times, false) }
 
-func (n *fakeNode) exit(times int, clean bool) {
-	c := &n.a.Containers[0]
-	n.a.ReadySince, c.Ready, c.RunningSince = pod.Timestamp{}, false, time.Time{}
+func (n *fakeNode) exit(p *revision.Pod, c *revision.Container, times int, clean bool) {
+	p.ReadySince, c.Ready, c.RunningSince = pod.Timestamp{}, false, time.Time{}
 	for range times {
 		n.attempts++
 		crash := revision.Crash{ContainerID: c.ID, Attempt: n.attempts, At: n.Now, Clean: clean, Reason: "some code"}
@@ -151,20 +184,20 @@ func (n *fakeNode) exit(times int, clean bool) {
 
 // outcome returns the event of the failure, if any, and the template that pod a starts from.
 func (n *fakeNode) outcome() string {
-	return strings.TrimSpace(n.history.Report(revision.Manifest{}).EventReason + " " + n.nextTemplate())
+	return strings.TrimSpace(n.state.Report(revision.Manifest{}).EventReason + " " + n.nextTemplate())
 }
 
 func (n *fakeNode) nextTemplate() string {
-	if n.history.ActionFor("a", "", revision.Reached).From == revision.UseGood {
-		return n.history.LastGood().Template
+	if n.state.ActionFor("a", "", revision.Reached).From == revision.UseGood {
+		return n.state.LastGood().Template
 	}
 	return n.Desired.Template
 }
 
-func (n *fakeNode) pins(p *revision.Pod) pod.Pins {
+func (n *fakeNode) directives(p *revision.Pod) pod.Directives {
 	progress := revision.Pending
 	if p.Reached {
 		progress = revision.Reached
 	}
-	return n.history.ActionFor(p.Key.Name, p.Template, progress).Pins
+	return n.state.ActionFor(p.Key.Name, p.Template, progress).Directives
 }

@@ -29,8 +29,13 @@ type Revision struct {
 	// programs may have reloaded those files. During a release, the containers that still run this revision keep seeing these
 	// versions.
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
-	// MigratedIn names the pods in which a later revision may have migrated data.
-	MigratedIn []string `json:"migratedIn,omitempty"`
+	// MigratedIn names the pods whose data is in doubt, because a later image may have migrated it; see traces.go. Guards has what a
+	// proof needs to know about them. Trace is set once no proof is possible.
+	MigratedIn []string  `json:"migratedIn,omitempty"`
+	Guards     []guard   `json:"guards,omitempty"`
+	Trace      pod.Trace `json:"trace,omitzero"`
+	// HookRelease is the last [Hooks.Release] with which the revision has served. The hooks up to that release are no trace.
+	HookRelease int `json:"hookRelease,omitempty"`
 	// LaterImageRan means that a later image may have run on the data, however briefly, and that no pod has been available with this
 	// revision since. A copy then does not hold this revision's data, and is never restored.
 	LaterImageRan bool `json:"laterImageRan,omitempty"`
@@ -63,41 +68,41 @@ func (r Revision) isSameAs(other Revision) bool {
 }
 
 // LastGood returns the good revision, to which the pods go back after a failure. Its Template is "" if there is no good revision.
-func (h *History) LastGood() Revision {
-	if len(h.Good) == 0 {
+func (rs *ReleaseState) LastGood() Revision {
+	if len(rs.Good) == 0 {
 		return Revision{}
 	}
-	return h.Good[len(h.Good)-1]
+	return rs.Good[len(rs.Good)-1]
 }
 
 // Proven returns the revisions with which a pod has been available: the good revisions and the candidate, oldest first.
-func (h *History) Proven() []Revision {
-	if h.Candidate == nil {
-		return h.Good
+func (rs *ReleaseState) Proven() []Revision {
+	if rs.Candidate == nil {
+		return rs.Good
 	}
-	return append(slices.Clip(h.Good), *h.Candidate)
+	return append(slices.Clip(rs.Good), *rs.Candidate)
 }
 
 // Newest returns the candidate, or else the good revision. Its Template is "" if there is neither.
-func (h *History) Newest() Revision {
-	if h.Candidate == nil {
-		return h.LastGood()
+func (rs *ReleaseState) Newest() Revision {
+	if rs.Candidate == nil {
+		return rs.LastGood()
 	}
-	return *h.Candidate
+	return *rs.Candidate
 }
 
 // IsGood reports whether a good revision has the given template.
-func (h *History) IsGood(template string) bool { return h.find(template) >= 0 }
+func (rs *ReleaseState) IsGood(template string) bool { return rs.find(template) >= 0 }
 
 // IsProven reports whether a good revision or the candidate has the given template.
-func (h *History) IsProven(template string) bool {
-	return h.IsGood(template) || (h.Candidate != nil && h.Candidate.Template == template)
+func (rs *ReleaseState) IsProven(template string) bool {
+	return rs.IsGood(template) || (rs.Candidate != nil && rs.Candidate.Template == template)
 }
 
 // find returns the index of the newest good revision of a template, or -1.
-func (h *History) find(template string) int {
-	for i := range slices.Backward(h.Good) {
-		if h.Good[i].Template == template {
+func (rs *ReleaseState) find(template string) int {
+	for i := range slices.Backward(rs.Good) {
+		if rs.Good[i].Template == template {
 			return i
 		}
 	}
@@ -106,33 +111,34 @@ func (h *History) find(template string) int {
 
 // InputsOf returns the image and the values with which a container of a template has worked. They are zero if no good revision has
 // that template.
-func (h *History) InputsOf(template, container string) pod.Inputs {
-	if i := h.find(template); i >= 0 {
-		return h.Good[i].Containers[container].Inputs
+func (rs *ReleaseState) InputsOf(template, container string) pod.Inputs {
+	if i := rs.find(template); i >= 0 {
+		return rs.Good[i].Containers[container].Inputs
 	}
 	return pod.Inputs{}
 }
 
 // RunsGood reports whether a pod runs one of the revisions in Good, which need not be the last entry.
-func (h *History) RunsGood(p *Pod) bool {
-	i := h.find(p.Template)
-	return i >= 0 && h.runs(p, h.Good[i])
+func (rs *ReleaseState) RunsGood(p *Pod) bool {
+	i := rs.find(p.Template)
+	return i >= 0 && rs.runs(p, rs.Good[i])
 }
 
 // runs reports whether a pod has the template, the SidecarSets, the images and the values of a revision.
-func (h *History) runs(p *Pod, r Revision) bool {
+func (rs *ReleaseState) runs(p *Pod, r Revision) bool {
 	return p.Template == r.Template && r.Sets.Covers(p.Sets) && !slices.ContainsFunc(p.Containers, func(c Container) bool {
 		start := r.Containers[c.Name]
 		// A container that was pinned to the revision counts as running it. It can differ only if the stored image or values were
 		// lost.
 		pinned := c.PinHash != "" && c.PinHash == start.Hash()
-		return c.differs(start) && !pinned && !slices.Contains(h.StartedEarlier, c.ID)
+		return c.differs(start) && !pinned && !slices.Contains(rs.StartedEarlier, c.ID)
 	})
 }
 
 // recordCandidate stores the revision of the first unproven pod that is available.
 func (j *judge) recordCandidate() {
 	j.Candidate = new(j.revisionOf(j.pods(func(p *Pod) bool { return j.isUnproven(p) && j.isAvailable(p) })[0]))
+	j.Candidate.HookRelease = j.in.Hooks.Release
 	j.markStartedEarlier(*j.Candidate)
 	// A first install has nothing to return to, so it needs no trial, and becomes the good revision at once.
 	if len(j.Good) == 0 {
@@ -301,20 +307,20 @@ func (r Revision) withMountedFiles() Revision {
 	return r
 }
 
-// WithAlias returns the history in which the template alias takes the place of the template good. The two templates must differ
+// WithAlias returns the release state in which the template alias takes the place of the template good. The two templates must differ
 // only in fields that restart no container, such as labels, so that alias needs no trial.
-func (h *History) WithAlias(good, alias string) History {
-	out := h.clone()
-	original := h.Good[h.find(good)]
-	out.Good[h.find(good)].Template = alias
+func (rs *ReleaseState) WithAlias(good, alias string) ReleaseState {
+	out := rs.clone()
+	original := rs.Good[rs.find(good)]
+	out.Good[rs.find(good)].Template = alias
 	out.Good = slices.Insert(out.Good, 0, original) // pods still have the original template
 	return out
 }
 
-// Inherit returns the first history of a SidecarSet in a workload, from the set's history in another workload. ConfigMaps are not
-// shared between namespaces, so a workload in another namespace inherits only the images.
-func (h *History) Inherit(sameNamespace bool) (out History) {
-	for _, good := range h.Proven() {
+// Inherit returns the first release state of a SidecarSet in a workload, from the set's release state in another workload. ConfigMaps are
+// not shared between namespaces, so a workload in another namespace inherits only the images.
+func (rs *ReleaseState) Inherit(sameNamespace bool) (out ReleaseState) {
+	for _, good := range rs.Proven() {
 		containers := maps.Clone(good.Containers)
 		for name, start := range containers {
 			start.ConfigHash = ""

@@ -25,8 +25,10 @@ type Input struct {
 	OnFailure string
 	// Deadline is how long a revision may take to become available. Zero means no limit, as for a paused workload.
 	Deadline time.Duration
-	// SharesData means that all pods have the same volumes. If one pod has migrated its data, no pod may then go back.
-	SharesData bool
+	// IsExclusive means that the manifest asks for one version at a time, as a StatefulSet and the strategy Recreate do. The older
+	// version may then be unable to use an outside database that the newer version has changed.
+	IsExclusive bool
+	Hooks       Hooks
 	// Neighbours describes the other workloads in the manifest file of a pod. It may be nil.
 	Neighbours func(of types.NamespacedName) Neighbours
 	// SetVersion returns a value that changes with every edit of the named SidecarSet. It may be nil.
@@ -36,6 +38,17 @@ type Input struct {
 	RepairSince func(template string) pod.Repair
 
 	Now pod.Timestamp
+}
+
+// Hooks describes the upgrade hooks in the manifest of a workload. Its numbers are those of the application's releases.
+type Hooks struct {
+	// Release is the latest release that has such a hook.
+	Release int
+	// Started names a hook that has started for the release StartedFor. No hook has started for a later release.
+	Started    string
+	StartedFor int
+	// PostStartedFor is the latest release for which a post-upgrade hook has started.
+	PostStartedFor int
 }
 
 // Neighbours describes the pods of the other workloads in the same manifest file. A pod may depend on them, as a server depends on
@@ -131,9 +144,9 @@ type Container struct {
 	Init bool
 	// HasData means that the container can write to a volume that outlasts the pod: a claim, a hostPath or NFS, but not an emptyDir.
 	HasData bool
-	// MayHaveCompleted means that this init container has completed in the current or an earlier sandbox, or that a reboot has hidden
-	// how it ended.
-	MayHaveCompleted bool
+	// Trace and HasNoTrace are the worker's answer to a [pod.Halt]. Both are zero while there is no answer.
+	Trace      pod.Trace
+	HasNoTrace bool
 	// Started means that an instance has run in the pod's current sandbox, or in a sandbox that a failed start in place has ended.
 	Started bool
 	// Pulling means that the first instance waits for its image.

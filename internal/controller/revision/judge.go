@@ -10,20 +10,24 @@ import (
 
 // Result is the result of [Judge].
 type Result struct {
-	History
+	ReleaseState
 	// Failed means that the release has failed, or has been postponed, in this call.
 	Failed bool
+	// Evidence is set in the call that finds a failure. That is before Failed if a proof comes first, which stops the container.
+	Evidence Evidence
 	// Resumed means that a rollout begins after a failure: a retry, another trial, or a new release.
 	Resumed bool
 }
 
 // judge holds the state of one call of Judge.
 type judge struct {
-	History
+	ReleaseState
 	in      Input
 	requeue *minready.Requeue
 	// cause is the failure that this call has found, if any.
 	cause *Failure
+	// evidence is [Result.Evidence].
+	evidence Evidence
 	// newStart means that this call has begun a trial because a container started from a new build or from edited values.
 	newStart bool
 }
@@ -32,26 +36,28 @@ type judge struct {
 // NoRollback, becomes available and settles.
 const maxTransitions = 5
 
-// Judge applies what has happened to the pods and the manifests to a history, and returns the new history. It adds to requeue the
-// times at which it must be called again. The package comment has an example.
-func Judge(h History, in Input, requeue *minready.Requeue) Result {
-	j := judge{History: h.Declare(in.Desired, in.Now), in: in, requeue: requeue}
+// Judge applies what has happened to the pods and the manifests to a release state, and returns the new release state. It adds to requeue
+// the times at which it must be called again. The package comment has an example.
+func Judge(rs ReleaseState, in Input, requeue *minready.Requeue) Result {
+	j := judge{ReleaseState: rs.Declare(in.Desired, in.Now), in: in, requeue: requeue}
 	j.AwaitsHook = in.AwaitsHook
 	// Decide nothing until all pods have been inspected, because a pod may have become available while the agent was down.
 	if !slices.ContainsFunc(in.Pods, func(p Pod) bool { return p.Unobserved }) {
 		j.run()
 	}
 	j.Repair = j.findRepair()
-	leftGoodRevision := h.StartsFromGood() && !j.StartsFromGood()
-	resumed := h.Failure != nil && (j.Since != h.Since || leftGoodRevision)
-	return Result{History: j.History, Failed: j.cause != nil && j.Failure != nil, Resumed: resumed}
+	leftGoodRevision := rs.StartsFromGood() && !j.StartsFromGood()
+	resumed := rs.Failure != nil && (j.Since != rs.Since || leftGoodRevision)
+	return Result{ReleaseState: j.ReleaseState, Failed: j.cause != nil && j.Failure != nil, Evidence: j.evidence, Resumed: resumed}
 }
 
 func (j *judge) run() {
 	// A reboot keeps the state, the retries and the crashes counted so far, but starts all timers again, because the downtime of
 	// the node says nothing about a revision.
 	if j.State != Settled && j.Observed.Since.BootID != j.in.Now.BootID {
-		j.Observed = observation{Since: j.in.Now, MinDuration: j.Observed.MinDuration, Crashes: j.Observed.Crashes}
+		j.Observed = observation{
+			Since: j.in.Now, MinDuration: j.Observed.MinDuration, Crashes: j.Observed.Crashes, Unreported: j.Observed.Unreported,
+		}
 	}
 	if j.in.Withdrawn {
 		j.Candidate, j.Observed.AvailableSince = nil, pod.Timestamp{}
@@ -59,13 +65,13 @@ func (j *judge) run() {
 	j.updateGood()
 	j.trackWithdrawal()
 	for range maxTransitions {
-		j.trackMigrations()
+		j.trackDoubts()
 		j.markStartedBeforeRollout()
 		if !j.apply(j.nextEvent()) {
 			break
 		}
 	}
-	if j.in.Withdrawn { // a timer that began again in each call would change the history, which causes the next call
+	if j.in.Withdrawn { // a timer that began again in each call would change the release state, which causes the next call
 		j.Observed.AvailableSince = pod.Timestamp{}
 	}
 	j.dropUnusedRevisions()
@@ -103,7 +109,10 @@ func (j *judge) apply(e event) bool {
 	if t.next != j.State || e == newRelease {
 		j.StateSince, j.Observed = j.in.Now.Wall, observation{Since: j.in.Now}
 	}
-	j.State = t.next
+	j.State, j.Observed.Unreported, j.Observed.FailedSince = t.next, nil, pod.Timestamp{}
+	if !j.StartsFromGood() {
+		j.Halted = nil
+	}
 	for _, s := range t.steps {
 		j.do(s, ended)
 	}
@@ -114,9 +123,7 @@ func (j *judge) apply(e event) bool {
 func (j *judge) do(s step, ended observation) {
 	switch s {
 	case beginRelease:
-		if j.Candidate != nil && j.hasCrashedLate(*j.Candidate) {
-			j.Candidate = nil
-		}
+		j.dropFailedCandidate(ended.Unreported)
 		j.promoteCandidate()
 		j.forgetOldCopy()
 		j.Since, j.Failure, j.Release, j.Outdated = j.in.Now, nil, release{}, nil
@@ -130,16 +137,12 @@ func (j *judge) do(s step, ended observation) {
 		}
 		j.endTrialOfCopies()
 		j.promoteCandidate()
-		// Once a release has settled, its data is as it should be. This also holds after the user has reverted to the good
-		// template.
-		j.Good[len(j.Good)-1].MigratedIn = nil
+		j.Good[len(j.Good)-1].endDoubtsAfterRevert()
 		j.Failure, j.CrashedLate, j.Release, j.Observed = nil, nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)
 	case refuse:
-		j.Copy.RefusesRelease = false
-		// If the good revision fails too, the release returns without a copy, which only a long outage justifies.
-		j.Release.WasRefused, j.Release.Retries, j.Release.TrialIsCostly = true, maxRetries, true
+		j.refuseRelease()
 	case countRetry:
 		j.Release.Retries++
 		j.Release.KeptAfterFailure = false

@@ -7,7 +7,8 @@ import (
 )
 
 // This file decides when the copies of a claim are removed. A trial proves little, so one copy outlasts it: the newest copy that was
-// not made for a correction. It is called the spare copy, and gives way when the disk needs its room.
+// not made for a correction. It is called the spare copy, and gives way when the next copy needs its room. Disk pressure may
+// erase every copy that is no longer restorable.
 
 // keptCopy is a copy that may be on disk.
 type keptCopy struct {
@@ -18,29 +19,29 @@ type keptCopy struct {
 	OnTrial bool `json:"onTrial,omitempty"`
 	// ForCorrection means that the copy holds what an earlier release has left, which has failed or has been replaced in its trial.
 	ForCorrection bool `json:"forCorrection,omitempty"`
-	// Spare means that the copy has outlasted a trial, and may be erased if its room is needed. Obsolete means that it is being removed.
+	// Spare means that the copy has outlasted a trial, and may be erased for the next copy. Obsolete means that it is being removed.
 	Spare    bool `json:"spare,omitempty"`
 	Obsolete bool `json:"obsolete,omitempty"`
 }
 
-func (h *History) keep(c keptCopy) {
-	h.KeptCopies = append(h.KeptCopies[max(0, len(h.KeptCopies)-maxKeptCopies+1):], c)
+func (rs *ReleaseState) keep(c keptCopy) {
+	rs.KeptCopies = append(rs.KeptCopies[max(0, len(rs.KeptCopies)-maxKeptCopies+1):], c)
 }
 
 // findKept returns the index of the named copy in KeptCopies, or -1.
-func (h *History) findKept(name string) int {
-	return slices.IndexFunc(h.KeptCopies, func(k keptCopy) bool { return k.Name == name })
+func (rs *ReleaseState) findKept(name string) int {
+	return slices.IndexFunc(rs.KeptCopies, func(k keptCopy) bool { return k.Name == name })
 }
 
-func (h *History) forgetKept(name string) {
-	h.KeptCopies = slices.DeleteFunc(h.KeptCopies, func(k keptCopy) bool { return k.Name == name })
+func (rs *ReleaseState) forgetKept(name string) {
+	rs.KeptCopies = slices.DeleteFunc(rs.KeptCopies, func(k keptCopy) bool { return k.Name == name })
 }
 
 // isCorrection reports whether a new copy of a claim would be made for a correction. A release may be ready although it has damaged the
 // data. Its correction then makes it the good revision, but the copy from before both releases is the copy that must stay.
-func (h *History) isCorrection(claim string) bool {
+func (rs *ReleaseState) isCorrection(claim string) bool {
 	isOnTrial := func(k keptCopy) bool { return k.Claim == claim && k.OnTrial && !k.Unfinished }
-	return h.laterImageRan() || slices.ContainsFunc(h.KeptCopies, isOnTrial)
+	return rs.laterImageRan() || slices.ContainsFunc(rs.KeptCopies, isOnTrial)
 }
 
 // endTrialOfCopies runs when a release settles, and when the good revision has served for as long as a trial after a rollback.
@@ -51,8 +52,8 @@ func (j *judge) endTrialOfCopies() {
 }
 
 // findLastingCopy returns the index of the copy that outlasts the next trial, or -1.
-func (h *History) findLastingCopy() int {
-	for i, kept := range slices.Backward(h.KeptCopies) {
+func (rs *ReleaseState) findLastingCopy() int {
+	for i, kept := range slices.Backward(rs.KeptCopies) {
 		if !kept.Unfinished && !kept.ForCorrection && !kept.Obsolete {
 			return i
 		}
@@ -80,27 +81,74 @@ func (j *judge) markObsoleteCopies() {
 	}
 }
 
-// SpareCopy returns the copy that may be erased if its room is needed.
-func (h *History) SpareCopy() (spare ClaimCopy, found bool) {
-	i := slices.IndexFunc(h.KeptCopies, func(k keptCopy) bool { return k.Spare })
+// SpareCopy returns the copy that may be erased if the next copy needs its room.
+func (rs *ReleaseState) SpareCopy() (spare ClaimCopy, found bool) {
+	i := slices.IndexFunc(rs.KeptCopies, func(k keptCopy) bool { return k.Spare })
 	if i < 0 {
 		return spare, false
 	}
-	return ClaimCopy{copyRef: h.KeptCopies[i].copyRef}, true
+	return ClaimCopy{copyRef: rs.KeptCopies[i].copyRef}, true
 }
 
-// ProtectSpareCopy returns the history in which no copy is erased for its room until the next release has passed.
-func (h *History) ProtectSpareCopy() History {
-	out := h.clone()
+// ProtectSpareCopy returns the release state in which no copy is erased for the next copy until the next release has passed.
+func (rs *ReleaseState) ProtectSpareCopy() ReleaseState {
+	out := rs.clone()
 	for i := range out.KeptCopies {
 		out.KeptCopies[i].Spare = false
 	}
 	return out
 }
 
+// ErasableCopy is a copy that no rollback restores.
+type ErasableCopy struct {
+	Name  string
+	Value CopyValue
+}
+
+// CopyValue orders copies by what the user loses with them, the smallest loss first.
+type CopyValue int
+
+const (
+	// leftoverCopy is unfinished, or is being removed anyway.
+	leftoverCopy CopyValue = iota
+	// spareCopy holds the data from before a release that has passed its trial.
+	spareCopy
+	// correctionCopy holds what a release has left that has not passed its trial.
+	correctionCopy
+	// recentCopy is the way back from a release that may still fail, or has failed.
+	recentCopy
+	// wantedCopy holds the data for images to which the user has returned.
+	wantedCopy
+)
+
+// ErasableCopies returns the copies that disk pressure may erase. KeptCopies has neither displaced data nor the copy of a failed
+// restore, because FinishTask forgets a copy when its restore ends.
+func (rs *ReleaseState) ErasableCopies() (copies []ErasableCopy) {
+	for _, kept := range rs.KeptCopies {
+		if !rs.Copy.IsActive() || kept.Name != rs.Copy.Name {
+			copies = append(copies, ErasableCopy{Name: kept.Name, Value: rs.valueOf(kept)})
+		}
+	}
+	return copies
+}
+
+func (rs *ReleaseState) valueOf(kept keptCopy) CopyValue {
+	switch c := (ClaimCopy{copyRef: kept.copyRef}); {
+	case kept.Unfinished, kept.Obsolete:
+		return leftoverCopy
+	case kept.Spare:
+		return spareCopy
+	case kept.ForCorrection:
+		return correctionCopy
+	case c.Suits(rs.CopiedFor.Images):
+		return wantedCopy
+	}
+	return recentCopy
+}
+
 // Removals returns the tasks that remove the obsolete copies.
-func (h *History) Removals(namespace string) (tasks []claims.Task) {
-	for _, kept := range h.KeptCopies {
+func (rs *ReleaseState) Removals(namespace string) (tasks []claims.Task) {
+	for _, kept := range rs.KeptCopies {
 		if kept.Obsolete {
 			tasks = append(tasks, kept.task(claims.RemoveCopy, namespace))
 		}
@@ -108,16 +156,16 @@ func (h *History) Removals(namespace string) (tasks []claims.Task) {
 	return tasks
 }
 
-// ForgetDirectory returns the history without a copy or displaced data that has been erased, and reports whether it had either.
-func (h *History) ForgetDirectory(name string) (out History, changed bool) {
-	isLatest := h.Copy.IsAt(name) && !h.Copy.IsActive()
-	if !isLatest && h.findKept(name) < 0 {
-		return *h, false
+// ForgetDirectory returns the release state without a copy or displaced data that has been erased, and reports whether it had either.
+func (rs *ReleaseState) ForgetDirectory(name string) (out ReleaseState, changed bool) {
+	isLatest := rs.Copy.IsAt(name) && !rs.Copy.IsActive()
+	if !isLatest && rs.findKept(name) < 0 {
+		return *rs, false
 	}
-	out = h.clone()
+	out = rs.clone()
 	out.forgetKept(name)
 	if isLatest {
-		out.Copy = ClaimCopy{}
+		out.Copy.forget()
 	}
 	return out, true
 }

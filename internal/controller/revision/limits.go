@@ -51,9 +51,9 @@ const (
 )
 
 const (
-	// migrationTime is how long a container with a changed image must run in one go to have possibly migrated its data. Readiness
-	// says nothing about that, because databases migrate before they are ready.
-	migrationTime = 10 * time.Second
+	// maxProofTime is how long the report of a failure waits for the proof that allows a rollback. It covers two searches and an
+	// ordinary grace period. A later proof still sends the pods back.
+	maxProofTime = 3 * time.Minute
 	// reloadTime is how long edited files must have been mounted in running containers for the files to count as reloaded. They
 	// are then recorded in [Revision.Mounted].
 	reloadTime = 30 * time.Second

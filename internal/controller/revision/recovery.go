@@ -11,15 +11,17 @@ import (
 // So such a release fails again at the first crash, and passes only after a trialPeriod without a crash.
 
 // isRecovering reports whether the release has failed, has been available since, and has yet to pass.
-func (h *History) isRecovering() bool { return h.Candidate != nil && h.Release.EarlierFailure != nil }
+func (rs *ReleaseState) isRecovering() bool {
+	return rs.Candidate != nil && rs.Release.EarlierFailure != nil
+}
 
 // RecoversFrom returns the failure of a release that was not rolled back, has been available since, and has yet to pass. It
 // returns nil for any other release.
-func (h *History) RecoversFrom() *apps.RevisionFailure {
-	if !h.isRecovering() || !h.Release.KeptAfterFailure {
+func (rs *ReleaseState) RecoversFrom() *apps.RevisionFailure {
+	if !rs.isRecovering() || !rs.Release.KeptAfterFailure {
 		return nil
 	}
-	return &h.Release.EarlierFailure.RevisionFailure
+	return &rs.Release.EarlierFailure.RevisionFailure
 }
 
 // endFailure stops reporting the failure of a release that has become available, and keeps it until the release passes.
@@ -59,9 +61,24 @@ func (j *judge) rememberLateCrash() {
 	}
 }
 
+// dropFailedCandidate keeps a new release from making a candidate good that has failed. unreported is a failure that was still
+// waiting for its proof, or nil.
+func (j *judge) dropFailedCandidate(unreported *Failure) {
+	switch {
+	case j.Candidate == nil:
+	case j.hasCrashedLate(*j.Candidate):
+		j.Candidate = nil
+	case unreported != nil && !unreported.Waiting:
+		if !unreported.Overdue {
+			j.CrashedLate = append(j.CrashedLate, *j.Candidate)
+		}
+		j.Candidate = nil
+	}
+}
+
 // hasCrashedLate reports whether a revision is in CrashedLate.
-func (h *History) hasCrashedLate(r Revision) bool {
-	return slices.ContainsFunc(h.CrashedLate, r.isSameAs)
+func (rs *ReleaseState) hasCrashedLate(r Revision) bool {
+	return slices.ContainsFunc(rs.CrashedLate, r.isSameAs)
 }
 
 // hasProvenItself reports whether a pod has worked for long enough for its revision to become good without a trial.

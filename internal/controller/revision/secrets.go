@@ -28,21 +28,21 @@ type SecretsEdit struct {
 
 // SecretsEditsOfFailure returns the edits that the failed container and the init containers of its pod have got. An edit is no longer
 // listed once the good revision has worked with it too.
-func (h *History) SecretsEditsOfFailure() []SecretsEdit {
-	if h.Failure == nil {
+func (rs *ReleaseState) SecretsEditsOfFailure() []SecretsEdit {
+	if rs.Failure == nil {
 		return nil
 	}
-	return h.secretsEdits(h.Failure.SecretsHashes)
+	return rs.secretsEdits(rs.Failure.SecretsHashes)
 }
 
 // SecretsEditsOfUnready returns the edits that the unready containers and the init containers of a pod have got.
-func (h *History) SecretsEditsOfUnready(containers []Container) []SecretsEdit {
-	return h.secretsEdits(secretsHashes(containers, func(c Container) bool { return !c.Ready }))
+func (rs *ReleaseState) SecretsEditsOfUnready(containers []Container) []SecretsEdit {
+	return rs.secretsEdits(secretsHashes(containers, func(c Container) bool { return !c.Ready }))
 }
 
-func (h *History) secretsEdits(hashes map[string]string) (edits []SecretsEdit) {
+func (rs *ReleaseState) secretsEdits(hashes map[string]string) (edits []SecretsEdit) {
 	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		if proven := h.LastGood().Secrets[name]; !pod.SameHash(proven.Hash, hashes[name]) {
+		if proven := rs.LastGood().Secrets[name]; !pod.SameHash(proven.Hash, hashes[name]) {
 			edits = append(edits, SecretsEdit{Container: name, After: proven.ReadAt})
 		}
 	}

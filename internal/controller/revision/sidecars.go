@@ -66,9 +66,9 @@ func without(all, unwanted []string) (out []string) {
 }
 
 // RequiredSidecarSets returns the sets that a rollback may inject.
-func (h *History) RequiredSidecarSets() sets.Set[string] {
+func (rs *ReleaseState) RequiredSidecarSets() sets.Set[string] {
 	out := sets.New[string]()
-	for _, good := range h.Proven() {
+	for _, good := range rs.Proven() {
 		if good.Sets != nil {
 			out.Insert(good.Sets.InAll...)
 		}
@@ -109,11 +109,11 @@ func (f *Failure) addSetVersion(name, version string) {
 
 // HasEditedSet reports whether a SidecarSet that took part in the failure has been edited since. version returns the current
 // version of a set, and may be nil.
-func (h *History) HasEditedSet(version func(name string) string) bool {
-	if h.Failure == nil || version == nil {
+func (rs *ReleaseState) HasEditedSet(version func(name string) string) bool {
+	if rs.Failure == nil || version == nil {
 		return false
 	}
-	for name, failed := range h.Failure.SetVersions {
+	for name, failed := range rs.Failure.SetVersions {
 		if version(name) != failed {
 			return true
 		}

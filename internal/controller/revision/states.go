@@ -4,7 +4,7 @@ package revision
 // a test compares the table in docs/rollback-rules.md with [transitions].
 type State string
 
-// The states. [History.ActionFor] decides what each pod starts from. As a rule, that is the good revision in Restored and
+// The states. [ReleaseState.ActionFor] decides what each pod starts from. As a rule, that is the good revision in Restored and
 // Postponed, and otherwise the desired revision once the rollout has reached the pod.
 const (
 	// Settled means that no release is on trial. A crash of the good revision causes no rollback.
@@ -54,12 +54,12 @@ const (
 	postponementEnded            event = "the waiting time is over"
 )
 
-// step is a change to the history that comes with a transition. judge.do carries it out.
+// step is a change to the release state that comes with a transition. judge.do carries it out.
 type step int
 
 const (
 	// beginRelease forgets the failure and the retries of the previous release. If a pod has been available with the previous
-	// release, and that release has not failed since, it becomes the good revision; see [History.CrashedLate].
+	// release, and that release has not failed since, it becomes the good revision; see [ReleaseState.CrashedLate].
 	beginRelease step = iota
 	// recordCandidate stores what the available pod runs as the candidate, and ends the failure.
 	recordCandidate
@@ -135,4 +135,4 @@ func transitions() map[stateAndEvent]transition {
 }
 
 // StartsFromGood reports whether the pods start from the good revision instead of the desired revision.
-func (h *History) StartsFromGood() bool { return h.State == Restored || h.State == Postponed }
+func (rs *ReleaseState) StartsFromGood() bool { return rs.State == Restored || rs.State == Postponed }

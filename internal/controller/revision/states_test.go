@@ -35,21 +35,19 @@ func TestGuideHasTheTransitionsOfTheCode(t *testing.T) {
 	require.ElementsMatch(t, implemented, documented)
 }
 
-// nodelet 0.1.0 knows five states by these names, and must be able to take over after a downgrade.
-func TestStatesAreStoredUnderTheirReleasedNames(t *testing.T) {
-	stored := map[State]string{Settled: "", Trial: "Trial", NoRollback: "Held", Restored: "Restored", Retry: "Retry", Postponed: "Restored"}
+func TestStoredStatesAreRead(t *testing.T) {
+	earlierNames := map[State]string{Settled: "", Trial: "Trial", NoRollback: "Held", Restored: "Restored", Retry: "Retry", Postponed: "Restored"}
 	for _, state := range allStates() {
-		h := History{State: state}
+		want := ReleaseState{State: state}
 		if state != Settled {
-			h.Failure = &Failure{Waiting: state == Postponed}
+			want.Failure = &Failure{Waiting: state == Postponed}
 		}
-		text, err := json.Marshal(h)
-		require.NoError(t, err)
-		var plain struct{ State string }
-		require.NoError(t, json.Unmarshal(text, &plain))
-		require.Equal(t, stored[state], plain.State)
-		var read History
-		require.NoError(t, json.Unmarshal(text, &read))
-		require.Equal(t, h, read)
+		for _, name := range []State{state, State(earlierNames[state])} {
+			text, err := json.Marshal(ReleaseState{State: name, Failure: want.Failure})
+			require.NoError(t, err)
+			var read ReleaseState
+			require.NoError(t, json.Unmarshal(text, &read))
+			require.Equal(t, want, read, "stored as %q", string(name))
+		}
 	}
 }

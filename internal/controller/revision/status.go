@@ -8,65 +8,71 @@ import (
 )
 
 // Status returns the state for users, with its beginning and with what happens next. onFailure is [Input.OnFailure].
-func (h *History) Status(onFailure string, m Manifest) apps.RollbackStatus {
-	since := h.StateSince
+func (rs *ReleaseState) Status(onFailure string, m Manifest) apps.RollbackStatus {
+	since := rs.StateSince
 	if since.IsZero() { // the beginning of the state, or a later boot
-		since = h.Observed.Since.Wall
+		since = rs.Observed.Since.Wall
 	}
 	status := apps.RollbackStatus{
-		State: h.State.String(), Since: since.UTC().Truncate(time.Second), Next: h.next(onFailure, m), Restart: m.Restart,
+		State: rs.State.String(), Since: since.UTC().Truncate(time.Second), Next: rs.next(onFailure, m), Restart: m.Restart,
 	}
-	if h.Published() == nil && h.Copy.Stage != "" {
-		status.ClaimCopy = h.Copy.Describe()
-		if h.State == Settled { // the manifests were reverted, but the data was not
-			status.ClaimCopy += h.Copy.adviceForNewerData()
+	if rs.Published() == nil && rs.Copy.Stage != "" {
+		status.ClaimCopy = rs.Copy.Describe()
+		if rs.State == Settled { // the manifests were reverted, but the data was not
+			status.ClaimCopy += rs.Copy.adviceForNewerData()
 		}
 		status.Next += "; " + status.ClaimCopy
 	}
 	return status
 }
 
-func (h *History) next(onFailure string, m Manifest) string {
+func (rs *ReleaseState) next(onFailure string, m Manifest) string {
 	switch {
-	case h.State == Settled:
+	case rs.State == Settled:
 		return "a trial begins with the next release, or when a container starts with a new build or an edited ConfigMap"
-	case len(h.Good) == 0:
+	case len(rs.Good) == 0:
 		return "no pod has been available yet, so there is no good revision to return to; the first available pod makes its revision good"
-	case h.State == Postponed && h.Desired.Values.Incomplete:
+	case rs.State == Postponed && rs.Desired.Values.Incomplete:
 		return "pods start from the last good revision until the missing ConfigMap, Secret or key is added"
-	case h.State == Postponed:
-		return "pods start from the last good revision; the next try comes at " + clockTime(h.Observed.Since.Add(h.waitingTime()))
-	case h.Published() != nil:
-		return h.Outlook(m).String()
-	case h.Failure != nil:
-		return h.whatPodsDoNext(m).String()
-	case h.AwaitsHook:
+	case rs.State == Postponed:
+		return "pods start from the last good revision; the next try comes at " + clockTime(rs.Observed.Since.Add(rs.waitingTime()))
+	case rs.Observed.Unreported != nil:
+		return rs.Observed.Unreported.Summary() + "; before a rollback, " + searchingText
+	case rs.Published() != nil:
+		return rs.Outlook(m).String()
+	case rs.Failure != nil:
+		return rs.whatPodsDoNext(m).String()
+	case rs.AwaitsHook && len(rs.Migrated) > 0:
+		return "pods keep the image that they have until the Helm hooks of the release have succeeded"
+	case rs.AwaitsHook:
 		return "pods keep the last good revision until the Helm hooks of the release have succeeded"
 	}
-	return h.howTrialPasses() + "; " + h.howTrialFails(onFailure)
+	return rs.howTrialPasses() + "; " + rs.howTrialFails(onFailure)
 }
 
-func (h *History) howTrialPasses() string {
+func (rs *ReleaseState) howTrialPasses() string {
 	text := fmt.Sprintf("the release becomes the good revision when all pods have it and it has served for %.0f min", trialPeriod.Minutes())
-	if h.isRecovering() {
+	if rs.isRecovering() {
 		text += " without a crash, because it has failed earlier"
 	}
-	if available := h.Observed.AvailableSince; !available.IsZero() {
+	if available := rs.Observed.AvailableSince; !available.IsZero() {
 		text += ", at " + clockTime(available.Add(trialPeriod)) + " at the earliest"
 	}
 	return text
 }
 
-func (h *History) howTrialFails(onFailure string) string {
+func (rs *ReleaseState) howTrialFails(onFailure string) string {
 	switch {
-	case h.RecoversFrom() != nil && len(h.Migrated) > 0:
-		return h.describeRiskToData() + ", so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
+	case rs.RecoversFrom() != nil && len(rs.Migrated) > 0:
+		return rs.describeRiskToData() + ", so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
 	case onFailure == apps.OnFailureHold:
 		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
-	case h.goodIsWithdrawn(onFailure):
+	case rs.goodIsWithdrawn(onFailure):
 		return "if it fails before, it is not rolled back, because " + withdrawnText
-	case len(h.Migrated) > 0, h.Repair.Exists() && onFailure != apps.OnFailureRollback:
-		return "if it fails before, it is not rolled back, because " + h.describeRiskToData()
+	case len(rs.Migrated) > 0 && rs.LastGood().Trace.Exists(), rs.Repair.Exists() && onFailure != apps.OnFailureRollback:
+		return "if it fails before, it is not rolled back, because " + rs.describeRiskToData()
+	case len(rs.Migrated) > 0:
+		return "if it fails before, the last good revision serves instead, unless the new image may have changed data"
 	}
 	return "if it fails before, the last good revision serves instead"
 }

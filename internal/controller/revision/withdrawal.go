@@ -9,8 +9,8 @@ import (
 // This file has the rules for a version that the user has withdrawn. The user may have repaired the data that this version had
 // damaged, so neither a retry nor a rollback may bring the version back.
 
-// trackRevert records whether the release that has just begun undoes the release before it. before is the history before the edit.
-func (j *judge) trackRevert(before *History) {
+// trackRevert records whether the release that has just begun undoes the release before it. before is the release state before the edit.
+func (j *judge) trackRevert(before *ReleaseState) {
 	j.Release.IsRevert = j.Desired.ID() == before.Replaced
 	if before.Failure == nil && before.IsProven(before.Desired.Template) {
 		j.Replaced = before.Desired.ID()
@@ -30,6 +30,6 @@ func (j *judge) trackWithdrawal() {
 }
 
 // goodIsWithdrawn reports whether a withdrawal of the good revision prevents a rollback.
-func (h *History) goodIsWithdrawn(onFailure string) bool {
-	return h.Release.GoodIsWithdrawn && onFailure != apps.OnFailureRollback
+func (rs *ReleaseState) goodIsWithdrawn(onFailure string) bool {
+	return rs.Release.GoodIsWithdrawn && onFailure != apps.OnFailureRollback
 }

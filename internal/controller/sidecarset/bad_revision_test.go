@@ -99,5 +99,5 @@ func TestUpgradePinsSidecarOfDeletedSet(t *testing.T) {
 	w.runUntilStable()
 	w.history[0].Groups, w.set = nil, nil
 	require.Zero(t, w.runUntilStable(), "nothing restarts")
-	require.Equal(t, "sha256:v1", w.history.RetainedPins(p.declared, p.sidecars[setName], w.revisions()).Containers["log"].ImageID)
+	require.Equal(t, "sha256:v1", w.history.RetainedDirectives(p.declared, p.sidecars[setName], w.revisions()).Containers["log"].ImageID)
 }

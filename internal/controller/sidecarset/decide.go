@@ -48,7 +48,7 @@ type Input struct {
 	// Neighbours describes the pods of the other workloads that are declared in the same file as a pod. Package revision does not
 	// count the pod's crashes while one of those pods is still starting.
 	Neighbours func(of types.NamespacedName) revision.Neighbours `json:"-"`
-	// GroupExists reports whether a group that has no pods now may get pods again. If so, the group's history is kept.
+	// GroupExists reports whether a group that has no pods now may get pods again. If so, the group's release state is kept.
 	GroupExists func(key string) bool `json:"-"`
 	// Spare returns how many more pods of a pod's workload may be taken down. limited is false if no limit applies to the given
 	// pod, because the pod is down already, has no workload, or its workload sets no limit.
@@ -63,13 +63,15 @@ type Decision struct {
 	// UsedHotUpgradeVersion means that Input.HotUpgradeVersion was assigned to a container.
 	UsedHotUpgradeVersion bool
 	minready.Requeue
-	// Groups holds the updated history of each group. The caller must store it in the latest revision.
+	// Groups holds the updated release state of each group. The caller must store it in the latest revision.
 	Groups Groups
 	// FailedGroups lists the groups in which this decision found that the latest revision has failed.
 	FailedGroups []string
-	Status       kruise.Status
-	PodStatuses  []PodUpdateStatus
-	Progress     Progress
+	// Evidence has each [revision.Result.Evidence] that exists, by group.
+	Evidence    map[string]revision.Evidence
+	Status      kruise.Status
+	PodStatuses []PodUpdateStatus
+	Progress    Progress
 }
 
 // Decide reconciles one set with all pods of the node. It decides whether the latest revision has failed, advances the updates

@@ -50,11 +50,11 @@ func WithFollowed(set *kruise.SidecarSet, state tags.State) *kruise.SidecarSet {
 
 // KnownBuilds returns the good and the failed builds of all groups.
 func (g Groups) KnownBuilds() tags.Known {
-	var histories []revision.History
+	var states []revision.ReleaseState
 	for _, key := range slices.Sorted(maps.Keys(g)) {
-		histories = append(histories, g[key])
+		states = append(states, g[key])
 	}
-	return tags.KnownOf(histories...)
+	return tags.KnownOf(states...)
 }
 
 // WithBuildsOf returns a declared set in which the image tags are replaced with the builds that the latest revision uses. If the

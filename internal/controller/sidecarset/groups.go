@@ -15,10 +15,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Groups holds a [revision.History] for each group of pods. A group is the pods of one workload, or the bare Pods of one
-// namespace. Each group has its own history because groups read different ConfigMaps, and because a sidecar that works beside
+// Groups holds a [revision.ReleaseState] for each group of pods. A group is the pods of one workload, or the bare Pods of one
+// namespace. Each group has its own release state because groups read different ConfigMaps, and because a sidecar that works beside
 // one application may break another application.
-type Groups map[string]revision.History
+type Groups map[string]revision.ReleaseState
 
 // GroupOf returns the key of a pod's group.
 func GroupOf(p *corev1.Pod) string { return p.Namespace + "/" + p.Annotations[pod.WorkloadAnnotation] }
@@ -32,13 +32,13 @@ func NamespaceOfGroup(key string) string {
 	return namespace
 }
 
-// historyFor returns the history of a pod's group. A new group inherits the good revisions of another group, preferably of a
+// releaseStateFor returns the release state of a pod's group. A new group inherits the good revisions of another group, preferably of a
 // group in the same namespace.
-func (g Groups) historyFor(p *corev1.Pod) revision.History {
+func (g Groups) releaseStateFor(p *corev1.Pod) revision.ReleaseState {
 	if own, exists := g[GroupOf(p)]; exists {
 		return own
 	}
-	var inherited revision.History
+	var inherited revision.ReleaseState
 	bestRank := 0
 	for _, key := range slices.Sorted(maps.Keys(g)) {
 		other := g[key]
@@ -54,9 +54,9 @@ func (g Groups) historyFor(p *corev1.Pod) revision.History {
 	return inherited
 }
 
-// progress returns Reached if the rollout may give the latest revision to the group with the history own, and otherwise Pending.
+// progress returns Reached if the rollout may give the latest revision to the group with the release state own, and otherwise Pending.
 // A template that has failed in one group is not tried in a group that has not tried it yet.
-func (g Groups) progress(own *revision.History, latest string) revision.Progress {
+func (g Groups) progress(own *revision.ReleaseState, latest string) revision.Progress {
 	if own.Failure != nil || own.Release.WasAvailable || own.IsProven(latest) {
 		return revision.Reached
 	}
@@ -71,7 +71,7 @@ func (g Groups) progress(own *revision.History, latest string) revision.Progress
 // templateFailed reports whether a group has failed with a template that is not known to work in the group. The failure may then
 // affect other groups too. If the template is known to work, the cause is more likely the group's own ConfigMap or Secret
 // values.
-func templateFailed(h revision.History) bool {
+func templateFailed(h revision.ReleaseState) bool {
 	return h.Published() != nil && !h.IsProven(h.Desired.Template)
 }
 
@@ -104,32 +104,34 @@ func (g Groups) declare(latest Revision, now pod.Timestamp) Groups {
 	return out
 }
 
-// Pins returns the pins for the containers that a set has injected into a pod. A pin makes a container start from the image and
-// the ConfigMap values of a stored revision. Pins does not read the observed state in p.
-func (h History) Pins(p *PodState, revisions injection.RevisionIndex) pod.Pins {
+// Directives returns the directives for the containers that a set has injected into a pod. A pin makes a container start from the image and
+// the ConfigMap values of a stored revision. Directives does not read the observed state in p.
+func (h History) Directives(p *PodState, revisions injection.RevisionIndex) pod.Directives {
 	latest, _ := h.Latest()
-	group := latest.Groups.historyFor(p.Pod)
+	group := latest.Groups.releaseStateFor(p.Pod)
 	if group.FollowsManifests() && len(p.ConfigHashes) == 0 && p.Release == nil {
-		return pod.Pins{}
+		return pod.Directives{}
 	}
 	d := newDecider(Input{Revisions: revisions}, latest)
 	mayStart := h.progress(p.Release, &group, p.Pod.Name) == revision.Reached
-	return mergePins(revisions, *p.Injection, func(r pod.SidecarRevision) pod.Pins {
+	return mergeDirectives(revisions, *p.Injection, func(r pod.SidecarRevision) pod.Directives {
 		if mayStart && d.isReached(p, r) {
-			return group.ActionFor(p.Pod.Name, r.Name, revision.Reached).Pins
+			return group.ActionFor(p.Pod.Name, r.Name, revision.Reached).Directives
 		}
-		return group.ActionFor(p.Pod.Name, r.Name, revision.Pending).Pins
+		return group.ActionFor(p.Pod.Name, r.Name, revision.Pending).Directives
 	})
 }
 
-// RetainedPins returns the pins for a pod that keeps the set's containers although the set no longer selects the pod. The
+// RetainedDirectives returns the directives for a pod that keeps the set's containers although the set no longer selects the pod. The
 // containers stay pinned to the images and values that have worked, because nothing would roll them back if they failed with
 // other values.
-func (h History) RetainedPins(p *corev1.Pod, inj pod.Injection, revisions injection.RevisionIndex) pod.Pins {
+func (h History) RetainedDirectives(p *corev1.Pod, inj pod.Injection, revisions injection.RevisionIndex) pod.Directives {
 	latest, _ := h.Latest()
-	history := latest.Groups.historyFor(p)
-	group := revision.History{Good: history.Proven()}
-	return mergePins(revisions, inj, func(r pod.SidecarRevision) pod.Pins { return group.ActionFor(p.Name, r.Name, revision.Pending).Pins })
+	releaseState := latest.Groups.releaseStateFor(p)
+	group := revision.ReleaseState{Good: releaseState.Proven()}
+	return mergeDirectives(revisions, inj, func(r pod.SidecarRevision) pod.Directives {
+		return group.ActionFor(p.Name, r.Name, revision.Pending).Directives
+	})
 }
 
 // Retained returns the revision to inject into a new pod that the set no longer selects, but whose workload's good revision
@@ -140,22 +142,24 @@ func (h History) Retained(p *corev1.Pod) injection.Version {
 	return injection.Version{Set: chosen.Set, Revision: chosen.Name}
 }
 
-// mergePins returns the pins for all containers of an injection. Each container gets the pin of its own revision, because the
+// mergeDirectives returns the directives for all containers of an injection. Each container gets the pin of its own revision, because the
 // two slots of a sidecar have different revisions during a hot upgrade.
-func mergePins(index injection.RevisionIndex, inj pod.Injection, pinsOf func(pod.SidecarRevision) pod.Pins) (out pod.Pins) {
+func mergeDirectives(
+	index injection.RevisionIndex, inj pod.Injection, directivesOf func(pod.SidecarRevision) pod.Directives,
+) (out pod.Directives) {
 	if index.Of(inj.Revision) == nil {
 		return out
 	}
-	whole := pinsOf(inj.Revision)
-	out.Mounted = whole.Mounted
+	whole := directivesOf(inj.Revision)
+	out.Mounted, out.Halts = whole.Mounted, whole.Halts
 	if !hotupgrade.InProgress(inj) { // during a hot upgrade the old slot serves, and only the state machine replaces containers
 		out.Outdated, out.Unproven = whole.Outdated, whole.Unproven
 	}
 	out.Containers = map[string]pod.Inputs{}
-	add := func(nameInPod, name string, pins pod.Pins) {
-		if pin, pinned := pins.Containers[name]; pinned {
+	add := func(nameInPod, name string, directives pod.Directives) {
+		if pin, pinned := directives.Containers[name]; pinned {
 			out.Containers[nameInPod] = pin
-			out.Mounted = out.Mounted.Or(pins.Mounted)
+			out.Mounted = out.Mounted.Or(directives.Mounted)
 		}
 	}
 	for _, name := range judgedNames(index, inj) {
@@ -166,7 +170,7 @@ func mergePins(index injection.RevisionIndex, inj pod.Injection, pinsOf func(pod
 		}
 		for i, slotName := range kruise.SlotNames(name) {
 			if !slots.Slot[i].Empty {
-				add(slotName, name, pinsOf(slots.Slot[i].Revision))
+				add(slotName, name, directivesOf(slots.Slot[i].Revision))
 			}
 		}
 	}

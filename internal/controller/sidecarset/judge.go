@@ -19,7 +19,7 @@ import (
 // This file passes the state of each group's pods to package revision, which decides whether the latest revision works in that
 // group.
 
-// judgeGroups updates the history of each group.
+// judgeGroups updates the release state of each group.
 func (d *decider) judgeGroups() {
 	members := map[string][]*PodState{}
 	for i := range d.Pods {
@@ -28,7 +28,7 @@ func (d *decider) judgeGroups() {
 		}
 	}
 	for key, h := range d.latest.Groups {
-		// The history of a group without pods is kept in two cases. A failed template must stay failed after the pods in which it
+		// The release state of a group without pods is kept in two cases. A failed template must stay failed after the pods in which it
 		// failed are gone. And a group that will get pods again must keep its good revision, as when its only pod is being replaced.
 		if members[key] == nil && (templateFailed(h) || d.GroupExists == nil || d.GroupExists(key)) {
 			d.out.Groups[key] = h
@@ -36,9 +36,15 @@ func (d *decider) judgeGroups() {
 	}
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		result := d.judgeGroup(members[key])
-		d.out.Groups[key] = result.History
+		d.out.Groups[key] = result.ReleaseState
 		if result.Failed {
 			d.out.FailedGroups = append(d.out.FailedGroups, key)
+		}
+		if result.Evidence.Exists() {
+			if d.out.Evidence == nil {
+				d.out.Evidence = map[string]revision.Evidence{}
+			}
+			d.out.Evidence[key] = result.Evidence
 		}
 	}
 }
@@ -92,7 +98,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 	}
 	h, known := d.latest.Groups[GroupOf(members[0].Pod)]
 	if !known {
-		h = d.firstHistory(members, in.Pods)
+		h = d.firstReleaseState(members, in.Pods)
 	}
 	h = h.Declare(in.Desired, d.Now)
 	h.Urgent = h.Urgent || slices.ContainsFunc(members, func(p *PodState) bool { return p.Release.failedBefore(h.ConfiguredAt, d.Now) })
@@ -133,9 +139,9 @@ func (d *decider) desiredValues(p *corev1.Pod) pod.Inputs {
 	return d.Values(injection.OnlySidecars(d.latest.Set, p))
 }
 
-// firstHistory returns the initial history of a group that has no stored history. Either the group is new, or an earlier nodelet
-// version injected its pods.
-func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revision.History {
+// firstReleaseState returns the initial release state of a group that has no stored release state. Either the group is new, or an earlier
+// nodelet version injected its pods.
+func (d *decider) firstReleaseState(members []*PodState, pods []revision.Pod) revision.ReleaseState {
 	var good []string
 	for _, r := range d.History {
 		wasReady := func(p *PodState) bool { return p.Injection.LastReadyRevision.Name == r.Name }
@@ -144,7 +150,7 @@ func (d *decider) firstHistory(members []*PodState, pods []revision.Pod) revisio
 		}
 	}
 	if len(good) == 0 {
-		return d.latest.Groups.historyFor(members[0].Pod)
+		return d.latest.Groups.releaseStateFor(members[0].Pod)
 	}
 	var failure *revision.Failure
 	if d.latest.Fallback != "" || slices.ContainsFunc(d.latest.FailedConfigs, d.targetRevision(members[0]).Equal) {
@@ -228,7 +234,7 @@ func (d *decider) isReached(p *PodState, r pod.SidecarRevision) bool {
 }
 
 // isRetried reports whether the desired revision was edited or retried after a hot upgrade was rolled back in a pod.
-func isRetried(h *revision.History, inj pod.Injection) bool {
+func isRetried(h *revision.ReleaseState, inj pod.Injection) bool {
 	return !h.HasStopped() && !h.Observed.Since.IsZero() && inj.AssignedAt.Before(h.Observed.Since)
 }
 
@@ -252,7 +258,7 @@ func (d *decider) hotFailure(p *PodState) *revision.Failure {
 }
 
 // ReportOf explains why the pods of a group do not run the latest revision of a set.
-func ReportOf(set *kruise.SidecarSet, group revision.History) revision.Report {
+func ReportOf(set *kruise.SidecarSet, group revision.ReleaseState) revision.Report {
 	return group.Report(ManifestOf(set))
 }
 

@@ -52,7 +52,7 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 // pod's group may get the target now, and how many pods the pod's workload can spare.
 func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
-	group := d.out.Groups.historyFor(p.Pod)
+	group := d.out.Groups.releaseStateFor(p.Pod)
 	out.CurrentVerified = p.Injection == nil || d.out.Groups.isVerified(p.Injection.Revision)
 	out.TargetVerified = d.out.Groups.isVerified(target)
 	if group.HasStopped() || d.out.Groups.progress(&group, d.latest.Name) != revision.Reached {

@@ -28,7 +28,7 @@ func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
 	case d.failureState(p) != "":
 		status.State = d.failureState(p)
 		status.Error = fmt.Sprintf("revision %s %s", d.targetRevision(p), d.out.Groups[GroupOf(p.Pod)].Failure.Cause)
-	case d.awaitsRelease(p, new(d.out.Groups.historyFor(p.Pod))):
+	case d.awaitsRelease(p, new(d.out.Groups.releaseStateFor(p.Pod))):
 		status.State = StateOld
 		status.Error = "its new configuration waits for the release of " + p.Release.Workload
 		d.awaitsFailedRelease = d.awaitsFailedRelease || p.Release.failed()

@@ -24,7 +24,7 @@ type podStep struct {
 	decider *decider
 	pod     *PodState
 	options kruise.Extension
-	group   revision.History // the history of the pod's group, as this decision has updated it
+	group   revision.ReleaseState // the release state of the pod's group, as this decision has updated it
 	// unmanaged means that the set was deleted or no longer selects the pod, so no corrected revision will reach the pod.
 	unmanaged bool
 
@@ -40,7 +40,7 @@ type podStep struct {
 
 func (d *decider) newPodStep(p *PodState, managed bool) *podStep {
 	return &podStep{
-		decider: d, pod: p, options: d.optionsFor(p), group: d.out.Groups.historyFor(p.Pod), unmanaged: !managed, injection: *p.Injection,
+		decider: d, pod: p, options: d.optionsFor(p), group: d.out.Groups.releaseStateFor(p.Pod), unmanaged: !managed, injection: *p.Injection,
 	}
 }
 

@@ -24,10 +24,10 @@ type Progress struct {
 	// Failure is set while the newest revision has failed.
 	Failure *apps.RevisionFailure
 	// FailedGroup is the key of the group in which the revision has failed.
-	// History is the history of that group.
+	// ReleaseState is the release state of that group.
 	// Both fields are zero if Failure is the failure of a workload that has been rolled back to running without the set.
-	FailedGroup string
-	History     *revision.History
+	FailedGroup  string
+	ReleaseState *revision.ReleaseState
 }
 
 // stateStopped is the rollout state of a stopped pod that is not updated yet. The rollout cannot complete, because a stopped pod
@@ -100,7 +100,7 @@ func (d *decider) failedProgress() Progress {
 		}
 		out := Progress{
 			State: stateOf(report), Pod: types.NamespacedName{Namespace: NamespaceOfGroup(key), Name: report.Pod},
-			Failure: report.Failure, FailedGroup: key, History: new(d.out.Groups[key]),
+			Failure: report.Failure, FailedGroup: key, ReleaseState: new(d.out.Groups[key]),
 		}
 		if report.Failure == nil { // the release is only postponed; package problems describes a failure
 			out.Message = fmt.Sprintf("%s; %d of %d pods ready", report.Message, status.ReadyPods, status.MatchedPods)

@@ -32,7 +32,7 @@ func (r *Release) failedBefore(edit, now pod.Timestamp) bool {
 
 // progress returns Pending if a pod must get its workload's release before it gets the set's latest revision. Otherwise it
 // returns Reached. release may be nil.
-func (h History) progress(release *Release, group *revision.History, podName string) revision.Progress {
+func (h History) progress(release *Release, group *revision.ReleaseState, podName string) revision.Progress {
 	switch {
 	case release == nil, group.Urgent:
 	case group.ActionFor(podName, "", revision.Pending).From == revision.UseDesired: // the pod has no other revision to start from
@@ -44,7 +44,7 @@ func (h History) progress(release *Release, group *revision.History, podName str
 
 // reconfigures reports whether the latest revision differs from the revision other in more than its images: in a ConfigMap
 // value, or in another field of the set.
-func (h History) reconfigures(group *revision.History, other revision.Revision) bool {
+func (h History) reconfigures(group *revision.ReleaseState, other revision.Revision) bool {
 	for _, start := range other.Containers {
 		if len(group.Desired.Values.ChangedConfigMaps(start.Inputs)) > 0 {
 			return true
@@ -55,6 +55,6 @@ func (h History) reconfigures(group *revision.History, other revision.Revision) 
 }
 
 // awaitsRelease reports whether a pod must not get the latest revision, because it has yet to get its workload's release.
-func (d *decider) awaitsRelease(p *PodState, group *revision.History) bool {
+func (d *decider) awaitsRelease(p *PodState, group *revision.ReleaseState) bool {
 	return d.History.progress(p.Release, group, p.Pod.Name) == revision.Pending
 }

@@ -139,7 +139,7 @@ func (h History) Versions() (versions []injection.Version) {
 }
 
 // IsPlainRestart reports whether the latest revision is the good revision of a group with another restart request.
-func (h History) IsPlainRestart(group *revision.History) bool {
+func (h History) IsPlainRestart(group *revision.ReleaseState) bool {
 	good, latest := h.index(group.LastGood().Template), len(h)-1
 	if good < 0 || good == latest {
 		return false
@@ -179,7 +179,7 @@ func (h History) RevisionForNewPod(p *corev1.Pod, release *Release) (injection.V
 // newestUsable returns the revision that the rollout would give to a new pod. The history must not be empty.
 func (h History) newestUsable(p *corev1.Pod, release *Release) Revision {
 	latest := h[len(h)-1]
-	group := latest.Groups.historyFor(p)
+	group := latest.Groups.releaseStateFor(p)
 	if h.progress(release, &group, p.Name) == revision.Pending {
 		return h.choose(p, revision.Pending)
 	}
@@ -190,7 +190,7 @@ func (h History) newestUsable(p *corev1.Pod, release *Release) Revision {
 // latest revision. The history must not be empty.
 func (h History) choose(p *corev1.Pod, progress revision.Progress) Revision {
 	latest := h[len(h)-1]
-	group := latest.Groups.historyFor(p)
+	group := latest.Groups.releaseStateFor(p)
 	if at := h.index(group.LastGood().Template); at >= 0 && group.ActionFor(p.Name, "", progress).From == revision.UseGood {
 		return h[at]
 	}

@@ -70,7 +70,7 @@ func newRolloutPod(p *PodState) RolloutPod {
 func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 	// If this decision has just changed the pod, the worker's report does not reflect that change yet.
 	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
-	waits := d.awaitsRelease(p, new(d.out.Groups.historyFor(p.Pod)))
+	waits := d.awaitsRelease(p, new(d.out.Groups.releaseStateFor(p.Pod)))
 
 	out := newRolloutPod(p)
 	out.Updated = !waits && d.isUpdated(p, inj)

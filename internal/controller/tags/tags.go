@@ -47,12 +47,12 @@ type Known struct {
 	ForbidsRollback bool
 }
 
-// KnownOf derives a Known from the histories of a workload or a SidecarSet. It leaves Running empty, because a history does not
+// KnownOf derives a Known from the release states of a workload or a SidecarSet. It leaves Running empty, because a release state does not
 // list the existing containers.
-func KnownOf(histories ...revision.History) Known {
+func KnownOf(states ...revision.ReleaseState) Known {
 	known := Known{Good: map[string]Build{}, Running: map[string][]string{}}
-	for i := range histories {
-		h := &histories[i]
+	for i := range states {
+		h := &states[i]
 		containers := h.Newest().Containers
 		for _, name := range slices.Sorted(maps.Keys(containers)) {
 			known.Good[pod.TagOf(containers[name].Image)] = Build{ID: containers[name].ImageID, Name: containers[name].Image}

@@ -33,7 +33,7 @@ func ClaimTaskOfRelease(o apps.Object, good, next *corev1.PodSpec) ClaimTask {
 	if claim == "" {
 		return ClaimTask{}
 	}
-	_, kind := new(revision.History).PrepareClaim(revision.NextPod{
+	_, kind := new(revision.ReleaseState).PrepareClaim(revision.NextPod{
 		Writers:    revision.ClaimWriters{Claim: claim, Images: pod.ImagesWritingTo(next, claim)},
 		GoodImages: allImages(good), GoodUsesClaim: pod.MountsClaim(good, claim),
 	}, time.Time{})
@@ -68,39 +68,39 @@ func (r *reconciler) specOf(v version) *corev1.PodSpec { return &v.pod(r.firstOr
 // abandonUnwantedCopy ends a copy that the manifest no longer asks for. A revert may go back to a manifest from before the
 // annotation, and still gets the data that suits its images.
 func (r *reconciler) abandonUnwantedCopy() {
-	history := &r.rollout.History
-	switch c := &history.Copy; {
+	releaseState := &r.rollout.ReleaseState
+	switch c := &releaseState.Copy; {
 	case !c.IsActive():
 	case len(r.regular) != 1: // while there is no pod, the user may repair the data
-		*history = history.AbandonCopy("the workload was scaled")
+		*releaseState = releaseState.AbandonCopy("the workload was scaled")
 	case r.annotatedClaim() != c.Claim && !c.Suits(pod.ImagesWritingTo(r.specOf(r.declared), c.Claim)):
-		*history = history.AbandonCopy("the annotation " + apps.RollbackVolumeAnnotation + " no longer applies to it")
+		*releaseState = releaseState.AbandonCopy("the annotation " + apps.RollbackVolumeAnnotation + " no longer applies to it")
 	}
 }
 
 // prepareClaim decides whether the claim must be copied or restored before the desired pod starts.
 func (r *reconciler) prepareClaim() {
-	history := &r.rollout.History
-	if spare, found := history.SpareCopy(); found && spare.Suits(pod.ImagesWritingTo(r.specOf(r.declared), spare.Claim)) {
-		*history = history.ProtectSpareCopy() // the user returns to its images, and may want its data
+	releaseState := &r.rollout.ReleaseState
+	if spare, found := releaseState.SpareCopy(); found && spare.Suits(pod.ImagesWritingTo(r.specOf(r.declared), spare.Claim)) {
+		*releaseState = releaseState.ProtectSpareCopy() // the user returns to its images, and may want its data
 	}
 	if len(r.regular) != 1 {
 		return
 	}
 	rep := r.regular[0]
 	// The pod was about to go back together with its data. Without the data, it must get the release again.
-	if history.Copy.Stage != "" && history.KeepsFailedPods() && len(history.Migrated) > 0 && !rep.Admitted {
+	if releaseState.Copy.Stage != "" && releaseState.KeepsFailedPods() && len(releaseState.Migrated) > 0 && !rep.Admitted {
 		rep.assign(r.declared.pod(rep.ordinal), r.declared.id)
 	}
-	claim := history.Copy.Claim
-	if !history.Copy.IsActive() {
+	claim := releaseState.Copy.Claim
+	if !releaseState.Copy.IsActive() {
 		if claim = r.annotatedClaim(); claim == "" {
 			return
 		}
 	}
 	next := r.nextPod(rep, claim)
 	var task claims.TaskKind
-	if *history, task = history.PrepareClaim(next, r.in.Now.Wall); task != "" {
+	if *releaseState, task = releaseState.PrepareClaim(next, r.in.Now.Wall); task != "" {
 		r.out.ClaimTask = ClaimTask{Kind: task, Claim: claim, CanBegin: next.CanStart}
 	}
 }
@@ -114,7 +114,7 @@ func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
 		// Until the runtime is listed, a pod that seems to be missing may be running.
 		CanStart: r.in.RuntimeListed && !existing.holdsBackSuccessor(),
 	}
-	if len(r.rollout.History.Good) > 0 {
+	if len(r.rollout.ReleaseState.Good) > 0 {
 		good := r.specOf(r.good)
 		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.RepairBetween(good, &rep.Pod.Spec).Exists()
 		next.GoodImages = allImages(good)

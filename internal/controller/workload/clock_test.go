@@ -62,7 +62,7 @@ func TestWrongClock(t *testing.T) {
 				}
 				require.False(t, d.State.FirstSeen.Before(state.FirstSeen) || d.State.Scheduled.Before(state.Scheduled), r)
 				if _, isCronJob := c.object.(*batchv1.CronJob); isCronJob {
-					d.State.Runs = nil // a pruned history must not allow a repeat
+					d.State.Runs = nil // a pruned release state must not allow a repeat
 				}
 				var err error
 				stored, err = json.Marshal(d.State)

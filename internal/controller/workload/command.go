@@ -20,8 +20,8 @@ const commandTTLSeconds = 3600
 // Command is the state of a command Job: a Job that runs one command of the user in a copy of another workload's container.
 type Command struct {
 	From apps.Key `json:"from"`
-	// Pins has the image and the ConfigMap values of a workload that was rolled back when the Job was created.
-	Pins pod.Pins `json:"pins,omitzero"`
+	// Directives has the image and the ConfigMap values of a workload that was rolled back when the Job was created.
+	Directives pod.Directives `json:"pins,omitzero"`
 	// Admitted means that the Job has had its pod, and must not get another pod.
 	Admitted bool `json:"admitted,omitempty"`
 }
@@ -76,9 +76,9 @@ func (d *Decision) NewCommand(job, container string, command []string, now pod.T
 		Template:    commandTemplate(p, commandContainer(p, *c, command)),
 		Parallelism: new(int32(1)), BackoffLimit: new(int32(0)), TTLSecondsAfterFinished: new(int32(commandTTLSeconds)),
 	}
-	pins := d.State.Rollout.ActionFor(d.FirstReplica).Pins
+	directives := d.State.Rollout.ActionFor(d.FirstReplica).Directives
 	return State{
-		Command: &Command{From: from, Pins: pod.Pins{Containers: pins.Containers, Mounted: pins.Mounted}},
+		Command: &Command{From: from, Directives: pod.Directives{Containers: directives.Containers, Mounted: directives.Mounted}},
 		Runs:    map[string]Run{job: {Spec: spec, Started: now}},
 	}, omitted, nil
 }

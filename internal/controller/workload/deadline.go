@@ -30,7 +30,7 @@ func (r *reconciler) deadlineApplies() bool {
 	if r.deadline == 0 || r.rollout.Complete || r.failed() || r.awaitsHook {
 		return false
 	}
-	if r.rollout.History.Copy.IsBusy() {
+	if r.rollout.ReleaseState.Copy.IsBusy() {
 		return false
 	}
 	for _, owned := range r.in.OwnedPods {
@@ -46,7 +46,7 @@ func (r *reconciler) deadlineApplies() bool {
 func (r *reconciler) deadlineExceeded() bool {
 	lastProgress := r.rollout.Started
 	// While the deadline of package revision runs, the status reports a missed deadline as the failure of the revision.
-	if lastProgress.IsZero() || r.rollout.History.DeadlineRuns() {
+	if lastProgress.IsZero() || r.rollout.ReleaseState.DeadlineRuns() {
 		return false
 	}
 	for _, rep := range r.all() {

@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
 // When the version of a workload changes, the new version waits for the Helm hooks in the workload's manifest. In this file, a
@@ -19,13 +20,8 @@ import (
 // tags. A restart request or a rotated Secret does not change the version, and so does not wait. An undo does not wait either,
 // because it runs no hook.
 
-const (
-	// maxReleased is the maximum length of [State.Released].
-	maxReleased = 10
-	// slowHook is how long a pre-install hook may run before the status suggests that the hook is waiting for a workload of its own
-	// chart.
-	slowHook = time.Minute
-)
+// slowHook is how long a pre-install hook may run before the status suggests that the hook is waiting for a workload of its own chart.
+const slowHook = time.Minute
 
 // PostInstallAdvice is appended to the status message of a workload that waits for a pre-install hook, if that hook may in turn
 // be waiting for the workload.
@@ -42,6 +38,8 @@ type Hooks struct {
 	MayNeedWorkload bool
 	// Rollout is set for a post-upgrade hook. It is the first workload whose rollout the hook still waits for, if any.
 	Rollout apps.Key
+	// Upgrade is set for a workload that is not a hook.
+	Upgrade revision.Hooks
 
 	// IsHook means that the workload is itself a hook, of the kind Job. The next two fields are set only for such a hook.
 	// Waiting identifies the versions of the workloads that wait for the hook, and is "" if no workload waits. Restarts identifies
@@ -69,7 +67,7 @@ func (d *Decision) manifestVersion(in *Input) string {
 }
 
 // awaitsHook reports whether the manifest's version must wait for a hook or for another workload's rollout. If the version need
-// not wait, awaitsHook adds it to [State.Released]. hasStarted means that the version is running already, as after an upgrade of
+// not wait, awaitsHook stores it in [State.Released]. hasStarted means that the version is running already, as after an upgrade of
 // nodelet. Such a version never waits.
 func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	version, released := d.manifestVersion(in), d.State.Released
@@ -78,8 +76,7 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 		d.WaitingVersion = version + " " + in.State.Restart // so that a restart request retries a failed hook
 		return true
 	}
-	released = append(slices.DeleteFunc(slices.Clone(released), func(v string) bool { return v == version }), version)
-	d.State.Released = released[max(0, len(released)-maxReleased):]
+	d.State.Released = []string{version}
 	return false
 }
 

@@ -12,16 +12,17 @@ import (
 
 // listenerCheck returns what the rollout needs to know about the sockets of its pods.
 func (r *reconciler) listenerCheck() pod.ListenerCheck {
-	history := &r.rollout.History
-	isUnfinished := history.State != revision.Settled || r.surge.exists || r.anyRegular(r.lacksDeclared)
-	if r.rollout.Complete || !isUnfinished || len(history.Good) == 0 {
+	releaseState := &r.rollout.ReleaseState
+	isUnfinished := releaseState.State != revision.Settled || r.surge.exists || r.anyRegular(r.lacksDeclared)
+	if r.rollout.Complete || !isUnfinished || len(releaseState.Good) == 0 {
 		return pod.NoListenerCheck
 	}
 	lacksProbe := func(rep *replica) bool { return rep.exists && !pod.ServersAreProbed(&rep.Pod.Spec) }
 	switch {
 	case pod.ServersAreProbed(&r.declared.spec.Spec) && !slices.ContainsFunc(r.all(), lacksProbe):
 		return pod.NoListenerCheck
-	case history.LastGood().Listens, r.anyRegular(func(rep *replica) bool { return rep.Listening.WasOpen && history.IsGood(rep.revision) }):
+	case releaseState.LastGood().Listens,
+		r.anyRegular(func(rep *replica) bool { return rep.Listening.WasOpen && releaseState.IsGood(rep.revision) }):
 		return pod.AwaitListeners
 	}
 	return pod.ReadListeners
@@ -35,7 +36,7 @@ func (r *reconciler) awaitListener(rep *replica) {
 	if !r.awaitsListeners || !rep.ready() || pod.ServersAreProbed(&rep.Pod.Spec) {
 		return
 	}
-	keepsGood := r.rollout.History.IsGood(rep.revision) && (r.lacksDeclared(rep) || r.startsFromGood())
+	keepsGood := r.rollout.ReleaseState.IsGood(rep.revision) && (r.lacksDeclared(rep) || r.startsFromGood())
 	switch {
 	case keepsGood, !rep.RunsCurrentSpec:
 	case rep.Listening.IsPending():

@@ -7,7 +7,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
-// earlierRollout has the fields that earlier nodelet versions stored instead of [Rollout.History]. initHistory converts and
+// earlierRollout has the fields that earlier nodelet versions stored instead of [Rollout.ReleaseState]. initReleaseState converts and
 // clears them.
 type earlierRollout struct {
 	// Unverified lists the revisions that have never been available. All other revisions count as working.
@@ -17,8 +17,8 @@ type earlierRollout struct {
 	FailedPod string `json:"failedPod,omitempty"`
 }
 
-// initHistory creates the history of a workload that is new, or whose state an earlier nodelet version has written.
-func (r *reconciler) initHistory() {
+// initReleaseState creates the release state of a workload that is new, or whose state an earlier nodelet version has written.
+func (r *reconciler) initReleaseState() {
 	rollout, earlier := r.rollout, r.rollout.earlierRollout
 	rollout.earlierRollout = earlierRollout{}
 	if rollout.Current == nil {
@@ -54,5 +54,5 @@ func (r *reconciler) initHistory() {
 		failure.At = r.in.Now
 		failure.Overdue = earlier.FailedPod != ""
 	}
-	rollout.History = revision.FromEarlierVersion(good, r.podsToJudge(), failure)
+	rollout.ReleaseState = revision.FromEarlierVersion(good, r.podsToJudge(), failure)
 }

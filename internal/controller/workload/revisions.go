@@ -17,23 +17,23 @@ import (
 
 // This file connects the reconciler to package revision.
 
-// judgeRevisions updates the history. It starts a rollout if the desired revision has changed, if a failed revision is tried
+// judgeRevisions updates the release state. It starts a rollout if the desired revision has changed, if a failed revision is tried
 // again, or if a removed manifest is back.
 func (r *reconciler) judgeRevisions() {
 	rollout := r.rollout
-	if rollout.History.Desired.Template == "" {
-		r.initHistory()
+	if rollout.ReleaseState.Desired.Template == "" {
+		r.initReleaseState()
 	}
 	r.current = r.in.version(rollout.Current)
 	r.target = r.declared // chooseTarget changes this after a failure
 	r.verifyLabelChange()
 
-	result := revision.Judge(rollout.History, r.judgeInput(), &r.out.Requeue)
-	rollout.History = result.History
-	r.out.Failed = result.Failed
+	result := revision.Judge(rollout.ReleaseState, r.judgeInput(), &r.out.Requeue)
+	rollout.ReleaseState = result.ReleaseState
+	r.out.Failed, r.out.Evidence = result.Failed, result.Evidence
 	r.keepGoodTemplates()
 	if followed := &r.out.State.Followed; len(followed.Builds) > 0 {
-		followed.Failed = followed.FailedIDs(tags.KnownOf(rollout.History))
+		followed.Failed = followed.FailedIDs(tags.KnownOf(rollout.ReleaseState))
 	}
 
 	manifestIsBack := !r.in.State.ManifestRemovedAt.IsZero()
@@ -53,13 +53,14 @@ func (r *reconciler) judgeInput() revision.Input {
 		Retain:     r.current.id,
 		AwaitsHook: r.awaitsHook,
 		OnFailure:  r.onFailure(),
-		SharesData: !r.ownClaims,
 		Deadline:   cmp.Or(r.deadline, revision.DefaultDeadline),
 		Now:        r.in.Now,
 		Neighbours: r.in.Neighbours,
 		SetVersion: r.in.SetVersion,
 
 		RepairSince: r.repairSince,
+		IsExclusive: r.recreate || apps.KindOf(r.in.Workload) == "StatefulSet",
+		Hooks:       r.in.Hooks.Upgrade,
 	}
 	if r.paused {
 		in.Deadline = 0
@@ -78,7 +79,7 @@ func (r *reconciler) repairSince(id string) pod.Repair {
 
 // isPlainRestart reports whether the declared revision is the good revision with another restart request.
 func (r *reconciler) isPlainRestart() bool {
-	good := r.rollout.History.LastGood().Template
+	good := r.rollout.ReleaseState.LastGood().Template
 	restarted, request := r.templateOf(good).DeepCopy(), r.declared.spec.Annotations[pod.RestartAnnotation]
 	if restarted == nil || request == "" || good == r.declared.id {
 		return false
@@ -117,7 +118,7 @@ func (r *reconciler) existing() []*replica {
 }
 
 func (r *reconciler) podsToJudge() (pods []revision.Pod) {
-	waitsByDesign := (r.recreate && r.hasOldPods()) || r.rollout.History.Copy.IsBusy()
+	waitsByDesign := (r.recreate && r.hasOldPods()) || r.rollout.ReleaseState.Copy.IsBusy()
 	for _, rep := range r.existing() {
 		p := revision.Pod{
 			View:       rep.View,
@@ -183,8 +184,8 @@ func (r *reconciler) verifyLabelChange() {
 	for _, rep := range r.all() {
 		if rep.RunsCurrentSpec && !r.verified(r.declared.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
 			// Declare makes the candidate, if any, a good revision, unless the candidate has been in a crash loop.
-			if history := r.rollout.History.Declare(r.desired(), r.in.Now); history.IsProven(rep.revision) {
-				r.rollout.History = history.WithAlias(rep.revision, r.declared.id)
+			if releaseState := r.rollout.ReleaseState.Declare(r.desired(), r.in.Now); releaseState.IsProven(rep.revision) {
+				r.rollout.ReleaseState = releaseState.WithAlias(rep.revision, r.declared.id)
 			}
 		}
 	}
@@ -194,13 +195,13 @@ func (r *reconciler) verifyLabelChange() {
 func (r *reconciler) keepGoodTemplates() {
 	var templates map[string]*corev1.PodTemplateSpec
 	r.good = r.current
-	for _, good := range r.rollout.History.Proven() {
+	for _, good := range r.rollout.ReleaseState.Proven() {
 		if good.Template != r.current.id {
 			templates = withTemplate(templates, good.Template, r.findTemplate(good.Template))
 		}
 	}
 	r.rollout.Templates = templates
-	if last := templates[r.rollout.History.LastGood().Template]; last != nil {
+	if last := templates[r.rollout.ReleaseState.LastGood().Template]; last != nil {
 		r.good = r.in.version(last)
 	}
 	if r.isUnverifiedUpdate(r.current.id) { // the current revision has failed after it had reached all pods
@@ -244,19 +245,19 @@ func withTemplate(all map[string]*corev1.PodTemplateSpec, id string, t *corev1.P
 
 // choose returns the revision for the named pod.
 func (r *reconciler) choose(name string, progress revision.Progress) revision.Choice {
-	history := &r.rollout.History
-	if r.recreate && (len(history.Migrated) > 0 || history.KeepsFailedPods()) {
+	releaseState := &r.rollout.ReleaseState
+	if r.recreate && (len(releaseState.Migrated) > 0 || releaseState.KeepsFailedPods()) {
 		// With Recreate, two revisions must not run together. If one pod must not be rolled back, no pod is rolled back.
 		return revision.UseDesired
 	}
-	return history.ActionFor(name, "", progress).From
+	return releaseState.ActionFor(name, "", progress).From
 }
 
 // chooseTarget makes the last good revision the target while the desired revision is rolled back, is postponed, or waits for a
 // Helm hook. A rollback needs no further code in this package: the pods get the good revision through an ordinary update.
 func (r *reconciler) chooseTarget() {
 	if r.good.id == r.declared.id && (!r.awaitsHook || r.verified(r.good.id)) {
-		// Both revisions have the same template. Pins restore the good images and values, so the target need not change.
+		// Both revisions have the same template. Directives restore the good images and values, so the target need not change.
 		r.good = r.declared
 		return
 	}
@@ -276,26 +277,26 @@ func (r *reconciler) chooseTarget() {
 	}
 }
 
-// ActionFor returns the revision and the pins from which a pod's own containers start. Injected sidecars are not covered.
+// ActionFor returns the revision and the directives from which a pod's own containers start. Injected sidecars are not covered.
 func (r *Rollout) ActionFor(p *corev1.Pod) revision.Action {
-	if r.History.FollowsManifests() {
+	if r.ReleaseState.FollowsManifests() {
 		return revision.Action{}
 	}
 	id, progress := apps.RevisionOf(p), revision.Pending
-	if id == r.History.Desired.Template {
+	if id == r.ReleaseState.Desired.Template {
 		progress = revision.Reached
 	}
-	return r.History.ActionFor(p.Name, id, progress)
+	return r.ReleaseState.ActionFor(p.Name, id, progress)
 }
 
 // report explains why the pods do not run the desired revision.
 func (r *reconciler) report() revision.Report {
-	return r.rollout.History.Report(r.manifest())
+	return r.rollout.ReleaseState.Report(r.manifest())
 }
 
 // manifest is zero while there is no failure, because only advice needs it.
 func (r *reconciler) manifest() revision.Manifest {
-	if r.rollout.History.Failure == nil {
+	if r.rollout.ReleaseState.Failure == nil {
 		return revision.Manifest{}
 	}
 	return ManifestOf(r.in.Workload)

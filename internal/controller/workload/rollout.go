@@ -17,10 +17,10 @@ type Rollout struct {
 	// workload had when all of its pods last had a verified revision.
 	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
 	Replicas int                     `json:"replicas,omitempty"`
-	// History is the state that package revision keeps for the workload. Templates has the templates of the good revisions and of
+	// ReleaseState is the state that package revision keeps for the workload. Templates has the templates of the good revisions and of
 	// the candidate, by revision ID. It omits the template that is in Current.
-	History   revision.History                   `json:"history,omitzero"`
-	Templates map[string]*corev1.PodTemplateSpec `json:"templates,omitempty"`
+	ReleaseState revision.ReleaseState              `json:"history,omitzero"`
+	Templates    map[string]*corev1.PodTemplateSpec `json:"templates,omitempty"`
 	earlierRollout
 
 	// Declared is the ID of the desired revision for which the latest rollout was started. The remaining fields describe that
@@ -46,7 +46,7 @@ type Rollout struct {
 }
 
 // verified reports whether a pod has been available with a template, and the template's revision has not failed since.
-func (r *reconciler) verified(id string) bool { return r.rollout.History.IsProven(id) }
+func (r *reconciler) verified(id string) bool { return r.rollout.ReleaseState.IsProven(id) }
 
 // isUnverifiedUpdate reports whether a template is not verified although the workload has a verified template to return to. It is
 // false during a first install.
@@ -55,11 +55,11 @@ func (r *reconciler) isUnverifiedUpdate(id string) bool {
 }
 
 // failed reports whether the desired revision has failed.
-func (r *reconciler) failed() bool { return r.rollout.History.Failure != nil }
+func (r *reconciler) failed() bool { return r.rollout.ReleaseState.Failure != nil }
 
 // startsFromGood reports whether the pods start from the good revision, because the desired revision was rolled back or
 // postponed.
-func (r *reconciler) startsFromGood() bool { return r.rollout.History.StartsFromGood() }
+func (r *reconciler) startsFromGood() bool { return r.rollout.ReleaseState.StartsFromGood() }
 
 // needsGoodRevision reports whether the pods must run the good revision instead of the desired revision. That is the case while
 // the desired revision is rolled back, is postponed, or waits for a Helm hook.
@@ -68,12 +68,12 @@ func (r *reconciler) needsGoodRevision() bool { return r.startsFromGood() || r.a
 // startRollout forgets the deadline and the events of the previous rollout.
 func (r *reconciler) startRollout() {
 	*r.rollout = Rollout{
-		Current:   r.rollout.Current,
-		Replicas:  r.rollout.Replicas,
-		History:   r.rollout.History,
-		Templates: r.rollout.Templates,
-		Declared:  r.declared.id,
-		Update:    r.declared.id != r.current.id,
+		Current:      r.rollout.Current,
+		Replicas:     r.rollout.Replicas,
+		ReleaseState: r.rollout.ReleaseState,
+		Templates:    r.rollout.Templates,
+		Declared:     r.declared.id,
+		Update:       r.declared.id != r.current.id,
 	}
 }
 
@@ -89,7 +89,7 @@ func (r *reconciler) observe() {
 // this pod is available.
 func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 	known := r.verified(rep.revision) || rep.revision == r.current.id
-	if known && !r.rollout.History.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven {
+	if known && !r.rollout.ReleaseState.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven {
 		return r.minReady
 	}
 	return r.firstReadyPeriod(rep)
@@ -100,7 +100,7 @@ func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 // slowest readiness probe needs to fail.
 func (r *reconciler) firstReadyPeriod(rep *replica) time.Duration {
 	period := minready.StabilizationPeriod(rep.StartLatency)
-	good := r.rollout.History.Newest()
+	good := r.rollout.ReleaseState.Newest()
 	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {
 		var longest time.Duration
 		for c := range pod.Containers(&apis.Default(rep.Pod).Spec) {

@@ -42,8 +42,8 @@ type State struct {
 	// to follow its tags. FollowsTags is stored because a restarted agent starts pods before it has read their manifests.
 	Followed    tags.State `json:"followed,omitzero"`
 	FollowsTags bool       `json:"followsTags,omitempty"`
-	// Released lists the last versions of the workload that no longer had to wait for a Helm hook, newest last. This nodelet version
-	// uses only the newest entry. The other entries are kept because an earlier nodelet version needs them for an undo.
+	// Released has the last version of the workload that no longer had to wait for a Helm hook. Earlier nodelet versions stored
+	// several versions, newest last.
 	// JobTemplate is the template for the next run of a CronJob. It is the newest template that has not had to wait for a hook, or
 	// whose hooks have succeeded.
 	Released    []string                 `json:"released,omitempty"`

@@ -13,7 +13,7 @@ import (
 func (r *reconciler) status() apps.Status {
 	status := r.replicaCounts()
 	status.Revision = r.declared.hash
-	status.Rollback = r.rollout.History.Status(r.onFailure(), r.manifest())
+	status.Rollback = r.rollout.ReleaseState.Status(r.onFailure(), r.manifest())
 	progress := apps.Progress{Done: status.Updated, Total: status.Replicas, IsUpdate: true}
 	switch {
 	case status.Replicas == 0:
@@ -94,13 +94,16 @@ func (r *reconciler) describeWait(status *apps.Status, update apps.Progress) {
 			awaited += " to listen on the target port of its Service"
 			obstacle = awaited
 		}
+		if reported.Evicted {
+			awaited += ", which is evicted"
+		}
 		if !slices.ContainsFunc(waiting, isNotStopped) {
 			status.Reason = apps.ReasonStopped
 			awaited += ", which is stopped"
 		}
 	}
-	notes := r.rollout.History.UncountedCrashNote()
-	if c := &r.rollout.History.Copy; c.IsBusy() {
+	notes := r.rollout.ReleaseState.UncountedCrashNote()
+	if c := &r.rollout.ReleaseState.Copy; c.IsBusy() {
 		notes = printable.Sentence(notes, c.Describe())
 	}
 	status.Message = printable.Sentence(status.Progress.String(), awaited, notes)

@@ -31,8 +31,6 @@ type strategy struct {
 	paused, onDelete, recreate bool
 	// ordered pods start and stop one after another.
 	ordered bool
-	// ownClaims means that each pod has its own PersistentVolumeClaims, from a StatefulSet's volumeClaimTemplates.
-	ownClaims bool
 	// deadline is how long a rollout may go without progress before the status reports ProgressDeadlineExceeded. Zero means no
 	// limit.
 	deadline time.Duration
@@ -85,7 +83,6 @@ func statefulSetStrategy(statefulSet *appsv1.StatefulSet) strategy {
 	s := defaultStrategy(&spec.Template, apps.CountOrDefault(spec.Replicas), spec.MinReadySeconds)
 	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType
 	s.ordered = spec.PodManagementPolicy != appsv1.ParallelPodManagement
-	s.ownClaims = len(spec.VolumeClaimTemplates) > 0
 	if spec.Ordinals != nil {
 		s.firstOrdinal = int(spec.Ordinals.Start)
 	}

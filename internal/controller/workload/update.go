@@ -27,7 +27,7 @@ func (r *reconciler) updatePods() {
 		switch {
 		case r.updated(rep):
 			// At most the pod's metadata changes, which uses no budget.
-		case r.keepsRevisionWhilePostponed(rep), r.rollout.History.KeepsFailedPods():
+		case r.keepsRevisionWhilePostponed(rep), r.rollout.ReleaseState.KeepsFailedPods():
 			continue
 		case r.exemptFromBudget(rep):
 			remaining.updates--

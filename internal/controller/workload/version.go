@@ -22,10 +22,10 @@ type version struct {
 // declare sets r.declared to the desired revision. If the user has edited the workload, the failed builds of its followed tags
 // are replaced by the good builds, so that the edit is not rolled out together with a build that is known to fail.
 func (r *reconciler) declare() {
-	state, history := &r.out.State, r.rollout.History
+	state, releaseState := &r.out.State, r.rollout.ReleaseState
 	r.declared = r.declaredRevision(state.withFollowedBuilds(r.spec))
-	if len(state.Followed.Failed) > 0 && history.IsEditedBy(r.desired()) {
-		state.Followed = state.Followed.WithoutFailed(tags.KnownOf(history))
+	if len(state.Followed.Failed) > 0 && releaseState.IsEditedBy(r.desired()) {
+		state.Followed = state.Followed.WithoutFailed(tags.KnownOf(releaseState))
 		r.declared = r.declaredRevision(state.withFollowedBuilds(r.spec))
 	}
 }
@@ -53,7 +53,7 @@ func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplat
 // nodelet therefore starts no rollout.
 func (r *reconciler) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	declared := r.in.revisionFor(spec, r.in.ConfigHash)
-	desired := r.rollout.History.Desired
+	desired := r.rollout.ReleaseState.Desired
 	isEdited := desired.Template != "" && desired.Values.ValuesHash != r.in.Values.ValuesHash
 	if isEdited || declared.id == r.rollout.Declared || declared.spec.Annotations[pod.ConfigHashAnnotation] == "" {
 		return declared

@@ -38,6 +38,8 @@ type OwnedPod struct {
 	// StoppedByUser is narrower: `nodelet stop` or an annotation keeps the pod from running. As after scaling to zero and back, such a
 	// pod must start with the version that is in force by then, because the user may have withdrawn its old version.
 	StoppedByUser bool
+	// Evicted means that an eviction keeps the pod from running. Its revision neither fails nor passes meanwhile.
+	Evicted bool
 	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
 	SidecarsUpdating bool
 	// Postponed means that a later version of the pod is desired but cannot start yet. Pod is then the version that still runs.
@@ -140,6 +142,8 @@ type Decision struct {
 	Status apps.Status
 	// Failed means that the desired revision has failed in this reconcile.
 	Failed bool
+	// Evidence is [revision.Result.Evidence].
+	Evidence revision.Evidence
 	// WaitingVersion identifies the manifest's version of the workload while that version waits for a Helm hook or, if the workload
 	// is a hook, for a rollout. Otherwise it is "". hooks.go defines what a version is.
 	WaitingVersion string

@@ -60,7 +60,8 @@ func Cause(err error) error {
 	return err
 }
 
-// CommandLineBytes limits CommandLine, because a process can make its command line as large as its address space.
+// CommandLineBytes limits CommandLine, because a process can make its command line as large as its address space. The library
+// procfs reads up to 1 MiB, which is too much for a scan of every process.
 const CommandLineBytes = 4096
 
 // CommandLine returns the NUL-terminated arguments of a process, truncated to CommandLineBytes, or "" if the process

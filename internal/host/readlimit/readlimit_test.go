@@ -2,6 +2,7 @@ package readlimit_test
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -43,6 +44,26 @@ func TestAll(t *testing.T) {
 	require.EqualError(t, err, "it is larger than 4.0 KiB")
 	require.Len(t, got, 4096)
 	require.Equal(t, 4097, e.bytesRead)
+}
+
+func TestBuffer(t *testing.T) {
+	b := readlimit.Buffer{Limit: 4}
+	for _, step := range []struct {
+		write, want string
+		truncated   bool
+	}{{"ab", "ab", false}, {"cd", "abcd", false}, {"e", "abcd", true}, {"", "abcd", true}} {
+		n, err := b.Write([]byte(step.write))
+		require.NoError(t, err)
+		require.Equal(t, len(step.write), n)
+		require.Equal(t, step.want, string(b.Bytes()))
+		require.Equal(t, step.truncated, b.Truncated())
+	}
+
+	// os/exec uses io.Copy, which would bypass Write if Buffer had a ReadFrom method.
+	b = readlimit.Buffer{Limit: 4}
+	_, err := io.CopyN(&b, &endless{}, 1<<20)
+	require.NoError(t, err)
+	require.Len(t, b.Bytes(), 4)
 }
 
 func TestFile(t *testing.T) {

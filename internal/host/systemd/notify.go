@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
-	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
 )
 
@@ -36,12 +35,7 @@ func (n *Notifier) Ready() { n.send(daemon.SdNotifyReady) }
 
 // Reloading reports the start of a reload. Type=notify-reload needs the timestamp to distinguish it from earlier ones.
 func (n *Notifier) Reloading() {
-	var now unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
-		klog.ErrorS(err, "Cannot read the monotonic clock; not notifying systemd of the reload")
-		return
-	}
-	n.send(fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, now.Nano()/int64(time.Microsecond)))
+	n.send(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec())
 }
 
 // Stopping reports that the daemon is shutting down.

@@ -63,7 +63,7 @@ func TestMessages(t *testing.T) {
 			require.Equal(t, "STATUS=waiting for runtime", m.next())
 			require.Equal(t, "STATUS=2 pods, runtime ready", m.next(), "the same text is sent once, and on one line")
 			n.Reloading()
-			initial, second, ok := strings.Cut(m.next(), "\n")
+			initial, second, ok := strings.Cut(strings.TrimSuffix(m.next(), "\n"), "\n")
 			require.True(t, ok)
 			require.Equal(t, "RELOADING=1", initial)
 			usec, err := strconv.ParseInt(strings.TrimPrefix(second, "MONOTONIC_USEC="), 10, 64)

@@ -11,6 +11,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
@@ -51,6 +55,9 @@ type dockerEntry struct {
 // whole file.
 func readDocker(path string) (entries []entry, problems []string, err error) {
 	text, err := readlimit.File(path, maxFileBytes)
+	if err == nil {
+		text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot read the registry credentials: %w", err)
 	}
@@ -89,6 +96,9 @@ func decodeEntry(key string, text json.RawMessage) (entry, error) {
 	var d dockerEntry
 	if err := json.Unmarshal(text, &d); err != nil {
 		return entry{}, err
+	}
+	if d.Auth == "" && !utf8.Valid(text) { // Unmarshal has replaced the invalid bytes, so a password would be wrong
+		return entry{}, errors.New("it is not UTF-8 text")
 	}
 	if d.Auth != "" {
 		raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(d.Auth), "="))

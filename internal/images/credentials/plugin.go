@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	credentialprovider "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Limits of one plugin invocation. The timeout is the kubelet's.
@@ -40,7 +40,7 @@ func (p *provider) run(ctx context.Context, repository string) (*credentialprovi
 	for _, v := range p.config.Env {
 		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
 	}
-	stdout, stderr := limitedBuffer{max: maxResponseBytes}, limitedBuffer{max: maxStderrBytes}
+	stdout, stderr := readlimit.Buffer{Limit: maxResponseBytes}, readlimit.Buffer{Limit: maxStderrBytes}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(request), &stdout, &stderr
 	err = cmd.Run()
 	switch {
@@ -48,14 +48,14 @@ func (p *provider) run(ctx context.Context, repository string) (*credentialprovi
 		return nil, fmt.Errorf("cannot run credential provider %s: %w", p.config.Name, ctx.Err())
 	case limited.Err() != nil:
 		return nil, fmt.Errorf("cannot run credential provider %s for %s: it timed out after %s%s",
-			p.config.Name, repository, p.timeout, stderr.errorSuffix())
+			p.config.Name, repository, p.timeout, errorSuffix(stderr.Bytes()))
 	case err != nil:
-		return nil, fmt.Errorf("cannot run credential provider %s for %s: %w%s", p.config.Name, repository, err, stderr.errorSuffix())
-	case stdout.truncated:
+		return nil, fmt.Errorf("cannot run credential provider %s for %s: %w%s", p.config.Name, repository, err, errorSuffix(stderr.Bytes()))
+	case stdout.Truncated():
 		return nil, fmt.Errorf("invalid response from credential provider %s: it is larger than %s",
 			p.config.Name, printable.Bytes(maxResponseBytes))
 	}
-	return p.decode(stdout.text.Bytes())
+	return p.decode(stdout.Bytes())
 }
 
 func (p *provider) decode(text []byte) (*credentialprovider.CredentialProviderResponse, error) {
@@ -72,27 +72,10 @@ func (p *provider) decode(text []byte) (*credentialprovider.CredentialProviderRe
 	return &response, nil
 }
 
-// limitedBuffer is a buffer that discards input beyond max.
-type limitedBuffer struct {
-	text      bytes.Buffer
-	max       int
-	truncated bool
-}
-
-// Write never fails, so that the plugin gets no SIGPIPE.
-func (l *limitedBuffer) Write(b []byte) (int, error) {
-	if room := l.max - l.text.Len(); room < len(b) {
-		l.truncated = true
-		l.text.Write(b[:max(room, 0)])
-		return len(b), nil
-	}
-	return l.text.Write(b)
-}
-
-// errorSuffix formats the output as a suffix for an error message.
-func (l *limitedBuffer) errorSuffix() string {
-	if text := strings.TrimSpace(l.text.String()); text != "" {
-		return ": " + text
+// errorSuffix formats the plugin's standard error as a suffix for an error message.
+func errorSuffix(stderr []byte) string {
+	if text := bytes.TrimSpace(stderr); len(text) > 0 {
+		return ": " + string(text)
 	}
 	return ""
 }

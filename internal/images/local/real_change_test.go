@@ -83,7 +83,7 @@ func TestRealRemove(t *testing.T) {
 		r.load(map[string]v1.Image{"site.local/a:1": same, "site.local/b:1": same, "site.local/used:1": build(t, "two"), "site.local/pinned:1": build(t, "three")})
 		_, err := r.Remove(ctx, "site.local/c:1", false)
 		require.ErrorContains(t, err, `cannot find image "site.local/c:1" on this machine; did you mean site.local/a:1 or site.local/b:1?`)
-		require.True(t, local.IsNotFound(err))
+		require.ErrorAs(t, err, new(*local.NotFoundError))
 
 		changed, err := r.Remove(ctx, "site.local/a:1", false)
 		require.NoError(t, err)

@@ -2,7 +2,6 @@ package local
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -148,10 +147,4 @@ func familiar(name string) string {
 		return name
 	}
 	return reference.FamiliarString(named)
-}
-
-// IsNotFound reports whether err is a NotFoundError.
-func IsNotFound(err error) bool {
-	_, ok := errors.AsType[*NotFoundError](err)
-	return ok
 }

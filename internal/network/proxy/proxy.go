@@ -188,7 +188,7 @@ func (p *Proxy) affectsEndpoints(before, after *corev1.Pod) bool {
 	if before == after {
 		return false
 	}
-	if pod.PinsOf(before).Unproven != pod.PinsOf(after).Unproven {
+	if pod.DirectivesOf(before).Unproven != pod.DirectivesOf(after).Unproven {
 		return true
 	}
 	return !reflect.DeepEqual(&before.Spec, &after.Spec) || slices.ContainsFunc(*p.services.Load(), func(s services.Service) bool {

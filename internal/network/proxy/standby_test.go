@@ -19,7 +19,7 @@ func (b *fixture) startWithStandby() {
 	b.waitForEndpoints("ab")
 	for _, r := range b.Pods.Started() {
 		if next := *r; r.Pod.Name == "b" {
-			next.Pod = pod.WithPins(r.Pod, pod.Pins{Unproven: true})
+			next.Pod = pod.WithDirectives(r.Pod, pod.Directives{Unproven: true})
 			b.PodChanged(b.Pods.Put(next), next)
 		}
 	}

@@ -166,6 +166,10 @@ func clientOf(r *podsync.Report) (c client, isSuitable bool) {
 	if !isRunning || r.Deletion != nil || !hasOrdinaryNetwork(r) {
 		return c, false
 	}
+	// The test's connection would count as a trace of the pod's release, and prevent its rollback.
+	if directives := pod.DirectivesOf(r.Pod); directives.Unproven || directives.Guarded {
+		return c, false
+	}
 	c.report = r
 	for _, text := range sandbox.IPs {
 		if ip, err := netip.ParseAddr(text); err == nil && ip.Is4() && !c.IP.IsValid() {

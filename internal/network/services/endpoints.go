@@ -130,7 +130,7 @@ func (s *State) preferenceOf(p Pod) preference {
 		return starting
 	case p.Draining:
 		return draining
-	case s.prefersProven() && pod.PinsOf(p.Pod).Unproven:
+	case s.prefersProven() && pod.DirectivesOf(p.Pod).Unproven:
 		return unproven
 	}
 	return proven

@@ -19,6 +19,7 @@ import (
 	hostos "nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 const (
@@ -225,24 +226,16 @@ func copyTree(ctx context.Context, from, to string) error {
 	// The directory has no mount in it, and -x would skip the content of a btrfs subvolume.
 	cmd := exec.CommandContext(ctx, "cp", "-aT", "--preserve=xattr", "--reflink=auto", "--", from, to)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	var output firstBytes
+	output := readlimit.Buffer{Limit: cpOutputMax}
 	cmd.Stderr = &output
 	if err := cmd.Run(); err != nil {
-		return &quotingError{"cp has failed", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(output)))}
+		return &quotingError{"cp has failed", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(output.Bytes())))}
 	}
 	dir, err := openRootDir(to)
 	if err != nil {
 		return err
 	}
 	return errors.Join(os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd()))), dir.Close())
-}
-
-// firstBytes is a writer that keeps the first cpOutputMax bytes.
-type firstBytes []byte
-
-func (b *firstBytes) Write(p []byte) (int, error) {
-	*b = append(*b, p[:min(len(p), cpOutputMax-len(*b))]...)
-	return len(p), nil
 }
 
 // renameDurably renames a directory unless ctx is done. Pods may use the claim as soon as a task is cancelled.

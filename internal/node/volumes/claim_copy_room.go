@@ -14,18 +14,12 @@ import (
 
 // This file decides whether the disk has room for the copy of a claim. A copy must cause no eviction.
 
-// ampleFreePercent is how much of the disk is enough for whatever the pods write after a copy.
-const ampleFreePercent = 15
-
 var errNoRoom = errors.New("the disk has no room for the copy")
 
-// roomNeeded returns how many bytes or inodes must be free before a copy of the given size. The copy must leave ampleFreePercent of
-// the total free, or its own size again above the eviction threshold. The full size counts even where a reflink needs less, because
-// the release may then rewrite every file.
-func roomNeeded(size, total, evictionThreshold int64) int64 {
-	ample := max(total/100*ampleFreePercent, evictionThreshold)
-	return size + min(ample, evictionThreshold+size)
-}
+// roomNeeded returns how many bytes or inodes must be free before a copy of the given size. The copy must leave its own size again
+// above the eviction threshold, because a migration may write all data anew before it deletes the old files. The full size counts even
+// where a reflink needs less, because the release may then rewrite every file.
+func roomNeeded(size, evictionThreshold int64) int64 { return 2*size + evictionThreshold }
 
 // makeRoom returns an error that wraps errNoRoom unless the disk has room for the copy of a task. It erases the task's spare copy only
 // if the room of that copy is both needed and enough.
@@ -58,12 +52,12 @@ func (s *ClaimStore) checkRoom(ctx context.Context, size, freed Usage) error {
 	if s.EvictionThreshold != nil {
 		threshold = s.EvictionThreshold(ctx, disk)
 	}
-	if needed := roomNeeded(size.Bytes, int64(disk.Total), threshold.Bytes); int64(disk.Free)+freed.Bytes < needed {
+	if needed := roomNeeded(size.Bytes, threshold.Bytes); int64(disk.Free)+freed.Bytes < needed {
 		return fmt.Errorf("%w, which takes %s and needs %s free, but only %s are free",
 			errNoRoom, printable.Bytes(size.Bytes), printable.Bytes(needed), printable.Bytes(disk.Free))
 	}
 	countsInodes := disk.Inodes > 0
-	if needed := roomNeeded(size.Inodes, int64(disk.Inodes), threshold.Inodes); countsInodes && int64(disk.InodesFree)+freed.Inodes < needed {
+	if needed := roomNeeded(size.Inodes, threshold.Inodes); countsInodes && int64(disk.InodesFree)+freed.Inodes < needed {
 		return fmt.Errorf("%w, which takes %d inodes and needs %d free, but only %d are free", errNoRoom, size.Inodes, needed, disk.InodesFree)
 	}
 	return nil

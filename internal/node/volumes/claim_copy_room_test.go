@@ -42,13 +42,13 @@ func (f *copyFixture) fillInodes(dir string, percent int) {
 	}
 }
 
-func TestCopyLeavesFifteenPercentFreeOrItsSizeAboveTheThreshold(t *testing.T) {
+func TestCopyNeedsTwiceItsSizeAboveTheThreshold(t *testing.T) {
 	for name, c := range map[string]struct {
 		claim, others, threshold int // in percent of the disk
 		hasRoom                  bool
 	}{
-		"a large claim leaves 18 %":                {claim: 41, threshold: 5, hasRoom: true},
-		"a large claim leaves 14 %":                {claim: 43, threshold: 5},
+		"a large claim can double afterwards":      {claim: 30, threshold: 5, hasRoom: true},
+		"a large claim would leave 34 %":           {claim: 33, threshold: 5},
 		"a small claim on a nearly full disk":      {claim: 1, others: 89, threshold: 5, hasRoom: true},
 		"it cannot double above the threshold":     {claim: 3, others: 87, threshold: 5},
 		"it would leave 20 %, below the threshold": {claim: 10, others: 60, threshold: 25},
@@ -75,9 +75,9 @@ func TestSpareCopyIsErasedOnlyIfItsRoomIsNeededAndEnough(t *testing.T) {
 		isCopied, isErased bool
 	}{
 		"not needed": {claim: 20, spare: 20, isCopied: true},
-		"enough":     {claim: 35, spare: 35, isCopied: true, isErased: true},
+		"enough":     {claim: 30, spare: 30, isCopied: true, isErased: true},
 		"not enough": {claim: 50, spare: 20},
-		"declared":   {claim: 35, spare: 35, isDeclared: true},
+		"declared":   {claim: 30, spare: 30, isDeclared: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := onSmallDisk(t, 5)

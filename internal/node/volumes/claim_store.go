@@ -126,20 +126,7 @@ func (s *ClaimStore) Unresolved() (list []Claim) {
 // volume is on disk before any pod can use it. inUse reports whether a pod may be using a claim.
 func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(types.NamespacedName) bool) []types.NamespacedName {
 	before := s.state.Load()
-	onDisk, err := s.readBindings() // again, because a backup may have been restored
-	in := claims.Input{Manifests: m, Node: node, Bound: maps.Clone(before.bound), DirectoryInUse: map[types.NamespacedName]bool{}}
-	maps.Copy(in.Bound, onDisk)
-	for _, c := range m.Claims {
-		key := pod.KeyOf(c)
-		if errors.Is(err, errNoAnswer) { // a claim must not get an empty directory in place of a volume that it is bound to
-			previous, known := s.lookUp(key)
-			in.DirectoryInUse[key] = known && previous.Path == s.dir(key)
-			continue
-		}
-		previous, found := s.Get(key)
-		isMounted := found && previous.Path == s.dir(key) && inUse(key)
-		in.DirectoryInUse[key] = isMounted || s.jobs.awaitAnswer(s.dir(key)) != nil || mayHaveData(s.dir(key))
-	}
+	in, onDisk, err := s.bindingInput(m, node, inUse)
 	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
 	for key, b := range next.declared {
 		if b.Volume.Name != "" {
@@ -156,6 +143,35 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	}
 	s.state.Store(next)
 	return next.changedSince(before)
+}
+
+// bindingInput adds the earlier bindings and the state of the directories to the manifests. err means that the bindings on disk are
+// unknown, and leaves the input usable.
+func (s *ClaimStore) bindingInput(
+	m claims.Manifests, node *corev1.Node, inUse func(types.NamespacedName) bool,
+) (in claims.Input, onDisk map[types.NamespacedName]claims.Volume, err error) {
+	onDisk, err = s.readBindings() // again, because a backup may have been restored
+	in = claims.Input{Manifests: m, Node: node, Bound: maps.Clone(s.state.Load().bound), DirectoryInUse: map[types.NamespacedName]bool{}}
+	maps.Copy(in.Bound, onDisk)
+	for _, c := range m.Claims {
+		key := pod.KeyOf(c)
+		if errors.Is(err, errNoAnswer) { // a claim must not get an empty directory in place of a volume that it is bound to
+			previous, known := s.lookUp(key)
+			in.DirectoryInUse[key] = known && previous.Path == s.dir(key)
+			continue
+		}
+		previous, found := s.Get(key)
+		isMounted := found && previous.Path == s.dir(key) && inUse(key)
+		in.DirectoryInUse[key] = isMounted || s.jobs.awaitAnswer(s.dir(key)) != nil || mayHaveData(s.dir(key))
+	}
+	return in, onDisk, err
+}
+
+// PredictBindings returns the storage that an agent with these directories would assign to claims. It changes nothing. Like an
+// agent that does not know its pods yet, it assumes that every existing directory is in use.
+func PredictBindings(o Options, m claims.Manifests, node *corev1.Node) map[types.NamespacedName]claims.Binding {
+	in, _, _ := newClaimStore(o.claimsDir()).bindingInput(m, node, func(types.NamespacedName) bool { return true })
+	return claims.Bind(in)
 }
 
 // RetainForOwners lets the pods of the given workloads keep mounting claims that were removed from the manifests. It

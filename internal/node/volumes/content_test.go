@@ -328,7 +328,7 @@ func TestPinnedContainerGetsItsOwnCopy(t *testing.T) {
 	objects.configMaps["n/settings@good"] = &corev1.ConfigMap{Data: map[string]string{"a": "0"}}
 	m := contentManager(t, objects)
 	p := testPod([]corev1.Volume{volumeOf(t, `configMap: {name: settings}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
-	pinned := pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{"c": {ConfigMaps: "settings@good"}}})
+	pinned := pod.WithDirectives(p, pod.Directives{Containers: map[string]pod.Inputs{"c": {ConfigMaps: "settings@good"}}})
 	read := func(dir string) string {
 		data, err := os.ReadFile(filepath.Join(dir, "a"))
 		require.NoError(t, err)

@@ -52,6 +52,8 @@ type Options struct {
 	Standalone bool
 }
 
+func (o *Options) claimsDir() string { return cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims")) }
+
 // Manager sets up and tears down the volumes of pods.
 type Manager struct {
 	*host
@@ -86,7 +88,7 @@ func New(o Options) *Manager {
 		o.WithSandboxName = func(p *corev1.Pod) *corev1.Pod { return p }
 	}
 	h := &host{
-		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
+		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(o.claimsDir()),
 		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.WithSandboxName, csi: o.CSI,
 		events: cmp.Or(o.Events, events.NewLog("", "")), standalone: o.Standalone,
 	}

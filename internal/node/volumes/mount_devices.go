@@ -20,6 +20,7 @@ func MountDevices(pid int) (map[string]uint64, error) {
 	return devices, err
 }
 
+// mountsOfProcess does not use procfs, which leaves paths escaped, so that a mount of a path with a space would not match.
 func mountsOfProcess(pid int, filter mountinfo.FilterFunc) ([]*mountinfo.Info, error) {
 	table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
 	if err != nil {

@@ -2,12 +2,10 @@ package volumes
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"github.com/prometheus/procfs"
 )
 
 // maxReportedProcesses is how many processes a message names.
@@ -15,23 +13,21 @@ const maxReportedProcesses = 3
 
 // processesUsing describes the host processes that keep a mount point busy, such as "process 4711 (tail)", or returns "".
 func processesUsing(point string) string {
-	inside := func(link string) bool {
-		target, err := os.Readlink(link)
-		return err == nil && (target == point || strings.HasPrefix(target, point+"/"))
-	}
-	processes, err := filepath.Glob("/proc/[0-9]*")
-	if err != nil {
-		return "" // the pattern is a constant and valid
-	}
+	inside := func(path string) bool { return path == point || strings.HasPrefix(path, point+"/") }
+	processes, _ := procfs.AllProcs() // the result only improves a message
 	var found []string
-	for _, dir := range processes {
+	for _, p := range processes {
 		if len(found) == maxReportedProcesses {
 			break
 		}
-		links, _ := filepath.Glob(dir + "/fd/*") // the process may have exited
-		if slices.ContainsFunc(append(links, dir+"/cwd", dir+"/root", dir+"/exe"), inside) {
-			name, _ := readlimit.File(dir+"/comm", readlimit.CommandLineBytes)
-			found = append(found, fmt.Sprintf("process %s (%s)", filepath.Base(dir), strings.TrimSpace(string(name))))
+		// These are empty if the process has exited.
+		files, _ := p.FileDescriptorTargets()
+		cwd, _ := p.Cwd()
+		root, _ := p.RootDir()
+		program, _ := p.Executable()
+		if slices.ContainsFunc(append(files, cwd, root, program), inside) {
+			name, _ := p.Comm()
+			found = append(found, fmt.Sprintf("process %d (%s)", p.PID, name))
 		}
 	}
 	return strings.Join(found, ", ")

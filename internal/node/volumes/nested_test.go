@@ -93,7 +93,7 @@ func TestCopyWithMountPointsFollowsThePin(t *testing.T) {
 	objects := newFakeObjects()
 	objects.configMaps["n/settings@good"] = &corev1.ConfigMap{Data: map[string]string{"a": "0"}}
 	m, p := contentManager(t, objects), nestedPod(t, `configMap: {name: settings}`, nil, []string{"tls"})
-	pinned := pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{"c": {ConfigMaps: "settings@good"}}})
+	pinned := pod.WithDirectives(p, pod.Directives{Containers: map[string]pod.Inputs{"c": {ConfigMaps: "settings@good"}}})
 	dir := outerDir(t, m, pinned)
 	require.NoError(t, m.Refresh(t.Context(), pinned))
 	require.Equal(t, "0", textOf(t, dir+"/a"))

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -76,7 +77,7 @@ func mountNFS(ctx context.Context, export claims.Volume, target string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, nfsTimeout)
 	defer cancel()
-	var output headBuffer
+	output := readlimit.Buffer{Limit: nfsOutputBytes}
 	cmd := exec.CommandContext(ctx, "mount", append(args, export.Path, target)...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -89,19 +90,11 @@ func mountNFS(ctx context.Context, export claims.Volume, target string) error {
 	case !hasNFSHelper():
 		return errors.New("mount.nfs is not installed; install the package nfs-common or nfs-utils")
 	default:
-		return fmt.Errorf("%w: %q", err, bytes.TrimSpace(output))
+		return fmt.Errorf("%w: %q", err, bytes.TrimSpace(output.Bytes()))
 	}
 }
 
 func hasNFSHelper() bool {
 	_, err := exec.LookPath("mount.nfs")
 	return err == nil || exists("/sbin/mount.nfs")
-}
-
-// headBuffer keeps the first nfsOutputBytes of what is written to it.
-type headBuffer []byte
-
-func (b *headBuffer) Write(p []byte) (int, error) {
-	*b = append(*b, p[:min(len(p), nfsOutputBytes-len(*b))]...)
-	return len(p), nil
 }

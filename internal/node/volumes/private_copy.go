@@ -36,7 +36,7 @@ func (h *host) objectsFor(p *corev1.Pod, v *corev1.Volume) values.Objects {
 }
 
 func (h *host) needsPrivateCopy(p *corev1.Pod, v *corev1.Volume, container string) bool {
-	if p.Annotations[pod.PinsAnnotation] == "" { // the objects of a library's caller need not be the same pointer twice
+	if p.Annotations[pod.DirectivesAnnotation] == "" { // the objects of a library's caller need not be the same pointer twice
 		return false
 	}
 	shared := values.ForVolumes(p, h.objects)

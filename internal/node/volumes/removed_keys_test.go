@@ -41,7 +41,7 @@ func TestRemovedKeyAppearsOnlyWhereItIsRequired(t *testing.T) {
 			m := contentManager(t, objects)
 			p := testPod([]corev1.Volume{c.volume},
 				corev1.VolumeMount{Name: c.volume.Name, MountPath: "/a", SubPath: c.subPath}, corev1.VolumeMount{Name: c.volume.Name, MountPath: "/b"})
-			p = pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{"c": {}}})
+			p = pod.WithDirectives(p, pod.Directives{Containers: map[string]pod.Inputs{"c": {}}})
 			require.NoError(t, m.SetUp(t.Context(), p))
 			mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 			require.NoError(t, err)
@@ -49,7 +49,7 @@ func TestRemovedKeyAppearsOnlyWhereItIsRequired(t *testing.T) {
 			require.Equal(t, c.want, string(got))
 			if c.subPath == "old" {
 				require.NoFileExists(t, filepath.Join(mounts[1].HostPath, "old"))
-				_, err = m.Mounts(t.Context(), Request{Pod: pod.WithoutPins(p), Container: "c", Attempt: 1})
+				_, err = m.Mounts(t.Context(), Request{Pod: pod.WithoutDirectives(p), Container: "c", Attempt: 1})
 				require.Error(t, err, "only a stored revision gets the key")
 			}
 			require.NoError(t, m.TearDown(t.Context(), uid))

@@ -56,7 +56,7 @@ func TestPinsRestoreConfigMapsButNotSecrets(t *testing.T) {
 		objects[tt.object] = tt.data
 		assert.Equal(t, tt.changed, values.Inputs(p, &c, objects, key).ChangedConfigMaps(good), name)
 
-		pinned := values.Inputs(pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{"main": good}}), &c, objects, key)
+		pinned := values.Inputs(pod.WithDirectives(p, pod.Directives{Containers: map[string]pod.Inputs{"main": good}}), &c, objects, key)
 		assert.Equal(t, good.ConfigMaps, pinned.ConfigMaps, name)
 		assert.Equal(t, tt.object == "secret", pinned.ValuesDiffer(good), name)
 	}

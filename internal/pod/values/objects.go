@@ -21,7 +21,7 @@ const RemovedVersion = "removed"
 
 // ForContainer returns the objects as a container must see them when it starts.
 func ForContainer(p *corev1.Pod, container string, objects Objects) Objects {
-	if pin, pinned := pod.PinsOf(p).Containers[container]; pinned {
+	if pin, pinned := pod.DirectivesOf(p).Containers[container]; pinned {
 		return versioned{objects, pin.ConfigMaps.ByName()}
 	}
 	return objects
@@ -29,8 +29,8 @@ func ForContainer(p *corev1.Pod, container string, objects Objects) Objects {
 
 // ForVolumes returns the objects as the volumes that a pod's containers share must show them.
 func ForVolumes(p *corev1.Pod, objects Objects) Objects {
-	if pins := pod.PinsOf(p); len(pins.Containers) > 0 {
-		return versioned{objects, pins.Mounted.ByName()}
+	if directives := pod.DirectivesOf(p); len(directives.Containers) > 0 {
+		return versioned{objects, directives.Mounted.ByName()}
 	}
 	return objects
 }

@@ -27,7 +27,7 @@ func TestResultsForEveryKindOfReferenceAreStable(t *testing.T) {
 		p := random.pod()
 		c := &p.Spec.Containers[0]
 		if random.IntN(2) == 0 {
-			p = pod.WithPins(p, pod.Pins{Containers: map[string]pod.Inputs{c.Name: {}}})
+			p = pod.WithDirectives(p, pod.Directives{Containers: map[string]pod.Inputs{c.Name: {}}})
 		}
 		fmt.Fprintln(digest, key.StartupHash(p, c, objects, ""), values.Inputs(p, c, objects, key), values.OfPod(p, objects, key),
 			values.Required(&p.Spec), values.RequiredKeys(&p.Spec), values.SecretVariables(p, c, objects), values.ReadsRemovedSecrets(p, objects))

@@ -32,6 +32,7 @@ type fixture struct {
 	lastPrinted        map[string]string // the durable record as printed last
 	stopExitCode       int32             // exit code of stopped containers
 	configHashes       map[string]string
+	traces             fakeTraces
 	hideSandboxChanges bool // the next plan is the first after a "runtime" directive
 }
 
@@ -136,6 +137,8 @@ func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 		for _, a := range d.CmdArgs {
 			w.configHashes[a.Key] = a.Vals[0]
 		}
+	case "halt", "lift-halts", "write", "connect":
+		w.traceCommand(t, d)
 	case "stop-code":
 		d.ScanArgs(t, "code", &w.stopExitCode)
 	case "observe": // plan without printing, and keep the record
@@ -145,8 +148,12 @@ func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 	case "act": // execute the last plan, then plan again
 		w.executePlan(t, d.Input)
 		return w.plan(false, false)
+	case "settle": // run without printing
+		w.run(t, d.Input)
 	case "status": // print the status after the last plan
 		return w.status()
+	case "answers": // print the answers to the halts
+		return w.answers()
 	case "probes": // print the probes that should be running
 		return w.probes()
 	case "run": // plan and act until there is nothing to do

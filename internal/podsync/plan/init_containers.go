@@ -75,7 +75,11 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 	if found && (!exited || inst.Attempt >= cr.Exit.Attempt) {
 		switch inst.State {
 		case pod.StateRunning:
-			b.resizeContainer(c, inst)
+			if b.isHalted(c.Name) {
+				b.stopIfMarked(c, inst)
+			} else {
+				b.resizeContainer(c, inst)
+			}
 			return false // an image change does not restart it
 		case pod.StateCreated:
 			if b.mayRestart(c) { // see syncContainer
@@ -93,7 +97,7 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 		}
 	}
 	switch {
-	case !exited:
+	case !exited, cr.Exit.Replaced: // a program may answer the stop signal with exit code 0, although its work is not done
 		b.startInitContainer(c)
 		return false
 	case !isFailedExit(cr.Exit):
@@ -108,7 +112,7 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 }
 
 func (b *builder) startInitContainer(c *corev1.Container) {
-	if !b.hasLiveInstance(c.Name) && !b.restartWithPreviousImage(c) && b.mayRestart(c) {
+	if !b.hasLiveInstance(c.Name) && !b.waitsWhileHalted(c) && !b.restartWithPreviousImage(c) && b.mayRestart(c) {
 		b.createWhenReady(c)
 	}
 }

@@ -55,7 +55,7 @@ func DefaultLimits() Limits {
 // Op is the type of an [Action].
 type Op uint8
 
-// Each operation is one runtime call, volume operation or lifecycle hook.
+// Each operation is one runtime call, volume operation, lifecycle hook or search.
 const (
 	OpSetUpVolumes Op = iota + 1
 	OpCreateSandbox
@@ -77,6 +77,8 @@ const (
 	OpPostStart
 	OpPreStop
 	OpStopContainer
+	// OpSearchForTrace looks for data that the image of a halted container has changed.
+	OpSearchForTrace
 )
 
 // String returns the name used in logs and test data.
@@ -85,7 +87,7 @@ func (o Op) String() string {
 		"none", "set-up-volumes", "create-sandbox", "create-container", "start-container",
 		"kill-container", "remove-container", "stop-sandbox", "remove-sandbox", "tear-down-volumes", "resize-sandbox", "resize-container",
 		"refresh-volumes", "kill-shim",
-		"pull-image", "post-start", "pre-stop", "stop-container",
+		"pull-image", "post-start", "pre-stop", "stop-container", "search-for-trace",
 	}
 	if int(o) < len(names) {
 		return names[o]
@@ -118,6 +120,13 @@ type Action struct {
 	// TriesCommand marks the start of a hot upgrade's placeholder container, whose image may lack the sidecar's command.
 	// ImageCommand creates it again with the image's own command.
 	TriesCommand, ImageCommand bool
+	// CountIn is the sandbox whose connections are counted before the start of a container, before the stop of that sandbox, or in
+	// a search. It is empty if no watch needs the counters.
+	CountIn string
+	// CountsAgain marks a start whose counters are a baseline only if the start succeeds.
+	CountsAgain bool
+	// Final marks a search that begins after its container has stopped.
+	Final bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
 	// Resources are the desired resources of a resize. Resource selects cpu or memory; empty means both.
@@ -167,6 +176,12 @@ func (a Action) String() string {
 	if a.ResetEmptyDirs {
 		b.WriteString(" with empty volumes")
 	}
+	if a.Final {
+		b.WriteString(" after its stop")
+	}
+	if a.CountIn != "" {
+		b.WriteString(", counting connections")
+	}
 	if a.Message != "" {
 		fmt.Fprintf(&b, " (%s)", a.Message)
 	}
@@ -188,7 +203,7 @@ type Plan struct {
 	// Wave is the batch of actions to run now. They run concurrently, except that containers start sequentially in the
 	// given order. After the batch, the worker inspects the pod and computes a new plan.
 	Wave []Action
-	// Background lists all pulls, hooks and stops that should be in flight, at most one of each type per container.
+	// Background lists all pulls, hooks, stops and searches that should be in flight, at most one of each type per container.
 	// They run outside the batch, so that a slow one blocks nothing else. The worker cancels an in-flight action that
 	// is no longer listed.
 	Background []Action
@@ -209,6 +224,9 @@ type Result struct {
 	Err    error
 	// Image is the resolved reference of a pulled image.
 	Image string
+	// Connections has the counters of Action.CountIn, or is nil if they could not be read. Trace is what a search has found in volumes.
+	Connections *pod.Connections
+	Trace       pod.Trace
 }
 
 // String returns one line per action, waiting reason and event, for tests and the state dump.

@@ -31,6 +31,9 @@ func ApplyResults(rec pod.Record, results []Result, limits Limits, now pod.Times
 		if r.Action.Op == OpStopContainer && errors.Is(r.Err, ErrNotDelivered) {
 			rec = PostponeGracePeriod(rec, r.Action.Container)
 		}
+		if r.Connections != nil {
+			applyConnections(&rec, r)
+		}
 		applyResult(&rec, r, limits, now)
 	}
 	return rec
@@ -57,6 +60,8 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 		applySandboxResize(rec, r, now)
 	case OpResizeContainer:
 		rec.SetContainer(r.Action.Container, applyResize(rec.Container(r.Action.Container), r, now))
+	case OpSearchForTrace:
+		rec.SetContainer(r.Action.Container, applySearch(rec.Container(r.Action.Container), r))
 	case OpPostStart, OpPreStop:
 		rec.SetContainer(r.Action.Container, applyHook(rec.Container(r.Action.Container), r, now))
 	case OpPullImage, OpCreateContainer, OpStartContainer, OpStopContainer, OpKillContainer, OpRemoveContainer:

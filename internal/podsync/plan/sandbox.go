@@ -72,7 +72,7 @@ func (b *builder) stopSandboxes() bool {
 		case f != nil && f.Class == pod.ClassDeadline && f.Count >= stopsBeforeKill && f.Key != shimKey:
 			b.addAction(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime failed to stop the sandbox, killing its shim"})
 		default:
-			b.addAction(Action{Op: OpStopSandbox, ID: s.ID})
+			b.addAction(Action{Op: OpStopSandbox, ID: s.ID, CountIn: b.countBeforeStop(s)})
 		}
 	}
 	return pending

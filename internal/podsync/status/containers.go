@@ -152,7 +152,7 @@ func (g *generator) setReadiness(s *corev1.ContainerStatus, c *corev1.Container,
 		cr := g.Record.Container(c.Name)
 		started, s.Ready = cr.IsStarted(c, inst.ID), cr.IsReady(c, inst.ID)
 		if s.Ready && c.ReadinessProbe != nil {
-			s.Ready = !pod.ServesClaim(&g.Pod.Spec, c, pod.PinsOf(g.Pod).CopiedClaim) // INV-47
+			s.Ready = !pod.ServesClaim(&g.Pod.Spec, c, pod.DirectivesOf(g.Pod).CopiedClaim) // INV-47
 		}
 	}
 	s.Started = &started

@@ -34,7 +34,8 @@ func previousPath(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".previous")
 }
 
-// failedMark begins a previous manifest that an undo has replaced because it failed. Any later release is better than that.
+// failedMark begins a previous manifest that an undo has replaced while it was failing, or while its outcome was unknown. Any later
+// release is better than that.
 const failedMark = "# This release has failed.\n"
 
 // Application is a file in the manifest directory.
@@ -167,66 +168,88 @@ func (d *Dir) CheckNotApplication(name string) error {
 	return nil
 }
 
-// addBackupEdits adds the edits that maintain the previous manifests of the applications in a plan. backup returns the
-// previous manifest after an edit, or nil if that stays as it is.
-func (d *Dir) addBackupEdits(plan *Plan, backup func(edit) []byte) {
+// addBackupEdits adds the edits that maintain the earlier manifests of the applications in a plan. backup returns those for an edit
+// that overwrites an application.
+func (d *Dir) addBackupEdits(plan *Plan, backup func(edit) []edit) {
 	var edits []edit
 	for _, e := range plan.edits {
-		previous := edit{path: previousPath(e.path), backupOf: e.path}
 		switch _, isApp := appOf(e.path); {
 		case !isApp, e.before == nil: // after a file was removed by hand, the previous one may have the only copy of a password
 		case e.after == nil:
-			if d.existingPaths[previous.path] {
-				edits = append(edits, previous)
+			if d.existingPaths[previousPath(e.path)] {
+				edits = append(edits, edit{path: previousPath(e.path), backupOf: e.path})
 			}
-			edits = append(edits, d.removeReleasesExcept(e.path, nil)...)
+			edits = slices.Concat(edits, d.removeUndecided(e.path), d.removeReleasesExcept(e.path, nil))
 		default:
-			if previous.after = backup(e); previous.after != nil {
-				edits = append(edits, previous)
-			}
+			edits = append(edits, backup(e)...)
 		}
 		edits = append(edits, e)
 	}
 	plan.edits = edits
 }
 
-// backup returns the previous manifest after an edit of an application, or nil to keep a better one. An undo always swaps the
-// two, so that a second one reverts it.
-func (a *applier) backup(plan *Plan, e edit) []byte {
+// backup returns the edits that make the replaced manifest the previous one, unless there is a better one. An undo always swaps the
+// two, so that a second one reverts it. If the outcome of the replaced release is unknown, an apply keeps both.
+func (a *applier) backup(plan *Plan, e edit) []edit {
 	if !a.changesObjects(e.path) {
 		return nil
 	}
+	setPrevious := func(data []byte) []edit { return []edit{{path: previousPath(e.path), after: data, backupOf: e.path}} }
 	app, _ := appOf(e.path)
 	previous, err := a.dir.Previous(app)
 	if err != nil || a.IsReleaseFailing == nil {
-		return e.before
+		return setPrevious(e.before)
 	}
+	target, errDecide := a.dir.decide(app, previous, a.Releases)
 	installed := a.replaced[slices.IndexFunc(a.replaced, func(f *Manifest) bool { return f.name == e.path })]
-	switch failing := a.failingObjects(installed, previous); {
-	case len(failing) == 0:
-		return e.before
+	failing, err := a.failingObjects(installed, target)
+	var edits []edit
+	switch {
+	case err == nil && len(failing) == 0:
+		edits = setPrevious(e.before)
+	case err != nil && target.hasFailed:
+		edits = setPrevious(e.before) // without a mark even in an undo, because the installed release is the better one
 	case a.Undo:
-		return slices.Concat([]byte(failedMark), e.before)
-	case previous.hasFailed:
-		return e.before
+		edits = setPrevious(slices.Concat([]byte(failedMark), e.before))
+	case target.hasFailed:
+		edits = setPrevious(e.before)
+	case err != nil:
+		kept := a.dir.keepUndecided(e)
+		edits = []edit{kept}
+		plan.Notes = append(plan.Notes, fmt.Sprintf("%s: the outcome of the release that this one replaces is unknown because %v; "+
+			"it is kept as %s, and rollout undo returns to it only if the history shows that it was complete", app, err, kept.path))
 	default:
-		plan.Notes = append(plan.Notes, fmt.Sprintf("%s: rollout undo will skip the release that this one replaces, "+
-			"which has not rolled out or has crashed since: %s", app, formatRefs(failing)))
-		return nil
+		if target != previous {
+			edits = setPrevious(target.Data)
+		}
+		plan.Notes = append(plan.Notes, fmt.Sprintf(
+			"%s: rollout undo will skip the release that this one replaces, which has not rolled out or has crashed since: %s",
+			app, formatRefs(failing)))
 	}
+	if err == nil && errDecide == nil {
+		edits = append(edits, a.dir.removeUndecided(e.path)...)
+	}
+	return edits
 }
 
 // failingObjects returns the objects that keep the installed release from working. A Job counts only if there is nothing else
 // to judge by: a hook that matters also holds back a workload.
-func (a *applier) failingObjects(installed, previous *Manifest) []Ref {
+func (a *applier) failingObjects(installed, previous *Manifest) (failing []Ref, err error) {
 	serves := slices.ContainsFunc(installed.refs, func(r Ref) bool {
 		return r.Kind == apis.KindPod || r.Kind != "Job" && apis.WorkloadKind(r.Kind) != ""
 	})
-	return filter(installed.refs, func(r Ref) bool {
+	for _, r := range filter(installed.refs, func(r Ref) bool { return r.Kind != "Job" || !serves }) {
 		hasNoRevisions := r.Kind == "Job" || r.Kind == apis.KindPod
 		isNew := !previous.has(r) || hasNoRevisions && !previous.byRef[r].Equal(installed.byRef[r])
-		return (r.Kind != "Job" || !serves) && a.IsReleaseFailing(r, isNew)
-	})
+		isFailing, err := a.IsReleaseFailing(r, isNew)
+		if err != nil {
+			return nil, err
+		}
+		if isFailing {
+			failing = append(failing, r)
+		}
+	}
+	return failing, nil
 }
 
 // moveBackupLast moves the edits of the earlier manifests to the end, so that an interrupted undo does not lose its target.

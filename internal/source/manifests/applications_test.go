@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,7 +72,7 @@ func TestUndoSkipsFailedReleases(t *testing.T) {
 		in, err := LoadApp("shop", []byte(configMap(name)), "")
 		require.NoError(t, err)
 		plan, err := open(t, dir).Apply([]*Manifest{in}, ApplyOptions{
-			App: "shop", PruneApp: true, Undo: undo, IsReleaseFailing: func(Ref, bool) bool { return installedFails },
+			App: "shop", PruneApp: true, Undo: undo, IsReleaseFailing: func(Ref, bool) (bool, error) { return installedFails, nil },
 		})
 		require.NoError(t, err)
 		require.NoError(t, plan.Commit(t.Context()))
@@ -93,6 +94,49 @@ func TestUndoSkipsFailedReleases(t *testing.T) {
 	require.Equal(t, "bad-fix", previous(), "a second undo reverts the first")
 	apply("next", false, true)
 	require.Equal(t, "good", previous(), "although the undo was still rolling out")
+}
+
+func TestReleaseWithUnknownOutcomeKeepsThePreviousManifest(t *testing.T) {
+	dir := t.TempDir()
+	apply := func(name string, undo bool, answer error) (notes []string, previous string) {
+		in, err := LoadApp("shop", []byte(configMap(name)), "")
+		require.NoError(t, err)
+		plan, err := open(t, dir).Apply([]*Manifest{in}, ApplyOptions{
+			App: "shop", PruneApp: true, Undo: undo, IsReleaseFailing: func(Ref, bool) (bool, error) { return false, answer },
+		})
+		require.NoError(t, err)
+		require.NoError(t, plan.Commit(t.Context()))
+		m, err := open(t, dir).Previous("shop")
+		require.NoError(t, err)
+		return plan.Notes, m.Objects[0].GetName()
+	}
+	applyApp(t, dir, configMap("a"))
+	noAnswer := errors.New("the agent does not answer")
+	kept := func(n int) []string {
+		return []string{"shop: the outcome of the release that this one replaces is unknown because the agent does not answer; it is kept as " +
+			undecidedPath(filepath.Join(dir, "shop.app.yaml"), n) + ", and rollout undo returns to it only if the history shows that it was complete"}
+	}
+	for _, step := range []struct {
+		name     string
+		undo     bool
+		answer   error
+		notes    []string
+		previous string
+		why      string
+	}{
+		{"b", false, noAnswer, nil, "a", "any release is better than none"},
+		{"c", false, noAnswer, kept(1), "a", "b may have failed"},
+		{"a", true, noAnswer, nil, "c", "a second undo reverts the first"},
+		{"d", false, noAnswer, nil, "a", "the user has taken c back"},
+		{"a", true, noAnswer, nil, "d", "an undo swaps the manifests"},
+		{"d", true, noAnswer, nil, "a", "an undo swaps the manifests"},
+		{"e", false, noAnswer, kept(2), "a", "two undos do not count against a"},
+		{"f", false, nil, nil, "e", "e is known to work"},
+	} {
+		notes, previous := apply(step.name, step.undo, step.answer)
+		require.Equal(t, step.previous, previous, step.why)
+		require.Equal(t, step.notes, notes, step.why)
+	}
 }
 
 func TestServiceThatCutsOffOldPodsGetsNote(t *testing.T) {

@@ -38,8 +38,8 @@ type ApplyOptions struct {
 	// InstallOf, if set, returns the progress of a file's first install. Otherwise that install counts as having succeeded.
 	InstallOf func(path string) apps.Install
 	// IsReleaseFailing, if set, reports whether the installed version of an object has failed or is not rolled out. isNew means
-	// that it is no update of a workload, so that any failure counts.
-	IsReleaseFailing func(ref Ref, isNew bool) bool
+	// that it is no update of a workload, so that any failure counts. An error means that the answer is unknown.
+	IsReleaseFailing func(ref Ref, isNew bool) (bool, error)
 }
 
 // applier plans one apply.
@@ -93,7 +93,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.noteServiceChanges()
 	plan.noteOldValues()
 	a.noteLoneHooks(plan)
-	d.addBackupEdits(plan, func(e edit) []byte { return a.backup(plan, e) })
+	d.addBackupEdits(plan, func(e edit) []edit { return a.backup(plan, e) })
 	a.keepReleases(plan)
 	if o.Undo {
 		plan.moveBackupLast()

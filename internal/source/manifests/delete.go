@@ -47,7 +47,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 			}
 		}
 	}
-	d.addBackupEdits(plan, func(edit) []byte { return nil })
+	d.addBackupEdits(plan, func(edit) []edit { return nil })
 	d.warnNonEmptyNamespaces(plan)
 	d.warnOrphanedDependents(plan)
 	if len(missing) > 0 {

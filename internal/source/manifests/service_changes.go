@@ -42,16 +42,16 @@ func (p *Plan) noteServiceChanges() {
 // cutsOff describes the change with which a Service leads to the next template and no longer to the old one. It may be "".
 func cutsOff(before, after *corev1.Service, old, next *corev1.PodTemplateSpec) (change, remedy string) {
 	switch port := movedPort(before, after, &old.Spec); {
-	case Selects(after, old) && port != nil:
+	case selects(after, old) && port != nil:
 		return "targetPort changes to " + port.TargetPort.String(), "first release a named port, and make that the targetPort"
-	case Selects(before, old) && !Selects(after, old) && Selects(after, next):
+	case selects(before, old) && !selects(after, old) && selects(after, next):
 		return "the selector changes", "first release a label that both versions have, and select that"
 	}
 	return "", ""
 }
 
-// Selects reports whether the selector of a Service matches the pods of a template. It ignores namespaces.
-func Selects(s *corev1.Service, template *corev1.PodTemplateSpec) bool {
+// selects reports whether the selector of a Service matches the pods of a template. It ignores namespaces.
+func selects(s *corev1.Service, template *corev1.PodTemplateSpec) bool {
 	return len(s.Spec.Selector) > 0 && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(template.Labels))
 }
 

@@ -1,117 +1,72 @@
 package logging
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	goruntime "runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"unicode"
-)
 
-// journalSocket is the socket of journald's native protocol.
-const journalSocket = "/run/systemd/journal/socket"
+	"github.com/coreos/go-systemd/v22/journal"
+)
 
 // identifier is what journalctl shows before each line.
 const identifier = "nodelet"
 
-// Priorities of syslog.
-const (
-	priorityError   = 3
-	priorityWarning = 4
-	priorityInfo    = 6
-	priorityDebug   = 7
-)
-
-func priorityOf(level slog.Level) int {
+func priorityOf(level slog.Level) journal.Priority {
 	switch {
 	case level >= slog.LevelError:
-		return priorityError
+		return journal.PriErr
 	case level >= slog.LevelWarn:
-		return priorityWarning
+		return journal.PriWarning
 	case level >= slog.LevelInfo:
-		return priorityInfo
+		return journal.PriInfo
 	}
-	return priorityDebug
+	return journal.PriDebug
 }
 
-// journal sends entries in journald's native protocol, one datagram each. The journal package of go-systemd is not
-// used, because its socket path is fixed and it hides whether the socket exists.
-//
-// An entry that cannot be sent, because journald is down or the entry is too long, is written to the stream with a
-// priority prefix and without its fields.
-type journal struct {
-	socket string
+// SendFunc sends an entry to journald, as [journal.Send] does. Like a write to journald's stream, it blocks while journald does
+// not read. The library's socket is not connected, so it retries in a busy loop during that time.
+type SendFunc func(message string, priority journal.Priority, fields map[string]string) error
+
+// journalWriter sends entries with their fields. An entry that cannot be sent, for example because the agent's mount namespace lacks
+// journald's socket, is written to the stream with a priority prefix and without its fields.
+type journalWriter struct {
+	send SendFunc
+
+	mu     sync.Mutex // guards stream
 	stream io.Writer
-
-	mu   sync.Mutex // guards conn and stream
-	conn *net.UnixConn
 }
 
-func newJournal(socket string, stream io.Writer) *journal {
-	return &journal{socket: socket, stream: stream}
-}
-
-func (j *journal) write(r slog.Record, attrs []slog.Attr, text string) error {
-	entry := entryOf(r, attrs, text)
+func (j *journalWriter) write(r slog.Record, attrs []slog.Attr, text string) error {
+	priority := priorityOf(r.Level)
+	if j.send(text, priority, fieldsOf(r, attrs)) == nil {
+		return nil
+	}
+	prefix := fmt.Sprintf("<%d>", priority)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	// Retry once, in case journald was restarted.
-	for range 2 {
-		if j.conn == nil {
-			conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: j.socket, Net: "unixgram"})
-			if err != nil {
-				break
-			}
-			j.conn = conn
-		}
-		if _, err := j.conn.Write(entry); err == nil {
-			return nil
-		}
-		_ = j.conn.Close()
-		j.conn = nil
-	}
-	prefix := fmt.Sprintf("<%d>", priorityOf(r.Level))
 	_, err := io.WriteString(j.stream, prefix+strings.ReplaceAll(text, "\n", "\n"+prefix)+"\n")
 	return err
 }
 
-// entryOf returns the datagram of an entry.
-func entryOf(r slog.Record, attrs []slog.Attr, text string) []byte {
-	var out bytes.Buffer
-	field(&out, "MESSAGE", text)
-	field(&out, "PRIORITY", strconv.Itoa(priorityOf(r.Level)))
-	field(&out, "SYSLOG_IDENTIFIER", identifier)
+// fieldsOf returns the fields of an entry. Of two attributes with the same field name, the later one is kept.
+func fieldsOf(r slog.Record, attrs []slog.Attr) map[string]string {
+	fields := map[string]string{"SYSLOG_IDENTIFIER": identifier}
 	if r.PC != 0 {
 		frame, _ := goruntime.CallersFrames([]uintptr{r.PC}).Next()
-		field(&out, "CODE_FILE", frame.File)
-		field(&out, "CODE_LINE", strconv.Itoa(frame.Line))
-		field(&out, "CODE_FUNC", frame.Function)
+		fields["CODE_FILE"], fields["CODE_LINE"], fields["CODE_FUNC"] = frame.File, strconv.Itoa(frame.Line), frame.Function
 	}
 	for _, a := range attrs {
 		for _, part := range normalizeAttr(a) {
-			field(&out, fieldName(part.Key), part.Value.Resolve().String())
+			fields[fieldName(part.Key)] = part.Value.Resolve().String()
 		}
 	}
-	return out.Bytes()
-}
-
-// field writes a field. A multi-line value is length-prefixed.
-func field(out *bytes.Buffer, name, value string) {
-	out.WriteString(name)
-	if !strings.Contains(value, "\n") {
-		out.WriteString("=" + value + "\n")
-		return
-	}
-	out.WriteByte('\n')
-	_ = binary.Write(out, binary.LittleEndian, uint64(len(value))) // writing to a Buffer cannot fail
-	out.WriteString(value + "\n")
+	return fields
 }
 
 // fieldName converts a key such as podUID to POD_UID. Reserved names get a prefix.

@@ -30,9 +30,9 @@ func TestPrintable(t *testing.T) {
 // TestLogIsPrintable checks that every format escapes control characters, including in multi-line values, which klog
 // does not quote.
 func TestLogIsPrintable(t *testing.T) {
-	for _, d := range []Destination{{}, {Terminal: true}, {Journal: true, JournalSocket: "/none"}} {
+	for name, d := range map[string]Destination{"file": {}, "terminal": {Terminal: true}, "journal": {Journal: failToSend}} {
 		for _, format := range []string{Text, JSON} {
-			t.Run(fmt.Sprint(format, d), func(t *testing.T) {
+			t.Run(format+" "+name, func(t *testing.T) {
 				out := setup(t, Options{Format: format, Destination: d})
 				klog.ErrorS(errors.New("one\n\x1b[2J"), "Failed \x1b[2J", "output", "two\n\x1b[2J")
 				slog.Info("Output", "text", "a\n\x1b[2J")

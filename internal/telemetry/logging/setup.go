@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 
+	"github.com/coreos/go-systemd/v22/journal"
 	"github.com/go-logr/logr"
 	"golang.org/x/term"
 	"k8s.io/klog/v2"
@@ -37,9 +38,8 @@ type Destination struct {
 	Out io.Writer
 	// Terminal means that Out is a terminal, and Color that it supports colors.
 	Terminal, Color bool
-	// Journal means that Out is connected to journald, whose native socket is JournalSocket.
-	Journal       bool
-	JournalSocket string
+	// Journal is set if Out is connected to journald.
+	Journal SendFunc
 }
 
 // Setup installs the handler for klog and slog. Call it once, before anything is logged. stop writes the pending
@@ -76,8 +76,8 @@ func newHandler(o Options) (slog.Handler, error) {
 		return newJSON(d.Out), nil
 	case o.Format != Text:
 		return nil, fmt.Errorf("cannot log in the format %q: must be %s or %s", o.Format, Text, JSON)
-	case d.Journal:
-		return &lineHandler{writer: newJournal(d.JournalSocket, d.Out)}, nil
+	case d.Journal != nil:
+		return &lineHandler{writer: &journalWriter{send: d.Journal, stream: d.Out}}, nil
 	case d.Terminal:
 		return &lineHandler{writer: &terminal{out: d.Out, color: d.Color}}, nil
 	}
@@ -109,12 +109,12 @@ func (h klogText) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (h klogText) WithGroup(name string) slog.Handler { return klogText{h.sink.WithGroup(name)} }
 
-// Stderr describes standard error. JOURNAL_STREAM must match the actual file, because processes with redirected output
-// inherit it too.
+// Stderr describes standard error.
 func Stderr() Destination {
-	d := Destination{Out: os.Stderr, JournalSocket: journalSocket}
-	d.Journal = isJournalStream(os.Stderr, os.Getenv("JOURNAL_STREAM"))
-	d.Terminal = !d.Journal && term.IsTerminal(int(os.Stderr.Fd()))
+	d := Destination{Out: os.Stderr, Terminal: term.IsTerminal(int(os.Stderr.Fd()))}
+	if connected, _ := journal.StderrIsJournalStream(); connected { // false if JOURNAL_STREAM is malformed
+		d.Journal = journal.Send
+	}
 	d.Color = d.Terminal && Color(os.Getenv)
 	return d
 }

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/slogtest"
@@ -144,15 +142,14 @@ func TestGroups(t *testing.T) {
 
 // TestDestination checks the handling of JOURNAL_STREAM, NO_COLOR and TERM=dumb.
 func TestDestination(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "stream")
-	f, err := os.Create(path)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, f.Close()) }()
 	var st unix.Stat_t
-	require.NoError(t, unix.Stat(path, &st))
-	require.True(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino)))
-	require.False(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino+1)))
-	require.False(t, isJournalStream(f, ""))
+	require.NoError(t, unix.Fstat(unix.Stderr, &st))
+	for stream, want := range map[string]bool{
+		itoa(st.Dev) + ":" + itoa(st.Ino): true, itoa(st.Dev) + ":" + itoa(st.Ino+1): false, "": false, "malformed": false,
+	} {
+		t.Setenv("JOURNAL_STREAM", stream)
+		require.Equal(t, want, Stderr().Journal != nil, stream)
+	}
 	env := map[string]string{}
 	getenv := func(name string) string { return env[name] }
 	require.True(t, Color(getenv))
@@ -160,8 +157,6 @@ func TestDestination(t *testing.T) {
 	require.False(t, Color(getenv))
 	env["NO_COLOR"], env["TERM"] = "", "dumb"
 	require.False(t, Color(getenv))
-	t.Setenv("JOURNAL_STREAM", "1:1")
-	require.False(t, Stderr().Journal)
 }
 
 func itoa(n uint64) string {

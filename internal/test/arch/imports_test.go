@@ -60,7 +60,7 @@ func eachSourceFile(t *testing.T, visit func(pkg string, f *ast.File)) {
 	t.Helper()
 	eachGoFile(t, func(path, text string) {
 		if !strings.HasSuffix(path, "_test.go") {
-			f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution|parser.ParseComments)
+			f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
 			require.NoError(t, err)
 			visit(filepath.Dir(strings.TrimPrefix(path, root)), f)
 		}
@@ -98,24 +98,18 @@ func TestFolderDocsListTheirPackages(t *testing.T) {
 	}
 }
 
-// purityRules reads the lint rules for pure (I/O-free) packages: depguard's file patterns and denied imports, and the
-// paths in which forbidigo bans reading the clock.
-func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) {
+// purityRules reads the lint rule for pure (I/O-free) packages: depguard's file patterns and denied imports.
+func purityRules(t *testing.T) (files, denied []string) {
 	t.Helper()
 	type depguardRule struct {
 		Files []string
 		Deny  []struct{ Pkg string }
-	}
-	type exclusion struct {
-		PathExcept string `json:"path-except"`
-		Text       string
 	}
 	var config struct {
 		Linters struct {
 			Settings struct {
 				Depguard struct{ Rules map[string]depguardRule }
 			}
-			Exclusions struct{ Rules []exclusion }
 		}
 	}
 	text, err := os.ReadFile(root + ".golangci.yml")
@@ -125,18 +119,12 @@ func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) 
 	for _, d := range rule.Deny {
 		denied = append(denied, d.Pkg)
 	}
-	for _, r := range config.Linters.Exclusions.Rules {
-		if r.PathExcept != "" && r.Text == "the decision core takes now" {
-			noClock = regexp.MustCompile(r.PathExcept)
-		}
-	}
-	require.NotNil(t, noClock)
-	return rule.Files, denied, noClock
+	return rule.Files, denied
 }
 
 // A package is pure if its imports are. This finds new pure packages, and I/O that enters through another package.
 func TestLintCoversEveryPurePackage(t *testing.T) {
-	files, denied, noClock := purityRules(t)
+	files, denied := purityRules(t)
 	linted := func(pkg string) bool { return slices.Contains(files, "**/"+pkg+"/*.go") }
 	for pkg, list := range imports(t) {
 		impure := slices.DeleteFunc(list, func(i string) bool {
@@ -149,15 +137,40 @@ func TestLintCoversEveryPurePackage(t *testing.T) {
 		if linted(pkg) != (len(impure) == 0) {
 			t.Errorf("%s: in the depguard rule pure: %t; impure imports: %q", pkg, linted(pkg), impure)
 		}
-		if linted(pkg) != noClock.MatchString(pkg+"/file.go") {
-			t.Errorf("%s: depguard and forbidigo disagree on whether it is pure", pkg)
-		}
 	}
 	eachSourceFile(t, func(pkg string, f *ast.File) {
-		for n := range ast.Preorder(f) {
-			if _, ok := n.(*ast.GoStmt); ok && linted(pkg) {
-				t.Errorf("%s is pure and starts a goroutine", pkg)
+		if linted(pkg) {
+			for _, use := range impureUses(f) {
+				t.Errorf("%s is pure and uses %s", pkg, use)
 			}
 		}
 	})
+}
+
+var clockFunction = regexp.MustCompile(`^(Now|Since|Until|Sleep|After|Tick|NewTimer|NewTicker)$`)
+
+// impureUses returns the goroutines of a file, and its uses of the clock. Pure code takes now as an argument.
+func impureUses(f *ast.File) (uses []string) {
+	for n := range ast.Preorder(f) {
+		switch n := n.(type) {
+		case *ast.GoStmt:
+			uses = append(uses, "a goroutine")
+		case *ast.ImportSpec:
+			if n.Path.Value == `"time"` && n.Name != nil {
+				uses = append(uses, "another name for package time")
+			}
+		case *ast.SelectorExpr:
+			if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" && clockFunction.MatchString(n.Sel.Name) {
+				uses = append(uses, "time."+n.Sel.Name)
+			}
+		}
+	}
+	return uses
+}
+
+func TestImpureUsesAreFound(t *testing.T) {
+	const source = `package p; import clock "time"; func f(now time.Time) { go f(time.Now().Add(time.Second)); now.After(now) }`
+	f, err := parser.ParseFile(token.NewFileSet(), "", source, 0)
+	require.NoError(t, err)
+	require.Equal(t, []string{"another name for package time", "a goroutine", "time.Now"}, impureUses(f))
 }

@@ -38,6 +38,86 @@ func TestReadmeNamesGoVersion(t *testing.T) {
 	require.Contains(t, string(readme), "Go "+version+" or later")
 }
 
+// runWithFakes runs shell commands in the checkout, with $BIN as an empty directory. Each fake is a script that hides a program.
+func runWithFakes(t *testing.T, fakes map[string]string, commands string) {
+	t.Helper()
+	needs.Program(t, "make", "make")
+	dir := t.TempDir()
+	for name, script := range fakes {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/bash\nset -eu\n"+script), 0o755))
+	}
+	cmd := exec.CommandContext(t.Context(), "bash", "-euxc", commands)
+	cmd.Dir, cmd.Env = "../../..", []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "BIN=" + t.TempDir()}
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
+func TestChangedVersionReplacesTool(t *testing.T) {
+	runWithFakes(t, map[string]string{
+		"go": `case $1 in
+			env) [ "$2" != GOVERSION ] || echo go1.100.0;;
+			install) echo "$2" | tee -a "$BIN/log" >"$GOBIN/deadcode";;
+			esac`,
+		"micromamba": `echo "$*" >>"$BIN/log"; mkdir -p "$5/bin"; touch -d 2020-01-01 "$5/bin/etcd"`,
+	}, `
+		# expect INSTALLATIONS TARGET VARIABLE. The pause lets the clock of the file system advance.
+		expect() { : >"$BIN/log"; sleep 0.05; make BIN="$BIN" "$2" "$3"; [ "$(grep -c "${3#*=}" "$BIN/log")" = "$1" ]; }
+		for step in '1 v1.0.0' '0 v1.0.0' '1 v2.0.0' '1 v1.0.0' '0 v1.0.0'; do
+			expect "${step% *}" "$BIN/tools/deadcode" DEADCODE_VERSION="${step#* }"
+			expect "${step% *}" controlplane ETCD_VERSION="${step#* }"
+		done
+		expect 1 controlplane KUBERNETES_VERSION=1.0.0
+		[ "$(echo "$BIN"/tools/kubernetes-*)" = "$BIN/tools/kubernetes-1.0.0" ]`)
+}
+
+func TestChangedVersionRebuildsSuite(t *testing.T) {
+	runWithFakes(t, map[string]string{
+		"go": `case $1 in
+			-C) mkdir -p "$BIN/source"; touch "$BIN/source/go.mod" go.sum; echo "\"Dir\": \"$BIN/source\"";;
+			build) install /dev/null "$5"; echo "$5" >>"$BIN/log";;
+			esac`,
+	}, `
+		script=internal/test/conformance/build.sh
+		sed 's/^kubernetes=[^ ]*/kubernetes=v1.0.0/' $script >"$BIN/edited.sh"
+		# expect SCRIPT COMPONENT BUILT
+		expect() { : >"$BIN/log"; bash "$1" "$BIN/suite" "$2"; [ "$(<"$BIN/log")" = "$3" ]; }
+		expect $script kubelet ../kubelet
+		expect $script kubectl ../kubectl
+		expect $script kubelet ''
+		expect "$BIN/edited.sh" kubelet ../kubelet
+		expect "$BIN/edited.sh" kubectl ../kubectl
+		expect $script kubelet ../kubelet`)
+}
+
+func TestMakeTestAnnouncesAndInstallsOnlyPackagesOfItsScenarios(t *testing.T) {
+	runWithFakes(t, map[string]string{
+		"go":         `case "$*" in "env GOVERSION") echo go1.100.0;; "list -e"*) echo example;; esac`,
+		"unshare":    "true",
+		"dpkg-query": `[ "$3" != iproute2 ] || echo 'install ok installed'`,
+		"apt-get":    `echo "apt-get $*"; [ "$1" != download ] || touch "$3_1.deb"`,
+		"dpkg-deb":   "true",
+	}, `
+		missing='containerd runc containernetworking-plugins busybox-static iptables nftables redis-tools'
+		make BIN="$BIN" NO_DATABASE="$BIN/no-database" test >"$BIN/log"
+		diff - <(grep -E '^(==>|apt-get)' "$BIN/log") <<-END
+			==> the four scenarios on containerd need Debian packages; installing on this machine: $missing
+			apt-get update -q
+			apt-get install -q -y --no-install-recommends $missing
+			==> unpacking nginx
+			apt-get download -q nginx
+		END`)
+}
+
+// The tests would otherwise keep running the containerd of an earlier build.
+func TestTestenvUsesPinnedContainerd(t *testing.T) {
+	tools, err := os.ReadFile("../../../tools.mk")
+	require.NoError(t, err)
+	options, err := os.ReadFile("../testenv/options.go")
+	require.NoError(t, err)
+	version := regexp.MustCompile(`(?m)^CONTAINERD_VERSION *:= v(.*)`).FindStringSubmatch(string(tools))[1]
+	require.Contains(t, string(options), `"containerd-`+version+`"`, "update the directory in internal/test/testenv/options.go")
+}
+
 // runWithReleaseScript runs shell commands in an empty directory. Their $0 is .ci/release.
 func runWithReleaseScript(t *testing.T, commands string) {
 	t.Helper()

@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # build.sh DIR [COMPONENT] builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules
-# into DIR, or only coredns or one component of Kubernetes. It skips the programs that exist.
+# into DIR, or only coredns or one component of Kubernetes. It skips the programs that it has built from these versions.
 set -euo pipefail
 kubernetes=v1.37.3 coredns=v1.14.6
 here=$(cd "$(dirname "$0")" && pwd)
-mkdir -p "$1/module"
+built=built-$kubernetes-$coredns
+# Other versions start from an empty module. The layers of the suite's images contain the old programs.
+if [ ! -d "$1/module/$built" ]; then rm -rf "$1/module" "$1/layers"; fi
+mkdir -p "$1/module/$built"
 cd "$1/module"
 # The last flag turns inlining back on, because the benchmark measures this kubelet.
 export GOWORK=off CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -mod=mod -gcflags=all=-dwarf=false"
@@ -31,7 +34,10 @@ done
 build() {
 	local name=$1 package=$2
 	shift 2
-	[ -x "../$name" ] || { echo "==> building $name"; go "${@:-build}" -ldflags "$flags" -o "../$name" "$package"; }
+	if [ -x "../$name" ] && [ -e "$built/$name" ]; then return; fi
+	echo "==> building $name"
+	go "${@:-build}" -ldflags "$flags" -o "../$name" "$package"
+	touch "$built/$name"
 }
 
 build_coredns() {

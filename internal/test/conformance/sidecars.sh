@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# sidecars.sh DIR builds the CSI sidecars from Go modules into DIR. It skips the programs that exist.
+# sidecars.sh DIR builds the CSI sidecars from Go modules into DIR. It skips the programs that it has built from these versions.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 mkdir -p "$1/sidecars"
@@ -19,5 +19,8 @@ go mod edit -module sidecars -replace "golang.org/x/sys=$(go list -m -f '{{.Path
 for module in "${modules[@]}"; do
 	name=${module%%[/@]*}
 	name=csi-${name#external-}
-	[ -x "../$name" ] || { echo "==> building $name"; go build -ldflags '-s -w' -o "../$name" "github.com/kubernetes-csi/${module%@*}/cmd/$name"; }
+	if [ -x "../$name" ] && grep -qsxF "$module" "$name.version"; then continue; fi
+	echo "==> building $name"
+	go build -ldflags '-s -w' -o "../$name" "github.com/kubernetes-csi/${module%@*}/cmd/$name"
+	echo "$module" >"$name.version"
 done

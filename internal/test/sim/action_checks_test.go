@@ -217,7 +217,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		p.backoffs[a.Container] = w
 	}
 	if w.boot != t.w.boots && pod.FromManifest(k.pod()) {
-		*w = backoffModel{boot: t.w.boots, uncertain: w.uncertain} // a boot ends the back-off of a local pod
+		*w = backoffModel{boot: t.w.boots, lastCounted: w.lastCounted, uncertain: w.uncertain} // a boot ends the back-off of a local pod
 	}
 	if last.c.SandboxID != a.ID {
 		w.mayBeLonger = true // the back-off may have grown before the sandbox was replaced
@@ -391,6 +391,9 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		c.run.superseded = true
 	case k.rec().Restart.InProgress(c.Name) && c.run.replaced.knownToAgent(t.w) && !c.run.probeFailed:
 		t.checkRestartRequest(k, p, a, c)
+		c.run.superseded = true
+	case k.isHalted(c.Name) && !c.run.stopping && !c.run.probeFailed:
+		t.checkHaltStop(k, a, c)
 		c.run.superseded = true
 	case c.run.replaced.knownToAgent(t.w), k.rec().Containers[c.Name].PreStop.ContainerID == c.ID:
 		// A stop that has begun continues, even if the spec was reverted.

@@ -87,7 +87,6 @@ func (w *simulation) startAgent() {
 	w.workloads.agentStarts()
 	w.storage.agentStarts()
 	w.csi.agentStarts()
-	w.claim.agentStarts()
 	w.logf("agent %d starts", w.agentGeneration)
 	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, SecurityChecker: admissionGuard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
@@ -120,6 +119,7 @@ func (w *simulation) killAgent() {
 		return
 	}
 	w.logf("agent %d is killed", w.agentGeneration)
+	w.traces.onAgentKilled(w.agent)
 	w.agent.scheduler.kill()
 	w.agent = nil
 	w.agentGeneration++ // invalidates the old process's pending callbacks

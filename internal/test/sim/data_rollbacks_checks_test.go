@@ -42,7 +42,11 @@ func (m *claimModel) lastTryCovers(image string) bool {
 	}
 	last := beforeRelease[len(beforeRelease)-1]
 	goodHasServed := last.image() != image && m.wasReady(last) && m.readyAt(last)+stablePeriod < m.releasedAt
-	return try.image == image && !goodHasServed
+	// A restart does not take back an update that the pod already has, and that only waits for a full disk.
+	hadUpdate := slices.ContainsFunc(m.w.traces.exposures, func(e *exposure) bool {
+		return e.uid == last.c.uid && e.image == image && last.at < e.createdAt && e.createdAt < m.releasedAt
+	})
+	return try.image == image && (!goodHasServed || hadUpdate && !try.succeeded)
 }
 
 // checkCopy checks that a new copy erases nothing.
@@ -76,17 +80,11 @@ func (m *claimModel) migration(dir *directory) *write {
 		if m.wasReady(x) {
 			break
 		}
-		if x.build() != m.lastServed(dir) && !x.mayBeForgotten() {
+		if x.build() != m.lastServed(dir) {
 			return x
 		}
 	}
 	return nil
-}
-
-// mayBeForgotten is the limit "unrecorded release" in INVARIANTS.md.
-func (x *write) mayBeForgotten() bool {
-	a := x.unrecordedBy
-	return a != nil && a.w.exempts(limitUnrecordedRelease, !a.alive())
 }
 
 // checkRestore checks that a whole copy without a migration displaces only writes of the release's own containers, which were never
@@ -112,9 +110,7 @@ func (m *claimModel) checkRestore(name string) {
 // checkStartAfterRestore checks that restored data suits the image that starts on it without a new copy. It complements checkRestore,
 // which cannot tell the good revision from a release that has failed after it was ready.
 func (m *claimModel) checkStartAfterRestore(c *container) {
-	writes := slices.DeleteFunc(slices.Clone(m.dir.writes), (*write).mayBeForgotten)
-	suits := c.spec.Image == lastImage(m.dir.writes) || c.spec.Image == lastImage(writes)
-	if m.dir.awaitsStart && m.dir.lastTry == nil && !suits {
+	if m.dir.awaitsStart && m.dir.lastTry == nil && c.spec.Image != lastImage(m.dir.writes) {
 		m.w.violate("INV-47", "%s starts %s on restored data of %s", c.ID, c.spec.Image, lastImage(m.dir.writes))
 	}
 }
@@ -129,7 +125,7 @@ func (m *claimModel) checkRemoval(name string) {
 	isFirstInstall := m.hadNoGoodRevision(copied)
 	passed := slices.ContainsFunc(m.writtenSince(copied), func(x *write) bool {
 		sameImage := x.build() == m.lastServed(copied) && m.migration(copied) == nil
-		isKnownToSuit := sameImage && !isFirstInstall && !slices.ContainsFunc(copied.writes, (*write).mayBeForgotten)
+		isKnownToSuit := sameImage && !isFirstInstall
 		if !m.wasReady(x) || isKnownToSuit {
 			return false
 		}

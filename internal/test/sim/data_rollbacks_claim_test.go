@@ -64,6 +64,8 @@ type directory struct {
 	wasRestorable bool
 	// isLeftToUser means that the agent need not remove the copy, because a task has failed or the history is lost.
 	isLeftToUser bool
+	// erasedUnderPressure means that the agent has offered the copy to the evictor, and so must never try to restore it.
+	erasedUnderPressure bool
 	// wasRestored means that the copy has become the claim, and awaitsStart that the application has not started on it since.
 	wasRestored, awaitsStart bool
 }
@@ -82,8 +84,9 @@ type copyTry struct {
 type write struct {
 	c  *container
 	at simTime
-	// unrecordedBy is the agent that has started the container while the disk was full, or nil.
-	unrecordedBy *agent
+	// fileTime is the time that the changed file has. isBackdated means that the clock was behind then, and has caught up since.
+	fileTime    time.Time
+	isBackdated bool
 }
 
 func (x *write) byApplication() bool { return x.c != nil && x.c.key.Name == dataPod }
@@ -193,10 +196,7 @@ func (m *claimModel) mountedBy() *container {
 }
 
 func (m *claimModel) write(c *container) {
-	x := &write{c: c, at: m.w.now}
-	if m.w.disk.full {
-		x.unrecordedBy = m.w.agent
-	}
+	x := m.w.traces.newWrite(c)
 	m.w.logf("  %s writes to %s", x, m.dir.id)
 	m.dir.writes = append(m.dir.writes, x)
 }
@@ -220,16 +220,6 @@ func (m *claimModel) lastServed(dir *directory) string {
 	return ""
 }
 
-// startedOnDataWithout reports whether a container has started on the claim's data before the given build has written to that data.
-// Writes that a restore has displaced are no longer part of the data.
-func (m *claimModel) startedOnDataWithout(c *container, build string) bool {
-	if m == nil {
-		return false
-	}
-	start := slices.IndexFunc(m.dir.writes, func(x *write) bool { return x.c == c })
-	return start >= 0 && !slices.ContainsFunc(m.dir.writes[:start], func(x *write) bool { return x.build() == build })
-}
-
 func (m *claimModel) onStart(c *container) {
 	if m == nil || !mountsClaim(c) {
 		return
@@ -244,19 +234,6 @@ func (m *claimModel) onStart(c *container) {
 		m.w.exitAfter(c, m.w.between(time.Second, time.Minute)) // a Job
 	}
 	m.write(c)
-}
-
-// agentStarts handles the limit "unrecorded release" in INVARIANTS.md: an agent that finds an unknown successor of a stored pod
-// discards the workload's history.
-func (m *claimModel) agentStarts() {
-	if m == nil {
-		return
-	}
-	for _, x := range ofApplication(m.dir.writes[m.earlierWrites:]) {
-		if _, isStored := m.w.disk.durable[string(x.c.uid)]; !isStored && x.mayBeForgotten() && x.at > m.forgottenAt {
-			m.forget()
-		}
-	}
 }
 
 func (m *claimModel) onManifests(declared release, holds bool) {
@@ -293,14 +270,11 @@ func (m *claimModel) onReport(r podsync.Report) {
 		return
 	}
 	for _, s := range r.Status.ContainerStatuses {
-		if s.Ready && m.reportedReady[s.ContainerID] == 0 && !m.w.exempts(limitReadyOrphan, isReconstructedOrphan(r)) {
+		if s.Ready && m.reportedReady[s.ContainerID] == 0 {
 			m.reportedReady[s.ContainerID] = m.w.now
 		}
 	}
 }
-
-// isReconstructedOrphan is the limit "ready orphan" in INVARIANTS.md. Every other pod of the application has labels.
-func isReconstructedOrphan(r podsync.Report) bool { return r.Deletion != nil && len(r.Pod.Labels) == 0 }
 
 // busy describes a task that runs or a pod that waits, or returns "".
 func (m *claimModel) busy() string {

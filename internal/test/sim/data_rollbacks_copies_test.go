@@ -51,7 +51,9 @@ func (d *dataRollbacks) correctServedRelease() {
 func (d *dataRollbacks) retryWithoutRestore() {
 	w := d.w
 	d.claim.faults.atEvent = map[string]func(){"ClaimCopied": d.runJob}
-	d.publish(d.r.newBuild(qualityCrash))
+	next := d.r.newBuild(qualityCrash)
+	w.traces.readingBuilds[next.build] = true
+	d.publish(next)
 	w.run(w.now + w.between(5*time.Minute, 15*time.Minute))
 	d.restart()
 	w.run(w.now + 2*time.Minute)

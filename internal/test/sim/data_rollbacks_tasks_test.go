@@ -214,12 +214,37 @@ func (m *claimModel) eraseSpare(name string) {
 	delete(m.beside, name)
 }
 
+// eraseUnderPressure erases a copy that the agent has offered to the evictor.
+func (m *claimModel) eraseUnderPressure(name string) {
+	m.w.logf("%s is erased under disk pressure", name)
+	m.checkErasable(name)
+	m.beside[name].erasedUnderPressure = true
+	delete(m.beside, name)
+}
+
+// checkErasable checks that disk pressure erases neither displaced data nor a copy that a task or a rollback still needs.
+func (m *claimModel) checkErasable(name string) {
+	copied := m.beside[name]
+	isInUse := slices.ContainsFunc(m.tasks, func(t *claimTask) bool { return m.runs(t) && t.movesData() && t.Copy == name })
+	wasHealthy := func(x *write) bool {
+		return x.byApplication() && m.w.now >= x.c.healthyAt && (x.c.alive || x.c.run.exitedAt >= x.c.healthyAt)
+	}
+	isRestorable := copied == m.restorable && !slices.ContainsFunc(m.writtenSince(copied), wasHealthy)
+	if copied.displaced || isInUse || isRestorable {
+		m.w.violate("INV-47", "%s is erased under disk pressure with displaced=%t, inUse=%t and restorable=%t",
+			name, copied.displaced, isInUse, isRestorable)
+	}
+}
+
 func (m *claimModel) restore(t claims.Task) claims.Result {
 	copied, result := m.beside[t.Copy], claims.Result{Path: claims.DisplacedBy(t.Copy)}
 	if m.dir.id == t.Dirs.Copy {
 		return result
 	}
 	if copied == nil {
+		if slices.ContainsFunc(m.copies, func(dir *directory) bool { return dir.id == t.Dirs.Copy && dir.erasedUnderPressure }) {
+			m.w.violate("INV-47", "%s is restored after disk pressure has erased it", t.Copy)
+		}
 		return claims.Result{Failure: "the copy is missing"}
 	}
 	m.checkRestore(t.Copy)

@@ -16,8 +16,11 @@ func TestDataRollbacks(t *testing.T) {
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).correctUnreadyRelease))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).crashBeforeCopy))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).failAfterRestore))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).revertDuringCrash))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).raceWithRevert))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).retryWithoutRestore))
 	// A Job arrives between the old pod's stop and the copy. The planted fault claim-copy/job-starts-before-copy needs such a run.
-	runSeed(t, t.Name(), 3, withDataRound(t, (*dataRollbacks).releaseDuringJobs))
+	runSeed(t, t.Name(), 5, withDataRound(t, (*dataRollbacks).releaseDuringJobs))
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {
@@ -42,7 +45,7 @@ func withDataRound(t *testing.T, round func(*dataRollbacks)) func(*simulation, u
 		if w.chance(0.3) {
 			d.claim.write(nil) // the first install finds data
 		}
-		w.claim = d.claim
+		w.claim, d.r.releasesInHaste = d.claim, true
 		d.r.round = func(r *releases) {
 			d.claim.beginRound(r.served.build)
 			round(d)
@@ -152,6 +155,18 @@ func (d *dataRollbacks) correctUnreadyRelease() {
 	since := d.w.now
 	d.passGoodRelease()
 	d.expectCopy(since, "the correction of an unready release")
+}
+
+// revertDuringCrash kills the agent as soon as an unready release runs, and reverts that release before the next agent starts.
+func (d *dataRollbacks) revertDuringCrash() {
+	w := d.w
+	next := d.r.newBuild(qualityUnready)
+	d.publish(next)
+	d.r.awaitBuild(next.build)
+	w.chaos.crashKeepingState()
+	d.revert()
+	w.run(w.now + 3*time.Minute)
+	d.passGoodRelease()
 }
 
 // expectRestore checks that the good revision serves the earlier data after a failure, and that the release is not retried.

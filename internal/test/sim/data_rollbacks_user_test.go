@@ -131,8 +131,11 @@ func (d *dataRollbacks) relieveDiskPressure() {
 	if d.w.agent == nil {
 		return
 	}
-	for _, key := range d.w.agent.controllers.SpareCopies() {
-		d.claim.eraseSpare(key.Name)
+	for _, key := range d.w.agent.controllers.ErasableCopies() {
+		if d.claim.beside[key.Name] == nil { // the agent skips a copy that is not on the disk
+			continue
+		}
+		d.claim.eraseUnderPressure(key.Name)
 		d.w.send(controller.ClaimDeleted{Key: key})
 	}
 }

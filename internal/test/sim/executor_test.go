@@ -124,7 +124,6 @@ func (p executorDeps) RecordEvent(e podmanager.RecordEvent) {
 	p.w.logf("%s: %s: %s", cmp.Or(string(e.Object.UID), e.Object.Name), e.Reason, e.Message)
 	p.w.rollouts.onEvent(e)
 	p.w.workloads.onEvent(e)
-	p.w.releases.onEvent(e)
 	p.w.claim.onEvent(e)
 	p.w.commands.onEvent(e)
 	if u := p.w.updates; u != nil && e.Reason == "SurgeSkipped" {

@@ -12,7 +12,7 @@ import (
 
 // runHook runs a lifecycle hook, whose command gives its duration and exit code. See parseRunScript.
 func (m *nodeModel) runHook(s *callScope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
-	c := &call{m: m, op: kind.String() + " of " + id, uid: uid, release: func() {}, reply: reply}
+	c := &call{m: m, op: hookName(kind) + " of " + id, uid: uid, release: func() {}, reply: reply}
 	s.calls, m.calls = append(s.calls, c), append(m.calls, c)
 	inst := m.container(id)
 	if inst == nil || !inst.alive {
@@ -50,7 +50,7 @@ func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) 
 	r := c.run
 	mayRepeat := kind == pod.PreStop && r.preStopRuns == 1 && r.preStopInterrupted(t.w)
 	if r.hooks[kind] != nil && !r.hookUnsaved && !mayRepeat {
-		t.w.violate("hooks", "the %v hook of %s of %s begins once too often", kind, c.ID, c.uid)
+		t.w.violate("hooks", "the %s hook of %s of %s begins once too often", hookName(kind), c.ID, c.uid)
 	}
 	if kind == pod.PreStop {
 		r.preStopRuns, r.preStopGeneration = r.preStopRuns+1, t.w.agentGeneration
@@ -138,4 +138,11 @@ func (u *user) hooks(c *corev1.Container) {
 		}
 		c.Lifecycle.PreStop = hook([]string{"100ms:0", "2s:0", "12s:0", "forever", "1s:1"})
 	}
+}
+
+func hookName(kind pod.HookKind) string {
+	if kind == pod.PostStart {
+		return "PostStart"
+	}
+	return "PreStop"
 }

@@ -183,32 +183,32 @@ func (r *releases) loseImage(image string, duration time.Duration) {
 	r.w.node.registryDownUntil = r.w.now + duration
 }
 
-// A new image runs while the other container waits for its image, and no inspection succeeds before the release is postponed.
-func (r *releases) unconfirmedMigration() {
+// A correct release crashes three times after it was available, and a bad release arrives while its retry serves.
+func (r *releases) interruptedRetry() {
 	w := r.w
-	r.installSettled(application{kind: claimDeployment})
-	next := r.newBuild(qualityLate)
-	r.publishWithoutFaults(next)
-	w.await("INV-44", "the old build stops", time.Minute, func() bool { return w.runningLocal(dataPod, releasedContainer) == nil })
-	r.loseImage(proxyImage, 2*time.Minute)
-	if c := w.runningLocal(dataPod, otherContainer); c != nil {
-		w.node.exit(c, 1, "")
+	r.installSettled(application{kind: daemonSet})
+	r.served = r.newBuild(qualityGood)
+	r.publishWithoutFaults(r.served)
+	for range exitsToFail {
+		c := r.awaitBuild(r.served.build)
+		w.exitAfter(c, lateCrashDelay)
+		w.run(w.now + lateCrashDelay + time.Second)
 	}
-	r.awaitBuild(next.build)
-	w.run(w.now + 5*time.Second)
-	w.node.stallCalls("inspect", 20*time.Second)
-	w.run(w.now + 5*time.Minute)
-	r.checkMigrationKept(next)
+	r.expectServing("good release")
+	r.awaitEndOfRetry()
+	r.publishWithoutFaults(r.newBuild(qualityCrash))
+	w.run(w.now + time.Minute)
+	r.expectServing("bad release")
 }
 
-// The agent crashes before it has stored the pod of an unready release, and the user reverts that release meanwhile.
-func (d *dataRollbacks) readyOrphan() {
-	w := d.w
-	next := d.r.newBuild(qualityUnready)
-	d.publish(next)
-	d.r.awaitBuild(next.build)
-	w.chaos.crashKeepingState()
-	d.revert()
-	w.run(w.now + 3*time.Minute)
-	d.passGoodRelease()
+// A release without a readiness probe arrives during a reboot, on a node whose sockets cannot be read.
+func (u *updates) releaseWhileDown() {
+	w := u.w
+	w.sockets, u.app.probed, u.app.writesToVolume, u.app.maxUnavailable = hiddenSockets, false, false, 0
+	w.startAgent()
+	w.run(3 * time.Minute)
+	w.chaos.reboot()
+	w.node.stallCalls("create sandbox", time.Minute)
+	u.app.declared.image = u.unique("good")
+	w.run(w.now + recoveryBound)
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,16 +21,13 @@ const (
 	limitRollbackUnderNotUpdate limit = "rollback under NotUpdate"
 	limitRecoveryDuringPull     limit = "recovery during a pull"
 	limitEndlessReturn          limit = "endless return"
-	limitUpdateFoundLate        limit = "update found late"
 	limitReleaseWhileDown       limit = "release while down"
 	limitWithdrawnStop          limit = "withdrawn stop"
 	limitInterruptedRetry       limit = "interrupted retry"
 	limitLongBackoff            limit = "long back-off"
 	limitStalledTrial           limit = "stalled trial"
 	limitPostponedStart         limit = "postponed start"
-	limitUnconfirmedMigration   limit = "unconfirmed migration"
-	limitUnrecordedRelease      limit = "unrecorded release"
-	limitReadyOrphan            limit = "ready orphan"
+	limitClockBackAndForth      limit = "clock set back and forth"
 )
 
 // exempts reports whether a check must tolerate a limit, and records that use. applies is whether the run is in the limit's case.
@@ -52,21 +50,18 @@ func limitCases(t *testing.T) map[limit]limitCase {
 		limitRollbackUnderNotUpdate: scriptedCase((*scriptedScenario).rollbackUnderNotUpdate),
 		limitRecoveryDuringPull:     scriptedCase((*scriptedScenario).recoveryDuringPull),
 		limitEndlessReturn:          scriptedCase((*scriptedScenario).endlessReturn),
-		limitUpdateFoundLate:        seededCase(17916435, withWorkloads),
-		limitReleaseWhileDown:       seededCase(15, withUpdates(t)),
+		limitReleaseWhileDown:       updateCase(t, (*updates).releaseWhileDown),
 		limitWithdrawnStop:          scriptedCase((*scriptedScenario).removalAfterWithdrawnStop),
-		limitInterruptedRetry:       seededCase(227026576, withConfiguredSidecar(t)),
+		limitInterruptedRetry:       releaseCase(t, (*releases).interruptedRetry),
 		limitLongBackoff:            releaseCase(t, (*releases).longBackoff),
 		limitStalledTrial:           releaseCase(t, (*releases).stalledTrial),
 		limitPostponedStart:         releaseCase(t, (*releases).postponedStart),
-		limitUnconfirmedMigration:   releaseCase(t, (*releases).unconfirmedMigration),
-		limitUnrecordedRelease:      seededCase(500130, withDataRollbacks(t)),
-		limitReadyOrphan:            seededCase(1, withDataRound(t, (*dataRollbacks).readyOrphan)),
+		limitClockBackAndForth:      releaseCase(t, func(r *releases) { r.changeBetweenClockSteps(-time.Hour, time.Hour) }),
 	}
 }
 
-// TestLimits checks that each exemption is still needed: its case must use it, and must fail without it. If a change takes a
-// seed off its limit, script the case. If a change removes the limit, delete the exemption.
+// TestLimits checks that each exemption is still needed: its case must use it, and must fail without it. If a change removes the
+// limit, delete the exemption.
 func TestLimits(t *testing.T) {
 	needs.Long(t)
 	t.Parallel()
@@ -95,16 +90,6 @@ func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	require.ElementsMatch(t, documented, sortedKeys(limitCases(t)))
 }
 
-// seededCase is a random run that happens to reach a limit.
-func seededCase(seed uint64, with func(*simulation, uint64)) limitCase {
-	return func(enforced limit) (string, *simulation) {
-		return simulate(seed, func(w *simulation, seed uint64) {
-			w.enforcedLimit = enforced
-			with(w, seed)
-		})
-	}
-}
-
 // directedCase is a run without random faults. As in TestDirected, the seed only varies latencies.
 func directedCase(scenario func(*simulation)) limitCase {
 	return func(enforced limit) (string, *simulation) {
@@ -116,6 +101,15 @@ func directedCase(scenario func(*simulation)) limitCase {
 
 func scriptedCase(script func(*scriptedScenario)) limitCase {
 	return directedCase(func(w *simulation) { w.runScript(script) })
+}
+
+func updateCase(t *testing.T, script func(*updates)) limitCase {
+	t.Helper()
+	return directedCase(func(w *simulation) {
+		withUpdates(t)(w, firstSeed)
+		defer w.objectNode.close()
+		script(w.updates)
+	})
 }
 
 func releaseCase(t *testing.T, script func(*releases)) limitCase {

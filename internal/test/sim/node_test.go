@@ -36,7 +36,8 @@ type nodeModel struct {
 
 type sandbox struct {
 	pod.Sandbox
-	name string
+	name        string
+	connections pod.Connections // the TCP counters of its network namespace
 }
 
 // container is a container instance. alive is the real process state; State is what the runtime reports.
@@ -168,6 +169,7 @@ func (m *nodeModel) createContainer(s *callScope, req runtime.ContainerRequest, 
 			m.reservedNames[name] = created.ID
 			m.containers = append(m.containers, created)
 			m.w.oracle.onCreate(created)
+			m.w.traces.onCreate(created)
 			finish(nil)
 		},
 		reply: reply,
@@ -228,6 +230,7 @@ func (m *nodeModel) startProcess(c *container) {
 	c.generation++
 	m.w.logf("  %s (%s of %s, attempt %d) runs", c.ID, c.Name, c.uid, c.Attempt)
 	m.w.oracle.onStart(c)
+	m.w.traces.onStart(c)
 	m.w.logs.onStart(c)
 	m.w.rollouts.onStart(c)
 	m.w.workloads.onStart(c)
@@ -281,6 +284,7 @@ func (m *nodeModel) signal(c *container) {
 	if c.script.ignoresStop || !c.alive {
 		return
 	}
+	m.w.releases.onSignal(c)
 	generation := c.generation
 	m.w.after(c.script.stopDelay, func() {
 		if c.generation == generation {

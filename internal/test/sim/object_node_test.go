@@ -158,6 +158,7 @@ func (n *objectNode) evict(p *corev1.Pod, signal eviction.Signal) {
 	if signal.IsPodLimit() {
 		why.Backoff = new(time.Duration)
 	}
+	n.w.oracle.pod(p.UID).wasEvicted = true
 	n.w.agent.handle(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})
 }
 

@@ -58,6 +58,7 @@ type podOracle struct {
 	specChangedAt   map[string]simTime // when that key last changed
 	faultsUntil     simTime            // faults can affect the pod until then
 	suspended       bool
+	wasEvicted      bool
 	suspendRequests int     // number of suspend and resume requests
 	resumed         simTime // time of the last resume
 	// initializedRound holds, by sandbox, the round in which the pod was initialized. A sidecar that is injected later
@@ -88,7 +89,6 @@ type run struct {
 	running, exit       agentKnowledge // whether the agent knows of the start and of the exit
 	replaced            agentKnowledge // whether the agent knows of the decision to replace it
 	inRuntime           bool
-	runningSeenAt       simTime // when the last inspection began that showed it running
 	exitSeenAt          simTime // when an agent first observed the exit
 	probeFailed         bool
 	superseded          bool // it was stopped to be replaced
@@ -273,7 +273,7 @@ func (t *oracle) recordObservation(uid types.UID, o pod.Observation) {
 				continue
 			}
 			if c.State == pod.StateRunning {
-				r.running.seenByGeneration, r.runningSeenAt = t.w.agentGeneration, o.TakenAt.Sub(epoch)
+				r.running.seenByGeneration = t.w.agentGeneration
 			}
 			if newest, _ := o.Latest(c.Name); c.State == pod.StateExited && newest.ID == c.ID {
 				r.running.seenByGeneration, r.exit.seenByGeneration = t.w.agentGeneration, t.w.agentGeneration

@@ -220,7 +220,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 			// The status may have been generated before the hook returned.
 			started, ready = started && *s.Started, ready && s.Ready
 		}
-		if mountsClaim(r.c) && pod.PinsOf(k.pod()).CopiedClaim != "" {
+		if mountsClaim(r.c) && pod.DirectivesOf(k.pod()).CopiedClaim != "" {
 			ready = ready && s.Ready // INV-47 may delay the readiness
 		}
 		if *s.Started != started || s.Ready != ready {

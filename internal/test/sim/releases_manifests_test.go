@@ -55,6 +55,8 @@ type application struct {
 	copiesData bool
 	// migratesInInit means that an init container with the released image mounts the claim too.
 	migratesInInit bool
+	// sidecarHasData means that the released container of a SidecarSet mounts a claim.
+	sidecarHasData bool
 	// changesSets means that releases also change [release.helper].
 	changesSets bool
 	// injectsProxy means that a SidecarSet has the other container, and that each release has its own value for it.
@@ -79,18 +81,14 @@ func newApplication(w *simulation, kind appKind) application {
 	return a
 }
 
-func (a application) hasData() bool { return a.kind == claimDeployment || a.kind == statefulSet }
+func (a application) hasData() bool {
+	return a.kind == claimDeployment || a.kind == statefulSet || a.sidecarHasData
+}
+
+// isGuarded reports whether a new build goes back only if it has left no trace.
+func (a application) isGuarded() bool { return a.hasData() || a.kind == recreateDeployment }
 
 func (a application) protectsData() bool { return a.hasData() && !a.forcesRollback }
-
-// recoverableFailures returns the qualities of the releases that must be rolled back.
-func (a application) recoverableFailures() []string {
-	list := []string{qualityCrash, qualityCrash}
-	if !a.protectsData() { // otherwise a long run may have migrated the data
-		list = append(list, qualityLate, qualityUnready)
-	}
-	return list
-}
 
 // rollsOut reports whether a release restarts containers. Otherwise it takes effect at their next start.
 func (a application) rollsOut(from, to release) bool {
@@ -122,7 +120,7 @@ func (a application) volumes() (list []corev1.Volume) {
 		source := &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: settingsName}}
 		list = append(list, corev1.Volume{Name: settingsName, VolumeSource: corev1.VolumeSource{ConfigMap: source}})
 	}
-	if a.kind == claimDeployment {
+	if a.kind == claimDeployment || a.sidecarHasData {
 		source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: dataVolume}
 		list = append(list, corev1.Volume{Name: dataVolume, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source}})
 	}
@@ -191,10 +189,13 @@ func (r *releases) deliverManifests(set *objects.Set) []objects.Ref {
 	if r == nil || r.removed {
 		return nil
 	}
+	if !r.declared.sameManifests(r.trials.delivered) {
+		r.trials.delivered, r.trials.deliveredAt = r.declared, r.w.now
+	}
 	r.w.claim.onManifests(r.declared, r.app.holds)
 	set.Workloads = []apps.Object{apis.DefaultWorkload(r.app.workload(r.declared))}
 	set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: fileMeta(settingsName), Data: map[string]string{settingsKey: r.declared.value}}}
-	if r.app.kind == claimDeployment {
+	if r.app.kind == claimDeployment || r.app.sidecarHasData {
 		set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: fileMeta(dataVolume)})
 	}
 	if r.app.kind == coldSidecar {

@@ -100,7 +100,7 @@ func (r *releases) releaseGoodDuringOutage() {
 }
 
 func (r *releases) releaseBadBeforeOutage() {
-	w, quality := r.w, pick(r.w, r.app.recoverableFailures())
+	w, quality := r.w, pick(r.w, failures)
 	r.publish(r.edit(quality))
 	w.run(w.now + time.Second)
 	w.chaos.reboot() // some edits take effect only at the next start
@@ -109,6 +109,9 @@ func (r *releases) releaseBadBeforeOutage() {
 	w.run(r.outage.until + turnsBound)
 	if quality == qualityUnready && r.outage.exits {
 		w.run(w.now + hangingRetryBound)
+	}
+	if r.mismatch() != "" && r.revertKeptRelease() {
+		r.expectServing("revert of a kept release")
 	}
 	if r.mismatch() != "" && r.badReleaseMayPass() {
 		r.releaseGood()

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
@@ -81,6 +83,9 @@ const (
 	qualityLate    = "late"    // becomes available, and exits after lateCrashDelay
 )
 
+// failures has the qualities of bad releases, by their frequency.
+var failures = []string{qualityCrash, qualityCrash, qualityLate, qualityUnready}
+
 const (
 	lateCrashDelay = 40 * time.Second
 	// releaseBound covers the default progress deadline, and then the longest back-off for each of two pods.
@@ -118,14 +123,18 @@ type releases struct {
 	failed  bool
 	edits   int
 	removed bool
+	// releasesInHaste means that the user also releases while the previous release is on its way to the agent or to a pod.
+	releasesInHaste bool
 	// round plays one release.
-	round  func(*releases)
-	outage dependencyOutage
-	trials trialCheck
+	round    func(*releases)
+	outage   dependencyOutage
+	trials   trialCheck
+	programs programs
+	order    buildOrder
+	// started has the containers of the application in the order of their starts.
+	started []*container
 	// startWasPostponed is set if the last release has kept the template, and has been postponed.
 	startWasPostponed bool
-	// unconfirmed holds the containers that no inspection had shown running for migrationTime when their release was postponed.
-	unconfirmed []*container
 	// crashesWithoutBackend counts by pod name how often a release of qualityLate has crashed because the backend was not ready.
 	crashesWithoutBackend map[string]int
 	// disturbedUntil is when the faults of the runtime end that came with the last release.
@@ -150,7 +159,7 @@ func (r *releases) runScenario() {
 }
 
 func (r *releases) install() {
-	r.trials.provenAt = map[string]simTime{}
+	r.trials.provenAt, r.programs.migrations = map[string]simTime{}, map[string]migration{}
 	r.w.logf("the application is %+v", r.app)
 	r.served = release{image: "app:0", build: "good-0", value: "good-0"}
 	r.publish(r.served)
@@ -181,6 +190,11 @@ func (r *releases) releaseGood() {
 		r.w.chaos.reboot()
 		r.expectServing("good release after a reboot")
 	}
+	r.awaitEndOfRetry()
+}
+
+// awaitEndOfRetry keeps the next release out of the limit "interrupted retry" in INVARIANTS.md.
+func (r *releases) awaitEndOfRetry() {
 	if r.w.exempts(limitInterruptedRetry, r.trials.mustPass) {
 		r.w.run(r.w.now + trialPeriod)
 		r.expectServing("good release after its retry")
@@ -188,7 +202,7 @@ func (r *releases) releaseGood() {
 }
 
 func (r *releases) releaseBad() {
-	quality := pick(r.w, r.app.recoverableFailures())
+	quality := pick(r.w, failures)
 	r.publishUnderFaults(r.edit(quality))
 	r.expectServing("bad release")
 	r.w.objectNode.garbageCollectImages()
@@ -204,50 +218,21 @@ func (r *releases) releaseBad() {
 	}
 }
 
-// releaseMigration releases a build that runs long enough to migrate its data. The old build must not get that data.
-// It may start again only if a restore has displaced that data.
+// releaseMigration releases a build that migrates its data, and fails after it was available. checkStartOnData protects that data.
 func (r *releases) releaseMigration() {
 	w, next := r.w, r.served
 	next.image, next.build = "app:migrates", qualityLate+"-migrates"
+	if w.claim == nil { // there, every start writes
+		r.programs.migrations[next.build] = migration{moment: atStart}
+	}
 	r.publish(next)
 	w.run(w.now + 5*time.Minute)
+	// A release also fails if the runtime does not create its container.
+	hadFault := slices.ContainsFunc(w.oracle.order, func(uid types.UID) bool { return w.oracle.pod(uid).faultsUntil > r.trials.releasedAt })
 	w.chaos.reboot()
 	w.run(w.now + 3*time.Minute)
-	r.checkMigrationKept(next)
-}
-
-// checkMigrationKept checks that no other build has started on the data of a release.
-func (r *releases) checkMigrationKept(next release) {
-	w := r.w
-	// By pod name, whether the new build has started, and whether it has had a run that the agent must count.
-	migrated, confirmed := map[string]bool{}, map[string]bool{}
-	for _, uid := range w.oracle.order {
-		for _, run := range w.oracle.pod(uid).runsOf(releasedContainer) {
-			if name := run.c.key.Name; run.c.build() == next.build {
-				migrated[name], confirmed[name] = true, confirmed[name] || !slices.Contains(r.unconfirmed, run.c)
-			} else if migrated[name] && !w.claim.startedOnDataWithout(run.c, next.build) &&
-				!w.exempts(limitUnconfirmedMigration, !confirmed[name]) {
-				w.violate("migration", "%s starts %s on the data of %s", name, run.c.build(), next.build)
-			}
-		}
-	}
-	if len(migrated) == 0 {
-		w.violate("migration", "no pod has started %s", next.build)
-	}
-}
-
-func (r *releases) onEvent(e podmanager.RecordEvent) {
-	if r != nil && e.Reason == "RolloutPostponed" {
-		r.recordUnconfirmed()
-	}
-}
-
-// recordUnconfirmed records the limit "unconfirmed migration" in INVARIANTS.md.
-func (r *releases) recordUnconfirmed() {
-	for _, c := range r.w.node.containers {
-		if c.alive && c.run.runningSeenAt-c.run.startedAt < migrationTime {
-			r.unconfirmed = append(r.unconfirmed, c)
-		}
+	if !hadFault && !slices.ContainsFunc(r.started, func(c *container) bool { return c.build() == next.build }) {
+		w.violate("INV-44", "no pod has started %s", next.build)
 	}
 }
 
@@ -282,10 +267,7 @@ func (r *releases) edit(quality string) release {
 		next.value = changed
 	default:
 		next.value = changed
-		// A new server that runs beside a failing proxy may migrate its data, and then must not go back.
-		if quality == qualityGood || r.app.reader == releasedContainer || !r.app.protectsData() {
-			next.image, next.build = numbered("app:"), numbered("good-")
-		}
+		next.image, next.build = numbered("app:"), numbered("good-")
 	}
 	return next
 }
@@ -304,6 +286,7 @@ func (r *releases) publish(next release) {
 	r.declared, r.trials.releasedAt, r.startWasPostponed = next, r.w.now, false
 	r.crashesWithoutBackend = map[string]int{}
 	r.w.node.tags[next.image] = next.build
+	r.order.release(next.build)
 	r.w.user.notifyAgent()
 	r.disturbRuntime()
 }
@@ -359,6 +342,8 @@ func (r *releases) onStart(c *container) {
 	w := r.w
 	w.logf("  %s of %s has build %s and value %q", c.ID, c.key.Name, c.build(), c.value)
 	c.LogPath = c.ID + ".log" // so that a failure requests its last lines
+	r.checkStartOnData(c)
+	r.changeDataAtStart(c)
 	r.countCrashWithoutBackend(c, c.hasQuality(qualityLate))
 	switch {
 	case c.Name == backendName:
@@ -395,6 +380,10 @@ func (r *releases) expectServing(check string) {
 	if text != "" && r.w.exempts(limitPostponedStart, r.startWasPostponed && !r.failed) {
 		r.w.chaos.reboot()
 		text = r.w.awaitStable(releaseBound, r.mismatch)
+	}
+	if text != "" && r.revertKeptRelease() {
+		r.expectServing("revert of a kept release")
+		return
 	}
 	if text != "" && r.badReleaseMayPass() {
 		r.releaseGood()

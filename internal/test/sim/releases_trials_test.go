@@ -14,6 +14,9 @@ const trialPeriod = 10 * time.Minute
 // may become good only if a pod had been available with it before that release.
 type trialCheck struct {
 	releasedAt simTime
+	// delivered is what the agent has last read in the manifests, and deliveredAt is when it first did.
+	delivered   release
+	deliveredAt simTime
 	// provenAt is when each revision was first the candidate or the good revision.
 	provenAt map[string]simTime
 	// mustPass is set while a release serves again that has failed by crashing after it was available. The next release would
@@ -21,13 +24,17 @@ type trialCheck struct {
 	mustPass bool
 }
 
+// arrivedAt returns when the last release reached the agent. A container can start from a moved tag before the agent has read the
+// manifests that come with it.
+func (k *trialCheck) arrivedAt() simTime { return max(k.releasedAt, k.deliveredAt) }
+
 func (r *releases) onStatus(s controller.Status) {
-	if r == nil || r.app.copiesData { // TestDataRollbacks also releases while the previous release is on its way to the agent
+	if r == nil || r.releasesInHaste {
 		return
 	}
 	r.trials.mustPass = false
 	for _, w := range s.Workloads {
-		r.checkTrial(w.Key.Name, w.State.Rollout.History)
+		r.checkTrial(w.Key.Name, w.State.Rollout.ReleaseState)
 	}
 	for _, set := range s.SidecarSets {
 		latest, _ := set.Revisions.Latest()
@@ -37,7 +44,7 @@ func (r *releases) onStatus(s controller.Status) {
 	}
 }
 
-func (r *releases) checkTrial(owner string, h revision.History) {
+func (r *releases) checkTrial(owner string, h revision.ReleaseState) {
 	if len(h.Good) == 0 {
 		return
 	}

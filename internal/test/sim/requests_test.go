@@ -108,7 +108,7 @@ func (t *oracle) checkSuspensionRequested(p *podOracle) {
 	if hasOwnChecks {
 		return
 	}
-	if !w.user.everStopped[p.key] {
+	if !w.user.everStopped[p.key] && !p.wasEvicted {
 		w.violate("suspension", "%s is suspended although the user never stopped it", p.uid)
 	}
 }

@@ -171,7 +171,7 @@ func (r *rollouts) recordGoodRevisions(p *rolloutPod) {
 		}
 		readyFor := r.w.now - max(p.availableSince, r.lastStart(p, s))
 		if readyFor > max(s.minReady(), r.stabilizationPeriod(s)) && r.updateFinished(p, p.storedPod, s) {
-			r.hasGoodRevision[s.name] = true
+			r.hasGoodRevision[s.name] = r.hasGoodRevision[s.name] || s.matches(p.storedPod) // a set judges only the pods that it selects
 			h.provedInitial = h.provedInitial || mayProveInitial
 		}
 	}
@@ -271,14 +271,25 @@ func (r *rollouts) failedSidecarTrialByItself(p *rolloutPod) bool {
 
 // cannotReturnUnderNotUpdate is the exemption for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot
 // upgrade has taken a pod back to its first revision, with which it has never been available, and the set has announced a rollback
-// that its strategy forbids in place.
+// that its strategy or an immutable field forbids in place.
 func (r *rollouts) cannotReturnUnderNotUpdate(p *rolloutPod) bool {
 	return slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
 		_, announced := r.postponed[s.name]
 		h := p.history(s.name)
 		isBackAtUnprovenRevision := h.previous != nil && h.current == h.initial && !h.provedInitial
-		return announced && isBackAtUnprovenRevision && s.strategy.Type == kruise.NotUpdate
+		return announced && isBackAtUnprovenRevision && (s.strategy.Type == kruise.NotUpdate || r.goodMayHaveOtherFields(h.current))
 	})
+}
+
+// goodMayHaveOtherFields reports whether an earlier version of a SidecarSet, which may be its good revision, cannot replace the given
+// version in place.
+func (r *rollouts) goodMayHaveOtherFields(current *desiredSet) bool {
+	for _, earlier := range r.byHash {
+		if earlier.name == current.name && earlier.generation < current.generation && earlier.changesImmutableFields(current) {
+			return true
+		}
+	}
+	return false
 }
 
 // repeatsReturn is the exemption for the limit "endless return". It reports whether a pod that keeps restarting all its containers

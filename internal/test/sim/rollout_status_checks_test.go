@@ -49,7 +49,9 @@ func (r *rollouts) checkPodStatus(p *rolloutPod, s *desiredSet, status sidecarse
 	}
 	notUpgradable := status.State == sidecarset.StateNotUpgradable
 	wantNotUpgradable := s.strategy.Type != kruise.NotUpdate && s.changesImmutableFields(current)
-	if notUpgradable != wantNotUpgradable {
+	_, isRolledBack := r.postponed[s.name]
+	cannotGoBack := notUpgradable && isRolledBack && r.goodMayHaveOtherFields(current)
+	if notUpgradable != wantNotUpgradable && !cannotGoBack {
 		r.w.violate("SidecarSets", "%s is reported as %s (%s); it has %s, and the newest version is %s", p.uid, status.State, status.Error, current, s)
 	}
 	if notUpgradable && (status.Since.IsZero() || status.Error == "") {

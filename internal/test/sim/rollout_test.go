@@ -55,7 +55,7 @@ func TestRollouts(t *testing.T) {
 	needs.Long(t)
 	runSeeds(t, defaultSeeds, withRollouts)
 	runSeed(t, t.Name(), 712653325, withRollouts) // a slow start delays the first good revision
-	runSeed(t, t.Name(), 712653391, withRollouts) // a new pod cannot pull its sidecar for a while, under NotUpdate
+	runSeed(t, t.Name(), 712653391, withRollouts) // the good revision has a container that a pod cannot get in place
 	runSeed(t, t.Name(), 109380233, withRollouts) // a SidecarSet is blamed for the pod's own native sidecar
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions
 	runSeed(t, t.Name(), 17916562, withRollouts)  // the image of the good revision is gone, and cannot be pulled

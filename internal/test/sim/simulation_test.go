@@ -45,6 +45,7 @@ type simulation struct {
 	user            *user
 	oracle          *oracle
 	chaos           *chaos
+	traces          *traceModel
 	logs            *logs       // nil in most runs
 	injector        *injector   // likewise
 	rollouts        *rollouts   // likewise
@@ -79,6 +80,7 @@ func newSimulation(seed uint64) *simulation {
 	w.user = newUser(w)
 	w.oracle = newOracle(w)
 	w.chaos = &chaos{w: w}
+	w.traces = newTraceModel(w, seed)
 	return w
 }
 

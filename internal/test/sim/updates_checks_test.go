@@ -224,23 +224,8 @@ func (k *updateChecks) onStart(c *container) {
 // exitsToFail is the number of exits of one container that fails its revision.
 const exitsToFail = 3
 
-// migrationTime is how long a new image must run with a writable volume before its pod is no longer rolled back.
-const migrationTime = 10 * time.Second
-
-// recordMigration records the exit of a container that had the time to migrate data, but not to become the good revision.
-func (k *updateChecks) recordMigration(c *container) {
-	s := k.workloadOf(c.key.Name)
-	if s == nil || s.onlyBadVersions {
-		return
-	}
-	if k.w.now-c.run.startedAt >= migrationTime && k.w.now-s.minReady < c.healthyAt {
-		s.mayHaveMigrated = true
-	}
-}
-
 // onExit records a crash, unless a fault or a starting pod of another workload may excuse it.
 func (k *updateChecks) onExit(c *container) {
-	k.recordMigration(c)
 	if !c.run.selfExited || k.w.agent == nil || k.w.oracle.pod(c.uid).faultsUntil >= k.w.now {
 		return
 	}
@@ -362,7 +347,7 @@ func (k *updateChecks) checkAvailability() {
 		} else if k.competingPodMilliCPU > 0 {
 			minServing = s.minReplicas - s.effectiveMaxUnavailable() // the competing pod may have taken the failed pod's CPU
 		}
-		if s.writesToVolume && (s.hasHung || s.mayHaveMigrated) { // it is held for its data
+		if s.writesToVolume && k.mayKeepRelease(s) {
 			minServing = s.minReplicas - s.effectiveMaxUnavailable()
 		}
 		if len(k.pods(s, k.serves)) < minServing && k.retryExplainsMissingPod(s) {
@@ -372,6 +357,15 @@ func (k *updateChecks) checkAvailability() {
 			k.w.violate("INV-39", "long after the last fault, pods %v are serving, want at least %d of %s", names, minServing, s.name)
 		}
 	}
+}
+
+// mayKeepRelease reports whether the agent cannot rule out that a new image has changed data. No program of TestUpdates does.
+func (k *updateChecks) mayKeepRelease(s *testWorkload) bool {
+	return slices.ContainsFunc(k.w.traces.exposures, func(e *exposure) bool {
+		isNew := k.workloadOf(e.podName) == s && e.image != s.lastGood.image
+		overlapsRelease := e.createdAt < s.releasedAt && (e.endedAt == 0 || e.endedAt >= s.releasedAt)
+		return isNew && (e.endedAt == 0 && e.blindSpot != "" || overlapsRelease)
+	})
 }
 
 // retryExplainsMissingPod reports whether a retry without a surge pod may be under way, and keeps to its budget. The second

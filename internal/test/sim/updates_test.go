@@ -90,10 +90,9 @@ type testWorkload struct {
 	onlyBadVersions bool
 	// startable is set if this round declared a version whose pods can start.
 	startable bool
-	// hasHung is set if such a version runs, but is never ready.
-	hasHung bool
-	// mayHaveMigrated is set if this round declared a good version, and a container ran for migrationTime but was never available.
-	mayHaveMigrated bool
+	// observed is the version that the agent read last, and releasedAt is when it first did.
+	observed   version
+	releasedAt simTime
 	// minReplicas is the lowest number of replicas in this round, and observedReplicas the number that the agent read last.
 	minReplicas, observedReplicas int
 	observedImage                 string // likewise
@@ -171,7 +170,6 @@ func (u *updates) runRound() {
 	u.nodeMayBeFull = u.app.declared.milliCPU > baseMilliCPU
 	for _, s := range u.allWorkloads() {
 		s.lastGood, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
-		s.hasHung, s.mayHaveMigrated = false, false
 	}
 	if w.chance(0.5) {
 		u.node.backUp()
@@ -268,7 +266,6 @@ func (u *updates) declareBadVersion(s *testWorkload) {
 		v.image = u.unique("delayed-crash")
 	}
 	s.declared, s.startable = v, s.startable || neverServes(v.image)
-	s.hasHung = s.hasHung || strings.HasPrefix(v.image, "unready")
 }
 
 func (u *updates) scale(s *testWorkload) {
@@ -374,6 +371,9 @@ func (u *updates) deliverManifests(set *objects.Set) []objects.Ref {
 		if !s.stateful || s.declared.claim == s.name {
 			s.observedReplicas = s.replicas
 			s.observedImage = s.declared.image
+			if s.observed != s.declared {
+				s.observed, s.releasedAt = s.declared, u.w.now
+			}
 		}
 	}
 	if u.competingPodMilliCPU > 0 || u.app.declared.milliCPU > baseMilliCPU || u.db.declared.milliCPU > maxMilliCPU {

@@ -45,10 +45,6 @@ type workloads struct {
 	updatedWhileUnready []string
 	// runsBadVersion has an entry for each pod that was once available: true if it last started a bad version.
 	runsBadVersion map[string]bool
-	// lastImage holds the image that each pod last started, by pod name.
-	lastImage map[string]string
-	// foundLate holds the names of the pods that the limit "update found late" exempts until they start a good version.
-	foundLate map[string]bool
 	// surgePodHealthy is set if the surge pod last started a good version, so it can stand in for another pod.
 	surgePodHealthy bool
 	// rolledBack is set if the Deployment's status reports a rollback.
@@ -64,6 +60,7 @@ type workloads struct {
 // maxUnavailable, and a completed Job never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
 	runSeeds(t, defaultSeeds/2, withWorkloads)
+	runSeed(t, t.Name(), 31045, withWorkloads) // a restart fails to start, and is repeated after a reboot
 }
 
 func withWorkloads(w *simulation, seed uint64) { w.workloads = newWorkloads(w, seed) }
@@ -72,7 +69,6 @@ func newWorkloads(w *simulation, seed uint64) *workloads {
 	u := &workloads{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)),
 		down: map[string]bool{}, runsBadVersion: map[string]bool{}, complete: map[string]bool{},
-		lastImage: map[string]string{}, foundLate: map[string]bool{},
 	}
 	unavailable := intstr.FromInt32(u.rng.Int32N(3))
 	u.web = &appsv1.Deployment{ObjectMeta: fileMeta("web"), Spec: appsv1.DeploymentSpec{
@@ -230,28 +226,7 @@ func (u *workloads) onStart(c *container) {
 	}
 	delete(u.down, c.key.Name)
 	u.w.failIfBroken(c)
-	u.lastImage[c.key.Name] = c.spec.Image
-	if !neverReady(c.spec.Image) {
-		delete(u.foundLate, c.key.Name)
-	}
-	if !u.w.exempts(limitUpdateFoundLate, u.foundLate[c.key.Name]) {
-		u.checkBadVersionLimit(c)
-	}
-}
-
-// recordUpdatesFoundLate is the exemption for the limit "update found late" of INV-32. It is called when a restarted agent gives
-// a pod a bad version before the initial relist. The agent has then spent its budget without counting the other pods whose bad
-// update was never stored.
-func (u *workloads) recordUpdatesFoundLate(updatedPod string) {
-	for name, countsAsBad := range u.runsBadVersion {
-		updateWasLost := !countsAsBad && neverReady(u.lastImage[name]) // see agentStarts
-		if updateWasLost {
-			u.foundLate[name] = true
-		}
-	}
-	// The budget does cover the updated pod, even if its earlier update was lost too.
-	delete(u.foundLate, updatedPod)
-	delete(u.lastImage, updatedPod)
+	u.checkBadVersionLimit(c)
 }
 
 func (u *workloads) onEvent(e podmanager.RecordEvent) {
@@ -261,9 +236,6 @@ func (u *workloads) onEvent(e podmanager.RecordEvent) {
 	instance := u.w.agent.manager.Pods.Instances[e.Object.UID]
 	if instance == nil {
 		return
-	}
-	if !u.w.agent.runtimeListed && neverReady(imageOf(&instance.Pod.Spec)) {
-		u.recordUpdatesFoundLate(instance.Pod.Name)
 	}
 	for _, c := range u.w.chaos.runningContainers() {
 		switch {

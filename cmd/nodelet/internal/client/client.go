@@ -30,6 +30,14 @@ const (
 	messageBytesMax = 4096
 )
 
+// These timeouts keep a stuck agent from delaying a command that also works without an agent.
+const (
+	// QueryTimeout is for an answer that improves the command's result.
+	QueryTimeout = 5 * time.Second
+	// GlanceTimeout is for an answer that at most adds a warning about the agent.
+	GlanceTimeout = time.Second
+)
+
 // Client sends requests to the agent.
 type Client struct {
 	// Socket is the path of the agent's socket.

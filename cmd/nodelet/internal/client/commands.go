@@ -68,20 +68,18 @@ func (c *Client) DeleteOwned(ctx context.Context, key apps.Key, dryRun bool) err
 
 // ShortenGrace shortens the grace period of pods that are being deleted.
 func (c *Client) ShortenGrace(ctx context.Context, r agentapi.ShortenGraceRequest) (agentapi.ShortenedGrace, error) {
-	response, err := postJSON[agentapi.ShortenedGrace](ctx, c, "shorten the grace period", "/delete/grace", r)
-	return response, orOlderAgent(err)
+	return postJSON[agentapi.ShortenedGrace](ctx, c, "shorten the grace period", "/delete/grace", r)
 }
 
 // RunCronJob starts a Job of a CronJob now, and returns its name. The agent generates a name if job is empty.
 func (c *Client) RunCronJob(ctx context.Context, cronJob types.NamespacedName, job string) (string, error) {
 	created, err := post[agentapi.CreatedJob](ctx, c, "create the Job", "/cronjobs/"+pathOf(cronJob)+"/run?job="+url.QueryEscape(job))
-	return created.Name, orOlderAgent(err)
+	return created.Name, err
 }
 
 // RunCommand starts a Job that runs one command in a copy of a workload's container.
 func (c *Client) RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRequest) (agentapi.CreatedJob, error) {
-	created, err := postJSON[agentapi.CreatedJob](ctx, c, "create the Job", "/workloads/"+from.Kind+"/"+pathOf(from.NamespacedName)+"/run", r)
-	return created, orOlderAgent(err)
+	return postJSON[agentapi.CreatedJob](ctx, c, "create the Job", "/workloads/"+from.Kind+"/"+pathOf(from.NamespacedName)+"/run", r)
 }
 
 // DeleteClaim erases the data of a claim, or unbinds its PersistentVolume.

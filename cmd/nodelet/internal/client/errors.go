@@ -12,12 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/agent"
 )
 
-var (
-	// ErrNotRunning means that no agent listens on the socket.
-	ErrNotRunning = errors.New("the agent is not running")
-	// ErrOlderAgent means that the agent lacks a route.
-	ErrOlderAgent = errors.New("the running agent is older than this command; restart it")
-)
+// ErrNotRunning means that no agent listens on the socket.
+var ErrNotRunning = errors.New("the agent is not running")
 
 // UnreachableError means that a request got no response.
 type UnreachableError struct{ error }
@@ -86,12 +82,4 @@ func IsUnreachable(err error) bool {
 // IsUnavailable reports whether the agent is unreachable, or stopped in the middle of a response.
 func IsUnavailable(err error) bool {
 	return IsUnreachable(err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
-}
-
-// orOlderAgent translates the error of a route that never returns 404 itself, so that 404 means an agent without it.
-func orOlderAgent(err error) error {
-	if refusal, is := errors.AsType[*responseError](err); is && refusal.code == http.StatusNotFound {
-		return fmt.Errorf("cannot %s: %w", refusal.action, ErrOlderAgent)
-	}
-	return err
 }

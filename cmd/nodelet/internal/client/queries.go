@@ -9,6 +9,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // Status returns the state of the node and its workloads.
@@ -24,14 +25,21 @@ func (c *Client) Pods(ctx context.Context) ([]corev1.Pod, error) {
 
 // Rollouts returns the progress of all rollouts. With sync, it reflects every manifest that was written before the call.
 func (c *Client) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error) {
-	list, err := get[agentapi.RolloutList](ctx, c, "get the rollouts", "/rollouts?sync="+strconv.FormatBool(sync))
-	return list, orOlderAgent(err)
+	return get[agentapi.RolloutList](ctx, c, "get the rollouts", "/rollouts?sync="+strconv.FormatBool(sync))
+}
+
+// RolloutsByRef indexes rollouts by their objects.
+func RolloutsByRef(all []agentapi.Rollout) map[manifests.Ref]agentapi.Rollout {
+	states := map[manifests.Ref]agentapi.Rollout{}
+	for _, s := range all {
+		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
+	}
+	return states
 }
 
 // Releases returns the last releases of each application.
 func (c *Client) Releases(ctx context.Context) (agentapi.HistoryList, error) {
-	list, err := get[agentapi.HistoryList](ctx, c, "get the releases", "/releases")
-	return list, orOlderAgent(err)
+	return get[agentapi.HistoryList](ctx, c, "get the releases", "/releases")
 }
 
 // SidecarSets returns the active SidecarSets.
@@ -64,7 +72,7 @@ func (c *Client) Usage(ctx context.Context) (statsapi.Summary, error) {
 	return get[statsapi.Summary](ctx, c, "get the usage", "/usage")
 }
 
-// UsageWithDisk is Usage with the disk usage of the pods, which takes longer. An older agent omits the disk usage.
+// UsageWithDisk is Usage with the disk usage of the pods, which takes longer.
 func (c *Client) UsageWithDisk(ctx context.Context) (statsapi.Summary, error) {
 	return get[statsapi.Summary](ctx, c, "get the usage", "/usage?disk=true")
 }
@@ -76,6 +84,5 @@ func (c *Client) DrainState(ctx context.Context) (agentapi.DrainState, error) {
 
 // RestartState returns the progress of a pod's latest restart request.
 func (c *Client) RestartState(ctx context.Context, key types.NamespacedName) (agentapi.RestartState, error) {
-	state, err := get[agentapi.RestartState](ctx, c, "follow the restart of pod "+key.String(), "/restarts/"+pathOf(key))
-	return state, orOlderAgent(err)
+	return get[agentapi.RestartState](ctx, c, "follow the restart of pod "+key.String(), "/restarts/"+pathOf(key))
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -46,7 +45,7 @@ func (c *Client) objectsOfKind(ctx context.Context, q target.Query) (target.Obje
 		return target.Objects{Workloads: st.Workloads}, err
 	case q.IsSidecarSet():
 		rollouts, err := c.Rollouts(ctx, false)
-		if err != nil && !errors.Is(err, ErrOlderAgent) {
+		if err != nil {
 			return target.Objects{}, err
 		}
 		sets, err := c.SidecarSets(ctx)

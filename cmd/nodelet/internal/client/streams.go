@@ -36,8 +36,7 @@ func (c *Client) LogHistory(ctx context.Context, r agentapi.LogHistoryRequest) (
 	for name, value := range map[string]string{"kind": r.Kind, "namespace": r.Namespace, "name": r.Name, "container": r.Options.Container} {
 		query.Set(name, value)
 	}
-	body, err := c.open(ctx, request{method: http.MethodGet, path: "/logHistory?" + query.Encode(), action: "show the logs"})
-	return body, orOlderAgent(err)
+	return c.open(ctx, request{method: http.MethodGet, path: "/logHistory?" + query.Encode(), action: "show the logs"})
 }
 
 func logQuery(o *corev1.PodLogOptions) url.Values {

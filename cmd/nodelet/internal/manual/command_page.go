@@ -13,17 +13,17 @@ func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.Command
 func (p Program) commandPage(cmd *cobra.Command) string {
 	page := NewManPage(pageName(cmd), 8, cmd.Short)
 	page.Section("SYNOPSIS")
-	page.Paragraph(Bold(cmd.CommandPath()) + Escape(strings.TrimPrefix(Usage(cmd), cmd.CommandPath())))
+	page.Paragraph(Bold(cmd.CommandPath()) + Escape(strings.TrimPrefix(usageLine(cmd), cmd.CommandPath())))
 	page.Section("DESCRIPTION")
 	page.Prose(cmp.Or(cmd.Long, cmd.Short+"."))
-	if subcommands := Subcommands(cmd); len(subcommands) > 0 {
+	if subs := subcommands(cmd); len(subs) > 0 {
 		page.Section("COMMANDS")
-		for _, sub := range subcommands {
+		for _, sub := range subs {
 			page.Item(Bold(pageName(sub))+"(8)", sub.Short+".")
 		}
 	}
 	page.Section("OPTIONS")
-	for _, f := range Flags(cmd) {
+	for _, f := range flagsOf(cmd) {
 		addOption(page, f)
 	}
 	page.Section("EXAMPLES")
@@ -39,7 +39,7 @@ func (p Program) commandPage(cmd *cobra.Command) string {
 	return page.Roff()
 }
 
-func addOption(page *ManPage, f Flag) {
+func addOption(page *ManPage, f flagDoc) {
 	tag := Bold("--" + f.Name)
 	if f.Shorthand != "" {
 		tag = Bold("-"+f.Shorthand) + ", " + tag

@@ -17,7 +17,7 @@ func (p Program) commandReference() string {
 	}
 	for _, cmd := range withDescendants(p.Root) {
 		r.Block("## " + cmd.CommandPath())
-		r.Fence("text", Usage(cmd))
+		r.Fence("text", usageLine(cmd))
 		r.prose(cmp.Or(cmd.Long, cmd.Short+"."))
 		r.flags(cmd)
 		r.Block("Examples:")
@@ -33,7 +33,7 @@ func (p Program) commandReference() string {
 
 func (r *Reference) flags(cmd *cobra.Command) {
 	started := false
-	for _, f := range Flags(cmd) {
+	for _, f := range flagsOf(cmd) {
 		if f.Name == "help" {
 			continue
 		}

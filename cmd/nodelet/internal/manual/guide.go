@@ -8,9 +8,9 @@ import (
 
 // Guide is a text on one topic, in Markdown.
 type Guide struct {
-	Topic string `json:"topic"`
-	Title string `json:"title"`
-	Text  string `json:"text"` // without its title
+	Topic string
+	Title string
+	Text  string // without its title
 }
 
 // guidePage returns the page of a guide, nodelet-TOPIC(7). md2man cannot take the guide as it is: its links lead to files

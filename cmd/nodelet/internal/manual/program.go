@@ -15,8 +15,6 @@ import (
 type Program struct {
 	Root   *cobra.Command
 	Guides []Guide
-	// Aliases are guides under other names. Each gets a page, but no other page refers to it.
-	Aliases []Guide
 	// Exits lists the exit codes and their meanings.
 	Exits [][2]string
 }
@@ -27,7 +25,7 @@ func (p Program) Files() map[string]string {
 	for _, cmd := range withDescendants(p.Root) {
 		files["man/man8/"+pageName(cmd)+".8"] = p.commandPage(cmd)
 	}
-	for _, g := range slices.Concat(p.Guides, p.Aliases) {
+	for _, g := range p.Guides {
 		files["man/man7/nodelet-"+g.Topic+".7"] = guidePage(g)
 	}
 	return files
@@ -47,8 +45,8 @@ func WriteFiles(dir string, files map[string]string) error {
 	return nil
 }
 
-// Subcommands returns the documented subcommands of a command.
-func Subcommands(cmd *cobra.Command) []*cobra.Command {
+// subcommands returns the documented subcommands of a command.
+func subcommands(cmd *cobra.Command) []*cobra.Command {
 	return slices.DeleteFunc(slices.Clone(cmd.Commands()), func(sub *cobra.Command) bool {
 		return !sub.IsAvailableCommand() || strings.HasPrefix(sub.Name(), "__")
 	})
@@ -57,31 +55,31 @@ func Subcommands(cmd *cobra.Command) []*cobra.Command {
 // withDescendants lists a command and its documented descendants, parents first.
 func withDescendants(cmd *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{cmd}
-	for _, sub := range Subcommands(cmd) {
+	for _, sub := range subcommands(cmd) {
 		all = append(all, withDescendants(sub)...)
 	}
 	return all
 }
 
-// Flag describes a flag.
-type Flag struct {
-	Name      string `json:"name"`
-	Shorthand string `json:"shorthand,omitempty"`
-	Value     string `json:"value,omitempty"` // the value's placeholder; empty for a boolean flag
-	Usage     string `json:"usage"`
-	Default   string `json:"default,omitempty"` // empty for a zero value
+// flagDoc describes a flag.
+type flagDoc struct {
+	Name      string
+	Shorthand string
+	Value     string // the value's placeholder; empty for a boolean flag
+	Usage     string
+	Default   string // empty for a zero value
 }
 
-// Flags returns the documented flags of a command, without the inherited ones.
-func Flags(cmd *cobra.Command) []Flag {
-	var flags []Flag
+// flagsOf returns the documented flags of a command, without the inherited ones.
+func flagsOf(cmd *cobra.Command) []flagDoc {
+	var flags []flagDoc
 	cmd.InitDefaultHelpFlag()
 	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
 		}
 		value, usage := pflag.UnquoteUsage(f)
-		flag := Flag{Name: f.Name, Shorthand: f.Shorthand, Value: value, Usage: usage}
+		flag := flagDoc{Name: f.Name, Shorthand: f.Shorthand, Value: value, Usage: usage}
 		if !slices.Contains([]string{"", "0", "false", "[]", "0s"}, f.DefValue) {
 			flag.Default = f.DefValue
 		}
@@ -90,8 +88,8 @@ func Flags(cmd *cobra.Command) []Flag {
 	return flags
 }
 
-// Usage returns the usage line of a command. It includes [flags] even if --help is the only one.
-func Usage(cmd *cobra.Command) string {
+// usageLine returns the usage line of a command. It includes [flags] even if --help is the only one.
+func usageLine(cmd *cobra.Command) string {
 	cmd.InitDefaultHelpFlag()
 	return cmd.UseLine()
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -87,7 +88,7 @@ func checkOtherAgents(m Machine, endpoint string, agentPID int, sandboxes []*run
 	stop := "stop it: systemctl disable --now kubelet"
 	var suspects []string
 	for _, p := range m.processes("kubelet") {
-		program, _ := os.Readlink(m.path(fmt.Sprintf("/proc/%d/exe", p.pid)))
+		program := readProcess(m, p.pid, procfs.Proc.Executable)
 		switch otherEndpoint := flagValue(p.args, "--container-runtime-endpoint"); {
 		case strings.HasPrefix(filepath.Base(program), "nodelet"): // an upgrade appends " (deleted)"
 			return warn(name, "nothing, but leave nodelet.service stopped",

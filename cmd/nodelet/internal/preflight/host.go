@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moby/sys/mountinfo"
+	"github.com/prometheus/procfs"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/network"
@@ -161,9 +162,9 @@ func checkCgroups(m Machine) Result {
 		have = strings.Fields(m.readFile("/sys/fs/cgroup/cgroup.controllers"))
 		fix = "boot with cgroup_enable=CONTROLLER on the kernel's command line (on a Raspberry Pi: in /boot/firmware/cmdline.txt)"
 	default:
-		for line := range strings.Lines(m.readFile("/proc/cgroups")) {
-			if f := strings.Fields(line); len(f) == 4 && f[1] != "0" && f[3] == "1" {
-				have = append(have, f[0])
+		for _, c := range readProc(m, procfs.FS.CgroupSummarys) {
+			if c.Hierarchy != 0 && c.Enabled == 1 {
+				have = append(have, c.SubsysName)
 			}
 		}
 		fix = "boot with cgroup_enable=CONTROLLER on the kernel's command line"

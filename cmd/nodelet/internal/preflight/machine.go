@@ -9,11 +9,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/moby/sys/mountinfo"
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/host"
@@ -148,13 +148,27 @@ func (m Machine) mounts(filter mountinfo.FilterFunc) []*mountinfo.Info {
 	return list
 }
 
-// initName returns the name of PID 1.
-func (m Machine) initName() string {
-	if name := m.readFile("/proc/1/comm"); name != "" {
-		return name
+// readProc returns the result of a procfs call, or the zero value if it fails.
+func readProc[T any](m Machine, read func(procfs.FS) (T, error)) (result T) {
+	if proc, err := procfs.NewFS(m.path("/proc")); err == nil {
+		result, _ = read(proc) // the checks treat an unreadable file as an empty file
 	}
-	return "unknown"
+	return result
 }
+
+// readProcess is readProc for a property of a process.
+func readProcess[T any](m Machine, pid int, read func(procfs.Proc) (T, error)) T {
+	return readProc(m, func(proc procfs.FS) (none T, _ error) {
+		p, err := proc.Proc(pid)
+		if err != nil {
+			return none, err
+		}
+		return read(p)
+	})
+}
+
+// initName returns the name of PID 1.
+func (m Machine) initName() string { return cmp.Or(readProcess(m, 1, procfs.Proc.Comm), "unknown") }
 
 // hasSystemd reports whether the machine was booted with systemd, as sd_booted does.
 func (m Machine) hasSystemd() bool { return m.exists("/run/systemd/system") }
@@ -175,26 +189,16 @@ func (m Machine) commandLine(pid int) []string {
 
 // inNestedPIDNamespace reports whether a process runs in a container. NSpid lists its PID in each of its namespaces.
 func (m Machine) inNestedPIDNamespace(pid int) bool {
-	for line := range strings.Lines(m.readFile(fmt.Sprintf("/proc/%d/status", pid))) {
-		if pids, found := strings.CutPrefix(line, "NSpid:"); found {
-			return len(strings.Fields(pids)) > 1
-		}
-	}
-	return false
+	return len(readProcess(m, pid, procfs.Proc.NewStatus).NSpids) > 1
 }
 
 // processes returns the host's processes with a name, sorted by PID. It leaves out those in containers: a node of kind or
 // minikube has a kubelet, and a runtime of its own under the same socket path as the host's runtime.
 func (m Machine) processes(name string) []process {
-	entries, err := os.ReadDir(m.path("/proc"))
-	if err != nil {
-		return nil
-	}
 	var list []process
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err == nil && m.readFile(fmt.Sprintf("/proc/%d/comm", pid)) == name && !m.inNestedPIDNamespace(pid) {
-			list = append(list, process{pid, m.commandLine(pid)})
+	for _, p := range readProc(m, procfs.FS.AllProcs) {
+		if comm, err := p.Comm(); err == nil && comm == name && !m.inNestedPIDNamespace(p.PID) {
+			list = append(list, process{p.PID, m.commandLine(p.PID)})
 		}
 	}
 	slices.SortFunc(list, func(a, b process) int { return cmp.Compare(a.pid, b.pid) })

@@ -5,6 +5,7 @@ import (
 	_ "embed" // the recorded files
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -223,7 +224,7 @@ func problems(results []Result) []string {
 func sandbox(namespace, name string, ours bool) *runtimeapi.PodSandbox {
 	labels := map[string]string{convert.LabelPodUID: "uid-" + name}
 	if ours {
-		labels = convert.PodSelector("uid-" + name)
+		maps.Copy(labels, convert.OwnedSelector())
 	}
 	return &runtimeapi.PodSandbox{Metadata: &runtimeapi.PodSandboxMetadata{Namespace: namespace, Name: name}, Labels: labels}
 }

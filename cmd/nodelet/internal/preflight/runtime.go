@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -67,7 +68,7 @@ func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runti
 		}
 		if path == runtime {
 			r.pid = pid
-			r.name = m.readFile(fmt.Sprintf("/proc/%d/comm", pid))
+			r.name = readProcess(m, pid, procfs.Proc.Comm)
 			r.configFile = cmp.Or(flagValue(m.commandLine(pid), "--config", "-config", "-c"), containerdFile)
 		}
 		if images == runtime {

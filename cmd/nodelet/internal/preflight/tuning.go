@@ -11,6 +11,7 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"github.com/pelletier/go-toml/v2"
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 	"k8s.io/utils/ptr"
 )
@@ -191,14 +192,15 @@ LogLevelMax=notice
 // tuneTemporaryFiles moves the file that the shim writes for each exec off the disk. In every supported version, the shim inherits
 // containerd's environment, and creates the file in XDG_RUNTIME_DIR, or else in the directory for temporary files.
 func (r *runtimeInfo) tuneTemporaryFiles(m Machine) []Tuning {
-	environment := strings.Split(m.readFile(fmt.Sprintf("/proc/%d/environ", r.pid)), "\x00")
+	environment := readProcess(m, r.pid, procfs.Proc.Environ)
+	isService := func(g procfs.Cgroup) bool { return strings.Contains(g.Path, "/containerd.service") }
 	runtimeDir := flagValue(environment, "XDG_RUNTIME_DIR")
 	switch {
 	case !isInMemory(m, "/run") || isInMemory(m, cmp.Or(runtimeDir, flagValue(environment, "TMPDIR"), "/tmp")):
 		return nil
 	case runtimeDir != "":
 		return []Tuning{{Skipped: fmt.Sprintf("XDG_RUNTIME_DIR stays at %q, because containerd's environment sets it", runtimeDir)}}
-	case !m.hasSystemd() || !strings.Contains(m.readFile(fmt.Sprintf("/proc/%d/cgroup", r.pid)), "/containerd.service"):
+	case !m.hasSystemd() || !slices.ContainsFunc(readProcess(m, r.pid, procfs.Proc.Cgroups), isService):
 		return []Tuning{{Skipped: "to save disk writes without containerd.service, start containerd with XDG_RUNTIME_DIR=/run"}}
 	}
 	return []Tuning{{

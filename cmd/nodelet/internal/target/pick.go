@@ -11,6 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // BestPod returns the pod to connect to: preferably a ready one, then one that runs or is about to.
@@ -86,4 +87,9 @@ func Container(p *corev1.Pod, name string) (chosen, note string, err error) {
 		note += "; ephemeral containers: " + strings.Join(ephemeral, ", ")
 	}
 	return chosen, note, nil
+}
+
+// IsStopped reports whether a pod has stopped or terminated.
+func IsStopped(p *corev1.Pod) bool {
+	return p.DeletionTimestamp == nil && (status.Terminal(p.Status.Phase) || p.Status.Phase == corev1.PodPending && p.Status.Reason != "")
 }

@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -204,4 +205,9 @@ func (q Query) String() string {
 		return "-l " + q.Selector.String()
 	}
 	return strings.ToLower(q.Kind) + "/" + q.Name
+}
+
+// HasRollout reports whether rollout status can wait for the objects of a kind.
+func HasRollout(kind string) bool {
+	return kind == apis.KindPod || kind == apis.KindSidecarSet || slices.Contains(apps.Kinds(), kind)
 }

@@ -2,6 +2,7 @@ package target
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -274,4 +275,10 @@ func (t *Target) Finished() bool {
 	}
 	unfinished := []string{apps.ReasonRunning, apps.ReasonSuspended, apps.ReasonWaitingForHook, apps.ReasonWaitingForRollout}
 	return !slices.Contains(unfinished, t.Workloads[0].Status.Reason)
+}
+
+// IsNotFound reports whether err is a [NotFoundError].
+func IsNotFound(err error) bool {
+	_, is := errors.AsType[*NotFoundError](err)
+	return is
 }

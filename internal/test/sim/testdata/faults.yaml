@@ -364,14 +364,14 @@
 
 - name: revision/image-not-pinned
   file: internal/controller/revision/action.go
-  old: 'a.Pins.Containers[name] = good.Containers[name].Inputs'
-  new: 'a.Pins.Containers[name] = pod.Inputs{ConfigMaps: good.Containers[name].ConfigMaps}'
+  old: 'a.Directives.Containers[name] = good.Containers[name].Inputs'
+  new: 'a.Directives.Containers[name] = pod.Inputs{ConfigMaps: good.Containers[name].ConfigMaps}'
   test: TestReleases
 
 - name: revision/values-not-pinned
   file: internal/controller/revision/action.go
-  old: 'a.Pins.Containers[name] = good.Containers[name].Inputs'
-  new: 'a.Pins.Containers[name] = pod.Inputs{ImageID: good.Containers[name].ImageID}'
+  old: 'a.Directives.Containers[name] = good.Containers[name].Inputs'
+  new: 'a.Directives.Containers[name] = pod.Inputs{ImageID: good.Containers[name].ImageID}'
   test: TestReleases
 
 - name: revision/no-trial
@@ -393,10 +393,88 @@
   test: TestBadReleasesStayRolledBackAfterOutages
 
 - name: revision/migrated-data-ignored
-  file: internal/controller/revision/limits.go
-  old: 'migrationTime = 10 * time.Second'
-  new: 'migrationTime = 10 * time.Hour'
+  file: internal/controller/revision/traces.go
+  old: 'return !c.HasData && !guardsOutsideData'
+  new: 'return true || !guardsOutsideData'
   test: TestReleases
+
+- name: traces/no-search-after-stop
+  file: internal/podsync/plan/halt.go
+  old: 'case !mayRun, cr.Search == pod.NotSearched:'
+  new: 'case !mayRun && cr.Search == pod.NoTraceYet: cr.Search = pod.NoTrace; case !mayRun, cr.Search == pod.NotSearched:'
+  test: TestTraceCases
+
+- name: traces/stop-before-search
+  file: internal/podsync/plan/halt.go
+  old: 'mayStop && inst.Live() && b.rec.Container(halt.Container).Search == pod.NoTraceYet'
+  new: '(mayStop || true) && inst.Live()'
+  test: TestTraceCases
+
+- name: traces/halted-container-starts
+  file: internal/podsync/plan/halt.go
+  old: 'if !b.isHalted(c.Name) {'
+  new: 'if true {'
+  test: TestTraceCases
+
+- name: traces/watch-not-flushed
+  file: podworkers/checkpoint.go
+  old: ' || watchBegins(stored.Watch, c.Watch)'
+  new: ''
+  test: TestTraceCases
+
+- name: traces/no-count-before-sandbox-stop
+  file: internal/podsync/plan/sandbox.go
+  old: 'CountIn: b.countBeforeStop(s)'
+  new: 'CountIn: ""'
+  test: TestTraceCases
+
+- name: traces/count-of-stopped-sandbox-ignored
+  file: internal/podsync/plan/watch.go
+  old: 'watch.Trace = cmp.Or(watch.Trace, connectionTrace(*watch, r.Connections))'
+  new: ''
+  test: TestTraceCases
+
+- name: traces/no-baseline
+  file: internal/podsync/plan/watch.go
+  old: '= *r.Connections, ""'
+  new: '= pod.Connections{}, ""'
+  test: TestTraceCases
+
+- name: traces/baseline-not-read-again
+  file: internal/podsync/plan/watch.go
+  old: 'watch.BaselineBefore == inst.ID'
+  new: 'false'
+  test: TestTraceCases
+
+- name: traces/deleted-pod-is-no-trace
+  file: internal/controller/revision/traces.go
+  old: 'Container{Trace: pod.Trace{Kind: pod.TraceOtherPod}}'
+  new: 'Container{HasNoTrace: true}'
+  test: TestTraceCases
+
+- name: traces/exclusive-workload-not-guarded
+  file: internal/controller/revision/traces.go
+  old: 'j.in.IsExclusive || '
+  new: ''
+  test: TestTraceCases
+
+- name: traces/clock-step-ignored
+  file: internal/podsync/plan/halt.go
+  old: 'case watch.Since.Stepped(b.Now) <= -pod.MinClockStep:'
+  new: 'case false:'
+  test: TestTraceCases
+
+- name: traces/answer-not-noticed
+  file: internal/podmanager/instance_report.go
+  old: ' || searchAdvanced(old.Record, latest.Record)'
+  new: ''
+  test: TestTraceCases
+
+- name: traces/failed-candidate-becomes-good
+  file: internal/controller/revision/judge.go
+  old: 'j.dropFailedCandidate(ended.Unreported)'
+  new: 'j.dropFailedCandidate(nil)'
+  test: TestTraceCases
 
 - name: revision/earlier-container-ends-trial
   file: internal/controller/revision/good.go
@@ -434,12 +512,6 @@
   new: 'case false:'
   test: TestDataRollbacks
 
-- name: claim-copy/start-before-copy-is-saved
-  file: internal/controller/claim_guards.go
-  old: 'case watch.saved.Stage == revision.Copying:'
-  new: 'case false:'
-  test: TestDataRollbacks
-
 - name: claim-copy/failed-copy-is-restorable
   file: internal/controller/revision/claim_tasks.go
   old: 'case task.Kind == claims.Copy && failed:'
@@ -448,8 +520,8 @@
 
 - name: claim-copy/retry-after-restore
   file: internal/controller/revision/claim_tasks.go
-  old: 'h.Release.Retries = maxRetries'
-  new: 'h.Release.Retries = 0'
+  old: 'rs.Release.Retries = maxRetries'
+  new: 'rs.Release.Retries = 0'
   test: TestDataRollbacks
 
 - name: claim-copy/copy-is-never-removed
@@ -496,13 +568,13 @@
 
 - name: claim-copy/restart-gets-no-copy
   file: internal/controller/revision/claim_copy.go
-  old: 'j.Copy, j.CopiedFor = ClaimCopy{}, ClaimWriters{}'
-  new: 'j.Copy = ClaimCopy{}'
+  old: 'j.CopiedFor = ClaimWriters{}'
+  new: '_ = j.CopiedFor'
   test: TestDataRollbacks
 
 - name: claim-copy/migrated-data-is-restorable
   file: internal/controller/revision/claim_copy.go
-  old: 'case h.laterImageRan():'
+  old: 'case rs.laterImageRan():'
   new: 'case false:'
   test: TestDataRollbacks
 
@@ -513,9 +585,9 @@
   test: TestDataRollbacks
 
 - name: claim-copy/refused-release-is-retried
-  file: internal/controller/revision/judge.go
-  old: 'TrialIsCostly = true, maxRetries, true'
-  new: 'TrialIsCostly = true, 0, true'
+  file: internal/controller/revision/claim_tasks.go
+  old: 'rs.Release.Retries = true, maxRetries'
+  new: 'rs.Release.Retries = true, 0'
   test: TestDataRollbacks
 
 - name: claim-copy/update-ignores-job

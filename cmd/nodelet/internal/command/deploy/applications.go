@@ -1,0 +1,141 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/overview"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+func applicationsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "applications",
+		Aliases: []string{"apps"},
+		Short:   "List the applications with their releases, pods and problems",
+		Long: `List the applications: each file of the manifest directory, and the agent's URL. IMAGES are those
+of the manifest. PREVIOUS shows whether nodelet rollout undo has a manifest to restore.
+Without the agent, the list has no releases, pods or memory.
+-o json and -o yaml list only the applications that were applied with --name, unless --all is given.`,
+		Example: `  sudo nodelet applications
+  sudo nodelet applications --all -o json`,
+		Args: cli.NoArgs,
+	}
+	addDirFlags(cmd)
+	filter := cli.AddNamespaceFilter(cmd)
+	out := cli.AddOutput(cmd)
+	all := cmd.Flags().Bool("all", false, "with -o, list every application and its state")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var files []manifests.Application
+		readOnly := manifestFlags{dryRun: true}
+		if err := readOnly.withDir(cmd, func(dir *manifests.Dir) error { files = dir.Applications(); return nil }); err != nil {
+			return err
+		}
+		isExcluded := func(app manifests.Application) bool {
+			return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
+		}
+		if out.Structured() && !*all {
+			files = slices.DeleteFunc(files, func(app manifests.Application) bool { return !app.IsNamed || isExcluded(app) })
+			return out.Print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": files})
+		}
+		list := overview.Applications(files, readAgent(cmd))
+		list = slices.DeleteFunc(list, func(app overview.Application) bool { return isExcluded(app.Application) })
+		if out.Structured() {
+			return out.Print(cmd.OutOrStdout(), map[string][]overview.Application{"items": list})
+		}
+		return printApplications(cmd, list)
+	}
+	return cmd
+}
+
+// readAgent returns what the agent knows about the applications. It returns nil if the agent does not answer.
+func readAgent(cmd *cobra.Command) *overview.Agent {
+	ctx, c := cmd.Context(), cli.ClientFor(cmd)
+	var agent overview.Agent
+	histories, err := c.Releases(ctx) // first, because it makes the agent read a manifest that was just written
+	if err == nil {
+		agent.Status, err = c.Status(ctx)
+	}
+	if err == nil {
+		agent.Pods, err = c.Pods(ctx)
+	}
+	if err != nil {
+		if !client.IsUnavailable(err) {
+			cli.PrintWarnings(cmd, "the list has no releases, pods or memory: "+err.Error())
+		}
+		return nil
+	}
+	agent.Histories = histories.Items
+	agent.Usage, _ = c.Usage(ctx) // without the runtime, the memory is unknown
+	return &agent
+}
+
+// printApplications prints a line for each application. Scripts may read its first three columns and its last column.
+func printApplications(cmd *cobra.Command, all []overview.Application) error {
+	rows := []string{"NAME\tNAMESPACES\tOBJECTS\tRELEASE\tREADY\tMEMORY\tPROBLEM\tIMAGES\tUPDATED\tPREVIOUS"}
+	if len(all) == 0 {
+		rows = []string{"there are no applications; nodelet apply installs one"}
+	}
+	width := cli.WidthOf(cmd.OutOrStdout())
+	for _, app := range all {
+		cells := applicationCells(&app, width)
+		for i := range cells {
+			cells[i] = cmp.Or(printable.Line(cells[i]), "-")
+		}
+		rows = append(rows, strings.Join(cells, "\t"))
+		if app.Problem != "" {
+			cli.PrintWarnings(cmd, app.Problem)
+		}
+	}
+	return cli.PrintTable(cmd.OutOrStdout(), rows)
+}
+
+// applicationCells leaves a cell empty if its value is unknown or does not apply.
+func applicationCells(app *overview.Application, width int) []string {
+	var objects, release, ready, memory, updated string
+	var problems, images []string
+	if app.Objects > 0 {
+		objects = strconv.Itoa(app.Objects)
+	}
+	if app.Release > 0 {
+		release = strconv.Itoa(app.Release)
+	}
+	if app.DesiredPods > 0 {
+		ready = fmt.Sprintf("%d/%d", app.ReadyPods, app.DesiredPods)
+	}
+	if app.MemoryBytes > 0 {
+		memory = fmt.Sprintf("%dMi", (app.MemoryBytes+1<<20-1)>>20)
+	}
+	for _, p := range app.ActiveProblems {
+		if !slices.Contains(problems, p.Kind) {
+			problems = append(problems, p.Kind)
+		}
+	}
+	if len(problems) == 0 && app.Problem != "" { // the agent is not running
+		problems = []string{apps.ProblemInvalidManifest}
+	}
+	for _, image := range app.Images {
+		images = append(images, cli.ImageName(image, width))
+	}
+	if !app.Updated.IsZero() {
+		updated = app.Updated.Local().Format(time.DateTime)
+	}
+	previous := "no"
+	if app.HasPrevious {
+		previous = "yes"
+	}
+	return []string{
+		app.Name, cmp.Or(strings.Join(app.Namespaces, ","), "<none>"), objects, release, ready, memory,
+		strings.Join(problems, ","), strings.Join(images, ","), updated, previous,
+	}
+}

@@ -1,0 +1,181 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/applycheck"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/rolloutwatch"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// applyFlags are the flags of apply, diff and rollout undo.
+type applyFlags struct {
+	manifestFlags
+
+	prune, strict bool
+	undo          bool // the input is an earlier manifest of the application
+	toRevision    int  // the release that an undo restores, or 0 for the previous manifest
+	isDiff        bool // diff is a dry run that shows only files
+}
+
+func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.prune, "prune", f.prune, "delete the objects of a replaced file that the input lacks")
+	cmd.Flags().BoolVar(&f.strict, "strict", false, "treat warnings as errors")
+}
+
+func (f *applyFlags) add(cmd *cobra.Command) {
+	f.manifestFlags.add(cmd)
+	f.addPruneAndStrict(cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return cli.UsageError(cmd, "unknown argument %q: each manifest needs its own -f", args[0])
+		}
+		return nil
+	}
+}
+
+// withPlan plans the apply, prints its notes and warnings, and calls fn.
+func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manifests.Plan) error) error {
+	if err := f.validate(cmd); err != nil {
+		return err
+	}
+	if len(f.files) == 0 && !f.undo {
+		return cli.UsageError(cmd, "no manifest specified: use -f FILE, -f URL or -f -")
+	}
+	load := manifests.Load
+	if f.app != "" {
+		load = manifests.LoadApp
+	}
+	inputs, err := f.load(cmd, load)
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return f.withDir(cmd, func(dir *manifests.Dir) error {
+		l, err := cli.LoadConfig(cmd)
+		if err != nil {
+			return err
+		}
+		checks := applycheck.New(cmd.Context(), cli.ClientFor(cmd), &l.Config)
+		if f.undo { // the earlier manifest must be read while the directory is locked
+			earlier, err := f.earlierManifest(cmd, dir, checks.Releases())
+			if err != nil {
+				return fmt.Errorf("nothing was changed: %w", err)
+			}
+			inputs = []*manifests.Manifest{earlier}
+		}
+		notes, warnings := applycheck.InputProblems(inputs)
+		cli.PrintNotes(cmd, notes...)
+		cli.PrintWarnings(cmd, warnings...)
+		plan, err := checks.Plan(cmd.Context(), dir, inputs, applycheck.Options{
+			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), Undo: f.undo,
+			NoteEarlierBuilds: !f.isDiff, NoteRestarts: f.dryRun && !f.isDiff,
+		})
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		cli.PrintNotes(cmd, plan.Notes...)
+		cli.PrintWarnings(cmd, plan.Warnings...)
+		if n := len(warnings) + len(plan.Warnings); f.strict && n > 0 {
+			return fmt.Errorf("nothing was changed: %s, and --strict is set", printable.Count(n, "warning"))
+		}
+		return fn(cmd, plan)
+	})
+}
+
+// applyTimeout is longer than the default progress deadline, so that apply --wait reports a missed deadline.
+const applyTimeout = 15 * time.Minute
+
+func applyCommand() *cobra.Command {
+	var f applyFlags
+	cmd := &cobra.Command{
+		Use:   "apply -f FILE | DIR | URL | -",
+		Short: "Validate manifests and install them in the manifest directory",
+		Long: `Validate manifests and install them in the manifest directory. Each input replaces
+the file that already holds its objects. With --name, the input replaces that application,
+and objects that it no longer has are deleted. If any input is invalid, nothing changes.
+--dry-run also names the workloads that would restart. See nodelet help applying.`,
+		Example: `  sudo nodelet apply -f shop.yaml -f https://example.com/blog.yaml
+  sudo nodelet apply -R -f manifests/ -n shop --dry-run
+  sudo nodelet apply -f shop.yaml --wait --timeout 5m
+  helm template shop ./chart --dry-run=server --take-ownership |
+    sudo nodelet apply --name shop -f -`,
+	}
+	f.add(cmd)
+	f.setRunE(cmd)
+	return cmd
+}
+
+// setRunE sets up a command to commit the plan and optionally wait for its rollouts.
+func (f *applyFlags) setRunE(cmd *cobra.Command) {
+	f.addDryRun(cmd)
+	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
+	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		switch {
+		case *timeout < 0:
+			return cli.UsageError(cmd, "--timeout %s is negative", *timeout)
+		case cmd.Flags().Changed("timeout") && !cmd.Flags().Changed("wait"):
+			return cli.UsageError(cmd, "--timeout requires --wait")
+		case *wait && !f.dryRun:
+			return f.applyAndWait(cmd, *timeout)
+		}
+		if err := f.withPlan(cmd, f.commit); err != nil {
+			return err
+		}
+		f.warnIfAgentNotWatching(cmd, nil)
+		return nil
+	}
+}
+
+// warnIfAgentNotWatching warns if a change has no effect yet, because the agent is not running or reads another manifest
+// directory, as it does when it runs as the kubelet.
+func (f *manifestFlags) warnIfAgentNotWatching(cmd *cobra.Command, _ []string) {
+	l, err := cli.LoadConfig(cmd)
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), client.GlanceTimeout)
+	defer cancel()
+	list, err := cli.ClientFor(cmd).Rollouts(ctx, false)
+	if errors.Is(err, client.ErrNotRunning) && !f.dryRun {
+		cli.PrintWarnings(cmd, "the agent is not running, so changes take effect when it starts; run systemctl start nodelet")
+	}
+	if err == nil && list.Pending == "" && !host.SameFile(l.Config.StaticPodPath, list.ManifestDir) {
+		cli.PrintWarnings(cmd, fmt.Sprintf("the running agent reads manifests from %q, not from %s; see --static-pod-path",
+			list.ManifestDir, l.Config.StaticPodPath))
+	}
+}
+
+// applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.
+func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) error {
+	var applied, created []manifests.Ref
+	var unsupported error
+	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
+		applied, created, unsupported = plan.Applied(), createdBy(plan), plan.Unsupported
+		return f.commit(cmd, plan)
+	})
+	if err != nil || len(applied) == 0 && unsupported != nil {
+		return cmp.Or(err, unsupported)
+	}
+	l, err := cli.LoadConfig(cmd)
+	if err != nil {
+		return err
+	}
+	w := rolloutwatch.NewWaiter(cmd)
+	w.AppliedDir = l.Config.StaticPodPath
+	if err = w.Wait(cmd.Context(), applied, timeout); err == nil {
+		printPublished(cmd, created)
+	}
+	cli.PrintWarnings(cmd, w.HiddenVolumes(cmd.Context())...)
+	return errors.Join(err, unsupported)
+}

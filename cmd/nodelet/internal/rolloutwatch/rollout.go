@@ -1,0 +1,179 @@
+package rolloutwatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// Every pod is unready for a moment, so its reason is printed only after causeDelay, and a changing one at most every causePeriod.
+const (
+	causeDelay  = 5 * time.Second
+	causePeriod = 15 * time.Second
+)
+
+// watchedRollout is the state of one rollout, with the diagnostics of the pod that it waits for.
+type watchedRollout struct {
+	ref    manifests.Ref
+	state  agentapi.Rollout
+	latest diagnostics
+	readAt time.Time
+	// reportedCrashes has the containers whose crash was printed.
+	reportedCrashes map[string]bool
+	// statusSince is when the pod got its present status. reportedCause is the last result of newCause.
+	statusSince, reportedAt time.Time
+	reportedCause           string
+	reportedMissingImage    bool
+	announcedRollback       bool
+	progress                terminalProgress
+	// isReplaced means that the release was replaced or removed during the wait for a rollback, so that its last state stands.
+	isReplaced bool
+}
+
+// diagnostics is a pod that blocks a rollout, and the last log lines of its failing container.
+type diagnostics struct {
+	pod       agentapi.RolloutPod
+	container string
+	log       []string
+}
+
+func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
+	before := r.state
+	r.state = state
+	if state.Pod.Name != before.Pod.Name || state.Pod.Status != before.Pod.Status {
+		r.statusSince = time.Now()
+	}
+	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
+		r.latest = diagnostics{container: r.latest.container, log: r.latest.log}
+		r.completeFailure()
+		return
+	}
+	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
+		r.latest = diagnostics{}
+	}
+	if name := state.Pod.Container; name != "" && name != r.latest.container {
+		r.latest = diagnostics{container: name}
+	}
+	// The restart after a crash is less informative than the crash.
+	if r.latest.pod.LastExit == "" || state.Pod.State != agentapi.PodCreating {
+		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
+	}
+	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
+		r.refreshLog(ctx, c)
+	}
+}
+
+// refreshLog keeps the previous lines if the container has none, as right after a restart.
+func (r *watchedRollout) refreshLog(ctx context.Context, c *client.Client) {
+	if log := readLog(ctx, c, r.state.Pod); len(log) > 0 {
+		r.latest.log = log
+	}
+	r.readAt = time.Now()
+}
+
+// newCrash returns a line for the first crash of each container, and otherwise "". A crash does not fail the rollout, because many
+// programs exit until their database is up. The log comes with the verdict.
+func (r *watchedRollout) newCrash(isTerminal bool) string {
+	p := r.state.Pod
+	if p.LastExit == "" || r.reportedCrashes[p.Container] {
+		return ""
+	}
+	r.reportedCrashes[p.Container] = true
+	podRef, logOf := manifests.NewRef("Pod", p.Namespace, p.Name), r.ref.String()
+	if r.state.Kind == kruise.Kind {
+		logOf = podRef.String() + " -c " + p.Container
+	}
+	text := cli.WithDetail(p.Status, p.Why)
+	if isTerminal {
+		text = cmp.Or(p.Why, p.Status)
+	}
+	return fmt.Sprintf("%s: %s; see nodelet logs %s --history\n", podRef, printable.Line(text), logOf)
+}
+
+// newCause returns a line with the reason why the pod is not ready, unless that was printed or may pass by itself. newCrash
+// reports exits.
+func (r *watchedRollout) newCause(now time.Time) string {
+	p := r.state.Pod
+	isDue := now.Sub(r.reportedAt) >= causePeriod && (p.State == agentapi.PodCannotStart || now.Sub(r.statusSince) >= causeDelay)
+	if p.Why == "" || p.LastExit != "" || p.Name+p.Why == r.reportedCause || !isDue {
+		return ""
+	}
+	r.reportedCause, r.reportedAt = p.Name+p.Why, now
+	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(cli.WithDetail(p.Status, p.Why)))
+}
+
+// newMissingImage explains once why the wait continues although the registry lacks an image. A timeout of 0 means no limit.
+func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
+	if !r.state.Pod.ImageNotFound || r.state.Phase != apps.RolloutProgressing || r.reportedMissingImage {
+		return ""
+	}
+	r.reportedMissingImage = true
+	serving, limit := "", "without a timeout"
+	if r.state.Serving && r.state.Reason == apps.ReasonUpdating {
+		serving = " The previous version is serving."
+	} else if r.state.Serving { // the pod replaces no other, so the version is unknown
+		serving = " The application is serving."
+	}
+	if timeout > 0 {
+		limit = "for up to " + duration.HumanDuration(timeout)
+	}
+	if deadline := time.Duration(r.state.DeadlineSeconds) * time.Second; deadline > 0 {
+		limit += ", or until the progress deadline of " + duration.HumanDuration(deadline)
+	} else if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
+		limit += ", or until the progress deadline (10m by default)"
+	}
+	return fmt.Sprintf("%s: the registry did not have the image at the last attempt.%s\n"+
+		"A build may still be pushing it, so this command waits %s.\n"+
+		"You can interrupt it with Ctrl-C; the agent keeps trying. If the tag is wrong, correct it and apply again.\n", r.ref, serving, limit)
+}
+
+// String returns the status of the pod, the exit reason and the log excerpt.
+func (d diagnostics) String() string {
+	text := fmt.Sprintf("%s: %s", manifests.NewRef("Pod", d.pod.Namespace, d.pod.Name),
+		printable.Line(cli.WithDetail(d.pod.Status, d.pod.Why+d.pod.Expiry.Countdown(time.Now()))))
+	if d.pod.LastExit != "" {
+		text += fmt.Sprintf("\nContainer %s terminated with %s", d.pod.Container, printable.Line(d.pod.LastExit))
+	}
+	return text + formatExcerpt(d.container, d.log)
+}
+
+// failure explains why the rollout has not succeeded.
+func (r *watchedRollout) failure(outcome string) error {
+	text := describeOutcome(r.state, outcome)
+	if r.state.Pod.ImageNotFound && r.state.Serving {
+		text += "; the application is serving"
+	}
+	if r.latest.pod.Name != "" {
+		text += "\n" + r.latest.String()
+	}
+	return errors.New(text)
+}
+
+// completeFailure adds the log that this command has read, because the agent stores the log a moment after it has published the failure.
+func (r *watchedRollout) completeFailure() {
+	if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {
+		f.Log = r.latest.log
+	}
+}
+
+// describeOutcome returns the outcome of a rollout with its full reason and the stored log lines.
+func describeOutcome(s agentapi.Rollout, outcome string) string {
+	cause := cli.WithDetail(s.Reason, s.Message)
+	if s.Reason == string(corev1.PodFailed) { // outcome says that already
+		cause = cmp.Or(s.Message, s.Reason)
+	}
+	return fmt.Sprintf("%s %s: %s%s", manifests.NewRef(s.Kind, s.Namespace, s.Name), outcome, printable.Line(cause), StoredExcerpt(s.Failure))
+}

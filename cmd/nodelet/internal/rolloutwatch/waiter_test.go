@@ -1,0 +1,137 @@
+package rolloutwatch
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source/manifests"
+	"nodelet.dev/nodelet/internal/test/clitest"
+)
+
+// agentStep is one response of a scripted agent, and the log that it serves until the next.
+type agentStep struct {
+	phase, reason, revision, log string
+	warning                      string
+	disconnects, deleted         bool
+	serving                      bool
+	pod                          agentapi.RolloutPod
+	failure                      *apps.RevisionFailure
+	inputs                       []agentapi.RolloutInput
+}
+
+func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
+	t.Helper()
+	return waitForApplied(t, manifests.NewRef("Deployment", "", "web"), steps...)
+}
+
+func waitForApplied(t *testing.T, applied manifests.Ref, steps ...agentStep) error {
+	t.Helper()
+	return waitWithOutput(t, io.Discard, applied, steps...)
+}
+
+func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ...agentStep) error {
+	t.Helper()
+	dir := t.TempDir()
+	var polls atomic.Int32
+	clitest.ServeFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/rollouts" {
+			fmt.Fprint(w, steps[polls.Load()-1].log)
+			return
+		}
+		switch step := steps[polls.Add(1)-1]; {
+		case step.disconnects:
+			fmt.Fprint(w, `{"items": [`)
+		case step.deleted:
+			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir})
+		default:
+			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
+				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
+				Serving: step.serving, Warning: step.warning,
+				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
+			}}})
+		}
+	})
+	w := Waiter{client: client.New(dir), out: out, AppliedDir: dir}
+	return w.Wait(t.Context(), []manifests.Ref{applied}, 5*time.Minute)
+}
+
+func TestWaitPrintsAWarningOnce(t *testing.T) {
+	var out strings.Builder
+	const warning = "claim data was not copied"
+	require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"),
+		agentStep{phase: apps.RolloutProgressing, warning: warning}, agentStep{phase: apps.RolloutComplete, warning: warning}))
+	require.Equal(t, 1, strings.Count(out.String(), "Warning: deployment/web: "+warning))
+}
+
+func TestWaitShowsStoredLogOfRolledBackContainer(t *testing.T) {
+	err := waitWithScriptedAgent(t,
+		agentStep{phase: apps.RolloutProgressing, reason: "Updating"},
+		agentStep{disconnects: true},
+		agentStep{phase: apps.RolloutProgressing, reason: "Starting", log: "restored\n"},
+		agentStep{phase: apps.RolloutFailed, reason: "RolledBack", log: "restored\n", failure: &apps.RevisionFailure{Container: "main", Log: []string{"panic"}}})
+	require.EqualError(t, err, "deployment/web failed: RolledBack\nLast log lines of container main:\n  panic")
+}
+
+func TestWaitBoundsAndEscapesLog(t *testing.T) {
+	log := strings.Repeat(strings.Repeat("x", 5000)+"\n", 100) + "\x1b[2J\rend\n"
+	err := waitWithScriptedAgent(t, agentStep{phase: apps.RolloutFailed, log: log})
+	require.ErrorContains(t, err, "x...\n  "+`\x1b[2J\rend`)
+	require.Less(t, len(err.Error()), excerptLines*excerptLineRunes)
+}
+
+func TestWaitFailsIfSuperseded(t *testing.T) {
+	first := agentStep{phase: apps.RolloutProgressing, revision: "a"}
+	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
+	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{deleted: true}), "not found")
+}
+
+func TestWaitReportsTheCrashedContainer(t *testing.T) {
+	pod := func(status, container, exit string) agentapi.RolloutPod {
+		return agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: status, Container: container, LastExit: exit}
+	}
+	creating := pod("any text", "", "")
+	creating.State = agentapi.PodCreating
+	err := waitWithScriptedAgent(t,
+		agentStep{phase: apps.RolloutProgressing, pod: pod("Init:0/1", "init", ""), log: "healthy\n"},
+		agentStep{phase: apps.RolloutProgressing, pod: pod("Error", "main", "exit code 1")},
+		agentStep{phase: apps.RolloutFailed, pod: creating, reason: "Late"})
+	require.EqualError(t, err, "deployment/web failed: Late\npod/web-0: Error\nContainer main terminated with exit code 1")
+}
+
+func TestWaitFollowsRolloutsOfAppliedConfigMap(t *testing.T) {
+	conf := manifests.NewRef("ConfigMap", "", "conf")
+	started := agentStep{phase: apps.RolloutProgressing, inputs: []agentapi.RolloutInput{{Kind: "ConfigMap", Namespace: "default", Name: "conf"}}}
+	failed := agentStep{phase: apps.RolloutFailed, reason: "RolledBack"}
+	require.EqualError(t, waitForApplied(t, conf, agentStep{disconnects: true}, started, failed), "deployment/web failed: RolledBack")
+	require.NoError(t, waitForApplied(t, conf, started, agentStep{phase: apps.RolloutComplete}))
+	require.NoError(t, waitForApplied(t, manifests.NewRef("ConfigMap", "other", "conf"), started, failed))
+}
+
+func TestWaitExplainsMissingImageAndContinues(t *testing.T) {
+	output := func(reason string, serving, notFound bool) string {
+		var out strings.Builder
+		pod := agentapi.RolloutPod{Name: "web-0", State: agentapi.PodCannotStart, Why: "not found", ImageNotFound: notFound}
+		step := agentStep{phase: apps.RolloutProgressing, reason: reason, serving: serving, pod: pod}
+		pushed := agentStep{phase: apps.RolloutComplete}
+		require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"), step, step, pushed))
+		return out.String()
+	}
+	got := output(apps.ReasonUpdating, true, true)
+	require.Regexp(t, `at the last attempt. The previous version is serving.\n.*for up to \d+[ms], or until the progress deadline`, got)
+	require.Equal(t, 1, strings.Count(got, "Ctrl-C"))
+	require.Contains(t, output(apps.ReasonUpdating, false, true), "at the last attempt.\n")
+	require.Contains(t, output(apps.ReasonStarting, true, true), "attempt. The application is serving.\n")
+	require.NotContains(t, output(apps.ReasonUpdating, true, false), "registry")
+}

@@ -1,0 +1,161 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// This file checks INV-48. It compares what the programs have changed with what the user has released, and never reads a record or a
+// history.
+
+// buildOrder is the order in which the user has released the builds of an application.
+type buildOrder struct {
+	builds []string
+	// accepted has, for each build, the number of builds that were released when the manifests last asked for it. The user has thereby
+	// accepted that it starts on the data of those builds.
+	accepted map[string]int
+}
+
+func (o *buildOrder) release(build string) {
+	if o.accepted == nil {
+		o.accepted = map[string]int{}
+	}
+	if !slices.Contains(o.builds, build) {
+		o.builds = append(o.builds, build)
+	}
+	o.accepted[build] = len(o.builds)
+}
+
+// isTooNew reports whether a build was released after the manifests last asked for another build.
+func (o *buildOrder) isTooNew(build, other string) bool {
+	count, isReleased := o.accepted[other]
+	return isReleased && slices.Contains(o.builds[count:], build)
+}
+
+// guardedPlaces returns the data that no older build of a container may get. A rolling Deployment without a claim, and a sidecar, go
+// back whatever they did to their database.
+func (r *releases) guardedPlaces(c *container) (places []string) {
+	if mountsClaim(c) {
+		places = append(places, r.w.traces.claimOf(c.key.Name))
+	}
+	if r.app.isGuarded() && r.app.kind != coldSidecar {
+		places = append(places, outsideDatabase)
+	}
+	return places
+}
+
+// checkStartOnData checks that no build starts on data that a newer build has changed. Under a rolling update, a pod that has never had
+// a newer build may restart beside the pods that have, as in Kubernetes.
+func (r *releases) checkStartOnData(c *container) {
+	if r.app.forcesRollback || !c.isOfApplication() {
+		return
+	}
+	isTooNew := func(other *container) bool {
+		return other.isOfApplication() && r.order.isTooNew(other.build(), c.build())
+	}
+	goesBack := slices.ContainsFunc(r.started, func(other *container) bool { return other.key == c.key && isTooNew(other) })
+	if r.started = append(r.started, c); !goesBack && r.app.kind != recreateDeployment {
+		return
+	}
+	for _, place := range r.guardedPlaces(c) {
+		for _, x := range r.w.traces.changesIn(place) {
+			if x.c != nil && isTooNew(x.c) && !r.w.exempts(limitClockBackAndForth, x.isBackdated) {
+				r.w.violate("INV-48", "%s of %s starts %s, although %s has changed %s at %.3fs",
+					c.ID, c.key.Name, c.build(), x, place, x.at.Seconds())
+			}
+		}
+	}
+}
+
+// isOfApplication reports whether a container belongs to a pod of the workload "app", and not to a Job or the backend.
+func (c *container) isOfApplication() bool { return strings.HasPrefix(c.key.Name, "app-") }
+
+// whyReleaseMayStay returns why the declared release need not go back after its failure, or "" if it must.
+func (r *releases) whyReleaseMayStay() string {
+	m, failed := r.w.traces, r.declared
+	if !r.failed || !r.app.isGuarded() || r.app.forcesRollback {
+		return ""
+	}
+	if change := r.findChangeByRelease(); change != "" {
+		return change
+	}
+	for _, e := range m.exposures {
+		overlaps := e.endedAt == 0 || e.endedAt >= r.trials.releasedAt
+		build := e.build
+		if build == "" && e.image != r.served.image {
+			build = r.w.node.resolve(e.image)
+		}
+		isOtherRelease := build != failed.build || e.createdAt < r.trials.arrivedAt()
+		if overlaps && isOtherRelease && r.order.isTooNew(build, r.served.build) {
+			return "an earlier release has had " + build
+		}
+	}
+	if failed.build == r.served.build {
+		return ""
+	}
+	return m.findBlindSpot(failed.image, failed.build)
+}
+
+// findChangeByRelease describes a change by a build that is newer than the last good release, or returns "".
+func (r *releases) findChangeByRelease() string {
+	for _, c := range r.started {
+		if !r.order.isTooNew(c.build(), r.served.build) {
+			continue
+		}
+		for _, place := range r.guardedPlaces(c) {
+			if slices.ContainsFunc(r.w.traces.changesIn(place), func(x *write) bool { return x.c == c }) {
+				return c.ID + " has changed " + place
+			}
+		}
+	}
+	return ""
+}
+
+// revertKeptRelease reverts a release that has rightly not gone back, as its user would. It reports whether there is such a release.
+func (r *releases) revertKeptRelease() bool {
+	reason := r.whyReleaseMayStay()
+	if reason == "" {
+		return false
+	}
+	r.w.logf("the release may stay, because %s", reason)
+	if r.declared.sameManifests(r.served) { // only the tag has moved, and a node that keeps a build does not ask the registry
+		r.served = r.newBuild(qualityGood)
+	}
+	r.publish(r.served)
+	return true
+}
+
+func (k *worker) isHalted(name string) bool {
+	return slices.ContainsFunc(pod.DirectivesOf(k.input.Pod).Halts, func(h pod.Halt) bool { return h.Container == name })
+}
+
+// checkNotHalted checks that a halted container stays stopped, because the controller may have acted on the answer of its worker.
+func (t *oracle) checkNotHalted(k *worker, a plan.Action) {
+	if k.isHalted(a.Container) {
+		t.w.violate("INV-48", "%s: %v although the container is halted", k.uid, a)
+	}
+}
+
+// checkHaltStop checks the stop of a halted container. A container that has left a trace may be migrating data, so the stop must
+// follow a search that began before any change.
+func (t *oracle) checkHaltStop(k *worker, a plan.Action, c *container) {
+	m, r := t.w.traces, t.w.releases
+	began, isSearched := m.searchedAt[podContainer{c.uid, c.Name}]
+	if !isSearched {
+		t.w.violate("INV-48", "%s: %v without a search", k.uid, a)
+	}
+	if r == nil {
+		return
+	}
+	for _, place := range r.guardedPlaces(c) {
+		for _, x := range m.changesIn(place) {
+			if x.c != nil && x.c.uid == c.uid && x.c.build() == c.build() && x.at < began &&
+				!t.w.exempts(limitClockBackAndForth, x.isBackdated) {
+				t.w.violate("INV-48", "%s: %v although %s had changed %s before the search", k.uid, a, x, place)
+			}
+		}
+	}
+}
