@@ -47,6 +47,7 @@ func brokenNode() *problems.State {
 			{Origin: "/my apps", Reason: objects.ReasonUnreadable},
 			{Origin: "/my apps/old/db.yaml", Reason: objects.ReasonInSubdirectory},
 			{Origin: "/my apps/b.yaml", Reason: objects.ReasonSecretsExposed},
+			{Origin: "/my apps/c.yaml", Reason: objects.ReasonUnsafe},
 		}}},
 	}
 	s.Initialized = true

@@ -18,10 +18,8 @@ func claimTable() map[string]rules {
 // claimRules is the support table for the spec of a claim.
 func claimRules() rules {
 	return merge(
-		supports("resources", "volumeName", "selector", "storageClassName"),
+		supports("accessModes", "resources", "volumeName", "selector", "storageClassName"),
 		rules{
-			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", accepts: onlyListValues(
-				string(corev1.ReadWriteOnce), string(corev1.ReadOnlyMany), string(corev1.ReadWriteMany))},
 			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: onlyValues(string(corev1.PersistentVolumeFilesystem))},
 		},
 		rejects("volume cloning, snapshots and populators", "dataSource", "dataSourceRef"),

@@ -17,9 +17,8 @@ func TestClaimsOfAnyClass(t *testing.T) {
 	}
 	const size = "spec.resources.limits has no effect: the size is not enforced, and only selects a PersistentVolume"
 	require.Empty(t, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
-	require.Equal(t, []string{
-		"spec.accessModes has no effect: ReadWriteOncePod is not enforced", size,
-	}, warnings("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}, limits: {storage: 1Gi}}, storageClassName: longhorn"))
+	require.Equal(t, []string{size},
+		warnings("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}, limits: {storage: 1Gi}}, storageClassName: longhorn"))
 }
 
 func TestSizeOfClaimTemplateGetsNoNote(t *testing.T) {

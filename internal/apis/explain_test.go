@@ -82,9 +82,7 @@ func TestExplain(t *testing.T) {
 	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportIgnored, Reason: firstRow("pod.spec.affinity.podAffinity").Reason}, firstRow("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
 		"descendants inherit the row")
 	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, firstRow("cm.data"))
-	require.Equal(t, FieldSupport{
-		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportIgnored, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
-	}, firstRow("pvc.spec.accessModes"))
+	require.Equal(t, FieldSupport{Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportHonoured}, firstRow("pvc.spec.accessModes"))
 	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "spec.containers[].upgradeStrategy.upgradeType", Support: SupportHonoured}, firstRow("sidecarsets.spec.containers.upgradeStrategy.upgradeType"))
 	require.Equal(t, SupportRejected, firstRow("sidecarset.spec.containers.volumeDevices").Support)
 	require.Equal(t, SupportIgnored, firstRow("sidecarset.spec.initContainers.shareVolumeDevicePolicy.type").Support)

@@ -9,7 +9,13 @@ import (
 
 // lineOf returns the line of a field's key, or of its nearest ancestor if the field is absent.
 func lineOf(node *yaml3.Node, path string) int {
-	line := node.Line
+	_, line := findField(node, path)
+	return line
+}
+
+// findField returns the value of a field and the line of its key, or those of its nearest ancestor if the field is absent.
+func findField(node *yaml3.Node, path string) (_ *yaml3.Node, line int) {
+	line = node.Line
 	for path != "" {
 		next, rest, found := descend(node, path)
 		if next == nil || len(rest) >= len(path) {
@@ -17,7 +23,7 @@ func lineOf(node *yaml3.Node, path string) int {
 		}
 		node, path, line = next, rest, found
 	}
-	return line
+	return node, line
 }
 
 // descend follows the first segment of path. Map keys may contain dots, so the longest matching key wins.

@@ -8,21 +8,22 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // noSourceRanges is why nodelet rejects source ranges: the Service's port would be open to all.
 const noSourceRanges = "source ranges; use the host's firewall"
 
 // CheckSourceRangesAnnotation applies the rule of spec.loadBalancerSourceRanges to the equivalent annotation of a Service. It is
-// not part of ValidateObject, because earlier nodelet versions accepted the annotation.
-func CheckSourceRangesAnnotation(d Document) []Error {
+// not part of ValidateObject, because earlier nodelet versions accepted the annotation. The errors have no line.
+func CheckSourceRangesAnnotation(object runtime.Object) []Error {
 	const key = corev1.AnnotationLoadBalancerSourceRangesKey
-	s, ok := d.Object.(*corev1.Service)
+	s, ok := object.(*corev1.Service)
 	if !ok || strings.TrimSpace(s.Annotations[key]) == "" || coversIPv4(strings.Split(s.Annotations[key], ",")) {
 		return nil
 	}
 	const path = "metadata.annotations[" + key + "]"
-	return []Error{{Line: d.LineOf(path), Field: path, Reason: "Unsupported", Detail: "not supported yet: " + noSourceRanges}}
+	return []Error{{Field: path, Reason: "Unsupported", Detail: "not supported yet: " + noSourceRanges}}
 }
 
 // allowingEveryone accepts source ranges that exclude no client.

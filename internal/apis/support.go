@@ -217,15 +217,3 @@ func onlyValues(values ...string) valueFilter {
 		return slices.Contains(values, fmt.Sprint(v.Interface()))
 	}}
 }
-
-// onlyListValues accepts lists that hold nothing but the given values.
-func onlyListValues(values ...string) valueFilter {
-	return valueFilter{strings.Join(values, ", "), func(_, v reflect.Value) bool {
-		for i := range v.Len() {
-			if !slices.Contains(values, fmt.Sprint(v.Index(i).Interface())) {
-				return false
-			}
-		}
-		return true
-	}}
-}

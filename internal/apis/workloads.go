@@ -51,6 +51,14 @@ func WorkloadKind(name string) string {
 	return ""
 }
 
+// PodSpecPath returns the field path of the pod spec of a Pod or a workload.
+func PodSpecPath(object runtime.Object) *field.Path {
+	if template := kindNamed(KindOf(object)).template; template != "" {
+		return field.NewPath(template, "spec")
+	}
+	return field.NewPath("spec")
+}
+
 // TemplateOf returns a workload's pod template, or nil for other objects.
 func TemplateOf(object runtime.Object) *corev1.PodTemplateSpec {
 	switch o := object.(type) {

@@ -59,7 +59,7 @@ func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	set.Heirs = s.heirs()
 	set.Pods, set.Objects, set.SidecarSets, set.Workloads = s.last.Pods, s.last.Objects, s.last.SidecarSets, s.last.Workloads
 	_, conflicts := objects.NamespaceLabels(set.Objects)
-	set.Problems = slices.Concat(set.Problems, conflicts, s.compat.warnings())
+	set.Problems = slices.Concat(set.Problems, conflicts, s.compat.warnings(), s.compat.hazardProblems())
 	slices.SortFunc(set.Problems, compareProblems)
 	set.Problems = slices.Compact(set.Problems)
 	return set
@@ -133,7 +133,8 @@ func (b *setBuilder) apply(next map[id][]objects.Object) {
 }
 
 func (b *setBuilder) objectsToCheck() []objects.Object {
-	return objects.Append(objects.Append(slices.Clip(b.last.Objects), b.last.Pods...), b.last.Workloads...)
+	all := objects.Append(slices.Clip(b.last.Objects), b.last.Pods...)
+	return objects.Append(objects.Append(all, b.last.SidecarSets...), b.last.Workloads...)
 }
 
 // sortedSet sorts a list, and distributes it by kind.

@@ -36,6 +36,7 @@ type compatChecker struct {
 
 	all         func() []objects.Object
 	differences map[objects.Object]objects.Problem
+	hazards     map[objects.Object][]Hazard
 	// dependents are the objects whose warning depends on the pods of other objects.
 	dependents map[objects.Object]bool
 }
@@ -45,7 +46,7 @@ func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChec
 	c := compatChecker{
 		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), kinds: map[string]bool{},
 		accounts: map[types.NamespacedName]*corev1.ServiceAccount{}, differences: map[objects.Object]objects.Problem{},
-		dependents: map[objects.Object]bool{},
+		hazards: map[objects.Object][]Hazard{}, dependents: map[objects.Object]bool{},
 	}
 	for _, b := range apis.BuiltinResources() {
 		c.kinds[b.String()] = true
@@ -71,15 +72,20 @@ func (c compatChecker) update(removed, added []objects.Object) {
 	}
 	for _, o := range removed {
 		delete(c.differences, o)
+		delete(c.hazards, o)
 		delete(c.dependents, o)
 	}
 	groups := sync.OnceValue(func() []podGroup { return podGroups(c.all()) })
 	for _, o := range slices.AppendSeq(slices.Clip(added), maps.Keys(c.dependents)) {
 		delete(c.differences, o)
-		difference := c.difference(o, func() []podGroup {
+		otherPods := func() []podGroup {
 			c.dependents[o] = true
 			return groups()
-		})
+		}
+		if c.hazards[o] = hazardsOf(o, otherPods); len(c.hazards[o]) == 0 {
+			delete(c.hazards, o)
+		}
+		difference := c.difference(o, otherPods)
 		reason := apis.ReasonNeedsCluster
 		if stored, ok := o.(*apis.StoredOnlyObject); ok && stored.Unservable != "" {
 			reason, difference = apis.ReasonMalformed, "not served, because "+stored.Unservable
@@ -105,6 +111,17 @@ func (c compatChecker) warnings() []objects.Problem {
 	return warnings
 }
 
+// hazardProblems returns the first problemsMax hazards as problems.
+func (c compatChecker) hazardProblems() (problems []objects.Problem) {
+	for _, hazards := range c.hazards {
+		for _, h := range hazards {
+			problems = append(problems, h.problem())
+		}
+	}
+	slices.SortFunc(problems, compareProblems)
+	return problems[:min(len(problems), problemsMax)]
+}
+
 // difference describes how an object behaves differently, or returns "". It calls groups only if the result depends on
 // other objects' pods.
 func (c compatChecker) difference(o objects.Object, groups func() []podGroup) string {
@@ -116,8 +133,6 @@ func (c compatChecker) difference(o objects.Object, groups func() []podGroup) st
 	switch kind := apis.KindOf(o); {
 	case isEmptyTokenSecret(o):
 		return "gets no token, because tokens are issued only to pods; to log in to a dashboard, see nodelet help kubectl"
-	case isSinglePodClaim(o) && claimUsers(o, groups()) > 1:
-		return "ReadWriteOncePod is not enforced, and several pods may use the claim at the same time"
 	case !isStoredOnly || !apis.CanWorkStandalone(p.GroupKind()):
 	case kind == apis.KindIngress && !c.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"

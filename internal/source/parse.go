@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -53,7 +54,9 @@ type parsedManifest struct {
 	incomplete bool // an invalid document has no known name
 	brokenHook bool // an invalid object is a pre-install or pre-upgrade hook
 	// ratcheted are the objects whose validity depends on the version in force. Until rejectChanged, they count as valid.
-	ratcheted []ratchetedObject
+	ratcheted []Ratcheted
+	// isRestored means that the content begins with RestoredMark.
+	isRestored bool
 	// guessedNames is nil unless the content is incomplete.
 	guessedNames sets.Set[string]
 	// upgradeHooks are [objects.Set.UpgradeHooks].
@@ -70,7 +73,7 @@ type parsedManifest struct {
 // parse decodes and validates all objects of an origin, and sets their namespace and source annotations. Only workloads
 // and SidecarSets are returned with defaults applied.
 func parse(source, origin string, data []byte) parsedManifest {
-	var out parsedManifest
+	out := parsedManifest{isRestored: bytes.HasPrefix(data, []byte(RestoredMark))}
 	seen, present := map[id]int{}, map[id]bool{}
 	var owned []candidate // decided last, because kubectl prints pods before their controllers
 	var hooks []candidate
@@ -83,7 +86,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 		skipReason := exportSkipReason(d.Object)
 		it, problems := validateDocument(source, origin, d)
 		present[it.id] = true
-		out.addRatcheted(origin, it, it.Kind, apis.CheckSourceRangesAnnotation(d))
+		out.addRatcheted(origin, it, it.Kind, ratchetedErrors(d))
 		switch {
 		case skipReason != "":
 			out.skip(it.id, it.line, apis.ReasonSkipped, skipReason)

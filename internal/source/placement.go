@@ -111,25 +111,60 @@ func (g podGroup) affinityDifference(all func() []podGroup) string {
 	return ""
 }
 
-// isSinglePodClaim reports whether an object is a claim with the access mode ReadWriteOncePod.
-func isSinglePodClaim(o objects.Object) bool {
-	claim, isClaim := o.(*corev1.PersistentVolumeClaim)
-	return isClaim && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod)
+// claimUsers are the pods that may use a claim at the same time.
+type claimUsers struct {
+	pods   int
+	owners []string
 }
 
-// claimUsers returns how many pods may use a claim at the same time.
-func claimUsers(claim objects.Object, all []podGroup) (users int) {
-	mounts := func(v corev1.Volume) bool {
-		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == claim.GetName()
-	}
+// usersByClaim returns the users of the claims of a namespace. A rollout adds no user, because a pod that can write to a claim gets
+// no surge pod.
+func usersByClaim(namespace string, all []podGroup) map[string]claimUsers {
+	byClaim := map[string]claimUsers{}
 	for _, g := range all {
-		if g.size == 0 || g.owner.GetNamespace() != claim.GetNamespace() || !slices.ContainsFunc(g.template.Spec.Volumes, mounts) {
+		if g.owner.GetNamespace() != namespace || !g.runsBesideOthers() {
 			continue
 		}
-		users += g.size
-		if d, is := g.owner.(*appsv1.Deployment); is && d.Spec.Strategy.Type != appsv1.RecreateDeploymentStrategyType {
-			users++ // the old and the new pod of a rollout
+		for name, pods := range g.podsByClaim() {
+			users := byClaim[name]
+			byClaim[name] = claimUsers{users.pods + pods, append(users.owners, objects.RefOf(g.owner).String())}
 		}
 	}
-	return users
+	return byClaim
+}
+
+// podsByClaim returns how many of the group's pods use each claim.
+func (g podGroup) podsByClaim() map[string]int {
+	pods, replaced := map[string]int{}, map[string]bool{}
+	if set, ok := g.owner.(*appsv1.StatefulSet); ok {
+		for _, claim := range apps.Claims(set) {
+			pods[claim.Name] = 1
+		}
+		for i := range set.Spec.VolumeClaimTemplates {
+			replaced[set.Spec.VolumeClaimTemplates[i].Name] = true
+		}
+	}
+	for _, v := range g.template.Spec.Volumes {
+		if v.PersistentVolumeClaim != nil && !replaced[v.Name] {
+			pods[v.PersistentVolumeClaim.ClaimName] = g.size
+		}
+	}
+	return pods
+}
+
+// runsBesideOthers is false for a group without pods, a suspended one, and a hook that ends before the other objects are installed.
+func (g podGroup) runsBesideOthers() bool {
+	switch o := g.owner.(type) {
+	case *batchv1.Job:
+		if ptr.Deref(o.Spec.Suspend, false) {
+			return false
+		}
+	case *batchv1.CronJob:
+		if ptr.Deref(o.Spec.Suspend, false) {
+			return false
+		}
+	}
+	hook, _ := apis.HookOf(g.owner.GetAnnotations())
+	endsFirst := apis.IsTask(apis.KindOf(g.owner)) && hook.PreInstall && !hook.PostInstall && !hook.AtUpgrade()
+	return g.size > 0 && !endsFirst
 }

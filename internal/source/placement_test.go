@@ -19,26 +19,16 @@ func TestPlacementWarnsOnlyIfPodsBreakARule(t *testing.T) {
 		return fmt.Sprintf("affinity: {%s: {requiredDuringSchedulingIgnoredDuringExecution: "+
 			"[{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: %s}}%s}]}},", field, app, more)
 	}
-	const anti, mounts = "podAntiAffinity", "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}],"
-	const recreate = "strategy: {type: Recreate}, "
-	claim := document("v1", "PersistentVolumeClaim", "data", "accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}")
-	job := func(spec string) string {
-		return document("batch/v1", "Job", "a", spec+"template: {spec: {"+mounts+" restartPolicy: Never, containers: [{name: c, image: i}]}}")
-	}
+	const anti = "podAntiAffinity"
 	db := workload("db", "", "")
 	for name, tt := range map[string]struct{ text, other, alone, together string }{
-		"one replica":       {workload("a", "", term(anti, "a", "")), db, "", ""},
-		"two replicas":      {workload("a", "replicas: 2, ", term(anti, "a", "")), db, "all its pods", "all its pods"},
-		"avoids another":    {workload("a", "replicas: 2, ", term(anti, "db", "")), db, "", "Deployment default/db runs"},
-		"other is stopped":  {workload("a", "", term(anti, "db", "")), workload("db", "replicas: 0, ", ""), "", ""},
-		"other namespace":   {workload("a", "", term(anti, "db", ", namespaces: [shop]")), db, "", ""},
-		"needs another":     {workload("a", "", term("podAffinity", "db", "")), db, "selects no pod", ""},
-		"needs itself":      {workload("a", "replicas: 2, ", term("podAffinity", "a", "")), db, "", ""},
-		"claim of one pod":  {claim, workload("a", recreate, mounts), "", ""},
-		"claim in rollouts": {claim, workload("a", "", mounts), "", "ReadWriteOncePod"},
-		"parallel Job":      {claim, job("parallelism: 2, "), "", "ReadWriteOncePod"},
-		"one completion":    {claim, job("parallelism: 2, completions: 1, "), "", ""},
-		"shared claim":      {claim + workload("a", recreate, mounts), workload("b", recreate, mounts), "", "ReadWriteOncePod"},
+		"one replica":      {workload("a", "", term(anti, "a", "")), db, "", ""},
+		"two replicas":     {workload("a", "replicas: 2, ", term(anti, "a", "")), db, "all its pods", "all its pods"},
+		"avoids another":   {workload("a", "replicas: 2, ", term(anti, "db", "")), db, "", "Deployment default/db runs"},
+		"other is stopped": {workload("a", "", term(anti, "db", "")), workload("db", "replicas: 0, ", ""), "", ""},
+		"other namespace":  {workload("a", "", term(anti, "db", ", namespaces: [shop]")), db, "", ""},
+		"needs another":    {workload("a", "", term("podAffinity", "db", "")), db, "selects no pod", ""},
+		"needs itself":     {workload("a", "replicas: 2, ", term("podAffinity", "a", "")), db, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newLastGoodStore(objects.FileSource, nil)

@@ -1,9 +1,7 @@
 package source
 
 import (
-	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/runtime"
@@ -11,28 +9,65 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Earlier nodelet versions accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not
-// block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new or changed
-// object, and only warn about an object that is unchanged from the version in force.
+// block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new value, and only
+// warn about a value that the version in force has, or that an undo restores.
 
-// ratchetedObject is an object that fails a ratcheted check. Its value is nil if it cannot be stored.
-type ratchetedObject struct {
-	item
-	errors []objects.Problem
+// RestoredMark begins a manifest that an undo has restored although it fails a ratcheted check. The agent cannot tell an undo from
+// another edit, and no longer has the version that it restores.
+const RestoredMark = "# Restored by nodelet rollout undo, with values that only an earlier nodelet accepted.\n"
+
+// Ratcheted is an object that fails a ratcheted check.
+type Ratcheted struct {
+	// Object is nil if it cannot be stored. No version of nodelet has installed such an object, so its errors are never tolerated.
+	Object objects.Object
+	Errors []objects.Problem
+
+	id id
+}
+
+// Judge divides the errors into those that reject the object, and warnings for the tolerated ones. installed is the version in force,
+// or nil. For an undo, it is the object itself.
+func (r Ratcheted) Judge(installed objects.Object) (errs, warnings []objects.Problem) {
+	if r.Object == nil || installed == nil {
+		return r.Errors, nil
+	}
+	tolerates := apis.ToleranceOf(installed, r.Object)
+	for _, p := range r.Errors {
+		if tolerates(p.Field, p.Reason) {
+			p.Reason, p.Message = apis.ReasonMalformed, p.Message+toleratedSuffix
+			warnings = append(warnings, p)
+		} else {
+			errs = append(errs, p)
+		}
+	}
+	return errs, warnings
+}
+
+// toleratedSuffix ends the warning about a value that would be refused if it were new.
+const toleratedSuffix = "; this is tolerated only because the value has been installed before"
+
+// ratchetedErrors applies the ratcheted checks to an object of a kind that nodelet runs.
+func ratchetedErrors(d apis.Document) []apis.Error {
+	errs := apis.CheckSourceRangesAnnotation(d.Object)
+	for i := range errs {
+		errs[i].Line = d.LineOf(errs[i].Field)
+	}
+	return errs
 }
 
 // addRatcheted records the errors of a ratcheted check. kind is spelled as in the manifest.
 func (p *parsedManifest) addRatcheted(origin string, it item, kind string, errs []apis.Error) {
-	r := ratchetedObject{item: it}
+	r := Ratcheted{id: it.id}
+	r.Object, _ = it.value.(objects.Object)
 	for _, e := range errs[:min(len(errs), problemsMax)] {
 		detail := e.Detail
 		if e.Field != "" {
 			detail = e.Field + ": " + detail
 		}
-		r.errors = append(r.errors, objects.Problem{
+		r.Errors = append(r.Errors, objects.Problem{
 			Origin: origin, Line: e.Line, Object: it.NamespacedName, Kind: kind, Field: e.Field, Reason: e.Reason,
 			Message: printable.Line(fmt.Sprintf("%s: %s at line %d is invalid: %s",
 				origin, id{Kind: kind, NamespacedName: it.NamespacedName}, e.Line, detail)),
@@ -43,52 +78,33 @@ func (p *parsedManifest) addRatcheted(origin string, it item, kind string, errs 
 	}
 }
 
-// Tolerated turns the error of a ratcheted check into the warning for an unchanged object.
-func Tolerated(p objects.Problem) objects.Problem {
-	p.Reason, p.Message = apis.ReasonMalformed, p.Message+"; this becomes an error when the object changes"
-	return p
-}
-
-// rejectChanged reports the objects that fail a ratcheted check. It marks the new and changed ones as broken, and drops them.
+// rejectChanged reports the objects that fail a ratcheted check. It marks those with a new invalid value as broken, and drops them.
 func (s *lastGoodStore) rejectChanged(content *parsedManifest) {
 	rejected := map[runtime.Object]bool{}
 	for _, r := range content.ratcheted {
-		if s.isUnchanged(r.value) {
-			for _, p := range r.errors {
-				content.report(Tolerated(p))
-			}
-			continue
+		installed := r.Object
+		if r.Object != nil && !content.isRestored {
+			installed = s.installedVersion(id(objects.RefOf(r.Object)))
 		}
-		content.broken, rejected[r.value] = append(content.broken, r.id), true
-		content.report(r.errors...)
+		errs, warnings := r.Judge(installed)
+		content.report(slices.Concat(errs, warnings)...)
+		if len(errs) > 0 {
+			content.broken, rejected[r.Object] = append(content.broken, r.id), true
+		}
 	}
 	for _, items := range []*[]item{&content.items, &content.storedOnly, &content.upgradeHooks} {
 		*items = slices.DeleteFunc(slices.Clone(*items), func(it item) bool { return rejected[it.value] })
 	}
 }
 
-// isUnchanged reports whether an object equals its version in force, or its version in a file that a delivery has just removed.
-func (s *lastGoodStore) isUnchanged(value runtime.Object) bool {
-	o, ok := value.(objects.Object)
-	if !ok {
-		return false
-	}
-	i := id(objects.RefOf(o))
-	before := s.lastGood(i)
+// installedVersion returns the version of an object that is in force, or its version in a file that a delivery has just removed, or nil.
+func (s *lastGoodStore) installedVersion(i id) objects.Object {
+	value := s.lastGood(i)
 	for _, f := range slices.Backward(s.vanished) {
-		if before == nil {
-			before = f.items[i].value
+		if value == nil {
+			value = f.items[i].value
 		}
 	}
-	old, ok := before.(objects.Object)
-	return ok && apis.SameJSON(jsonWithoutOrigin(old), jsonWithoutOrigin(o))
-}
-
-func jsonWithoutOrigin(o objects.Object) []byte {
-	annotations := maps.Clone(o.GetAnnotations())
-	delete(annotations, pod.OriginAnnotation)
-	o = objects.Copy(o)
-	o.SetAnnotations(annotations)
-	raw, _ := json.Marshal(o) // it was decoded from JSON
-	return raw
+	o, _ := value.(objects.Object)
+	return o
 }

@@ -30,6 +30,13 @@ func upgradedStore(t *testing.T, text string) *lastGoodStore {
 	return newLastGoodStore(objects.FileSource, map[string][]objects.Object{"/m": stored})
 }
 
+func jsonOf(t *testing.T, o objects.Object) string {
+	t.Helper()
+	raw, err := json.Marshal(o)
+	require.NoError(t, err)
+	return string(raw)
+}
+
 func errorsOf(s objects.Set) string {
 	return messages((&Manifest{Problems: s.Problems}).Errors())
 }
@@ -65,35 +72,71 @@ func TestRatchetedChecks(t *testing.T) {
 				require.Contains(t, errorsOf(set), c.want)
 				require.Equal(t, "a=1", podsOf(set))
 				require.Len(t, set.Objects, 1)
-				require.JSONEq(t, string(jsonWithoutOrigin(before.Objects[0])), string(jsonWithoutOrigin(set.Objects[0])))
+				require.JSONEq(t, jsonOf(t, before.Objects[0]), jsonOf(t, set.Objects[0]))
 			}
 		})
-		t.Run(c.want+"/new object holds no release back", func(t *testing.T) {
-			h := newLastGoodStore(objects.FileSource, nil)
-			for _, release := range []string{"a=1 b=1", "a=2 b=2", "a=3"} {
-				set := loadManifest(h, "/m", pods(release)+invalid)
-				require.Contains(t, errorsOf(set), c.want)
-				require.Equal(t, release, podsOf(set))
-				require.Empty(t, set.Objects)
-			}
+		t.Run(c.want+"/new object is rejected", func(t *testing.T) {
+			set := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", invalid)
+			require.Contains(t, errorsOf(set), c.want)
+			require.Empty(t, set.Objects)
+		})
+		t.Run(c.want+"/undo", func(t *testing.T) {
+			set := loadManifest(upgradedStore(t, pods("a=2")+c.valid), "/m", RestoredMark+pods("a=1")+invalid)
+			require.Contains(t, messages(set.Problems), c.want)
+			require.Equal(t, c.neverStored, errorsOf(set) != "", messages(set.Problems))
+			require.Equal(t, c.neverStored, podsOf(set) == "a=2")
 		})
 		t.Run(c.want+"/upgrade", func(t *testing.T) {
 			h := upgradedStore(t, pods("a=1")+invalid)
-			requireRelease := func(origin, release string) {
-				set := loadManifest(h, origin, pods(release)+invalid)
+			if c.neverStored {
+				require.Contains(t, errorsOf(loadManifest(h, "/m", pods("a=2")+invalid)), c.want)
+				return
+			}
+			requireRelease := func(origin, release, label string) {
+				set := loadManifest(h, origin, pods(release)+strings.Replace(invalid, "v: one", label, 1))
+				require.Empty(t, errorsOf(set))
 				require.Equal(t, release, podsOf(set))
 				require.Contains(t, messages(set.Problems), c.want)
-				require.Equal(t, c.neverStored, errorsOf(set) != "", messages(set.Problems))
-				require.Equal(t, c.neverStored, len(set.Objects) == 0)
+				require.Len(t, set.Objects, 1)
 			}
-			requireRelease("/m", "a=2")
+			requireRelease("/m", "a=2", "v: one")
+			requireRelease("/m", "a=3", "v: two")
 			h.forget("/m")
 			h.buildSet()
-			requireRelease("/renamed", "a=3")
-
-			changed := loadManifest(h, "/renamed", pods("a=4")+strings.Replace(invalid, "v: one", "v: two", 1))
-			require.Contains(t, errorsOf(changed), c.want)
+			requireRelease("/renamed", "a=4", "v: three")
 			require.Empty(t, errorsOf(loadManifest(h, "/renamed", pods("a=5")+c.valid)))
+		})
+	}
+}
+
+func TestRatchetToleratesOnlyInstalledValues(t *testing.T) {
+	ingress := func(metadata string, paths ...string) string {
+		return document("networking.k8s.io/v1", "Ingress", "web"+metadata, "rules: [{http: {paths: ["+strings.Join(paths, ", ")+"]}}]")
+	}
+	path := func(fields string) string {
+		return "{" + fields + ", backend: {service: {name: a, port: {number: 80}}}}"
+	}
+	service := func(ranges, port string) string {
+		return document("v1", "Service", "web, annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: "+ranges+"}",
+			"type: LoadBalancer, ports: [{port: "+port+"}]")
+	}
+	valid, relative, untyped := path("path: /, pathType: Prefix"), path("path: a, pathType: Prefix"), path("path: /b")
+	for name, c := range map[string]struct{ installed, next, want string }{
+		"another field":       {service("10.0.0.0/8", "80"), service("10.0.0.0/8", "81"), ""},
+		"another value":       {service("10.0.0.0/8", "80"), service("10.1.0.0/16", "80"), "source-ranges"},
+		"moved in its list":   {ingress("", relative), ingress("", valid, relative), ""},
+		"missing field":       {ingress("", untyped), ingress(", labels: {v: two}", valid, untyped), ""},
+		"missing again":       {ingress("", untyped), ingress("", untyped, path("path: /c")), "paths[1].pathType"},
+		"a second fault":      {ingress("", relative), ingress("", relative, path("path: b, pathType: Prefix")), "paths[1].path"},
+		"repeated key":        {ingress(", labels: {v: a, v: b}", valid), ingress(", labels: {v: a, v: b, w: c}", valid), ""},
+		"new repeated key":    {ingress(", labels: {v: a}", valid), ingress(", labels: {v: a, v: b}", valid), "labels"},
+		"value turns invalid": {ingress("", path("path: /a/../b, pathType: ImplementationSpecific")), ingress("", path("path: /a/../b, pathType: Exact")), "/../"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			set := loadManifest(upgradedStore(t, c.installed), "/m", c.next)
+			require.Equal(t, c.want == "", errorsOf(set) == "", errorsOf(set))
+			require.Contains(t, errorsOf(set), c.want)
+			require.Contains(t, messages(set.Problems), "is invalid")
 		})
 	}
 }

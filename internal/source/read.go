@@ -24,8 +24,8 @@ type Manifest struct {
 	UpgradeHooks []objects.Object
 	// Problems are the errors, warnings and informational messages.
 	Problems []objects.Problem
-	// Ratcheted are further errors. If their object is unchanged from the installed version, they are [Tolerated].
-	Ratcheted []objects.Problem
+	// Ratcheted are the objects with further errors, which depend on the installed version.
+	Ratcheted []Ratcheted
 }
 
 // Errors returns only the errors.
@@ -53,14 +53,10 @@ func IsIgnorable(path string, data []byte) bool {
 }
 
 func manifestOf(in parsedManifest, data []byte) Manifest {
-	m := Manifest{
+	return Manifest{
 		Data: data, Problems: in.problems, Objects: valuesOf(in.items), StoredOnly: valuesOf(in.storedOnly),
-		UpgradeHooks: valuesOf(in.upgradeHooks),
+		UpgradeHooks: valuesOf(in.upgradeHooks), Ratcheted: in.ratcheted,
 	}
-	for _, r := range in.ratcheted {
-		m.Ratcheted = append(m.Ratcheted, r.errors...)
-	}
-	return m
 }
 
 func valuesOf(items []item) (out []objects.Object) {

@@ -221,6 +221,12 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 			Kind: apps.ProblemSecretsExposed, Object: source.Origin, Cause: "every user of the machine can read Secrets in its manifests",
 			Remedy: "run chmod o-rwx " + printable.ShellWord(source.Origin), Detail: p.Message,
 		})
+	case p.Reason == objects.ReasonUnsafe:
+		f.add(0, agentapi.Problem{
+			Kind: apps.ProblemUnsafeManifest, Object: nameOfOrigin(Source{Origin: p.Origin}),
+			Cause:  fmt.Sprintf("it is in force, but %s of %s puts data at risk", p.Field, objects.Ref{Kind: p.Kind, NamespacedName: p.Object}),
+			Remedy: "correct the file; nodelet status shows the correction", Detail: p.Message,
+		})
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {
 			f.add(0, agentapi.Problem{

@@ -22,6 +22,7 @@ const (
 	ProblemPressure             = "Pressure"
 	ProblemNotificationsFailing = "NotificationsFailing"
 	ProblemInvalidManifest      = "InvalidManifest"
+	ProblemUnsafeManifest       = "UnsafeManifest"
 	ProblemInvalidConfig        = "InvalidConfig"
 	ProblemManifestMoved        = "ManifestMoved"
 	ProblemSourceUnreadable     = "SourceUnreadable"
@@ -60,6 +61,7 @@ func problemKinds() []problemKind {
 		{name: ProblemPressure, rank: 100},
 		{name: ProblemNotificationsFailing, rank: 120},
 		{name: ProblemInvalidManifest, rank: 130},
+		{name: ProblemUnsafeManifest, rank: 135},
 		{name: ProblemInvalidConfig, rank: 140},
 		{name: ProblemManifestMoved, rank: 150},
 		{name: ProblemSourceUnreadable, rank: 200},

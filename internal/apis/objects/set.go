@@ -155,7 +155,7 @@ func (p Problem) IsInformational() bool {
 // Warning reports whether the problem is about ignored input that would have changed behavior.
 func (p Problem) Warning() bool {
 	return slices.Contains([]string{
-		apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden, ReasonIgnoredForeign,
+		apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden, ReasonIgnoredForeign, ReasonUnsafe,
 	}, p.Reason)
 }
 
@@ -176,6 +176,9 @@ const ReasonInSubdirectory = "InSubdirectory"
 
 // ReasonSecretsExposed means that every user can read a file that has a Secret.
 const ReasonSecretsExposed = "SecretsExposed"
+
+// ReasonUnsafe means that an object is in force although one of its values puts data at risk.
+const ReasonUnsafe = "Unsafe"
 
 // ReasonDuplicate means that another object has the same name.
 const ReasonDuplicate = "Duplicate"

@@ -63,6 +63,9 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.upgradeInputs(plan); err != nil {
 		return nil, err
 	}
+	if err := a.markRestored(plan); err != nil {
+		return nil, err
+	}
 	for _, f := range d.files {
 		if a.match(f) {
 			a.replaced = append(a.replaced, f)
@@ -74,10 +77,10 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.compare(plan); err != nil {
 		return nil, err
 	}
-	if err := plan.checkRatcheted(inputs, o.Undo); err != nil {
+	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
+	if err := errors.Join(a.checkRatcheted(plan, inputs), a.checkHazards(plan, kept)); err != nil {
 		return nil, err
 	}
-	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
 	if err := a.prune(plan, kept); err != nil {
 		return nil, err
 	}
@@ -99,24 +102,6 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		plan.moveBackupLast()
 	}
 	return plan, nil
-}
-
-// checkRatcheted returns the ratcheted errors of the objects that the plan creates or changes, and warns about the others.
-func (p *Plan) checkRatcheted(inputs []*Manifest, isUndo bool) (err error) {
-	for _, in := range inputs {
-		for _, problem := range in.Ratcheted {
-			ref := NewRef(problem.Kind, problem.Object.Namespace, problem.Object.Name)
-			if slices.ContainsFunc(p.Changes, func(c Change) bool { return c.Object == ref && c.Result != Unchanged }) {
-				err = errors.Join(err, errors.New(problem.Message))
-			} else {
-				p.Warnings = append(p.Warnings, source.Tolerated(problem).Message)
-			}
-		}
-	}
-	if err != nil && isUndo {
-		return fmt.Errorf("%w; an earlier nodelet accepted that, so correct it in the earlier manifest, and apply that manifest", err)
-	}
-	return err
 }
 
 // checkTogether returns why the agent would reject the manifests that the directory has after the apply.

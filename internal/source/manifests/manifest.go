@@ -155,8 +155,8 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 		return nil, err
 	}
 	if len(rewritten.Ratcheted) == len(m.Ratcheted) { // Apply reports these errors
-		for i, p := range m.Ratcheted {
-			rewritten.Ratcheted[i].Message = p.Message
+		for i, r := range m.Ratcheted {
+			rewritten.Ratcheted[i].Errors = r.Errors
 		}
 	}
 	return rewritten, rewritten.err()

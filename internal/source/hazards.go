@@ -1,0 +1,142 @@
+package source
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// A Hazard is a value that promises to protect or keep data, and does not do so here. nodelet apply refuses a new hazard. The agent
+// only reports it, so that a restored machine starts.
+type Hazard struct {
+	Object objects.Ref
+	// Message names the origin, the object, the field, the harm and the way forward.
+	Message string
+
+	origin, field, value string
+}
+
+// SameValue reports whether two hazards are about the same value of the same object, wherever the object has it.
+func (h Hazard) SameValue(other Hazard) bool {
+	return h.Object == other.Object && h.value == other.value
+}
+
+// Tolerated returns the warning about a hazard that is not refused.
+func (h Hazard) Tolerated() string { return h.Message + toleratedSuffix }
+
+func (h Hazard) problem() objects.Problem {
+	return objects.Problem{
+		Origin: h.origin, Object: h.Object.NamespacedName, Kind: h.Object.Kind, Field: h.field, Reason: objects.ReasonUnsafe, Message: h.Message,
+	}
+}
+
+// Hazards returns the hazards of objects that are installed together.
+func Hazards(all []objects.Object) (hazards []Hazard) {
+	groups := sync.OnceValue(func() []podGroup { return podGroups(all) })
+	for _, o := range all {
+		hazards = append(hazards, hazardsOf(o, groups)...)
+	}
+	return hazards
+}
+
+// hazardsOf returns the hazards of one object. It calls groups only if the result depends on other objects' pods.
+func hazardsOf(o objects.Object, groups func() []podGroup) []Hazard {
+	switch o := o.(type) {
+	case *corev1.PersistentVolume:
+		return ignoredReadOnlyOption(o)
+	case *corev1.PersistentVolumeClaim:
+		return sharedSinglePodClaims(o, field.NewPath("spec", "accessModes"), []*corev1.PersistentVolumeClaim{o}, groups)
+	case *appsv1.StatefulSet:
+		return append(optionsInMountPaths(o), sharedSinglePodClaims(o, field.NewPath("spec", "volumeClaimTemplates"), apps.Claims(o), groups)...)
+	}
+	return optionsInMountPaths(o)
+}
+
+func newHazard(o objects.Object, path *field.Path, value, detail string) Hazard {
+	ref, origin := objects.RefOf(o), pod.Origin(o)
+	message := printable.Line(fmt.Sprintf("%s: %s: %s: %s", origin, id(ref), path, detail))
+	return Hazard{Object: ref, Message: message, origin: origin, field: path.String(), value: value}
+}
+
+// ignoredReadOnlyOption finds the mount option ro on a directory of the machine, which nodelet uses as it is mounted.
+func ignoredReadOnlyOption(v *corev1.PersistentVolume) []Hazard {
+	path, options := field.NewPath("spec", "mountOptions"), strings.Join(v.Spec.MountOptions, ",")
+	if legacy := v.Annotations[corev1.MountOptionAnnotation]; legacy != "" { // it takes precedence, as with the kubelet
+		path, options = field.NewPath("metadata", "annotations").Key(corev1.MountOptionAnnotation), legacy
+	}
+	isReadOnly := slices.ContainsFunc(strings.Split(options, ","), func(option string) bool { return strings.TrimSpace(option) == "ro" })
+	if !isReadOnly || v.Spec.Local == nil && v.Spec.HostPath == nil {
+		return nil
+	}
+	return []Hazard{newHazard(v, path, "ro", "ro is not applied to a directory of the machine, so pods can change its files; "+
+		"remove the option, and set readOnly: true where the pods mount the claim")}
+}
+
+// sharedSinglePodClaims finds the ReadWriteOncePod claims that several pods may use. owner declares the claims at path.
+func sharedSinglePodClaims(
+	owner objects.Object, path *field.Path, claims []*corev1.PersistentVolumeClaim, groups func() []podGroup,
+) (hazards []Hazard) {
+	const usersListedMax = 5
+	byClaim := sync.OnceValue(func() map[string]claimUsers { return usersByClaim(owner.GetNamespace(), groups()) })
+	for _, claim := range claims {
+		if !slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
+			continue
+		}
+		if users := byClaim()[claim.Name]; users.pods > 1 {
+			hazards = append(hazards, newHazard(owner, path, claim.Name, fmt.Sprintf(
+				"ReadWriteOncePod is not enforced, so %d pods of %s could write to the claim %s at the same time; "+
+					"let only one pod use it, or use ReadWriteOnce if they may share it",
+				users.pods, printable.List(slices.Sorted(slices.Values(users.owners)), ", ", usersListedMax), claim.Name)))
+		}
+	}
+	return hazards
+}
+
+const podmanOption = `(z|Z|U|O|ro|rw|r?(shared|slave|private|unbindable|bind)|(no)?(copy|dev|exec|suid)|cached|delegated|consistent|` +
+	`idmap(=[^,]*)?|(upperdir|workdir)=[^,]*)`
+
+// podmanOptions matches the end of a path that has the mount options of podman or Docker, as in /data:ro,Z.
+var podmanOptions = regexp.MustCompile(`:` + podmanOption + `([,:]` + podmanOption + `)*$`)
+
+// optionsInMountPaths finds mount paths that end in an option. Kubernetes takes the option for a part of the directory's name too.
+func optionsInMountPaths(o objects.Object) (hazards []Hazard) {
+	check := func(list *field.Path, i int, c *corev1.Container) {
+		for j, m := range c.VolumeMounts {
+			if at := podmanOptions.FindStringIndex(m.MountPath); at != nil {
+				hazards = append(hazards, newHazard(o, list.Index(i).Child("volumeMounts").Index(j).Child("mountPath"), m.MountPath, fmt.Sprintf(
+					"%.200q is the name of a directory, so the files in %.200s do not reach the volume, and are lost when the container restarts; "+
+						"remove %.200q", m.MountPath, m.MountPath[:at[0]], m.MountPath[at[0]:])))
+			}
+		}
+	}
+	if set, ok := o.(*kruise.SidecarSet); ok {
+		for i := range set.Spec.InitContainers {
+			check(field.NewPath("spec", "initContainers"), i, &set.Spec.InitContainers[i].Container)
+		}
+		for i := range set.Spec.Containers {
+			check(field.NewPath("spec", "containers"), i, &set.Spec.Containers[i].Container)
+		}
+	} else if template := podGroupOf(o).template; template != nil {
+		path := apis.PodSpecPath(o)
+		for i := range template.Spec.InitContainers {
+			check(path.Child("initContainers"), i, &template.Spec.InitContainers[i])
+		}
+		for i := range template.Spec.Containers {
+			check(path.Child("containers"), i, &template.Spec.Containers[i])
+		}
+	}
+	return hazards
+}

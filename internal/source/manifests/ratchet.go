@@ -1,0 +1,83 @@
+package manifests
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+// This file has the checks that refuse only a new value. A value that is installed, or that an undo restores, gets a warning, so that
+// an application from before the check can be released again.
+
+// checkRatcheted returns the ratcheted errors that the agent would not tolerate. inputs have the user's line numbers.
+func (a *applier) checkRatcheted(plan *Plan, inputs []*Manifest) (err error) {
+	files := slices.Concat(a.replaced, a.dir.files) // of several copies of an object, the replaced one counts
+	all := slices.Concat(objectsOf(files), storedOnlyOf(files))
+	for _, in := range inputs {
+		for _, r := range in.Ratcheted {
+			var installed objects.Object
+			isVersion := func(o objects.Object) bool { return r.Object != nil && refOf(o) == refOf(r.Object) }
+			if a.Undo {
+				installed = r.Object
+			} else if i := slices.IndexFunc(all, isVersion); i >= 0 {
+				installed = all[i]
+			}
+			errs, warnings := r.Judge(installed)
+			plan.Warnings = append(plan.Warnings, objects.WarningMessages(warnings)...)
+			for _, p := range errs {
+				err = errors.Join(err, errors.New(p.Message))
+			}
+		}
+	}
+	if err != nil && a.Undo {
+		return fmt.Errorf("%w; an earlier nodelet ignored that object, so correct it in the earlier manifest, and apply that manifest", err)
+	}
+	return err
+}
+
+// markRestored adds [source.RestoredMark] to the input of an undo, if the agent needs the mark to accept it.
+func (a *applier) markRestored(plan *Plan) error {
+	if !a.Undo {
+		return nil
+	}
+	in := a.inputs[0] // an undo has one input
+	if len(in.Ratcheted) == 0 || bytes.HasPrefix(in.Data, []byte(source.RestoredMark)) {
+		return nil
+	}
+	text, err := apis.Join(in.documents) // no comment may precede a byte order mark
+	if err != nil {
+		return fmt.Errorf("%s: %w", in.name, err)
+	}
+	a.inputs = []*Manifest{parse(in.name, slices.Concat([]byte(source.RestoredMark), text))}
+	return a.index(plan)
+}
+
+// checkHazards returns the hazards that the apply would add. kept are the manifests that the directory has after it.
+func (a *applier) checkHazards(plan *Plan, kept []*Manifest) (err error) {
+	hazardsOf := func(all []*Manifest) []source.Hazard {
+		list := objectsOf(all)
+		for _, m := range all {
+			list = append(list, m.UpgradeHooks...)
+		}
+		return source.Hazards(list)
+	}
+	after := hazardsOf(kept)
+	if len(after) == 0 {
+		return nil
+	}
+	installed := hazardsOf(a.dir.files)
+	for _, h := range after {
+		switch {
+		case !a.Undo && !slices.ContainsFunc(installed, h.SameValue):
+			err = errors.Join(err, errors.New(h.Message))
+		case a.inputOf[Ref(h.Object)] != nil:
+			plan.Warnings = append(plan.Warnings, h.Tolerated())
+		}
+	}
+	return err
+}
