@@ -157,7 +157,7 @@ func (d *DiskRecovery) unblock(ctx context.Context, full []string) {
 			if !reserve.DiskFull(d.Root) {
 				return
 			}
-			if err := d.Volumes.Empty(ctx, p.UID, name); err != nil {
+			if err := d.Volumes.Empty(ctx, p, name); err != nil {
 				klog.V(2).InfoS("Cannot empty a volume on a full disk", "pod", klog.KObj(p), "err", err)
 			}
 		}

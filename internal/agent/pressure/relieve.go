@@ -232,7 +232,7 @@ func (e *Evictor) emptyVolumes(ctx context.Context, p *corev1.Pod, volumes []str
 	var failed []error
 	interrupted := e.runInterruptible(ctx, func(ctx context.Context) {
 		for _, name := range volumes {
-			failed = append(failed, e.Volumes.Empty(ctx, p.UID, name))
+			failed = append(failed, e.Volumes.Empty(ctx, p, name))
 		}
 	})
 	if interrupted != nil {

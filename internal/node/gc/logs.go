@@ -1,15 +1,16 @@
 package gc
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -72,7 +73,7 @@ func hasFewAttempts(o pod.Observation) bool {
 func RemoveLogsOf(podLogsDir string, uid types.UID) error {
 	dirs, err := logfile.PodDirs(podLogsDir, uid)
 	for _, dir := range dirs {
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, volumes.RemoveTree(context.Background(), dir))
 	}
 	return err
 }

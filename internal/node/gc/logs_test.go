@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestLogVictims(t *testing.T) {
@@ -69,6 +71,19 @@ func TestRemoveLogsOf(t *testing.T) {
 	require.Len(t, left, 2)
 	require.NoDirExists(t, filepath.Join(logs, "a_b_u1"))
 	require.NoError(t, RemoveLogsOf(filepath.Join(logs, "none"), "u1"))
+}
+
+func TestRemoveLogsOfKeepsTheFilesOfAMount(t *testing.T) {
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
+	logs := t.TempDir()
+	share := filepath.Join(logs, "a_b_u1", "c")
+	require.NoError(t, os.MkdirAll(filepath.Join(share, "archive"), 0o700))
+	require.NoError(t, unix.Mount(share, share, "", unix.MS_BIND, ""))
+	defer func() { require.NoError(t, unix.Unmount(share, 0)) }()
+	require.ErrorContains(t, RemoveLogsOf(logs, "u1"), "it is a mount")
+	require.DirExists(t, filepath.Join(share, "archive"))
 }
 
 func TestLogsAreCollectedUnderEveryNameOfAPod(t *testing.T) {

@@ -1,10 +1,10 @@
 package logs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -129,7 +129,7 @@ func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	dirs, err := m.podDirs(uid, key)
 	m.keepAll(uid, dirs)
 	for _, dir := range dirs {
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, volumes.RemoveTree(context.Background(), dir))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

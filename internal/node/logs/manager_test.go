@@ -85,6 +85,7 @@ func TestFailedRemovalIsRetried(t *testing.T) {
 	m.Remove("u1", types.NamespacedName{Namespace: "shop", Name: "web"})
 	m.RetryRemovals()
 	require.DirExists(t, busy, "a mount point cannot be removed")
+	require.FileExists(t, log, "the files of a foreign mount are not deleted")
 	require.NoError(t, unix.Unmount(busy, 0))
 	m.RetryRemovals()
 	require.NoDirExists(t, filepath.Join(m.dir, "shop_web_u1"))

@@ -195,7 +195,7 @@ func (m *Machine) addVolumes(ctx context.Context, measured *eviction.Pod) {
 		if !pod.OnDisk(v) {
 			continue
 		}
-		u, err := m.Volumes.Usage(ctx, measured.Pod.UID, v.Name)
+		u, err := m.Volumes.Usage(ctx, measured.Pod, v.Name)
 		if err != nil {
 			klog.V(2).InfoS("Cannot measure a volume", "pod", klog.KObj(measured.Pod), "volume", v.Name, "err", err)
 		}

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Applications watch these names for updates. dataLink points to the current content and is replaced by a rename.
@@ -37,6 +39,7 @@ type volumeFS interface {
 	Rename(from, to string) error
 	Remove(name string) error
 	RemoveTree(ctx context.Context, name string) error
+	IsMountPoint(name string) bool
 }
 
 // osRootFS implements volumeFS on an os.Root.
@@ -60,7 +63,13 @@ func openVolumeFS(dir string) (osRootFS, error) {
 func (f osRootFS) Open(name string) (fs.File, error)      { return f.ReadLinkFS.Open(name) }
 func (f osRootFS) Lstat(name string) (fs.FileInfo, error) { return f.Root.Lstat(name) }
 func (f osRootFS) RemoveTree(ctx context.Context, name string) error {
-	return removeTree(ctx, filepath.Join(f.Name(), name))
+	return RemoveTree(ctx, filepath.Join(f.Name(), name))
+}
+
+func (f osRootFS) IsMountPoint(name string) bool {
+	_, own, ownErr := statAt(unix.AT_FDCWD, f.Name())
+	_, mount, err := statAt(unix.AT_FDCWD, filepath.Join(f.Name(), name))
+	return ownErr == nil && err == nil && mount != own
 }
 
 // atomicWriter updates a volume atomically: readers see the whole old or new payload, with its final owners and modes
@@ -278,7 +287,7 @@ func (w atomicWriter) clean(ctx context.Context, dir, current string, want paylo
 	for _, e := range entries {
 		name := filepath.Join(dir, e.Name())
 		switch {
-		case name == dataLink || name == current:
+		case name == dataLink || name == current || e.IsDir() && w.disk.IsMountPoint(name):
 			continue
 		case strings.HasPrefix(name, reservedPrefix):
 			err = w.disk.RemoveTree(ctx, name)

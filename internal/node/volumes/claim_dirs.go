@@ -130,7 +130,7 @@ func (s *ClaimStore) eraseDiscarded(ctx context.Context) error {
 		return nil
 	}
 	for _, e := range entries {
-		if err = errors.Join(err, removeTree(ctx, filepath.Join(dir, e.Name()))); ctx.Err() != nil {
+		if err = errors.Join(err, RemoveTree(ctx, filepath.Join(dir, e.Name()))); ctx.Err() != nil {
 			return nil //nolint:nilerr // timed out
 		}
 	}

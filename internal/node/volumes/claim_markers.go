@@ -41,7 +41,7 @@ func (h *host) migrateMarkers() {
 		dir := filepath.Join(h.pods, entry.Name())
 		err := os.Rename(filepath.Join(dir, legacyMarkersDir), filepath.Join(dir, markersDir))
 		if errors.Is(err, fs.ErrExist) { // a downgraded agent has written them again
-			err = removeTree(context.Background(), filepath.Join(dir, legacyMarkersDir))
+			err = RemoveTree(context.Background(), filepath.Join(dir, legacyMarkersDir))
 		}
 		if err != nil && !vanished(err) {
 			h.events.Node(corev1.EventTypeWarning, ReasonFailedMount, fmt.Sprintf(

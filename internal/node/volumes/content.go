@@ -96,6 +96,11 @@ func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string)
 		return setUpError(v.Name, "cannot create its directory: %w", err)
 	}
 	mounted, err := isMounted(dir)
+	if mounted { // the first write deletes every symlink that it finds
+		if err := checkOwnMemoryMount(dir); err != nil {
+			return setUpError(v.Name, "cannot write to %s: %w", dir, err)
+		}
+	}
 	if err != nil || mounted {
 		return err
 	}

@@ -83,11 +83,13 @@ func (e emptyDirPlugin) grow(p *corev1.Pod, v *corev1.Volume) error {
 		return nil // setUp mounts it, or reports the error
 	}
 	var stat unix.Statfs_t
-	if err := unix.Statfs(dir, &stat); err != nil {
-		return setUpError(v.Name, "cannot read its size: %w", err)
-	}
-	if int64(stat.Blocks)*int64(stat.Bsize) >= size { //nolint:unconvert // the type of Bsize depends on the architecture
+	err := unix.Statfs(dir, &stat)
+	isLargeEnough := err == nil && int64(stat.Blocks)*int64(stat.Bsize) >= size //nolint:unconvert // Bsize's type depends on the architecture
+	if isLargeEnough || e.hasForeignMount(p, v.Name) {
 		return nil
+	}
+	if err != nil {
+		return setUpError(v.Name, "cannot read its size: %w", err)
 	}
 	return mountTmpfs(v.Name, dir, unix.MS_REMOUNT, "", size)
 }
@@ -167,36 +169,40 @@ func SupportsNoSwap() bool {
 	return errors.Join(err, unix.Close(fd)) == nil
 }
 
-// Empty removes the contents of an unused emptyDir. Like TearDown, it stops at mount points.
-func (m *Manager) Empty(ctx context.Context, uid types.UID, volume string) error {
-	if err := checkUID(uid); err != nil {
-		return err
-	}
-	path := m.emptyDir(uid, volume)
-	wrap := func(err error) error { return fmt.Errorf("cannot empty volume %q of pod %s: %w", volume, uid, err) }
-	dir, err := openRootDir(path)
-	if err != nil {
-		return wrap(err)
-	}
-	r, err := newRemover(ctx, dir) // it may be a mount itself
-	if err == nil {
-		err = r.walk(ctx, dir)
-	}
-	if err = errors.Join(err, dir.Close()); err != nil {
-		return wrap(err)
-	}
-	return nil
+// Empty removes the contents of an unused emptyDir. It skips foreign mounts, on the directory or in it.
+func (m *Manager) Empty(ctx context.Context, p *corev1.Pod, volume string) error {
+	return m.withEmptyDir(p, volume, "empty", func(dir *os.File) error { return removeContents(ctx, dir) })
 }
 
-// ResetEmptyDir gives an emptyDir the content, owner and mode that it has in a new pod.
+// ResetEmptyDir gives an emptyDir the content, owner and mode that it has in a new pod. It skips foreign mounts.
 func (m *Manager) ResetEmptyDir(ctx context.Context, p *corev1.Pod, volume string) error {
-	if err := m.Empty(ctx, p.UID, volume); err != nil {
+	return m.withEmptyDir(p, volume, "empty", func(dir *os.File) error {
+		if err := removeContents(ctx, dir); err != nil {
+			return err
+		}
+		v, _ := findVolume(&p.Spec, volume)
+		group := ptr.Deref(fsGroup(p), int64(os.Getegid()))
+		if err := errors.Join(dir.Chown(os.Geteuid(), int(group)), unix.Fchmod(int(dir.Fd()), emptyDirMode(p, v))); err != nil {
+			return setUpError(volume, "cannot restore the owner and mode of its directory: %w", err)
+		}
+		return nil
+	})
+}
+
+// withEmptyDir calls f with the open directory of an emptyDir, unless a foreign mount covers it. verb names the action in an error.
+func (h *host) withEmptyDir(p *corev1.Pod, volume, verb string, f func(dir *os.File) error) error {
+	if err := checkUID(p.UID); err != nil {
 		return err
 	}
-	v, _ := findVolume(&p.Spec, volume)
-	dir, group := m.emptyDir(p.UID, volume), ptr.Deref(fsGroup(p), int64(os.Getegid()))
-	if err := errors.Join(os.Lchown(dir, os.Geteuid(), int(group)), unix.Chmod(dir, emptyDirMode(p, v))); err != nil {
-		return setUpError(volume, "cannot restore the owner and mode of its directory: %w", err)
+	dir, err := h.openEmptyDir(p, volume)
+	if errors.Is(err, errForeignMount) {
+		return nil
+	}
+	if err == nil {
+		err = errors.Join(f(dir), dir.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("cannot %s volume %q of pod %s: %w", verb, volume, p.UID, err)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
@@ -30,7 +31,7 @@ func TestEmpty(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "deep", "er", "f"), make([]byte, 1<<16), 0o600))
 	require.NoError(t, os.Symlink(outside, filepath.Join(dir, "link")))
 
-	require.NoError(t, m.Empty(t.Context(), p.UID, "e"))
+	require.NoError(t, m.Empty(t.Context(), p, "e"))
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left)
@@ -40,15 +41,15 @@ func TestEmpty(t *testing.T) {
 	require.Equal(t, before.Mode(), after.Mode())
 	require.FileExists(t, outside)
 
-	require.ErrorContains(t, m.Empty(t.Context(), p.UID, "gone"), `cannot empty volume "gone"`)
-	require.Error(t, m.Empty(t.Context(), "..", "e"))
+	require.ErrorContains(t, m.Empty(t.Context(), p, "gone"), `cannot empty volume "gone"`)
+	require.Error(t, m.Empty(t.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: ".."}}, "e"))
 
 	// A memory-backed emptyDir is emptied too.
 	inMemory := testPod([]corev1.Volume{{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}}})
 	require.NoError(t, m.SetUp(t.Context(), inMemory))
 	t.Cleanup(func() { require.NoError(t, unmountAll(m.emptyDir(inMemory.UID, "m"))) })
 	require.NoError(t, os.WriteFile(filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"), nil, 0o600))
-	require.NoError(t, m.Empty(t.Context(), inMemory.UID, "m"))
+	require.NoError(t, m.Empty(t.Context(), inMemory, "m"))
 	require.NoFileExists(t, filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"))
 
 	// Nested mounts are untouched.
@@ -57,7 +58,7 @@ func TestEmpty(t *testing.T) {
 	require.NoError(t, unix.Mount("tmpfs", inside, "tmpfs", 0, ""))
 	t.Cleanup(func() { require.NoError(t, unmountAll(inside)) })
 	require.NoError(t, os.WriteFile(filepath.Join(inside, "f"), nil, 0o600))
-	require.ErrorContains(t, m.Empty(t.Context(), p.UID, "e"), "it is a mount")
+	require.NoError(t, m.Empty(t.Context(), p, "e"))
 	require.FileExists(t, filepath.Join(inside, "f"))
 }
 

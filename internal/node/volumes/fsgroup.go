@@ -43,8 +43,8 @@ const (
 // Ownership applies the fsGroup of pods to persistent and CSI volumes.
 type Ownership struct{ Events *events.Log }
 
-// Apply gives the pod's fsGroup ownership of, and access to, the files below dir. It follows no links and skips other file
-// systems. As with the kubelet, files that cannot be changed do not block the pod: an NFS server may squash root.
+// Apply gives the pod's fsGroup ownership of, and access to, the files below dir. It follows no links and skips mounts and other
+// devices. As with the kubelet, files that cannot be changed do not block the pod: an NFS server may squash root.
 func (o Ownership) Apply(ctx context.Context, p *corev1.Pod, dir string) error {
 	group := fsGroup(p)
 	if group == nil {
@@ -69,6 +69,7 @@ func (o Ownership) Apply(ctx context.Context, p *corev1.Pod, dir string) error {
 // groupChange is one pass over a volume.
 type groupChange struct {
 	group    int64
+	mount    mountIdentity // of the root
 	skipped  int
 	firstErr error
 }
@@ -99,6 +100,9 @@ func (c *groupChange) changeTree(ctx context.Context, rootDir *os.File, policy c
 		info.Mode().Perm()&groupDirBits == groupDirBits {
 		return nil
 	}
+	if c.mount, err = mountAt(rootDir); err != nil {
+		return err
+	}
 	w := walker{skip: c.skipDenied, enter: func(dir *os.File) ([]string, error) { return c.changeEntries(ctx, dir, deviceOf(info)) }}
 	if err := w.walk(ctx, rootDir); err != nil {
 		return err
@@ -110,10 +114,13 @@ func (c *groupChange) changeTree(ctx context.Context, rootDir *os.File, policy c
 	})
 }
 
-// changeEntries changes the entries of a directory that are on the device, and returns the subdirectories among them.
+// changeEntries changes the entries of a directory that are on the root's mount and device, and returns the subdirectories among them.
 func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device uint64) (subdirs []string, err error) {
 	err = inRoot(dir, func(root *os.Root) error {
 		return eachName(ctx, dir, func(name string) error {
+			if c.mount.isCovered(dir, name) {
+				return nil
+			}
 			info, err := root.Lstat(name)
 			if err == nil && deviceOf(info) == device {
 				if info.IsDir() {

@@ -5,20 +5,33 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
 
-// removeTree is like os.RemoveAll, but stops at mount boundaries. It checks each open directory's mount ID, because
-// mounts can appear after the table was read, and a bind mount may have the same device.
-func removeTree(ctx context.Context, dir string) error {
+// RemoveTree is like os.RemoveAll, but fails at a mount point instead of deleting the mount's files.
+func RemoveTree(ctx context.Context, dir string) error {
 	parent, err := os.Open(filepath.Dir(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	return errors.Join(removeFrom(ctx, parent, filepath.Base(dir)), parent.Close())
+}
+
+// removeContents empties a directory, except for the mount points in it and the directories that lead to them.
+func removeContents(ctx context.Context, dir *os.File) error {
+	r, err := newRemover(ctx, dir)
+	if err != nil {
+		return err
+	}
+	r.skipsMounts = true
+	return r.walk(ctx, dir)
 }
 
 func removeFrom(ctx context.Context, parent *os.File, name string) error {
@@ -35,17 +48,13 @@ func removeFrom(ctx context.Context, parent *os.File, name string) error {
 	return r.descend(ctx, []string{name})
 }
 
-// mountIdentity identifies a file's mount. Before Linux 5.8 only the device is available.
-type mountIdentity struct {
-	id           uint64
-	major, minor uint32
-}
-
 // remover removes a tree without crossing mount points.
 type remover struct {
 	walker
 
-	mount mountIdentity
+	mount       mountIdentity
+	skipsMounts bool // instead of failing
+	hasSkipped  bool
 }
 
 // newRemover returns a remover for the mount that a directory is on.
@@ -53,36 +62,21 @@ func newRemover(ctx context.Context, rootDir *os.File) (*remover, error) {
 	r := &remover{}
 	r.enter = func(dir *os.File) ([]string, error) { return r.removeFiles(ctx, dir) }
 	r.leave = func(parent *os.File, name string) error {
-		if err := unix.Unlinkat(int(parent.Fd()), name, unix.AT_REMOVEDIR); err != nil && !errors.Is(err, unix.ENOENT) {
-			return fmt.Errorf("cannot remove %s: %w", r.path(name), err)
+		err := unix.Unlinkat(int(parent.Fd()), name, unix.AT_REMOVEDIR)
+		if err == nil || errors.Is(err, unix.ENOENT) || r.hasSkipped && errors.Is(err, unix.ENOTEMPTY) {
+			return nil
 		}
-		return nil
+		return fmt.Errorf("cannot remove %s: %w", r.path(name), err)
 	}
 	var err error
 	r.mount, err = mountAt(rootDir)
 	return r, err
 }
 
-func mountAt(dir *os.File) (mountIdentity, error) {
-	var stx unix.Statx_t
-	if err := unix.Statx(int(dir.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID,
-		&stx); err != nil {
-		return mountIdentity{}, err
-	}
-	if stx.Mask&unix.STATX_MNT_ID != 0 {
-		// The device is less precise: subvolumes of one mount may have their own.
-		return mountIdentity{id: stx.Mnt_id}, nil
-	}
-	return mountIdentity{major: stx.Dev_major, minor: stx.Dev_minor}, nil
-}
-
 // removeFiles removes the files in a directory, and returns the directories. Removing while
 // reading makes some file systems skip entries, so it reads again until there are none.
 func (r *remover) removeFiles(ctx context.Context, dir *os.File) (subdirs []string, err error) {
-	if mount, err := mountAt(dir); err != nil || mount != r.mount {
-		if err == nil {
-			err = errors.New("it is a mount")
-		}
+	if err := r.mount.check(dir); err != nil {
 		return nil, fmt.Errorf("cannot remove %s: %w", r.path(""), err)
 	}
 	for removedAny := true; removedAny; {
@@ -92,6 +86,10 @@ func (r *remover) removeFiles(ctx context.Context, dir *os.File) (subdirs []stri
 		}
 		err := eachName(ctx, dir, func(name string) error {
 			isDir, err := r.unlink(dir, name)
+			if r.skipsMounts && (isDir || err != nil) && r.mount.isCovered(dir, name) {
+				r.hasSkipped = true
+				return nil
+			}
 			if isDir {
 				subdirs = append(subdirs, name)
 			}

@@ -199,7 +199,7 @@ func TestRemoveStopsAtMounts(t *testing.T) {
 	inside := filepath.Join(dir, "mnt")
 	require.NoError(t, os.Mkdir(inside, 0o700))
 	require.NoError(t, unix.Mount(foreignDir, inside, "", unix.MS_BIND, ""))
-	require.ErrorContains(t, removeTree(t.Context(), m.PodDir(p.UID)), inside+": it is a mount")
+	require.ErrorContains(t, RemoveTree(t.Context(), m.PodDir(p.UID)), inside+": it is a mount")
 	require.FileExists(t, filepath.Join(foreignDir, "data"))
 }
 
@@ -221,7 +221,7 @@ func TestRemoveTree(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(tree, " \n\xff"), nil, 0o400))
 	require.NoError(t, os.Symlink(outside, filepath.Join(tree, "link")))
 	require.NoError(t, unix.Mkfifo(filepath.Join(tree, "pipe"), 0o600))
-	require.NoError(t, removeTree(t.Context(), tree))
+	require.NoError(t, RemoveTree(t.Context(), tree))
 	require.NoDirExists(t, tree)
 	require.FileExists(t, filepath.Join(outside, "kept"))
 }

@@ -95,7 +95,7 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 	if err := m.checkUnpublished(uid); err != nil {
 		return err
 	}
-	return removeTree(ctx, dir)
+	return RemoveTree(ctx, dir)
 }
 
 // removeUnmounted removes a tree that has no mounts. It frees the emptyDirs of a pod whose driver is stuck: otherwise
@@ -107,7 +107,7 @@ func removeUnmounted(ctx context.Context, dir string) error {
 	if points, err := mountsBelow(dir); err != nil || len(points) > 0 {
 		return err
 	}
-	return removeTree(ctx, dir)
+	return RemoveTree(ctx, dir)
 }
 
 // unmountManaged unmounts what this package has mounted below a pod's directory.

@@ -15,17 +15,12 @@ import (
 // Usage is file system usage.
 type Usage struct{ Bytes, Inodes int64 }
 
-// Usage measures an emptyDir. It follows no symlinks, counts hard links once, and skips mounts and concurrently removed
+// Usage measures an emptyDir. It follows no symlinks, counts hard links once, and skips foreign mounts and concurrently removed
 // files. With an error, the result is a lower bound.
-func (m *Manager) Usage(ctx context.Context, uid types.UID, volume string) (Usage, error) {
-	if err := checkUID(uid); err != nil {
-		return Usage{}, err
-	}
-	used, err := usageOf(ctx, m.emptyDir(uid, volume))
-	if err != nil {
-		return used, fmt.Errorf("cannot measure volume %q: %w", volume, err)
-	}
-	return used, nil
+func (m *Manager) Usage(ctx context.Context, p *corev1.Pod, volume string) (Usage, error) {
+	var counter usageCounter
+	err := m.withEmptyDir(p, volume, "measure", func(dir *os.File) error { return counter.measure(ctx, dir) })
+	return counter.Usage, err
 }
 
 // UsageExcludingVolumes measures a pod's hosts file and termination messages, whose size containers control.
@@ -63,25 +58,25 @@ func (c *usageCounter) count(ctx context.Context, dir string) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	c.linked = map[inode]bool{}
 	err = c.measure(ctx, rootDir)
 	return c.Usage, errors.Join(err, rootDir.Close())
 }
 
 func (c *usageCounter) measure(ctx context.Context, rootDir *os.File) error {
-	var rootStat unix.Stat_t
-	if err := unix.Fstat(int(rootDir.Fd()), &rootStat); err != nil {
+	rootStat, rootMount, err := statAt(int(rootDir.Fd()), "")
+	if err != nil {
 		return err
 	}
+	c.linked = map[inode]bool{}
 	c.add(&rootStat)
 	w := walker{enter: func(dir *os.File) (subdirs []string, err error) {
 		err = eachName(ctx, dir, func(name string) error {
 			if dir == rootDir && slices.Contains(c.exclude, name) {
 				return nil
 			}
-			var st unix.Stat_t
-			err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-			if err != nil || (st.Dev != rootStat.Dev && !c.entersOtherDevices) {
+			st, mount, err := statAt(int(dir.Fd()), name)
+			isOutside := mount != rootMount || inodeIn(&st).device != inodeIn(&rootStat).device
+			if err != nil || (isOutside && !c.entersOtherDevices) {
 				if vanished(err) {
 					return nil
 				}
@@ -98,16 +93,18 @@ func (c *usageCounter) measure(ctx context.Context, rootDir *os.File) error {
 	return w.walk(ctx, rootDir)
 }
 
-func (c *usageCounter) add(st *unix.Stat_t) {
+func inodeIn(st *unix.Statx_t) inode { return inode{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino} }
+
+func (c *usageCounter) add(st *unix.Statx_t) {
 	if st.Nlink > 1 && st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		id := inode{st.Dev, st.Ino}
+		id := inodeIn(st)
 		if c.linked[id] {
 			return
 		}
 		c.linked[id] = true
 	}
 	const blockSize = 512 // of st_blocks, whatever the file system has
-	c.Bytes += st.Blocks * blockSize
+	c.Bytes += int64(st.Blocks) * blockSize
 	c.Inodes++
 }
 
@@ -119,7 +116,7 @@ func (m *Manager) FullMemoryVolume(p *corev1.Pod) string {
 		var stat unix.Statfs_t
 		v := &p.Spec.Volumes[i]
 		if v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory && unix.Statfs(m.emptyDir(p.UID, v.Name), &stat) == nil &&
-			stat.Type == unix.TMPFS_MAGIC && (stat.Blocks-stat.Bfree)*100 > stat.Blocks*fullPercent {
+			stat.Type == unix.TMPFS_MAGIC && (stat.Blocks-stat.Bfree)*100 > stat.Blocks*fullPercent && !m.hasForeignMount(p, v.Name) {
 			return v.Name
 		}
 	}

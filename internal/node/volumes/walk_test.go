@@ -52,7 +52,7 @@ func TestWalkDeepTree(t *testing.T) {
 	createNestedDirs(t, dir, levels)
 	before := openFiles(t)
 	began := time.Now()
-	u, err := m.Usage(t.Context(), uid, "e")
+	u, err := m.Usage(t.Context(), p, "e")
 	require.NoError(t, err)
 	require.EqualValues(t, levels+2, u.Inodes)
 	applyFSGroup(t, dir, 77, nil)
