@@ -40,6 +40,11 @@ type ContainerRequest struct {
 
 // CreateContainer creates a container in a sandbox and returns its ID.
 func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (string, error) {
+	return c.createContainer(ctx, r, false)
+}
+
+// createContainer creates a container, or a draft, which no planner starts.
+func (c *Client) createContainer(ctx context.Context, r ContainerRequest, isDraft bool) (string, error) {
 	key := pod.KeyOf(r.Pod)
 	container, kind := pod.Find(&r.Pod.Spec, r.Name)
 	if container == nil {
@@ -61,6 +66,9 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 		return "", err
 	}
 	config.Labels[convert.LabelOwned] = c.owner.label()
+	if isDraft {
+		convert.MarkDraft(config)
+	}
 	if err := checkSeccompProfile(r, config.GetLinux().GetSecurityContext().GetSeccomp()); err != nil {
 		return "", err
 	}

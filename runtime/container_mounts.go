@@ -1,12 +1,15 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"path"
 	"strings"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // ContainerMounts describes the mounts of a container. Each map leads from a cleaned path in the container to the host path.
@@ -29,6 +32,50 @@ func (c *Client) ContainerMounts(ctx context.Context, id string) (ContainerMount
 		out.Requested[path.Join("/", m.GetContainerPath())] = m.GetHostPath()
 	}
 	return out, nil
+}
+
+// DeclaredVolumes returns the cleaned paths of an image's VOLUME instructions, if the runtime reports them. The result is cached, because
+// references are immutable.
+func (c *Client) DeclaredVolumes(ctx context.Context, imageRef string) ([]string, error) {
+	cached, _ := c.images.declaredVolumes.Get(imageRef)
+	if paths, found := cached.([]string); found {
+		return paths, nil
+	}
+	request := &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: imageRef}, Verbose: true}
+	response, err := c.images.cri.ImageStatus(ctx, request)
+	if err != nil {
+		return nil, wrapError(err, ReasonInspectImage, "look up image %q", imageRef)
+	}
+	if response.GetImage() == nil {
+		return nil, pod.Errorf(pod.ClassNotFound, ReasonCreateContainer, "cannot use image %q: it is not on this node", imageRef)
+	}
+	var info struct {
+		ImageSpec struct {
+			Config struct{ Volumes map[string]struct{} }
+		}
+	}
+	_ = json.Unmarshal([]byte(response.GetInfo()["info"]), &info) // CRI does not require this format
+	var paths []string
+	for declared := range info.ImageSpec.Config.Volumes {
+		paths = append(paths, path.Join("/", declared))
+	}
+	c.images.declaredVolumes.Add(imageRef, paths)
+	return paths, nil
+}
+
+// WithAnonymousVolumes calls f with the anonymous volumes that a container would get, as in [ContainerMounts]. CRI offers no other way to
+// read an image's files, so it creates a draft of the container, and removes the draft once f has returned. A draft that a crash or an
+// error leaves behind is never started.
+func (c *Client) WithAnonymousVolumes(ctx context.Context, r ContainerRequest, f func(dirs map[string]string) error) error {
+	id, err := c.createContainer(ctx, r, true)
+	if err != nil {
+		return err
+	}
+	mounts, err := c.ContainerMounts(ctx, id)
+	if err == nil {
+		err = f(mounts.Anonymous)
+	}
+	return cmp.Or(err, c.RemoveContainer(ctx, id))
 }
 
 // anonymousVolumes reads the OCI spec in a verbose status. The image's configuration is not a reliable source, because

@@ -18,14 +18,16 @@ import (
 // importTimeout bounds how long a pull waits for image imports.
 const importTimeout = time.Minute
 
-// maxImageUsers bounds the cache of image users.
-const maxImageUsers = 1000
+// maxCachedImages bounds the caches of image users and volumes.
+const maxCachedImages = 1000
 
 // imageManager applies pull policies, credentials and access rules. Its hooks are documented in [Options].
 type imageManager struct {
 	cri        runtimeapi.ImageServiceClient
 	pulls      *pullScheduler
 	imageUsers *lru.Cache // convert.ImageUser by image reference
+	// declaredVolumes has the paths of the VOLUME instructions by image reference.
+	declaredVolumes *lru.Cache
 
 	access        ImageAccess
 	credentials   func(ctx context.Context, image string) ([]Auth, error)
@@ -39,7 +41,7 @@ type imageManager struct {
 
 func newImageManager(cri runtimeapi.ImageServiceClient, pulls *pullScheduler, o Options) *imageManager {
 	return &imageManager{
-		cri: cri, pulls: pulls, imageUsers: lru.New(maxImageUsers),
+		cri: cri, pulls: pulls, imageUsers: lru.New(maxCachedImages), declaredVolumes: lru.New(maxCachedImages),
 		access: o.Access, credentials: o.Credentials, waitForImport: o.WaitForImport, pullStarted: o.PullStarted, pulled: o.Pulled,
 		wrapPull: o.WrapPull, credentialsFile: o.CredentialsFile,
 	}

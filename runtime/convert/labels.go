@@ -1,14 +1,17 @@
 package convert
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"maps"
 	"strconv"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
@@ -148,6 +151,14 @@ func containerAnnotations(in ContainerInput) map[string]string {
 		}
 	}
 	return a
+}
+
+// MarkDraft gives a container a hash that matches no spec, so that the planner removes the container instead of starting it. The hash
+// keeps its version, because hashes of different versions count as equal.
+func MarkDraft(config *runtimeapi.ContainerConfig) {
+	version, _, _ := strings.Cut(cmp.Or(config.GetAnnotations()[annotationContainerSpecHash], config.GetAnnotations()[AnnotationHash]), "-")
+	delete(config.GetAnnotations(), annotationContainerSpecHash)
+	config.Annotations[AnnotationHash] = version + "-draft"
 }
 
 // kubeletHash returns the container hash that kruise-daemon reports and OpenKruise's manager recomputes from the spec.

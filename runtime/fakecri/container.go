@@ -56,6 +56,7 @@ func (s *Server) CreateContainer(_ context.Context, r *runtimeapi.CreateContaine
 		sandboxID: b.id,
 		config:    proto.CloneOf(config),
 		imageID:   i.id,
+		anonymous: i.anonymousVolumes(id, config.GetMounts()),
 		state:     runtimeapi.ContainerState_CONTAINER_CREATED,
 		createdAt: s.nowLocked(),
 		resources: proto.CloneOf(config.GetLinux().GetResources()),
@@ -226,7 +227,8 @@ func (s *Server) ContainerStatus(_ context.Context, r *runtimeapi.ContainerStatu
 			env = append(env, e.GetKey()+"="+string(e.GetValue()))
 		}
 		list, _ := json.Marshal(env) // strings always encode
-		resp.Info = map[string]string{"info": `{"runtimeSpec":{"process":{"env":` + string(list) + `}}}`}
+		mounts, _ := json.Marshal(c.anonymous)
+		resp.Info = map[string]string{"info": `{"runtimeSpec":{"mounts":` + string(mounts) + `,"process":{"env":` + string(list) + `}}}`}
 	}
 	return resp, nil
 }

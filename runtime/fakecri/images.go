@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,7 @@ type image struct {
 	pinned   bool
 	command  []string
 	user     string
+	volumes  map[string]string
 	username string
 	password string
 	latency  time.Duration
@@ -44,7 +46,7 @@ func (s *Server) SetImage(i Image) {
 func newImage(i Image) *image {
 	full := normalizeRef(i.Ref)
 	img := &image{
-		ref: full, aliases: []string{i.Ref}, id: i.ID, size: i.Size, present: i.Present, pinned: i.Pinned,
+		ref: full, aliases: []string{i.Ref}, id: i.ID, size: i.Size, present: i.Present, pinned: i.Pinned, volumes: maps.Clone(i.Volumes),
 		command: slices.Clone(i.Command), user: i.User, username: i.Username, password: i.Password,
 		latency: i.PullLatency, err: i.PullError,
 	}
@@ -194,7 +196,7 @@ func (s *Server) ImageStatus(_ context.Context, r *runtimeapi.ImageStatusRequest
 	if i := s.resolveImageLocked(r.GetImage().GetImage()); i != nil {
 		resp.Image = s.imageMessageLocked(i)
 		if r.GetVerbose() {
-			resp.Info = map[string]string{"info": "{}"}
+			resp.Info = map[string]string{"info": i.verboseInfo()}
 		}
 	}
 	return resp, nil

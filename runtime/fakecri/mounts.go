@@ -1,6 +1,11 @@
 package fakecri
 
 import (
+	"encoding/json"
+	"os"
+	"path"
+	"slices"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -25,4 +30,32 @@ func (s *Server) validateImageMountsLocked(mounts []*runtimeapi.Mount) error {
 		}
 	}
 	return nil
+}
+
+// ociMount is a mount in the OCI spec of a verbose status.
+type ociMount struct {
+	Source      string `json:"source"`
+	Destination string `json:"destination"`
+}
+
+// anonymousVolumes returns the mounts that containerd adds to a container. Each source is in <id>/volumes, as with containerd.
+func (i *image) anonymousVolumes(id string, mounts []*runtimeapi.Mount) (out []ociMount) {
+	for at, dir := range i.volumes {
+		if slices.ContainsFunc(mounts, func(m *runtimeapi.Mount) bool { return path.Clean(m.GetContainerPath()) == path.Clean(at) }) {
+			continue
+		}
+		source := path.Join(dir+".containers", id, "volumes", "anonymous")
+		_ = os.CopyFS(source, os.DirFS(dir)) // a client must handle a directory that it cannot see
+		out = append(out, ociMount{source, at})
+	}
+	return out
+}
+
+func (i *image) verboseInfo() string {
+	volumes := map[string]struct{}{}
+	for at := range i.volumes {
+		volumes[at] = struct{}{}
+	}
+	text, _ := json.Marshal(volumes) // strings always encode
+	return `{"imageSpec":{"config":{"Volumes":` + string(text) + `}}}`
 }

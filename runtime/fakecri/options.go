@@ -75,6 +75,9 @@ type Image struct {
 	Command []string
 	// User is a UID or a user name.
 	User string
+	// Volumes leads from the path of each VOLUME to a directory of the host with the image's files there. A container that has no mount
+	// at that path gets a copy as its anonymous volume, below the directory's path with the suffix .containers.
+	Volumes map[string]string
 	// Username and Password, if set, are required to pull the image.
 	Username, Password string
 	// PullLatency is how long a pull takes.

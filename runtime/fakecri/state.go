@@ -37,6 +37,7 @@ type container struct {
 	sandboxID string
 	config    *runtimeapi.ContainerConfig
 	imageID   string
+	anonymous []ociMount
 
 	state      runtimeapi.ContainerState
 	createdAt  int64

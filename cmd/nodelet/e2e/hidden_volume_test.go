@@ -1,7 +1,11 @@
 package e2e
 
 import (
+	"archive/tar"
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +13,7 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
@@ -22,7 +27,15 @@ func TestRealHiddenVolume(t *testing.T) {
 		t.Helper()
 		image, err := testenv.Busybox(t.Context(), "1")
 		require.NoError(t, err)
-		image, err = mutate.Config(image, v1.Config{Volumes: map[string]struct{}{"/db/data": {}}})
+		var files bytes.Buffer
+		archive := tar.NewWriter(&files)
+		require.NoError(t, errors.Join(archive.WriteHeader(&tar.Header{Name: "db/data/seed", Mode: 0o644}),
+			archive.WriteHeader(&tar.Header{Name: "db/empty/", Typeflag: tar.TypeDir, Mode: 0o710, Uid: 70}), archive.Close()))
+		layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files.Bytes())), nil })
+		require.NoError(t, err)
+		image, err = mutate.AppendLayers(image, layer)
+		require.NoError(t, err)
+		image, err = mutate.Config(image, v1.Config{Volumes: map[string]struct{}{"/db/data": {}, "/db/empty": {}}})
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/db:1": image}))
 		data, err := os.MkdirTemp("/var/tmp", "nodelet-test-") //nolint:usetesting // the disks below /tmp are not checked
@@ -41,6 +54,11 @@ func TestRealHiddenVolume(t *testing.T) {
 			return string(out)
 		}
 		require.Contains(t, apply("db", "/db"), "Warning: pod/db: the image of container main declares the VOLUME /db/data")
+		require.NoError(t, n.command("exec", "--run-dir", filepath.Join(n.dir, "run"), "db", "--", "/bin/sh", "-c", "echo > /db/empty/rows").Run())
+		require.FileExists(t, filepath.Join(data, "empty", "rows"), "a VOLUME without files is a part of the volume")
+		var stat unix.Stat_t
+		require.NoError(t, unix.Stat(filepath.Join(data, "empty"), &stat))
+		require.Equal(t, []uint32{70, unix.S_IFDIR | 0o710}, []uint32{stat.Uid, stat.Mode})
 		require.NotContains(t, apply("other", "/db/data"), "VOLUME")
 
 		n.kill()

@@ -2,6 +2,7 @@ package workerdeps
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -128,13 +129,34 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 		}
 		defer release()
 		req.Pod, req.Devices = r.Volumes.WithVolumeGroups(p), edits
-		id, err = r.Client.CreateContainer(ctx, req)
+		if req.Mounts, err = r.replaceAnonymousVolumes(ctx, req); err == nil {
+			id, err = r.Client.CreateContainer(ctx, req)
+		}
 		return err
 	})
 	if err == nil {
 		r.Images.RecordRun(p, req.Name, req.ImageRef, req.Mounts)
 	}
 	return id, err
+}
+
+// replaceAnonymousVolumes returns the mounts of a request, and those that keep an image's VOLUME from hiding a part of a durable volume.
+// They are not part of the spec, so a running container without them is not restarted.
+func (r Runtime) replaceAnonymousVolumes(ctx context.Context, req runtime.ContainerRequest) ([]pod.Mount, error) {
+	c, _ := pod.Find(&req.Pod.Spec, req.Name)
+	if c == nil || pod.FromCluster(req.Pod) || !pod.WritesDurableVolume(&req.Pod.Spec, c) {
+		return req.Mounts, nil
+	}
+	declared, err := r.DeclaredVolumes(ctx, req.ImageRef)
+	if err != nil || !slices.ContainsFunc(declared, func(path string) bool { return volumes.WouldHide(req.Pod, c, path) }) {
+		return req.Mounts, err
+	}
+	var mounts []pod.Mount
+	err = r.WithAnonymousVolumes(ctx, req, func(dirs map[string]string) (err error) {
+		mounts, err = r.Volumes.ReplaceAnonymous(ctx, req.Pod, c, req.Mounts, volumes.AnonymousVolumes{Dirs: dirs, Users: req.Sandbox.Users})
+		return err
+	})
+	return mounts, err
 }
 
 // addAPIAccess adds the service account token and the KUBERNETES_SERVICE_* variables. They are not part of the spec, so

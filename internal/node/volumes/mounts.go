@@ -148,7 +148,7 @@ func subPathError(p *corev1.Pod, c *corev1.Container, vm *corev1.VolumeMount, sr
 }
 
 func (h *host) bindSubPathOf(ctx context.Context, src source, subPath, target string) error {
-	bind := func() error { return bindSubPath(src.path, subPath, target, !src.generated) }
+	bind := func() error { return bindSubPath(src.path, subPath, target, !src.generated, 0) }
 	if src.remote {
 		return h.jobs.run(ctx, target, bind)
 	}

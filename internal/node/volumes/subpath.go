@@ -15,13 +15,14 @@ import (
 const subPathsDir = "volume-subpaths"
 
 // bindSubPath mounts a subPath on target, creating it if allowed. Containers can replace directories with symlinks at
-// any time, so each start resolves the path within the volume and mounts it by file descriptor.
-func bindSubPath(volume, subPath, target string, mayCreate bool) error {
+// any time, so each start resolves the path within the volume and mounts it by file descriptor. New directories get the volume's
+// mode and addedMode.
+func bindSubPath(volume, subPath, target string, mayCreate bool, addedMode fs.FileMode) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
 		return err
 	}
-	file, err := openSubPath(root, filepath.Clean(subPath), mayCreate)
+	file, err := openSubPath(root, filepath.Clean(subPath), mayCreate, addedMode)
 	if err = errors.Join(err, root.Close()); err != nil {
 		if file != nil {
 			err = errors.Join(err, file.Close())
@@ -31,8 +32,8 @@ func bindSubPath(volume, subPath, target string, mayCreate bool) error {
 	return errors.Join(bind(file, target), file.Close())
 }
 
-// openSubPath opens a subPath, creating missing directories with the volume's mode. Symlinks cannot escape the volume.
-func openSubPath(root *os.Root, path string, mayCreate bool) (*os.File, error) {
+// openSubPath opens a subPath, creating missing directories if allowed. Symlinks cannot escape the volume.
+func openSubPath(root *os.Root, path string, mayCreate bool, addedMode fs.FileMode) (*os.File, error) {
 	info, err := root.Stat(".")
 	if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func openSubPath(root *os.Root, path string, mayCreate bool) (*os.File, error) {
 			return nil, err
 		}
 		// Include the setgid bit.
-		if err := root.Chmod(prefix, info.Mode()&(fs.ModePerm|fs.ModeSetgid|fs.ModeSticky)); err != nil {
+		if err := root.Chmod(prefix, info.Mode()&(fs.ModePerm|fs.ModeSetgid|fs.ModeSticky)|addedMode); err != nil {
 			return nil, err
 		}
 	}
