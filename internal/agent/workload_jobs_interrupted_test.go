@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -27,7 +28,7 @@ func tenMinuteTask(name string, exitCode int) string {
 
 const jobSidecar = `{name: proxy, image: "app:1", env: [{name: ` + pod.JobSidecarEnv + `, value: "true"}]}`
 
-// jobFixture runs a Job or CronJob named job, with backoffLimit 0.
+// jobFixture runs a Job or CronJob named job.
 type jobFixture struct {
 	*testAgent
 	logind *fakeLogind
@@ -36,7 +37,7 @@ type jobFixture struct {
 
 func withJob(t *testing.T, kind, jobFields, podFields string, test func(j jobFixture)) {
 	t.Helper()
-	spec := fmt.Sprintf("{backoffLimit: 0, template: {spec: {%s}}, %s}", podFields, jobFields)
+	spec := fmt.Sprintf("{template: {spec: {%s}}, %s}", podFields, jobFields)
 	if kind == "CronJob" {
 		spec = fmt.Sprintf(`{schedule: "1 0 * * *", timeZone: UTC, jobTemplate: {spec: %s}}`, spec)
 	}
@@ -97,8 +98,9 @@ func jobInterruptions() map[string]func(jobFixture) {
 	}
 }
 
-func TestInterruptedJobRunsAgainWithoutFailure(t *testing.T) {
-	needs.Long(t)
+// forEachInterruptedJob runs a test for each shape of Job and each interruption.
+func forEachInterruptedJob(t *testing.T, backoffLimit int, test func(j jobFixture, interrupt func(jobFixture))) {
+	t.Helper()
 	never, onFailure := "restartPolicy: Never, ", "restartPolicy: OnFailure, "
 	task := "containers: [" + tenMinuteTask("main", 0) + "]"
 	for name, c := range map[string]struct{ kind, job, pod string }{
@@ -116,19 +118,71 @@ func TestInterruptedJobRunsAgainWithoutFailure(t *testing.T) {
 				continue // what is stored does not depend on the containers
 			}
 			t.Run(name+"/"+how, func(t *testing.T) {
-				withJob(t, c.kind, c.job, c.pod, func(j jobFixture) {
-					containers := len(j.running())
-					for range 2 {
-						interrupt(j)
-						j.advance(time.Minute)
-						require.Empty(j, j.result())
-						require.Len(j, j.running(), containers)
-					}
-					j.advance(10 * time.Minute)
-					require.Equal(j, apps.ReasonCompleted, j.result())
-				})
+				withJob(t, c.kind, fmt.Sprintf("backoffLimit: %d, %s", backoffLimit, c.job), c.pod, func(j jobFixture) { test(j, interrupt) })
 			})
 		}
+	}
+}
+
+func TestInterruptedJobRunsAgainWithoutFailure(t *testing.T) {
+	needs.Long(t)
+	forEachInterruptedJob(t, 1, func(j jobFixture, interrupt func(jobFixture)) {
+		containers := len(j.running())
+		for range 2 {
+			interrupt(j)
+			j.advance(time.Minute)
+			require.Empty(j, j.result())
+			require.Len(j, j.running(), containers)
+		}
+		j.advance(10 * time.Minute)
+		require.Equal(j, apps.ReasonCompleted, j.result())
+	})
+}
+
+func TestInterruptedJobWithoutRetriesFails(t *testing.T) {
+	needs.Long(t)
+	forEachInterruptedJob(t, 0, func(j jobFixture, interrupt func(jobFixture)) {
+		starts := len(j.calls("StartContainer", ""))
+		for range 2 {
+			interrupt(j)
+			j.advance(time.Minute)
+			require.Empty(j, j.running())
+			require.Len(j, j.calls("StartContainer", ""), starts)
+		}
+		for _, p := range j.a.Snapshot().Pods.Started {
+			require.Contains(j, j.getPod(p.Pod.Name).Status.Message, "before it had finished")
+		}
+		w, advice := j.a.Status(j.Context()).Workloads[0], "change its template"
+		if w.Kind == "CronJob" {
+			advice = "nodelet create job --from shop/cronjob/job"
+		}
+		require.Contains(j, w.Status.Reason+w.Status.Message, apps.ReasonInterrupted)
+		require.Contains(j, w.Status.Message, advice)
+		require.Contains(j, j.cause(apps.ProblemJobFailed), "was interrupted by a drain or a shutdown")
+		require.Contains(j, j.a.Problems()[0].Remedy, advice)
+	})
+}
+
+// A pod that still waits for its image has done no work, so its replacement repeats nothing.
+func TestJobWithoutRetriesSurvivesInterruptionBeforeItBegins(t *testing.T) {
+	needs.Long(t)
+	for how, interrupt := range jobInterruptions() {
+		t.Run(how, func(t *testing.T) {
+			set := jobSet(t, "Job", `{backoffLimit: 0, template: {spec: {restartPolicy: Never,
+				initContainers: [{name: proxy, image: "app:1", restartPolicy: Always}],
+				containers: [{name: main, image: "late:1", command: ["true"]}]}}}`)
+			withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+				j := jobFixture{s, logind, set}
+				j.cri.SetImage(fakecri.Image{Ref: "late:1", PullError: errors.New("the registry is down")})
+				j.sendSet(set)
+				j.advance(time.Minute)
+				require.Equal(j, []string{"job-0 proxy"}, j.running())
+				interrupt(j)
+				j.cri.SetImage(fakecri.Image{Ref: "late:1"})
+				j.advance(10 * time.Minute)
+				require.Equal(j, apps.ReasonCompleted, j.result())
+			})
+		})
 	}
 }
 
@@ -143,7 +197,7 @@ func TestJobThatFinishedBeforeInterruptionKeepsItsResult(t *testing.T) {
 		for how, interrupt := range jobInterruptions() {
 			t.Run(fmt.Sprint(c.policy, " ", c.exitCode, "/", how), func(t *testing.T) {
 				fields := "restartPolicy: " + c.policy + ", containers: [" + tenMinuteTask("main", 0) + ", " + jobSidecar + "]"
-				withJob(t, "Job", "", fields, func(j jobFixture) {
+				withJob(t, "Job", "backoffLimit: 0", fields, func(j jobFixture) {
 					j.cri.Inject(fakecri.Fault{RPC: "Event"})
 					starts := j.calls("StartContainer", "")
 					main := fakecri.ContainerKey{UID: string(j.uid("job-0")), Name: "main"}
@@ -160,7 +214,7 @@ func TestJobThatFinishedBeforeInterruptionKeepsItsResult(t *testing.T) {
 
 // A replacement would start at once, so a stop counts against backoffLimit.
 func TestStoppedPodOfJobFailsDespiteExitCode0(t *testing.T) {
-	withJob(t, "Job", "", "restartPolicy: Never, containers: ["+tenMinuteTask("main", 0)+"]", func(j jobFixture) {
+	withJob(t, "Job", "backoffLimit: 0", "restartPolicy: Never, containers: ["+tenMinuteTask("main", 0)+"]", func(j jobFixture) {
 		require.NoError(j, j.a.StopPod(j.Context(), "shop", "job-0", nil))
 		j.advance(time.Minute)
 		require.Equal(j, batchv1.JobReasonBackoffLimitExceeded, j.result())
@@ -189,7 +243,7 @@ func TestDrainOfClusterPodsThatRunToCompletion(t *testing.T) {
 	})
 }
 
-func TestReleaseWaitsForDrainedHook(t *testing.T) {
+func TestDrainedHookWithoutRetriesNeedsRestart(t *testing.T) {
 	for _, kind := range []string{"Job", "Pod"} {
 		t.Run(kind, func(t *testing.T) {
 			withChart(t, func(c chartFixture) {
@@ -204,6 +258,20 @@ func TestReleaseWaitsForDrainedHook(t *testing.T) {
 				require.NoError(c, c.a.Drain(c.Context()))
 				c.advance(time.Minute)
 				require.NoError(c, c.a.Undrain(c.Context()))
+				for _, disturb := range []func(){func() {}, c.restart, c.powerCycle} {
+					disturb()
+					c.applyFor(5 * time.Minute)
+					require.Empty(c, c.running())
+					require.Equal(c, apps.ReasonInterrupted, c.rollout("migrate").Reason)
+					require.Equal(c, apps.ReasonHookFailed, c.rollout("web").Reason)
+				}
+				require.Equal(c, "ReleaseFailed shop/job/migrate", c.problems())
+				for _, text := range []string{c.rollout("migrate").Message, c.rollout("web").Message, c.failedRelease().Cause + c.failedRelease().Remedy} {
+					require.Regexp(c, "a drain or a shutdown.*how much of its work is done.*nodelet restart shop/job/migrate", strings.ToLower(text))
+					require.NotRegexp(c, "correct the release|post-install", text, "the release is not at fault")
+				}
+				_, err := c.a.RestartWorkload(c.Context(), "Job", "shop", "migrate")
+				require.NoError(c, err)
 				c.advance(30 * time.Second)
 				require.Equal(c, []string{"migrate-1 main"}, c.running())
 				c.advance(time.Minute)
@@ -211,4 +279,20 @@ func TestReleaseWaitsForDrainedHook(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReleaseWaitsForDrainedHookWithRetries(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		job := &batchv1.Job{ObjectMeta: metaOf("migrate"), Spec: c.taskSpec("m")}
+		job.Annotations["helm.sh/hook"], job.Spec.BackoffLimit = "pre-install", new(int32(1))
+		c.put(job)
+		c.applyFor(10 * time.Second)
+		require.NoError(c, c.a.Drain(c.Context()))
+		c.advance(time.Minute)
+		require.NoError(c, c.a.Undrain(c.Context()))
+		c.advance(30 * time.Second)
+		require.Equal(c, []string{"migrate-1 main"}, c.running())
+		c.advance(time.Minute)
+		require.Contains(c, c.running(), "web-0 main")
+	})
 }

@@ -87,6 +87,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 		if c, kind := pod.Find(&out.Pod.Spec, status.Name); c != nil && kind != pod.KindSidecar {
 			hasCompleted := status.State.Terminated != nil && status.State.Terminated.ExitCode == 0
 			out.Working = out.Working || status.State.Running != nil || hasCompleted
+			out.HasBegun = out.HasBegun || instance.Report.Record.Container(status.Name).Attempts > 0
 		}
 	}
 }

@@ -16,6 +16,9 @@ import (
 // hour longer than a day, so that a daily run may be an hour late.
 const successInterval = 25 * time.Hour
 
+// wasInterrupted explains [apps.ReasonInterrupted].
+const wasInterrupted = "was interrupted by a drain or a shutdown, and backoffLimit 0 allows no retry"
+
 func jobRemedy(name string, pods []*corev1.Pod) string {
 	if len(pods) == 0 {
 		return "see nodelet status " + name
@@ -27,6 +30,12 @@ func jobRemedy(name string, pods []*corev1.Pod) string {
 func (f *findings) addJob(s subject, w *workload.Progress) {
 	failed := agentapi.Problem{Kind: apps.ProblemJobFailed, Object: s.name, Remedy: jobRemedy(s.name, s.pods), Release: s.release}
 	switch stuck := s.stuckPod(s.pods); {
+	case w.State.LastFailure == apps.ReasonInterrupted:
+		failed.Cause, failed.Remedy = "its last run "+wasInterrupted, failed.Remedy+", and "+workload.InterruptionAdvice(w.Object)
+		f.add(0, failed)
+	case w.Status.Reason == apps.ReasonInterrupted && !w.IsFailedHook():
+		failed.Cause, failed.Remedy = "it "+wasInterrupted, failed.Remedy+", and "+workload.InterruptionAdvice(w.Object)
+		f.add(0, failed)
 	case w.State.LastFailure != "":
 		failed.Cause = fmt.Sprintf("its last run has failed (%s)", w.State.LastFailure)
 		f.add(0, failed)

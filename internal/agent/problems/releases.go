@@ -251,6 +251,11 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 			ending += ": " + exited.Describe(p)
 		}
 	}
+	if hook.Status.Reason == apps.ReasonInterrupted { // the release is not at fault, and the exit code means nothing
+		ending, out.lastAdvice = wasInterrupted, "check how much of its work is done, and retry with `"+retry+"`"
+		out.Cause = fmt.Sprintf("the Helm hook %s (image %s) %s", name, image, ending)
+		out.brief, out.remedy = out.Cause, jobRemedy(name, in.podsOf[hook.Key])+", and "+workload.InterruptionAdvice(hook.Object)
+	}
 	out.ShortCause = fmt.Sprintf("the hook %s (%s) %s", name, image, ending)
 	serving, next := applicationIsServing, "nothing is rolled back"
 	for _, w := range in.applicationOf(hook) {

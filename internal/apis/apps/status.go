@@ -180,6 +180,8 @@ const (
 	ReasonWaitingForRollout = "WaitingForRollout"
 	// ReasonSuperseded: a later release has replaced a release that was rolling out, or a return to earlier versions skips a hook.
 	ReasonSuperseded = "Superseded"
+	// ReasonInterrupted: a Job with backoffLimit 0 has failed, because a drain or a shutdown stopped its pod.
+	ReasonInterrupted = "Interrupted"
 )
 
 // The phases of a rollout.

@@ -26,8 +26,8 @@ type Command struct {
 	Admitted bool `json:"admitted,omitempty"`
 }
 
-// decideCommand returns the pod of a command Job. Unlike other Jobs, it replaces neither an interrupted nor a deleted pod, because
-// a repair may not be safe to repeat. A decision without a pod means that the Job is over.
+// decideCommand returns the pod of a command Job. It never replaces an interrupted or a deleted pod, because a repair may not be
+// safe to repeat. A decision without a pod means that the Job is over.
 func decideCommand(in Input, object *batchv1.Job) Decision {
 	out := Decision{State: in.State}
 	command := *in.State.Command

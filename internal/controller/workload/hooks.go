@@ -143,7 +143,8 @@ func (j *job) describeHookRun() {
 		j.out.Status.Reason, j.out.Status.Message = apps.ReasonRunning, ""
 		j.out.wakeAt(j.in.Now)
 	}
-	hasCrashed := len(j.failed) > 0 || slices.ContainsFunc(j.pods, func(p OwnedPod) bool { return p.Restarts > 0 })
+	hasCrashed := len(j.failed) > 0 && !j.failedOnlyByInterruption() ||
+		slices.ContainsFunc(j.pods, func(p OwnedPod) bool { return p.Restarts > 0 })
 	j.out.HookIsSlow = hasCrashed || (j.run.Result == nil && j.out.reached(j.run.Started.Expiry(slowHook, j.in.Now), j.in.Now))
 }
 

@@ -56,7 +56,7 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	j.awaitOldPods(in.hasOldPods(map[string]Run{object.Name: run}))
 	j.decide()
 	out.State.Runs = map[string]Run{object.Name: j.run}
-	out.Status = j.status()
+	out.Status = j.statusWithAdvice()
 	if in.Hooks.IsHook && out.WaitingVersion == "" {
 		j.describeHookRun()
 	}
@@ -90,8 +90,7 @@ func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
 		}
 		ordinal := ordinalOf(owned.Pod)
 		j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
-		// An interrupted pod is deleted, and like any deleted pod it is replaced without counting as a failure.
-		isDeleted := owned.Terminating || (owned.Interrupted && run.Result == nil)
+		isDeleted := owned.Terminating || j.replacesInterrupted(owned)
 		if ordinal >= run.FirstOrdinal && !isDeleted {
 			j.pods = append(j.pods, owned)
 		}
@@ -113,6 +112,15 @@ func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
 		}
 	}
 	return j
+}
+
+// replacesInterrupted reports whether a pod is deleted because it was interrupted. Like any deleted pod, it is then replaced without
+// counting as a failure. With backoffLimit 0 the work may not be safe to repeat, so a pod that has begun fails the run instead.
+func (j *job) replacesInterrupted(owned OwnedPod) bool {
+	if !owned.Interrupted || j.run.Result != nil {
+		return false
+	}
+	return *j.object.Spec.BackoffLimit > 0 || !owned.HasBegun
 }
 
 // blocksReplacement reports whether a terminating pod must finish before another takes its place.
@@ -170,6 +178,8 @@ func (j *job) decide() {
 // takes precedence over completion.
 func (j *job) checkFinished() {
 	switch {
+	case j.failedOnlyByInterruption():
+		j.finish(Result{Reason: apps.ReasonInterrupted, Message: "A drain or a shutdown stopped the Job, and backoffLimit 0 allows no retry"})
 	case j.pastBackoffLimit():
 		j.finish(Result{Reason: batchv1.JobReasonBackoffLimitExceeded, Message: "Job has reached the specified backoff limit"})
 	case j.isComplete():
@@ -187,6 +197,12 @@ func (j *job) finish(result Result) {
 		eventType = corev1.EventTypeNormal
 	}
 	j.out.recordEvent(eventType, result.Reason, result.Message)
+}
+
+// failedOnlyByInterruption reports whether pods have failed, and none of them by its own fault. An interrupted pod counts as failed
+// only with backoffLimit 0; see replacesInterrupted.
+func (j *job) failedOnlyByInterruption() bool {
+	return len(j.failed) > 0 && !slices.ContainsFunc(j.failed, func(owned OwnedPod) bool { return !owned.Interrupted })
 }
 
 // pastBackoffLimit reports whether too many pods have failed. With the restart policy OnFailure a pod does not fail, so

@@ -271,3 +271,19 @@ func TestForbidWaitsForPodsOfDeletedRun(t *testing.T) {
 		require.Contains(t, w.run(1), " 140  "+next+"-0 starts")
 	}
 }
+
+// The reason must not hide a pod that has failed by its own fault.
+func TestFailureBesideInterruptionExceedsBackoffLimit(t *testing.T) {
+	w := nodeWithJob(t, job(2, 2, func(s *batchv1.JobSpec) { s.BackoffLimit = new(int32(0)) }))
+	w.run(2)
+	for otherIsInterrupted, want := range map[bool]string{true: "Interrupted", false: "BackoffLimitExceeded"} {
+		pods := w.ownedPods()
+		for name, p := range pods {
+			p.Phase, p.HasBegun, p.Interrupted = "Failed", true, name == "fill-0" || otherIsInterrupted
+			pods[name] = p
+		}
+		d := workload.Decide(workload.Input{Workload: w.workload, OwnedPods: pods, State: w.state, Now: w.at(3)})
+		require.Equal(t, want, d.Status.Reason)
+		require.Len(t, d.Pods, 2, "the pods stay for their logs")
+	}
+}

@@ -3,9 +3,9 @@ package workload
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -161,13 +161,39 @@ func (j *job) status() apps.Status {
 	return status
 }
 
+// statusWithAdvice returns the status of a Job that a manifest declares.
+func (j *job) statusWithAdvice() apps.Status {
+	status := j.status()
+	if status.Reason == apps.ReasonInterrupted {
+		status.Message += "; " + InterruptionAdvice(j.object)
+	}
+	return status
+}
+
+// InterruptionAdvice says how to continue after a run of a Job, a hook or a CronJob has failed with [apps.ReasonInterrupted].
+func InterruptionAdvice(o apps.Object) string {
+	const check = "check how much of its work is done; to run it again, "
+	switch key := apps.KeyOf(o); {
+	case key.Kind == "CronJob":
+		return check + "wait for the next run or use nodelet create job --from " + key.String()
+	case apis.IsHook(o.GetAnnotations()):
+		return check + "use nodelet restart " + key.String()
+	default:
+		return check + "change its template, or delete it and apply it again"
+	}
+}
+
 func (c *cronJob) status() apps.Status {
 	status := apps.Status{
 		LastScheduleTime: c.out.State.Scheduled, NextScheduleTime: c.next, Reason: apps.ReasonScheduled, Message: c.warning,
 		ScheduleBlocked: c.warning,
 	}
 	if why := c.out.State.LastFailure; why != "" {
-		status.Message = strings.TrimSuffix("the last run has failed ("+why+"); "+c.warning, "; ")
+		advice := ""
+		if why == apps.ReasonInterrupted {
+			advice = InterruptionAdvice(c.object)
+		}
+		status.Message = printable.Sentence("the last run has failed ("+why+")", advice, c.warning)
 	}
 	for _, run := range c.out.State.Runs {
 		switch {

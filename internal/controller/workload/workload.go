@@ -56,6 +56,8 @@ type OwnedPod struct {
 	Created, FinishedAt pod.Timestamp
 	// Interrupted means that a drain or a shutdown is the reason why the pod has failed.
 	Interrupted bool
+	// HasBegun means that a container other than a sidecar has been created, so the pod may have done some of its work.
+	HasBegun bool
 	// AwaitsVolume means that the last attempt to set up the pod's volumes has failed, as it does while a disk is missing.
 	// VolumesUntried means that no such attempt has ended yet, as just after a boot.
 	AwaitsVolume, VolumesUntried bool

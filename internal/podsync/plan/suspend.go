@@ -62,6 +62,9 @@ func (b *builder) suspend() {
 	if b.rec.Outcome == nil && b.interruptsJob() {
 		// This is stored before the stop signal, because a program may answer the signal with exit code 0.
 		b.rec.Outcome = &pod.Outcome{Phase: corev1.PodFailed, Reason: p.Reason, Message: p.Message}
+		if pod.IsMaintenance(p.Reason) && !pod.FromCluster(b.Pod) { // the suspension's message promises that the pod starts again
+			b.rec.Outcome.Message = "A drain or a shutdown stopped the pod before it had finished"
+		}
 	}
 	b.markAllForReplacement()
 	if b.stopContainers(b.suspensionDeadline(), "") || b.removeCreated() || b.stopSandboxes() {
