@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
@@ -65,7 +66,8 @@ func TestInstalledApplicationsCanBeReleasedAgain(t *testing.T) {
 	}, released, "%v", manifests.Problems)
 }
 
-// Nodelet 0.5.0 stored no result for a Job that a drain had interrupted, even with backoffLimit 0.
+// Nodelet 0.5.0 deleted the interrupted pod of a Job and stored no result, even with backoffLimit 0. Such a run looks like a run that
+// has not begun, so it gets a pod. The next interruption fails it.
 func TestUpgradeResumesInterruptedJobsAfterTheDrain(t *testing.T) {
 	withUpgradedMachine(t, "v0.5.0", "drained", func(s *testAgent, _ objects.Set) {
 		s.advance(time.Minute)
@@ -74,6 +76,25 @@ func TestUpgradeResumesInterruptedJobsAfterTheDrain(t *testing.T) {
 		s.advance(time.Minute)
 		require.Equal(s, []string{"exits-one-0 main", "exits-zero-0 main", "hooked-pre-0 main"}, s.running(),
 			"the Deployment still waits for its hook")
+		require.NoError(s, s.a.Drain(s.Context()))
+		s.advance(time.Minute)
+		require.NoError(s, s.a.Undrain(s.Context()))
+		s.advance(time.Minute)
+		require.Empty(s, s.running())
+		for _, name := range []string{"exits-one", "exits-zero", "hooked-pre"} {
+			require.Equal(s, apps.ReasonInterrupted, s.rollout(name).Reason, name)
+		}
+	})
+}
+
+// Nodelet 0.5.0 started Argo CD's delete hooks at the install.
+func TestUpgradeStopsArgoDeleteHooks(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.5.0", "applications", func(s *testAgent, _ objects.Set) {
+		s.advance(5 * time.Minute)
+		require.NotContains(s, s.running(), "argo-post-delete-0 main")
+		require.Contains(s, s.running(), "argo-0 main")
+		require.NotContains(s, s.problems(), "argo")
 	})
 }
 

@@ -172,7 +172,10 @@ func TestUpgradeKeepsStatesAndStages(t *testing.T) {
 		"shop/deployment/copying":   {revision.Trial, revision.Abandoned}, // the new pod is ready
 		"shop/deployment/restoring": {revision.Restored, revision.DataRestored},
 	}
-	started := map[string][]string{"claims": {"copying-0", "restoring-0"}}
+	changed := map[string][]string{
+		"claims":       {"copying-0", "restoring-0"},
+		"applications": {"argo-post-delete-0"}, // a delete hook that 0.5.0 has started is stopped
+	}
 	for file := range situationsOf("v0.5.0") {
 		t.Run(file, func(t *testing.T) {
 			db, _, _ := openReleaseFixture(t, "v0.5.0", file)
@@ -192,7 +195,7 @@ func TestUpgradeKeepsStatesAndStages(t *testing.T) {
 						require.Contains(s, []string{"Job", "CronJob"}, w.Kind, "%s has no stored history", w.Name)
 					}
 				}
-				require.ElementsMatch(s, started[file], s.changedPods())
+				require.ElementsMatch(s, changed[file], s.changedPods())
 				requireAdoptedContainers(s)
 			})
 		})

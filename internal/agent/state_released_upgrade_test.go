@@ -51,7 +51,7 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 			due:      []string{"retry-due-0"},
 		},
 		"v0.5.0/claims":       {unstable: []string{"copying-0", "restoring-0"}, due: []string{"restorable-0"}},
-		"v0.5.0/applications": {invalid: []string{"no-hook.yaml", "no-secret.yaml"}},
+		"v0.5.0/applications": {unstable: []string{"argo-post-delete-0"}, invalid: []string{"no-hook.yaml", "no-secret.yaml"}},
 		"v0.5.0/drained":      {},
 		"v0.5.0/cluster":      {},
 	} {

@@ -97,7 +97,7 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 		}
 	}
 	if ok && !helmCoversArgoHook(workload.GetAnnotations()) {
-		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, whatever phase it names")
+		warn(nil, workload.GetAnnotations(), argoHookAnnotation, ": the object is applied, and a Job runs, as without this annotation")
 	}
 	if !ok || template == nil {
 		return out

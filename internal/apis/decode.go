@@ -58,6 +58,7 @@ type header struct {
 	apiVersion, kind, namespace, name, generateName string
 
 	helmHook string // value of helmHookAnnotation
+	argoHook string // value of argoHookAnnotation
 	hasItems bool
 }
 
@@ -118,7 +119,7 @@ func (d *decoder) header(n *yaml3.Node) header {
 				case "name":
 					text(&h.name, f.value)
 				case "annotations":
-					h.helmHook = d.helmHook(f.value)
+					h.helmHook, h.argoHook = d.annotation(f.value, helmHookAnnotation), d.annotation(f.value, argoHookAnnotation)
 				case "generateName":
 					text(&h.generateName, f.value)
 				}
@@ -128,10 +129,10 @@ func (d *decoder) header(n *yaml3.Node) header {
 	return h
 }
 
-// helmHook returns the value of helmHookAnnotation among annotations, or "".
-func (d *decoder) helmHook(annotations *yaml3.Node) string {
+// annotation returns the value of a key among annotations, or "".
+func (d *decoder) annotation(annotations *yaml3.Node, key string) string {
 	for _, f := range d.tree.fields(annotations, 2) {
-		if f.name != helmHookAnnotation {
+		if f.name != key {
 			continue
 		}
 		if n := d.tree.enter(f.value, 3); n != nil && n.Tag == "!!str" {

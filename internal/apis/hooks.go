@@ -74,6 +74,20 @@ func YieldsToRegular(kind string, annotations map[string]string) bool {
 // argoHookAnnotation lists the phases in which Argo CD creates an object.
 const argoHookAnnotation = "argocd.argoproj.io/hook"
 
+// isArgoDeleteHook reports whether a value of argoHookAnnotation names the deletion of the application, and no phase of an
+// ordinary sync.
+func isArgoDeleteHook(phases string) (atDeletion bool) {
+	for phase := range strings.SplitSeq(strings.ToLower(phases), ",") {
+		switch strings.TrimSpace(phase) {
+		case "presync", "sync", "postsync":
+			return false
+		case "predelete", "postdelete":
+			atDeletion = true
+		}
+	}
+	return atDeletion
+}
+
 // helmCoversArgoHook reports whether a Helm hook is also marked for the phases of an ordinary sync only. Charts that support both
 // tools have such hooks, and Helm's annotation then gives the intended order.
 func helmCoversArgoHook(annotations map[string]string) bool {

@@ -81,11 +81,32 @@ func TestRegularObjectReplacesItsHookCopy(t *testing.T) {
 	}
 }
 
-func TestArgoHookOnlyWarns(t *testing.T) {
-	for annotations, warnings := range map[string]int{
-		"PostDelete": 1, "PreSync": 1, "SyncFail, helm.sh/hook: post-install": 1, "PreSync, helm.sh/hook: pre-install": 0,
+func argoHook(annotations string) Manifest {
+	return Parse("/m", []byte(strings.Replace(migration("x", "a"), "helm.sh/hook: 'x'", "argocd.argoproj.io/hook: "+annotations, 1)))
+}
+
+func TestArgoDeleteHookIsSkipped(t *testing.T) {
+	const argo = "argocd.argoproj.io/hook"
+	for annotations, named := range map[string]string{
+		"PreDelete": argo, "PostDelete": argo, "'PreDelete, PostDelete'": argo, "'SyncFail,PostDelete'": argo, "postdelete": argo,
+		"PostDelete, helm.sh/hook: ''": argo, "PostDelete, helm.sh/hook: post-delete": "Helm",
 	} {
-		m := Parse("/m", []byte(strings.Replace(migration("x", "a"), "helm.sh/hook: 'x'", "argocd.argoproj.io/hook: "+annotations, 1)))
+		m := argoHook(annotations)
+		require.Empty(t, m.Objects, annotations)
+		require.Empty(t, m.UpgradeHooks, annotations)
+		require.Len(t, m.Problems, 1, annotations)
+		require.Equal(t, apis.ReasonSkipped, m.Problems[0].Reason, annotations)
+		require.Contains(t, m.Problems[0].Message, named)
+		require.Equal(t, named == "Helm", strings.Contains(m.Problems[0].Message, "Helm"), annotations)
+	}
+}
+
+func TestOtherArgoHookOnlyWarns(t *testing.T) {
+	for annotations, warnings := range map[string]int{
+		"PreSync": 1, "SyncFail, helm.sh/hook: post-install": 1, "PreSync, helm.sh/hook: pre-install": 0,
+		"'PostDelete,PreSync'": 1, "'Sync, PreDelete'": 1, "'PostSync,PostDelete'": 1, "PostDelete, helm.sh/hook: post-install": 1,
+	} {
+		m := argoHook(annotations)
 		require.Len(t, m.Objects, 1, annotations)
 		require.Len(t, m.Problems, warnings, annotations)
 		for _, p := range m.Problems {
