@@ -104,6 +104,17 @@ func (d *RawDocument) SecretValues() map[string]string {
 	return values
 }
 
+// helmSourceComment matches the comment that `helm template` prints above each object.
+var helmSourceComment = regexp.MustCompile(`(?m)^# Source: \S+/templates/`)
+
+// IsFromHelm reports whether Helm has rendered the object. Charts need not set the labels, and a filter such as kustomize drops the
+// comment, so either is enough. Helm's annotations prove nothing, because handwritten manifests use them too.
+func (d *RawDocument) IsFromHelm() bool {
+	labels, _, _ := unstructured.NestedNullCoercingStringMap(d.value, "metadata", "labels")
+	return labels["app.kubernetes.io/managed-by"] == "Helm" || labels["heritage"] == "Helm" || labels["helm.sh/chart"] != "" ||
+		helmSourceComment.Match(d.text)
+}
+
 // Equal reports whether two parts have the same fields and values, however they are formatted.
 func (d *RawDocument) Equal(other *RawDocument) bool {
 	return reflect.DeepEqual(d.value, other.value) &&

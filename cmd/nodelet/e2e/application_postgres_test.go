@@ -50,7 +50,7 @@ func TestInteropPostgreSQLChart(t *testing.T) {
 	v.requireOutput("! "+query("wrong"), "password authentication failed")
 	v.requireOutput(query(password), `^20\|1$`)
 
-	v.requireOutput("! helm template db ./chart -n shop"+apply+" --strict", "secret/db gets a different value for PGPASSWORD")
+	v.requireOutput("! helm template db ./chart -n shop"+apply, "secret/db gets a different value for PGPASSWORD, .* db/PGPASSWORD")
 	for _, upgrade := range []string{"", " --is-upgrade"} {
 		v.requireOutput(template+upgrade+" --set maxConnections=30,autoscaling=true"+apply, "secret/db unchanged", "job/seed unchanged")
 		v.requireOutput(query(password), `^30\|1$`)

@@ -12,7 +12,7 @@ import (
 // SurvivorsOfUninstall returns the objects of an application that stay in force when its manifest is removed. The data of a claim
 // always stays, so if the application has a claim, its Secrets with the policy keep stay too: they may have the password of that data.
 func SurvivorsOfUninstall(application []Object) []Object {
-	if !slices.ContainsFunc(application, func(o Object) bool { return apis.KindOf(o) == Claim || UsesClaims(o) }) {
+	if !HasClaims(application) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(application), func(o Object) bool {
@@ -23,6 +23,11 @@ func SurvivorsOfUninstall(application []Object) []Object {
 // ReinstallKeeps reports whether a survivor keeps its value when a new manifest declares it again, as it would in an upgrade.
 func ReinstallKeeps(survivor, declared Object) bool {
 	return apis.IsInstallHook(survivor.GetAnnotations()) && apis.IsInstallHook(declared.GetAnnotations())
+}
+
+// HasClaims reports whether an application declares or mounts a claim.
+func HasClaims(application []Object) bool {
+	return slices.ContainsFunc(application, func(o Object) bool { return apis.KindOf(o) == Claim || UsesClaims(o) })
 }
 
 // UsesClaims reports whether an object is a Pod or a workload that mounts a claim.

@@ -31,6 +31,8 @@ type ApplyOptions struct {
 	PodAPIAccess bool
 	// Undo means that the input is an earlier manifest of App.
 	Undo bool
+	// Secrets has what the checks of changed Secrets need.
+	Secrets SecretOptions
 	// Releases, if set, lets the apply keep the manifests that it replaces, for an undo to their releases.
 	Releases *Releases
 	// CheckReferences, if set, rejects inputs that break a reference.
@@ -91,7 +93,9 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnLabelConflicts()
 	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
-	a.warnChangedSecrets(plan)
+	if err := a.checkSecrets(plan); err != nil {
+		return nil, err
+	}
 	a.assignFiles(plan)
 	plan.noteServiceChanges()
 	plan.noteOldValues()

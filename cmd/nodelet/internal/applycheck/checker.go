@@ -38,6 +38,10 @@ type Options struct {
 	// App, Prune, PruneApp and Undo are those of [manifests.ApplyOptions].
 	App                   string
 	Prune, PruneApp, Undo bool
+	// ChangeSecrets are the keys of Secrets whose values may change.
+	ChangeSecrets []manifests.SecretKey
+	// IsDiff means that the plan is only shown, so a regenerated Secret gets a warning instead of a refusal.
+	IsDiff bool
 	// NoteEarlierBuilds adds a note for each workload that keeps running an earlier build of an imported tag.
 	NoteEarlierBuilds bool
 	// NoteRestarts adds a note for each workload that would restart.
@@ -64,6 +68,9 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
 		IsReleaseFailing: c.rollouts.isReleaseFailing, Releases: c.Releases(), InstallOf: c.histories.installOf,
 		CheckReferences: references.Broken,
+		Secrets: manifests.SecretOptions{
+			MayChange: o.ChangeSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -78,7 +85,6 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 	warnMissingPullSecrets(inputs, plan)
 	warnUnservedHostPorts(ctx, c.config, plan)
 	warnTakenPorts(ctx, c.agent, c.config, plan)
-	plan.WarnReplacedSurvivors(agent.UninstalledSecrets(c.config.RootDirectory), o.App)
 	if o.NoteEarlierBuilds {
 		c.noteEarlierBuilds(ctx, plan)
 	}

@@ -26,6 +26,7 @@ type applyFlags struct {
 	undo          bool // the input is an earlier manifest of the application
 	toRevision    int  // the release that an undo restores, or 0 for the previous manifest
 	isDiff        bool // diff is a dry run that shows only files
+	changeSecrets []string
 }
 
 func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
@@ -36,12 +37,24 @@ func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
 func (f *applyFlags) add(cmd *cobra.Command) {
 	f.manifestFlags.add(cmd)
 	f.addPruneAndStrict(cmd)
+	cmd.Flags().StringSliceVar(&f.changeSecrets, "change-secret", nil, "permit a new value for the Secret's key `NAME/KEY`; may be repeated")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cli.UsageError(cmd, "unknown argument %q: each manifest needs its own -f", args[0])
 		}
 		return nil
 	}
+}
+
+func (f *applyFlags) parseChangeSecrets(cmd *cobra.Command) (keys []manifests.SecretKey, _ error) {
+	for _, text := range f.changeSecrets {
+		key, ok := manifests.ParseSecretKey(text)
+		if !ok { // the text is not repeated, because it may be NAME/KEY=VALUE
+			return nil, cli.UsageError(cmd, "--change-secret takes NAME/KEY, such as db/password, without a namespace, a kind or a value")
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
 }
 
 // withPlan plans the apply, prints its notes and warnings, and calls fn.
@@ -51,6 +64,10 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	}
 	if len(f.files) == 0 && !f.undo {
 		return cli.UsageError(cmd, "no manifest specified: use -f FILE, -f URL or -f -")
+	}
+	changeSecrets, err := f.parseChangeSecrets(cmd)
+	if err != nil {
+		return err
 	}
 	load := manifests.Load
 	if f.app != "" {
@@ -78,7 +95,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		cli.PrintWarnings(cmd, warnings...)
 		plan, err := checks.Plan(cmd.Context(), dir, inputs, applycheck.Options{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), Undo: f.undo,
-			NoteEarlierBuilds: !f.isDiff, NoteRestarts: f.dryRun && !f.isDiff,
+			ChangeSecrets: changeSecrets, IsDiff: f.isDiff, NoteEarlierBuilds: !f.isDiff, NoteRestarts: f.dryRun && !f.isDiff,
 		})
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)

@@ -107,8 +107,12 @@ func (f *manifestFlags) isValidApp() bool {
 func kustomizeError(cmd *cobra.Command, dir string) error {
 	words := []string{"kubectl kustomize", printable.ShellWord(dir), "|", cmd.CommandPath(), "-f -"}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"kustomize", "filename", "recursive"}, f.Name) && f.Value.String() != "" {
-			words = append(words, "--"+f.Name+"="+printable.ShellWord(f.Value.String()))
+		value := f.Value.String()
+		if list, isList := f.Value.(pflag.SliceValue); isList { // String adds brackets
+			value = strings.Join(list.GetSlice(), ",")
+		}
+		if !slices.Contains([]string{"kustomize", "filename", "recursive"}, f.Name) && value != "" {
+			words = append(words, "--"+f.Name+"="+printable.ShellWord(value))
 		}
 	})
 	return cli.WithExitCode(cli.ExitUsage, fmt.Errorf("kustomize is not built in; run:\n  %s", strings.Join(words, " ")))
