@@ -306,10 +306,10 @@ func readManifests(t *testing.T, dir, state string) objects.Set {
 	instances, err := db.All()
 	require.NoError(t, err)
 	stored := checkpoint.Open(db, objects.NewCache())
-	lastGood, omissions := stored.LastGood(instances), stored.Omissions(objects.FileSource)
+	lastGood := stored.LastGood(instances)
 	require.NoError(t, db.Close())
 
-	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], Omissions: omissions, CheckReferences: references.Broken}
+	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], CheckReferences: references.Broken}
 	ctx, cancel := context.WithCancel(t.Context())
 	sets, done := make(chan objects.Set), make(chan error)
 	go func() { done <- files.Run(ctx, sets) }()

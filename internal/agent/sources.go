@@ -14,7 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/source/checkpoint"
 )
 
 // podSource is one source of pods.
@@ -26,12 +25,12 @@ type podSource struct {
 }
 
 // newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
-func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object, stored *checkpoint.Store) []podSource {
+func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {
 		f := &source.File{
 			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
-			CheckReferences: references.Broken, Omissions: stored.Omissions(objects.FileSource),
+			CheckReferences: references.Broken,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -42,7 +41,6 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
 			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: references.Broken,
-			Omissions: stored.Omissions(source.HTTPName),
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

@@ -153,6 +153,26 @@ func TestUnreadableManifestAfterStateLoss(t *testing.T) {
 	})
 }
 
+// The file of a pod may have been renamed since the pod started, so the sandbox's manifest path is not enough.
+func TestRejectedManifestUnderAnotherNameAfterStateLoss(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", newPod("a"), newPod("web-0"), newPod("webmail"))
+		s.stop()
+		s.loseState()
+		s.start()
+		held := map[objects.Ref]string{}
+		for name, kind := range map[string]string{"a": "Pod", "web": "Deployment"} {
+			held[objects.Ref{Kind: kind, NamespacedName: pod.KeyOf(newPod(name))}] = "/file/renamed"
+		}
+		s.sendSet(objects.Set{Source: "file", HeldBack: held})
+		s.advance(time.Hour)
+		require.Equal(s, []string{"a main", "web-0 main"}, s.running())
+		s.send("file")
+		s.advance(time.Minute)
+		require.Empty(s, s.running())
+	})
+}
+
 // Sandboxes of other CRI clients are never touched, even if they resemble nodelet's.
 func TestForeignSandboxes(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {

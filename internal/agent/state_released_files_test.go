@@ -178,8 +178,7 @@ func storedType(kind string) any {
 		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange), "ConfigMapVersion": new(corev1.ConfigMap),
 		"Application": new(release.Application), "user.problems": new([]agentapi.Problem), "user.shutdown": new(shutdownTimes),
-		"user.limitBackoffs": new(eviction.LimitBackoffs), "user.omissions/file": new(objects.Omissions),
-		"user.unownedObjects": new([]release.Unowned),
+		"user.limitBackoffs": new(eviction.LimitBackoffs), "user.unownedObjects": new([]release.Unowned),
 	}[kind]
 }
 

@@ -218,8 +218,6 @@ func (d *decoder) report(h header, found []Error) bool {
 	}
 	for _, e := range found {
 		e.Kind, e.Namespace, e.Name = h.kind, h.namespace, h.name
-		hook, _ := HookOf(map[string]string{helmHookAnnotation: h.helmHook})
-		e.IsPreHook = hook.IsPre()
 		d.fail(e)
 	}
 	return len(found) > 0

@@ -35,8 +35,6 @@ type Error struct {
 	Field     string // field path; empty for the whole object
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
 	Detail    string // human-readable description
-	// IsPreHook means that the object is a pre-install or pre-upgrade hook of Helm.
-	IsPreHook bool
 	// StoredOnly is the object, if nodelet stores and serves it without reconciling it.
 	StoredOnly *StoredOnlyObject
 	// IngressErrors are set for an invalid Ingress or IngressClass, which earlier nodelet versions accepted. Their Kind is KindIngress or

@@ -144,7 +144,7 @@ func (m *Manager) deleteOrphans() {
 	for _, uid := range slices.Sorted(maps.Keys(m.Pods.orphans)) {
 		id, identified := m.Pods.orphans[uid].Identity()
 		p := identityPod(id)
-		adoptable := identified && m.Pods.adoptable(pod.ScopedKey(p), m.Sources.declares(p))
+		adoptable := identified && m.Pods.adoptable(pod.ScopedKey(p), m.Sources.declares(p) || m.Sources.mayHoldBack(p))
 		if !adoptable && m.Sources.isSourceSynced(p) {
 			m.deleteOrphan(uid)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
@@ -106,7 +107,7 @@ func (s *Sources) putIn(snapshots map[string]*Snapshot, next objects.Set) (befor
 
 	s.agenda.record(DeclarationsChanged)
 	// These decide whether a pod that is absent from the snapshot counts as deleted.
-	if firstSync || !slices.Equal(before.IncompleteOrigins, next.IncompleteOrigins) {
+	if firstSync || !slices.Equal(before.IncompleteOrigins, next.IncompleteOrigins) || !maps.Equal(before.HeldBack, next.HeldBack) {
 		s.agenda.record(SourceCoverageChanged)
 	}
 	return before
@@ -199,6 +200,18 @@ func (s *Sources) declares(p *corev1.Pod) bool {
 		return false
 	}
 	return len(snapshot.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(snapshot.IncompleteOrigins, pod.Origin(p))
+}
+
+// mayHoldBack reports whether an orphan may belong to a workload or Pod of a rejected manifest (INV-25). Only the name shows that:
+// the runtime has no record of the pod's owner, and the file may have been renamed since the pod started.
+func (s *Sources) mayHoldBack(orphan *corev1.Pod) bool {
+	latest, _ := s.Latest(pod.Source(orphan))
+	for owner := range latest.HeldBack {
+		if owner.Namespace == orphan.Namespace && strings.HasPrefix(orphan.Name+"-", owner.Name+"-") {
+			return true
+		}
+	}
+	return false
 }
 
 // isSourceSynced reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.

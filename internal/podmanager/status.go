@@ -25,8 +25,8 @@ type Status struct {
 	Namespaces injection.Namespaces
 	// Problems are the reasons why manifests were rejected.
 	Problems []objects.Problem
-	// Heirs has the [objects.Set.Heirs] of all sources.
-	Heirs map[objects.Ref]string
+	// Heirs and HeldBack have the fields of that name in the [objects.Set] of all sources.
+	Heirs, HeldBack map[objects.Ref]string
 }
 
 // Apply applies a result of [Manager.TakeStatus]. It modifies the map s.BarePods.
@@ -68,6 +68,7 @@ func (m *Manager) TakeStatus() Status {
 		Namespaces:       m.Node.Namespaces,
 		Problems:         m.Problems(),
 		Heirs:            map[objects.Ref]string{},
+		HeldBack:         map[objects.Ref]string{},
 	}
 	for key := range TakeAll(&m.Pods.toPublish) {
 		if e := m.Pods.Entries[key]; e != nil && e.isBarePod() {
@@ -79,6 +80,7 @@ func (m *Manager) TakeStatus() Status {
 	for source, snapshot := range m.Sources.latest {
 		out.DesiredPods[source] = len(snapshot.pods)
 		maps.Copy(out.Heirs, snapshot.Heirs)
+		maps.Copy(out.HeldBack, snapshot.HeldBack)
 	}
 	return out
 }

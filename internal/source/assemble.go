@@ -39,8 +39,7 @@ func newSetBuilder() setBuilder {
 func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s.keepDeparted()
 	s.pruneVanished()
-	maps.DeleteFunc(s.omissions.byOrigin, func(name string, _ objects.Omission) bool { return s.origins[name] == nil })
-	set := objects.Set{Source: s.source, Problems: slices.Clone(extra), Omissions: maps.Clone(s.omissions.byOrigin)}
+	set := objects.Set{Source: s.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(s.withProblems)) {
 		if set.Problems = append(set.Problems, s.withProblems[name].problems...); s.withProblems[name].incomplete {
 			set.IncompleteOrigins = append(set.IncompleteOrigins, name)
@@ -56,7 +55,7 @@ func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	}
 	s.apply(next)
 	s.addUpgradeHooks(&set)
-	set.Heirs = s.heirs()
+	set.Heirs, set.HeldBack = s.heirs(), s.heldBack()
 	set.Pods, set.Objects, set.SidecarSets, set.Workloads = s.last.Pods, s.last.Objects, s.last.SidecarSets, s.last.Workloads
 	_, conflicts := objects.NamespaceLabels(set.Objects)
 	set.Problems = slices.Concat(set.Problems, conflicts, s.compat.warnings(), s.compat.hazardProblems())

@@ -50,7 +50,6 @@ func (s *lastGoodStore) acceptEdits(names []string) {
 func (s *lastGoodStore) accept(names []string) {
 	for _, name := range names {
 		s.put(name, s.pendingEdits[name])
-		s.omissions.record(name, s.pendingEdits[name].invalid)
 		delete(s.pendingEdits, name)
 	}
 }

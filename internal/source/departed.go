@@ -23,7 +23,6 @@ func (s *lastGoodStore) keepDeparted() {
 		for heir, items := range s.groupByHeir(departed[from], from) {
 			next := *s.origins[heir]
 			next.inherit(items)
-			s.omissions.record(heir, nil) // the heir's content was no first install after all
 			s.rejectAll(heir, &next)
 		}
 	}

@@ -19,8 +19,6 @@ type File struct {
 	ScanPeriod time.Duration
 	// LastGood are the objects loaded before the agent restarted, by file path. They are used in place of broken files.
 	LastGood map[string][]objects.Object
-	// Omissions are those of the last set before the agent restarted, or nil.
-	Omissions objects.Omissions
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
 	// CheckReferences, if set, rejects an edit that breaks a reference.
@@ -72,7 +70,6 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.lastGood.omissions.restore(f.Omissions)
 	s.period, s.lastGood.podAPIAccess, s.lastGood.checkReferences = f.ScanPeriod, f.PodAPIAccess, f.CheckReferences
 	if f.parse != nil {
 		s.parse = f.parse

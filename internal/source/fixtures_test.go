@@ -110,9 +110,7 @@ func restarted(s objects.Set) *lastGoodStore {
 	for _, p := range s.Pods {
 		stored[pod.Origin(p)] = append(stored[pod.Origin(p)], p)
 	}
-	h := newLastGoodStore(objects.FileSource, stored)
-	h.omissions.restore(s.Omissions)
-	return h
+	return newLastGoodStore(objects.FileSource, stored)
 }
 
 type files map[string]string // by name, in the form that the function pods takes

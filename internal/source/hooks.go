@@ -45,15 +45,6 @@ func (it item) isInstallHook() bool {
 	return ok && apis.IsInstallHook(o.GetAnnotations())
 }
 
-func (it item) isPreHook() bool {
-	o, ok := it.value.(objects.Object)
-	if !ok {
-		return false
-	}
-	hook, _ := apis.HookOf(o.GetAnnotations())
-	return hook.IsPre()
-}
-
 // AppSuffix is the file name suffix of a manifest installed with `nodelet apply --name`. No other applied file gets
 // this suffix, so --name cannot match an unrelated file.
 const AppSuffix = ".app.yaml"

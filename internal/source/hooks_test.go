@@ -41,10 +41,11 @@ func migration(events, image string) string {
 	return document("batch/v1", "Job", "migrate, annotations: {helm.sh/hook: '"+events+"'}", strings.Replace(jobTemplate, "IMAGE", image, 1))
 }
 
-func TestInvalidHookStopsUpgrade(t *testing.T) {
+func TestInvalidHookStopsInstallAndUpgrade(t *testing.T) {
 	for _, hook := range []string{migration("pre-upgrade", "''"), migration("pre-install,pre-upgrade", "a, imaeg: a")} {
 		h := newLastGoodStore(objects.FileSource, nil)
-		require.Len(t, loadManifest(h, "/m", deployment("web", 1, "a:1")+hook).Workloads, 1, "a first install is not rejected")
+		require.Empty(t, loadManifest(h, "/m", deployment("web", 1, "a:1")+hook).Workloads)
+		loadManifest(h, "/m", deployment("web", 1, "a:1"))
 		s := loadManifest(h, "/m", deployment("web", 1, "a:2")+hook)
 		require.Equal(t, "a:1", apis.TemplateOf(s.Workloads[0]).Spec.Containers[0].Image)
 	}

@@ -41,8 +41,6 @@ type HTTP struct {
 	Period time.Duration
 	// LastGood are the objects delivered before the agent restarted, keyed by the masked URL.
 	LastGood map[string][]objects.Object
-	// Omissions are those of the last set before the agent restarted, or nil.
-	Omissions objects.Omissions
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
 	// CheckReferences is as in [File].
@@ -75,7 +73,6 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{},
 	}
 	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.checkReferences = f.redirect, h.PodAPIAccess, h.CheckReferences
-	f.lastGood.omissions.restore(h.Omissions)
 	defer f.client.CloseIdleConnections()
 	var o outbox
 	timer := time.NewTimer(0)

@@ -48,6 +48,10 @@ func TestHTTP(t *testing.T) {
 	require.Contains(t, h.Problems()[0].Message, "503")
 	p.set(http.StatusOK, "<html>please log in</html>")
 	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
+	p.set(http.StatusOK, pods("a=1 b=typo"))
+	require.Eventually(t, func() bool { return strings.Contains(messages(h.Problems()), "imaeg") }, testTimeout, time.Millisecond)
+	require.Contains(t, h.Problems()[0].Message, "nothing in this manifest is applied")
+	requireNoUpdate(t, out, 50*time.Millisecond, anyUpdate)
 
 	p.set(http.StatusOK, manifest("a", "one"))
 	s := waitForUpdate(t, out, "a=one")

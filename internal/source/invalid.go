@@ -11,18 +11,16 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// An edit is accepted whole or not at all (INV-25). For example, shop.yaml defines the Pods a and b, and an edit changes the image of
-// a and misspells a field of b. Both Pods then stay as they were, until the file is corrected. That takes these steps:
+// The content of an origin is accepted whole or not at all (INV-25). For example, shop.yaml defines the Pods a and b, and an edit
+// changes the image of a and misspells a field of b. Both Pods then stay as they were, until the file is corrected. If the file is
+// new, neither starts. That takes these steps:
 //
 //  1. An object that changes an immutable field is marked as invalid, like an object that fails validation (immutable.go).
 //  2. findInvalid collects what is known about content with an invalid object (this file). Such content may be too damaged to show
 //     which objects it defines, so mayBeVersionOf errs on the side of keeping an object.
-//  3. The whole content is rejected if it adds an invalid object to objects that are in force, or if an invalid object may be a new
-//     version of an object that is in force. The origin then keeps its last good objects (reject.go).
+//  3. The whole content is rejected, and the origin keeps its last good objects, if it has any (reject.go).
 //  4. An invalid origin also keeps in force the objects that it may have taken from another origin, whether they leave that origin in
 //     the same delivery (departed.go) or have left with a removed file (vanished.go).
-//
-// Only a first install is accepted without its invalid objects, which then hold back no later edit; see omissions.go.
 
 // invalidContent is what is known about the content of an origin that has an invalid object.
 type invalidContent struct {
@@ -31,15 +29,11 @@ type invalidContent struct {
 	isNew bool
 	// named has all objects that could be identified, and broken has those of them that are invalid.
 	named, broken sets.Set[id]
-	// renamedKinds has the kindFamily of each broken object that is new, and so may be an object in force under another name.
+	// renamedKinds has the kindFamily of each named object that is new, and so may be an object in force under another name.
 	renamedKinds sets.Set[string]
-	// addsInvalid means that the content has an invalid object or document that the accepted content did not have.
-	addsInvalid bool
 	// incomplete means that a document could not be identified. guessedNames then has the names in the text.
 	incomplete   bool
 	guessedNames sets.Set[string]
-	// brokenHook means that a pre-install or pre-upgrade hook is invalid. Like a hook that fails, it must stop the upgrade.
-	brokenHook bool
 	// problems has the problems of the content, before rejectAll adds to them which objects stay in force.
 	problems []objects.Problem
 }
@@ -50,26 +44,20 @@ func (s *lastGoodStore) findInvalid(name string, content *parsedManifest) *inval
 	if isValid {
 		return nil
 	}
-	renamedKinds := sets.New[string]()
-	for _, broken := range content.broken {
-		isKnown := s.omissions.has(broken) || s.lastGood(broken) != nil
-		if !isKnown {
-			renamedKinds.Insert(kindFamily(broken.Kind))
+	named, renamedKinds := content.named(), sets.New[string]()
+	for object := range named {
+		if s.lastGood(object) == nil {
+			renamedKinds.Insert(kindFamily(object.Kind))
 		}
 	}
-	addsObject := len(renamedKinds) > 0
-	addsDocument := content.incomplete && !s.omissions.byOrigin[name].Unidentified
-	knowsOmissions := !s.omissions.unknown.Has(name)
 	return &invalidContent{
 		arrivedAt:    s.now,
 		isNew:        len(s.origin(name).items) == 0,
-		named:        content.named(),
+		named:        named,
 		broken:       sets.New(content.broken...),
 		renamedKinds: renamedKinds,
-		addsInvalid:  knowsOmissions && (addsObject || addsDocument),
 		incomplete:   content.incomplete,
 		guessedNames: content.guessedNames,
-		brokenHook:   content.brokenHook,
 		problems:     content.problems,
 	}
 }

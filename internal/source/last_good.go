@@ -28,9 +28,8 @@ type lastGoodStore struct {
 	changed    map[id]bool
 	anyRemoved bool
 	// departed are the objects that have left each origin since the last set.
-	departed  map[string][]item
-	vanished  []vanishedFile // oldest first
-	omissions omissions
+	departed map[string][]item
+	vanished []vanishedFile // oldest first
 	// now is when the origins were last read.
 	now time.Time
 	// pendingEdits are the origins' valid contents that checkReferences has not accepted yet.
@@ -49,7 +48,7 @@ type origin struct {
 	upgradeHooks []item
 	skipped      []id
 	problems     []objects.Problem
-	incomplete   bool // it could not be parsed in full, so it may define more objects
+	incomplete   bool // it may define more objects than items; see [objects.Set.IncompleteOrigins]
 	// invalid is nil unless the latest content has an invalid object.
 	invalid *invalidContent
 	// rejectedData is nil unless the latest content exceeds dataBytesMax. It then has the sizes that the content needs.
@@ -80,7 +79,6 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
 		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, departed: map[string][]item{},
 		pendingEdits: map[string]*origin{}, byTopic: map[id]sets.Set[definition]{}, dataBytesMax: dataBytesMax, setBuilder: newSetBuilder(),
-		omissions: omissions{byOrigin: objects.Omissions{}, unknown: sets.KeySet(lastGood)},
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -145,14 +143,13 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	o, rejected := s.origin(name), s.rejectExcessData(name, &content)
 	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(name, &content), rejectedData: rejected}
 	if next.invalid != nil {
-		if revived := s.revived(name, next.invalid); len(revived) > 0 || s.mustRejectAll(name, next.invalid) {
-			next.items, next.skipped, next.upgradeHooks = o.items, o.skipped, o.upgradeHooks
-			next.inherit(revived)
-			next.invalid.problems = slices.Concat(content.problems, s.rejectedVolumes(name, content.items))
-			s.rejectAll(name, next)
-			s.acceptEdits(s.editsToRetry(withdrawn))
-			return
-		}
+		next.items, next.skipped, next.upgradeHooks = o.items, o.skipped, o.upgradeHooks
+		next.inherit(s.revived(name, next.invalid))
+		next.incomplete = next.incomplete || len(next.items) == 0 // its pods may be running, if the state file was lost
+		next.invalid.problems = slices.Concat(content.problems, s.rejectedVolumes(name, content.items))
+		s.rejectAll(name, next)
+		s.acceptEdits(s.editsToRetry(withdrawn))
+		return
 	}
 	next.items, next.skipped, next.upgradeHooks = map[id]item{}, content.skipped, content.upgradeHooks
 	for _, it := range slices.Concat(content.items, content.storedOnly) {

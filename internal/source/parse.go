@@ -52,7 +52,6 @@ type parsedManifest struct {
 	skipped    []id // objects that are recognised but not run
 	broken     []id // invalid objects with a known name
 	incomplete bool // an invalid document has no known name
-	brokenHook bool // an invalid object is a pre-install or pre-upgrade hook
 	// ratcheted are the objects whose validity depends on the version in force. Until rejectChanged, they count as valid.
 	ratcheted []Ratcheted
 	// isRestored means that the content begins with RestoredMark.
@@ -136,7 +135,7 @@ func (p *parsedManifest) add(origin string, c candidate, seen map[id]int) {
 	first, duplicate := seen[c.id]
 	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.IsInformational() }):
-		p.broken, p.brokenHook = append(p.broken, c.id), p.brokenHook || c.isPreHook()
+		p.broken = append(p.broken, c.id)
 		// An earlier nodelet version may have started pods for an oversized workload. Keep them.
 		p.incomplete = p.incomplete || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
 	case namespace != nil:
@@ -183,7 +182,6 @@ func (p *parsedManifest) reject(origin string, e *apis.Error) {
 		return
 	}
 	key := idOf(e).NamespacedName
-	p.brokenHook = p.brokenHook || e.IsPreHook
 	message := fmt.Sprintf("%s: %s", origin, e)
 	switch e.Reason {
 	case apis.ReasonEmpty:

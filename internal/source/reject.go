@@ -2,50 +2,21 @@ package source
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-
-	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// This file rejects the whole content of an origin. invalid.go explains when that is necessary.
+// This file rejects the whole content of an origin. invalid.go explains the steps.
 
 // keptNamesMax is how many objects the message of a rejected origin names.
 const keptNamesMax = 5
 
 // reasonHeldBack is the reason of the problem that a valid PersistentVolume is part of rejected content.
 const reasonHeldBack = "HeldBack"
-
-// mustRejectAll reports whether invalid content endangers an object that is in force, so that none of the content may be accepted.
-func (s *lastGoodStore) mustRejectAll(name string, c *invalidContent) bool {
-	replaced := s.replacedOrigins(name, c)
-	for object, owner := range s.owner {
-		replacesOwner := replaced.Has(owner)
-		if c.mayBeVersionOf(object, replacesOwner) {
-			return true
-		}
-		lacksItsHook := c.brokenHook && apis.WorkloadKind(object.Kind) != ""
-		if replacesOwner && (c.addsInvalid || lacksItsHook) {
-			return true
-		}
-	}
-	return false
-}
-
-// replacedOrigins returns the origins that invalid content replaces: its own origin and, because files are renamed and merged, each
-// origin that owns one of its objects.
-func (s *lastGoodStore) replacedOrigins(name string, c *invalidContent) sets.Set[string] {
-	replaced := sets.New(name)
-	for object := range c.named {
-		if !s.isShared(object) {
-			replaced.Insert(s.owner[object])
-		}
-	}
-	return replaced
-}
 
 // isShared reports whether unrelated origins may define an object, which therefore does not show that two origins are related.
 func (s *lastGoodStore) isShared(object id) bool {
@@ -58,7 +29,8 @@ func (s *lastGoodStore) rejectAll(name string, o *origin) {
 	o.problems = slices.Clone(o.invalid.problems)
 	for i := range o.problems {
 		if p := &o.problems[i]; causesRejection(p) {
-			p.KeptLastGood = !s.isNewVolume(id{Kind: p.Kind, NamespacedName: p.Object})
+			object := id{Kind: p.Kind, NamespacedName: p.Object}
+			p.KeptLastGood = s.lastGood(object) != nil || len(o.items) > 0 && !s.isNewVolume(object)
 			p.HoldsOrigin = p.Reason != reasonHeldBack // that problem is a result of the rejection
 			p.Message += whatStays
 		}
@@ -76,6 +48,9 @@ func causesRejection(p *objects.Problem) bool {
 // no error themselves.
 func (o *origin) describeKept() string {
 	const lastGoodStays = "; the last good version stays in force"
+	if len(o.items) == 0 {
+		return "; nothing in this manifest is applied"
+	}
 	var names []string
 	for object := range o.items {
 		if !o.invalid.broken.Has(object) {
@@ -90,6 +65,21 @@ func (o *origin) describeKept() string {
 		names = append(names[:keptNamesMax], fmt.Sprintf("and %d more", excess))
 	}
 	return lastGoodStays + " for the whole manifest, including " + strings.Join(names, ", ")
+}
+
+// heldBack returns [objects.Set.HeldBack].
+func (s *lastGoodStore) heldBack() map[objects.Ref]string {
+	byObject := map[objects.Ref]string{}
+	for _, name := range slices.Sorted(maps.Keys(s.withProblems)) {
+		if c := s.withProblems[name].invalid; c != nil {
+			for object := range c.named {
+				if kindFamily(object.Kind) == apis.KindPod && len(s.definedIn[object]) == 0 && s.hookOwners[object] == "" {
+					byObject[objects.Ref(object)] = name
+				}
+			}
+		}
+	}
+	return byObject
 }
 
 // rejectedVolumes returns a problem for each new PersistentVolume of rejected content. Without that problem, the volume's claim

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 )
 
@@ -27,11 +28,10 @@ func TestInvalidObjectRejectsItsFile(t *testing.T) {
 		"new object with syntax":      {files{"f": "a=1"}, files{"f": "a=2 b=syntax"}, 0, "a=1"},
 		"new garbage":                 {files{"f": "a=1"}, files{"f": "a=2 garbage"}, 0, "a=1"},
 		"new object and a rename":     {files{"f": "a=1"}, files{"g": "a=2 b=typo"}, time.Minute, "a=1"},
-		"second invalid object":       {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo c=typo"}, 0, "a=1"},
-		"first install":               {files{}, files{"f": "a=1 b=typo"}, 0, "a=1"},
-		"never valid":                 {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, 0, "a=2"},
-		"never valid syntax":          {files{"f": "a=1 b=syntax"}, files{"f": "a=2 b=syntax"}, 0, "a=2"},
-		"never valid, and a removal":  {files{"f": "a=1 b=typo c=1"}, files{"f": "a=2 b=typo"}, 0, "a=2"},
+		"first install":               {files{}, files{"f": "a=1 b=typo"}, 0, ""},
+		"first install with syntax":   {files{}, files{"f": "a=1 b=syntax"}, 0, ""},
+		"never valid":                 {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, 0, ""},
+		"new file beside another":     {files{"f": "a=1"}, files{"f": "a=2", "g": "b=1 c=typo"}, 0, "a=2"},
 		"other file":                  {files{"f": "a=1", "g": "b=1"}, files{"f": "a=typo", "g": "b=2"}, 0, "a=1 b=2"},
 		"rename":                      {files{"f": "a=1 b=1 c=1"}, files{"g": "a=2 b=typo"}, time.Minute, "a=1 b=1 c=1"},
 		"rename with syntax":          {files{"f": "a=1"}, files{"g": "a=syntax"}, time.Minute, "a=1"},
@@ -64,6 +64,51 @@ func TestInvalidWorkloadOfAnotherKindRejectsItsFile(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	loadManifest(h, "/m", deployment("db", 1, "a:1"))
 	require.Len(t, loadManifest(h, "/m", statefulSet("db", "replicsa: 1, ")).Workloads, 1)
+}
+
+// The renamed workload does not start, so the old one must not stop.
+func TestRenameOfFileAndWorkloadWithAnotherErrorKeepsTheWorkload(t *testing.T) {
+	h := newLastGoodStore(objects.FileSource, nil)
+	loadManifest(h, "/old", deployment("old", 1, "a:1"))
+	h.replace("/new", parse(objects.FileSource, "/new", []byte(deployment("new", 1, "a:1")+document("v1", "Service", "s", "prots: []"))))
+	h.forget("/old")
+	require.Equal(t, []string{"old"}, names(h.buildSet().Workloads))
+}
+
+func TestNothingOfAnInvalidNewManifestIsApplied(t *testing.T) {
+	valid := deployment("web", 1, "a:1") + selecting("web", "a") + document("v1", "PersistentVolumeClaim", "data", claimSpec)
+	for name, invalid := range map[string]string{
+		"hook":   migration("pre-install", "a, workDir: /"),
+		"Secret": "---\n{apiVersion: v1, kind: Secret, metadata: {name: login}, data: {password: not base64}}\n",
+		"value":  document("v1", "Service", "s", "ports: [{port: 0}]"),
+		"syntax": "---\n{{{\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newLastGoodStore(objects.FileSource, nil)
+			set := loadManifest(h, "/m", valid+invalid)
+			require.Empty(t, objects.Append(slices.Concat(set.Objects, set.UpgradeHooks), set.Workloads...))
+			p := set.Problems[0]
+			require.True(t, strings.HasSuffix(p.Message, "; nothing in this manifest is applied"), p.Message)
+			require.False(t, p.KeptLastGood)
+
+			// After the loss of the state file, the manifest only seems new, and its pods are running.
+			require.Equal(t, []string{"/m"}, set.IncompleteOrigins)
+			require.Equal(t, "/m", set.HeldBack[objects.Ref{Kind: "Deployment", NamespacedName: pod.ParseKey("default/web")}])
+
+			set = loadManifest(h, "/m", valid)
+			require.Len(t, objects.Append(set.Objects, set.Workloads...), 3)
+			require.Empty(t, set.IncompleteOrigins)
+			require.Empty(t, set.HeldBack)
+		})
+	}
+}
+
+// Up to nodelet 0.5.0, a new file was applied without its invalid objects.
+func TestPartlyAppliedFileKeepsItsObjectsUntilItIsCorrected(t *testing.T) {
+	h := restarted(deliver(newLastGoodStore(objects.FileSource, nil), files{"f": "a=1"}, 0))
+	require.Equal(t, "a=1", podsOf(deliver(h, files{"f": "a=1 b=typo"}, 0)))
+	require.Equal(t, "a=1", podsOf(deliver(h, files{"g": "a=2 b=typo"}, 0)))
+	require.Equal(t, "a=2 b=1", podsOf(deliver(h, files{"g": "a=2 b=1"}, 0)))
 }
 
 func TestClaimWaitsForVolumeOfRejectedFile(t *testing.T) {
@@ -100,8 +145,8 @@ func TestProblemsSayWhetherTheyHoldTheWholeOrigin(t *testing.T) {
 		"syntax":        {files{"f": "a=1"}, files{"f": "a=2 garbage"}, []string{"f"}, nil},
 		"rename":        {files{"f": "a=1 b=1"}, files{"g": "a=2 b=typo"}, []string{"g"}, map[string]string{"a": "g", "b": "g"}},
 		"split off":     {files{"f": "a=1 b=1"}, files{"f": "a=2", "g": "b=1 c=typo"}, []string{"g"}, map[string]string{"b": "g"}},
-		"first install": {files{}, files{"f": "a=1 b=typo"}, nil, nil},
-		"never valid":   {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, nil, nil},
+		"first install": {files{}, files{"f": "a=1 b=typo"}, []string{"f"}, nil},
+		"never valid":   {files{"f": "a=1 b=typo"}, files{"f": "a=2 b=typo"}, []string{"f"}, nil},
 		"duplicate":     {files{"f": "a=1", "g": "b=1"}, files{"f": "a=1", "g": "a=2 b=2"}, nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -49,8 +49,14 @@ func (s *lastGoodStore) revived(name string, c *invalidContent) (out []item) {
 	for _, f := range slices.Backward(s.vanished) { // the newest version of an object comes first
 		ids := slices.Collect(maps.Keys(f.items))
 		related := f.name == name || slices.ContainsFunc(ids, func(i id) bool { return c.named.Has(i) && apis.WorkloadKind(i.Kind) != "" })
-		if slices.ContainsFunc(ids, func(i id) bool { return c.mayBeVersionOf(i, related) || (related && c.brokenHook) }) {
+		if related || slices.ContainsFunc(ids, func(i id) bool { return c.mayBeVersionOf(i, false) }) {
 			out = append(slices.AppendSeq(out, maps.Values(f.items)), f.upgradeHooks...)
+			continue
+		}
+		for i, it := range f.items { // a valid Secret, say, does not show that the rest of the file returns
+			if c.named.Has(i) && !apis.IsShared(i.Kind, it.value) {
+				out = append(out, it)
+			}
 		}
 	}
 	return slices.DeleteFunc(out, s.isDefined) // a shared one has stayed in force

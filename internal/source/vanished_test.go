@@ -16,12 +16,14 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 		command bool
 		want    string
 	}{
-		"typo":           {returns: files{"f": "a=2 b=typo"}, want: "a=1 b=1"},
-		"garbage":        {returns: files{"f": "garbage"}, want: "a=1 b=1"},
-		"renamed":        {returns: files{"g": "a=2 b=syntax"}, want: "a=1 b=1"},
-		"unrelated":      {returns: files{"g": "c=1 d=typo garbage"}, want: "c=1"},
-		"after an hour":  {returns: files{"f": "a=2 b=typo"}, absence: time.Hour, want: "a=2"},
-		"nodelet delete": {returns: files{"f": "a=2 b=typo"}, command: true, want: "a=2"},
+		"typo":                       {returns: files{"f": "a=2 b=typo"}, want: "a=1 b=1"},
+		"garbage":                    {returns: files{"f": "garbage"}, want: "a=1 b=1"},
+		"renamed":                    {returns: files{"g": "a=2 b=syntax"}, want: "a=1 b=1"},
+		"new object":                 {returns: files{"f": "a=2 b=2 c=typo"}, want: "a=1 b=1"},
+		"renamed, with a new object": {returns: files{"g": "a=2 b=2 c=typo"}, want: "a=1 b=1"},
+		"unrelated":                  {returns: files{"g": "c=1 d=typo garbage"}},
+		"after an hour":              {returns: files{"f": "a=2 b=typo"}, absence: time.Hour},
+		"nodelet delete":             {returns: files{"f": "a=2 b=typo"}, command: true},
 	} {
 		h := newLastGoodStore(objects.FileSource, nil)
 		deliver(h, files{"f": "a=1 b=1"}, 0)
@@ -31,4 +33,14 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 		}
 		require.Equal(t, c.want, podsOf(deliver(h, c.returns, 0)), name)
 	}
+}
+
+func TestValidSecretOfARejectedFileReturnsAlone(t *testing.T) {
+	const shared = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}}\n---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n"
+	h := newLastGoodStore(objects.FileSource, nil)
+	loadManifest(h, "f", pods("a=1")+shared)
+	deliver(h, nil, 0)
+	set := loadManifest(h, "g", pods("b=typo")+shared)
+	require.Empty(t, set.Pods)
+	require.Equal(t, []string{"key"}, names(set.Objects))
 }

@@ -71,6 +71,11 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 		p := snapshot.BarePods[key]
 		add("Pod", key.NamespacedName, p.Origin, podRollout(key.NamespacedName, p, pods))
 	}
+	byName := func(a, b apps.Key) int { return cmp.Compare(a.String(), b.String()) }
+	for _, id := range slices.SortedFunc(maps.Keys(snapshot.HeldBack), byName) {
+		origin := snapshot.HeldBack[id]
+		list(id, origin, rejectedRollout(rejections[origin]))
+	}
 	return out
 }
 

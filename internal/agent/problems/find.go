@@ -241,9 +241,13 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 			Kind: apps.ProblemSourceUnreadable, Object: nameOfOrigin(source), Cause: "it cannot be read, so no release arrives",
 			Remedy: "see nodelet status", Detail: p.Message,
 		})
-	default:
+	case p.HoldsOrigin || !source.rejectsWhole(p.Origin): // the other problems of a rejected file would understate the result
 		f.addInvalid(p)
 	}
+}
+
+func (s Source) rejectsWhole(origin string) bool {
+	return slices.ContainsFunc(s.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.HoldsOrigin })
 }
 
 // mayHaveMoved reports whether a file in a subdirectory may be a removed manifest that the user has moved there. That is assumed
@@ -270,6 +274,8 @@ func (f *findings) addInvalid(p objects.Problem) {
 	cause := fmt.Sprintf("it has an error (%s), so some of it is not applied", p.Reason)
 	if p.KeptLastGood {
 		cause = fmt.Sprintf("it is rejected for an error (%s), and its last good version stays in force", p.Reason)
+	} else if p.HoldsOrigin {
+		cause = fmt.Sprintf("it is rejected for an error (%s), so none of it is applied", p.Reason)
 	}
 	f.add(0, agentapi.Problem{
 		Kind: apps.ProblemInvalidManifest, Object: nameOfOrigin(Source{Origin: p.Origin}), Cause: cause,

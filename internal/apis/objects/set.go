@@ -45,13 +45,14 @@ type Set struct {
 	UpgradeHooks []Object
 	// Problems are repeated in each set while they last.
 	Problems []Problem
-	// IncompleteOrigins are files or URLs that could not be read in full. They may declare more pods, so their running
-	// pods must not be removed.
+	// IncompleteOrigins are files or URLs that could not be read in full, or are rejected and have no last good version.
+	// They may declare more pods, so their running pods must not be removed.
 	IncompleteOrigins []string
 	// Heirs has the rejected origin of each object that has moved there. Such an object is in force as its previous origin defined it.
 	Heirs map[Ref]string
-	// Omissions changes only together with Problems. It is nil for the cluster.
-	Omissions Omissions
+	// HeldBack has the rejected origin of each workload and Pod that has no version in force. Its pods may be running nevertheless, if
+	// the state file was lost.
+	HeldBack map[Ref]string
 	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
 	// bound. It is nil for other sources, and if the Node does not exist.
 	Node *corev1.Node
@@ -64,17 +65,8 @@ func (s *Set) Equal(other *Set) bool {
 	return s.Source == other.Source && slices.Equal(s.Pods, other.Pods) && slices.Equal(s.Objects, other.Objects) &&
 		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
 		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.IncompleteOrigins, other.IncompleteOrigins) &&
-		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks) && maps.Equal(s.Heirs, other.Heirs)
-}
-
-// Omissions has an entry for each file or URL that was accepted without its invalid objects. It is stored.
-type Omissions map[string]Omission
-
-// Omission is what was left out of one file or URL.
-type Omission struct {
-	Objects []Ref `json:"objects,omitempty"`
-	// Unidentified means that a document had no readable kind and name.
-	Unidentified bool `json:"unidentified,omitempty"`
+		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks) && maps.Equal(s.Heirs, other.Heirs) &&
+		maps.Equal(s.HeldBack, other.HeldBack)
 }
 
 // BlockedPod is a pod that its source withholds until the objects that it references can be read.
@@ -141,7 +133,7 @@ type Problem struct {
 	Subject, Detail string
 	// KeptLastGood is set if the last valid version remains active.
 	KeptLastGood bool
-	// HoldsOrigin is set if the problem keeps the whole origin at its last good version, and not only one object.
+	// HoldsOrigin is set if the problem rejects the whole content of the origin, and not only one object.
 	HoldsOrigin bool
 }
 

@@ -91,7 +91,7 @@ func (d *delivery) isRejected(origin string) bool {
 	return slices.ContainsFunc(d.set.Problems, func(p objects.Problem) bool { return p.Origin == origin && p.KeptLastGood })
 }
 
-// omitsInvalid reports whether the source has left out invalid objects of an origin.
+// omitsInvalid reports whether the source has left out a workload of an origin, because all workloads together exceed its limit.
 func (d *delivery) omitsInvalid(origin string) bool {
 	return slices.ContainsFunc(d.set.Problems, func(p objects.Problem) bool {
 		return p.Origin == origin && !p.IsInformational() && p.Reason != objects.ReasonDuplicate

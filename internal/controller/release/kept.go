@@ -13,7 +13,8 @@ import (
 type Amendment struct {
 	// Kept has the objects that stay in force although the manifest no longer has them, sorted.
 	Kept []objects.Ref `json:"kept,omitempty"`
-	// PartlyInstalled means that the first install has left out invalid objects, so that its correction may add install hooks.
+	// PartlyInstalled means that the first install has left out objects, so that its correction may add install hooks. Up to
+	// nodelet 0.5.0, any invalid object of a new file was left out.
 	PartlyInstalled bool `json:"partlyInstalled,omitempty"`
 	// IsRestoring means that the first install repeats an install from a backup, whose data depends on the restored hooks.
 	IsRestoring bool `json:"isRestoring,omitempty"`

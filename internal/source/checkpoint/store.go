@@ -218,7 +218,6 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 		before := s.localSets[set.Source]
 		s.localSets[set.Source], c.Storage = set, !known
 		c.classify(&before, &set)
-		s.saveOmissions(&before, &set)
 		if !known || len(s.retired) > 0 || removesRetainable(removed, added) {
 			declared := s.declaredLocally()
 			c.Objects = s.retire(set.Source, declared, needed())
