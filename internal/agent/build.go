@@ -150,7 +150,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	lastGood := checkpoints.LastGood(a.storedPods)
 	unowned := loadUnowned(a.store, lastGood)
 	if overrides.sources == nil {
-		overrides.sources = newSources(a.cfg, lastGood)
+		overrides.sources = a.newSources(lastGood)
 		if s, joins := a.membership.Source(); joins {
 			overrides.sources = append(overrides.sources, podSource{Source: s, run: a.membership.RunSource})
 		}

@@ -309,7 +309,7 @@ func readManifests(t *testing.T, dir, state string) objects.Set {
 	lastGood := stored.LastGood(instances)
 	require.NoError(t, db.Close())
 
-	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], CheckReferences: references.Broken}
+	files := &source.File{Path: dir, LastGood: lastGood[objects.FileSource], CheckReferences: references.Checker{}.Broken}
 	ctx, cancel := context.WithCancel(t.Context())
 	sets, done := make(chan objects.Set), make(chan error)
 	go func() { done <- files.Run(ctx, sets) }()

@@ -4,9 +4,12 @@ import (
 	"context"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
@@ -14,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 )
 
 // podSource is one source of pods.
@@ -25,12 +29,13 @@ type podSource struct {
 }
 
 // newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
-func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object) []podSource {
+func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []podSource {
+	c, check := a.cfg, references.Checker{Directories: a.claimDirectories}
 	var list []podSource
 	if c.StaticPodPath != "" {
 		f := &source.File{
 			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
-			CheckReferences: references.Broken,
+			CheckReferences: check.Broken,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -40,7 +45,7 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
-			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: references.Broken,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: check.Broken,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,
@@ -48,6 +53,13 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 		})
 	}
 	return list
+}
+
+// claimDirectories is [references.Checker.Directories]. It runs on the goroutine of a source.
+func (a *Agent) claimDirectories(all []objects.Object) claims.Directories {
+	r := a.components
+	self := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.NodeInfo.Name, Labels: podManagerConfig(r.Current.Load(), r.NodeInfo).Labels}}
+	return r.Volumes.Claims.PredictDirectories(checkpoint.StorageAmong(all), self)
 }
 
 // sourceTimeout is how long a new agent waits for its sources, which may have newer manifests than the state file.

@@ -80,21 +80,28 @@ func (s *lastGoodStore) brokenBy(names []string) []objects.BrokenReference {
 			changesObject = changesObject || s.origin(name).items[i].value != it.value && (len(s.definedIn[i]) > 0 || s.lastGood(i) != nil)
 		}
 	}
-	if s.checkReferences == nil || !changesObject {
+	if s.checkReferences == nil {
 		return nil
 	}
-	return s.brokenAmong(names, s.scopeOf(edited, changes))
+	dropped := s.droppedClaims(names)
+	switch {
+	case len(dropped) > 0: // whether a claim gets a volume depends on all volumes, claims and StatefulSets
+		return s.brokenAmong(names, s.usedItems(sets.KeySet(s.definedIn)), dropped)
+	case changesObject:
+		return s.brokenAmong(names, s.scopeOf(edited, changes), nil)
+	}
+	return nil
 }
 
-// brokenAmong checks the pending edits of some origins against some objects in force.
-func (s *lastGoodStore) brokenAmong(names []string, scope []item) []objects.BrokenReference {
+// brokenAmong checks the pending edits of some origins against some objects in force. dropped are the claims that the edits remove.
+func (s *lastGoodStore) brokenAmong(names []string, scope []item, dropped sets.Set[id]) []objects.BrokenReference {
 	var before, after []objects.Object
 	for _, name := range names {
 		after = append(after, valuesOf(slices.Collect(maps.Values(s.pendingEdits[name].items)))...)
 	}
 	for _, it := range scope {
 		if o, ok := it.value.(objects.Object); ok {
-			if before = append(before, o); !slices.Contains(names, s.usedOrigin(it.id)) {
+			if before = append(before, o); !slices.Contains(names, s.usedOrigin(it.id)) && !dropped.Has(it.id) {
 				after = append(after, o)
 			}
 		}
@@ -102,6 +109,9 @@ func (s *lastGoodStore) brokenAmong(names []string, scope []item) []objects.Brok
 	for _, items := range s.departed { // they stay in force until the next set, and may be in a renamed file
 		before = append(before, valuesOf(items)...)
 	}
+	before = slices.DeleteFunc(before, func(o objects.Object) bool { // a claim that moves to another file must not seem removed
+		return apis.KindOf(o) == objects.Claim && !dropped.Has(id(objects.RefOf(o)))
+	})
 	slices.SortStableFunc(before, objects.Compare) // for stable messages
 	slices.SortStableFunc(after, objects.Compare)
 	broken := slices.DeleteFunc(s.checkReferences(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })

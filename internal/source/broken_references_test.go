@@ -35,7 +35,7 @@ func ends(s objects.Set) string {
 }
 
 func checkingStore(h *lastGoodStore) *lastGoodStore {
-	h.checkReferences = references.Broken
+	h.checkReferences = references.Checker{}.Broken
 	return h
 }
 
@@ -96,7 +96,7 @@ func TestEditOfAWorkloadIsNotCheckedAgainstUnrelatedOnes(t *testing.T) {
 		for _, o := range after {
 			read = append(read, objects.RefOf(o).String())
 		}
-		return references.Broken(before, after)
+		return references.Checker{}.Broken(before, after)
 	}
 	loadManifest(h, "/a", labelled("a", "a", "j"))
 	require.ElementsMatch(t, []string{"deployment/a", "service/web"}, read)
@@ -123,7 +123,7 @@ func TestRejectedEditsAreNotCheckedAgainstUnrelatedFiles(t *testing.T) {
 	h, read := newLastGoodStore(objects.FileSource, nil), 0
 	h.checkReferences = func(before, after []objects.Object) []objects.BrokenReference {
 		read += len(after)
-		return references.Broken(before, after)
+		return references.Checker{}.Broken(before, after)
 	}
 	loadManifest(h, "/other", withKey("other", "password", "i"))
 	deliverKeys(h, files, "password")

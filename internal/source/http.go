@@ -153,6 +153,7 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 			f.accepted = body
 		}
 	} else {
+		f.lastGood.retryClaimEdits()
 		return f.lastGood.buildSet(), true
 	}
 	// If the first response is unusable and nothing is stored, the desired state is still unknown.

@@ -60,6 +60,8 @@ func (s *lastGoodStore) mayRepair(changes []item, edit *origin, b objects.Broken
 		switch {
 		case it.id == from, it.id == to, affectsAllPods(it):
 			return true
+		case to.Kind == objects.Claim:
+			return it.Kind == objects.Claim || it.Kind == apis.KindPersistentVolume
 		case from.Kind == apis.KindIngress:
 			return it.Kind == apis.KindService
 		case from.Kind == apis.KindService:
@@ -70,7 +72,7 @@ func (s *lastGoodStore) mayRepair(changes []item, edit *origin, b objects.Broken
 }
 
 // scopeOf returns the objects in force that the check of some changes needs. edited are all objects of the edits.
-func (s *lastGoodStore) scopeOf(edited sets.Set[id], changes []item) (scope []item) {
+func (s *lastGoodStore) scopeOf(edited sets.Set[id], changes []item) []item {
 	ids, needsAll := edited.Clone(), slices.ContainsFunc(changes, affectsAllPods)
 	add := func(topic id, keep func(item) bool) {
 		for i := range s.byTopic[topic] {
@@ -110,6 +112,11 @@ func (s *lastGoodStore) scopeOf(edited sets.Set[id], changes []item) (scope []it
 	if needsAll {
 		ids = sets.KeySet(s.definedIn)
 	}
+	return s.usedItems(ids)
+}
+
+// usedItems returns the definitions in force of some objects.
+func (s *lastGoodStore) usedItems(ids sets.Set[id]) (scope []item) {
 	for i := range ids {
 		if len(s.definedIn[i]) > 0 {
 			scope = append(scope, s.origins[s.usedOrigin(i)].items[i])

@@ -55,7 +55,7 @@ func allObjects(s *lastGoodStore, edited string) (all []objects.Object) {
 func TestScopeDoesNotChangeTheResult(t *testing.T) {
 	needs.Long(t)
 	errorsOf := func(before, after []objects.Object) []objects.BrokenReference {
-		return slices.DeleteFunc(references.Broken(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })
+		return slices.DeleteFunc(references.Checker{}.Broken(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })
 	}
 	rejections := 0
 	for seed := range uint64(40) {

@@ -99,6 +99,7 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		return true, err
 	}
 	settled = s.read(l, maps.Keys(s.files), now)
+	s.lastGood.retryClaimEdits()
 	s.relist, s.notes = l.missing, append(SubdirectoryNotes(s.path), s.lastGood.exposedSecrets()...)
 	return settled, nil
 }

@@ -10,18 +10,26 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 // AllowAnnotation allows an edit to break a reference. It must have the value "true" on the referring object or on the referenced
-// object.
+// object. For a replaced claim, the new claim counts as the referenced object.
 const AllowAnnotation = "nodelet.dev/allow-broken-references"
 
+// Checker has the facts about the machine that the manifests do not show.
+type Checker struct {
+	// Directories returns the directories that the claims among some objects would use. It is called only for an edit that replaces a
+	// claim.
+	Directories func(all []objects.Object) claims.Directories
+}
+
 // Broken returns the references that resolve before an edit and no longer resolve after the edit, although both the referring and
-// the referenced object are still declared. It also returns a warning for a removed Service that an Ingress still names, and for
-// a removed ConfigMap or Secret that a pod still requires. If several objects have the same kind, namespace and name, only the first
-// object counts.
-func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
+// the referenced object are still declared, and the claims that the edit replaces with an empty volume. It also returns a warning
+// for a removed Service that an Ingress still names, and for a removed ConfigMap or Secret that a pod still requires. If several
+// objects have the same kind, namespace and name, only the first object counts.
+func (c Checker) Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 	e := newEdit(before, after)
 	for _, ref := range e.after.refs {
 		var found []objects.BrokenReference
@@ -47,18 +55,18 @@ func Broken(before, after []objects.Object) (broken []objects.BrokenReference) {
 			}
 		}
 	}
-	return slices.Compact(broken)
+	return append(slices.Compact(broken), c.checkClaims(e, before, after)...)
 }
 
 // edit has the objects before and after a change. The objects that the change removes are left out of before as well, so removing
-// an object never counts as breaking a reference.
+// an object does not by itself count as breaking a reference.
 type edit struct {
 	before, after *manifests
 	// changedOwners are the workloads and Pods that existed before the edit, and whose pods the edit may have changed.
 	changedOwners []objects.Ref
 	removed       map[objects.Ref]bool
-	// removesValues means that the edit removes a ConfigMap or a Secret.
-	removesValues bool
+	// removesValues means that the edit removes a ConfigMap or a Secret, and removesClaims that it removes a claim.
+	removesValues, removesClaims bool
 }
 
 func newEdit(before, after []objects.Object) edit {
@@ -68,6 +76,7 @@ func newEdit(before, after []objects.Object) edit {
 		e.removed[ref] = e.after.byRef[ref] == nil
 		hasValues := ref.Kind == objects.Secret || ref.Kind == objects.ConfigMap
 		e.removesValues = e.removesValues || (e.removed[ref] && hasValues)
+		e.removesClaims = e.removesClaims || (e.removed[ref] && ref.Kind == objects.Claim)
 	}
 	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))
@@ -82,6 +91,8 @@ func newEdit(before, after []objects.Object) edit {
 // pointer. The result is only used to skip checks, so a false positive is harmless.
 func (e edit) changes(ref objects.Ref) bool { return e.before.byRef[ref] != e.after.byRef[ref] }
 
-func (e edit) allows(ref objects.Ref) bool {
-	return !e.removed[ref] && e.after.byRef[ref].GetAnnotations()[AllowAnnotation] == "true"
+func (e edit) allows(ref objects.Ref) bool { return isAllowed(e.after.byRef[ref]) }
+
+func isAllowed(o objects.Object) bool {
+	return o != nil && o.GetAnnotations()[AllowAnnotation] == "true"
 }

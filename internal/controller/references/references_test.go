@@ -53,7 +53,7 @@ func broken(t *testing.T, before, after string) (messages, warnings []string) {
 		require.Empty(t, m.Errors())
 		return append(m.Objects, m.StoredOnly...)
 	}
-	for _, b := range Broken(parse(before), parse(after)) {
+	for _, b := range (Checker{Directories: directories}).Broken(parse(before), parse(after)) {
 		if b.IsWarning {
 			warnings = append(warnings, b.Message)
 			continue

@@ -44,6 +44,15 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 	return out
 }
 
+// StorageAmong returns the claims and volumes of a list of objects.
+func StorageAmong(all []objects.Object) claims.Manifests {
+	set := objects.Set{Objects: all}
+	for _, o := range objects.OfType[*appsv1.StatefulSet](all) {
+		set.Workloads = append(set.Workloads, o)
+	}
+	return StorageOf(set)
+}
+
 // templateClaims returns the claims of the current replicas of StatefulSets.
 func templateClaims(workloads []apps.Object) (out []*corev1.PersistentVolumeClaim) {
 	for _, o := range workloads {

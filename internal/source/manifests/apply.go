@@ -119,10 +119,15 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 		return err
 	}
 	var errs []error
+	var replacedClaims error
 	for _, broken := range a.CheckReferences(append(before, storedOnlyOf(a.dir.files)...), append(after, storedOnlyOf(kept)...)) {
 		switch {
 		case broken.IsWarning:
 			plan.Warnings = append(plan.Warnings, broken.Message)
+		case broken.To.Kind == objects.Claim && a.Undo: // no other file could allow it
+			return fmt.Errorf("%s; to change the earlier manifest, apply an edited copy of it", broken.Message)
+		case broken.To.Kind == objects.Claim:
+			replacedClaims = errors.Join(replacedClaims, errors.New(broken.Message))
 		case a.Undo: // it takes only one application
 			plan.Warnings = append(plan.Warnings, "the agent applies this undo only when another file repairs or allows this: "+broken.Message)
 		default:
@@ -132,7 +137,7 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 	if len(errs) > 0 {
 		errs = append(errs, errors.New("if the other object changes too, apply both in one command; for two applications, omit --name"))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, replacedClaims)...)
 }
 
 // prune records the objects of the replaced files that no kept manifest has.

@@ -1,7 +1,6 @@
 package applycheck
 
 import (
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,12 +14,19 @@ import (
 
 // predictBindings returns the storage that the agent would give to each claim of the manifests.
 func (c *Checker) predictBindings(all []objects.Object) map[types.NamespacedName]claims.Binding {
+	dirs, self := c.machine()
+	return volumes.PredictBindings(dirs, checkpoint.StorageAmong(all), self)
+}
+
+// predictDirectories is [references.Checker.Directories].
+func (c *Checker) predictDirectories(all []objects.Object) claims.Directories {
+	dirs, self := c.machine()
+	return volumes.PredictDirectories(dirs, checkpoint.StorageAmong(all), self)
+}
+
+// machine returns the directories and the Node on which the agent's bindings depend.
+func (c *Checker) machine() (volumes.Options, *corev1.Node) {
 	info, _ := node.ReadInfo(c.config.NodeName) // only the name is needed, and an error leaves it set
-	set := objects.Set{Objects: all}
-	for _, o := range objects.OfType[*appsv1.StatefulSet](all) {
-		set.Workloads = append(set.Workloads, o)
-	}
 	self := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: info.Name, Labels: node.Labels(c.config.NodeLabels, info.Name)}}
-	dirs := volumes.Options{Root: c.config.RootDirectory, ClaimsDir: c.config.ClaimsDirectory}
-	return volumes.PredictBindings(dirs, checkpoint.StorageOf(set), self)
+	return volumes.Options{Root: c.config.RootDirectory, ClaimsDir: c.config.ClaimsDirectory}, self
 }

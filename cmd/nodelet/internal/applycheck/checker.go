@@ -67,7 +67,7 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 	plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
 		IsReleaseFailing: c.rollouts.isReleaseFailing, Releases: c.Releases(), InstallOf: c.histories.installOf,
-		CheckReferences: references.Broken,
+		CheckReferences: references.Checker{Directories: c.predictDirectories}.Broken,
 		Secrets: manifests.SecretOptions{
 			MayChange: o.ChangeSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
 		},

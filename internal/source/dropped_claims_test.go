@@ -1,0 +1,120 @@
+package source
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/references"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+)
+
+func claim(name string) string { return document("v1", "PersistentVolumeClaim", name, claimSpec) }
+
+// mounting returns a Deployment that mounts a claim.
+func mounting(claim string) string {
+	return strings.Replace(deployment("db", 1, "i, volumeMounts: [{name: d, mountPath: /data}]"),
+		"containers:", "volumes: [{name: d, persistentVolumeClaim: {claimName: "+claim+"}}], containers:", 1)
+}
+
+func mountedClaim(s objects.Set) string {
+	return apis.TemplateOf(s.Workloads[0]).Spec.Volumes[0].PersistentVolumeClaim.ClaimName
+}
+
+// withClaimsIn lets a store check references on a machine whose claims are in dir.
+func withClaimsIn(dir string, h *lastGoodStore) *lastGoodStore {
+	h.checkReferences = references.Checker{Directories: func(all []objects.Object) claims.Directories {
+		return volumes.PredictDirectories(volumes.Options{ClaimsDir: dir}, checkpoint.StorageAmong(all), &corev1.Node{})
+	}}.Broken
+	return h
+}
+
+func fillClaim(t *testing.T, dir, name string) {
+	t.Helper()
+	require.NoError(t, os.MkdirAll(filepath.Join(dir, "default", name, "rows"), 0o700))
+}
+
+func TestRenamedClaimIsHeldBack(t *testing.T) {
+	renamed := claim("new") + mounting("new")
+	volume := document("v1", "PersistentVolume", "disk", volumeSpec+"hostPath: {path: /srv}, claimRef: {namespace: default, name: new}")
+	for name, repair := range map[string]func(h *lastGoodStore, dir string){
+		"until it has files":           func(h *lastGoodStore, dir string) { fillClaim(t, dir, "new"); h.retryClaimEdits() },
+		"until it has a volume":        func(h *lastGoodStore, _ string) { loadManifest(h, "/volume", volume) },
+		"until a file keeps the claim": func(h *lastGoodStore, _ string) { loadManifest(h, "/claim", claim("old")) },
+		"until the annotation is added": func(h *lastGoodStore, _ string) {
+			loadManifest(h, "/m", strings.Replace(renamed, "{name: db}", "{name: db, annotations: {"+references.AllowAnnotation+": 'true'}}", 1))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			h := withClaimsIn(dir, newLastGoodStore(objects.FileSource, nil))
+			loadManifest(h, "/m", claim("old")+mounting("old"))
+			set := loadManifest(h, "/m", renamed)
+			require.Equal(t, "!BrokenReference(kept)", summary(set))
+
+			h = withClaimsIn(dir, storeAfterRestart(t, set))
+			loadManifest(h, "/m", renamed)
+			h.retryClaimEdits()
+			require.Equal(t, "old", mountedClaim(h.buildSet()))
+
+			repair(h, dir)
+			set = h.buildSet()
+			require.Equal(t, "new", mountedClaim(set))
+			require.Empty(t, set.Problems)
+		})
+	}
+}
+
+func TestRenamedClaimIsHeldBackInAnyArrangementOfFiles(t *testing.T) {
+	renamed := claim("new") + mounting("new")
+	write := func(h *lastGoodStore, name, text string) {
+		h.replace(name, parse(objects.FileSource, name, []byte(text)))
+	}
+	for name, edit := range map[string]func(h *lastGoodStore){
+		"new file first":            func(h *lastGoodStore) { loadManifest(h, "/renamed", renamed); h.forget("/m") },
+		"old file first":            func(h *lastGoodStore) { h.forget("/m"); write(h, "/renamed", renamed) },
+		"new claim in another file": func(h *lastGoodStore) { loadManifest(h, "/claim", claim("new")); write(h, "/m", mounting("new")) },
+		"other kind of workload": func(h *lastGoodStore) {
+			write(h, "/m", strings.NewReplacer("Deployment", "StatefulSet").Replace(renamed))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := withClaimsIn(t.TempDir(), newLastGoodStore(objects.FileSource, nil))
+			loadManifest(h, "/m", claim("old")+mounting("old"))
+			edit(h)
+			h.buildSet()
+			h.retryClaimEdits()
+			set := h.buildSet()
+			require.Equal(t, "old", mountedClaim(set))
+			require.Contains(t, names(set.Objects), "old")
+			require.Equal(t, "!BrokenReference(kept)", summary(set))
+		})
+	}
+}
+
+func TestHTTPAcceptsARenamedClaimWhenItHasFiles(t *testing.T) {
+	dir, handler := t.TempDir(), &fakeHandler{status: http.StatusOK, body: claim("old") + mounting("old")}
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), lastGood: withClaimsIn(dir, newLastGoodStore(HTTPName, nil))}
+	poll := func() string {
+		set, _ := f.poll(t.Context(), true)
+		return mountedClaim(set)
+	}
+	require.Equal(t, "old", poll())
+	handler.set(http.StatusOK, claim("new")+mounting("new"))
+	require.Equal(t, "old", poll())
+	require.Equal(t, "old", poll())
+	fillClaim(t, dir, "new")
+	require.Equal(t, "new", poll())
+}
