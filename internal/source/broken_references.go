@@ -11,7 +11,8 @@ import (
 )
 
 // An edit that breaks a working reference is rejected like an invalid one. Unlike that, it can become valid through another
-// file, so it is kept and judged again after each change that may repair the reference; see reference_scope.go.
+// file, so it is kept and judged again after each change that may repair the reference; see reference_scope.go and
+// dropped_claims.go.
 
 // ReferenceCheck returns the references that a change of the objects breaks.
 type ReferenceCheck func(before, after []objects.Object) []objects.BrokenReference

@@ -172,7 +172,10 @@ func (d *database) loseManifests() {
 			d.requireAllRows("truncated")
 			require.NoError(d.t, os.Rename(file, filepath.Join(d.dir, "db.yaml")))
 		}},
-		{"renamed", func() { d.apply("db", strings.ReplaceAll(postgresApp, "data-db-0", "renamed")) }},
+		{"renamed", func() {
+			const allowed = `{name: renamed, annotations: {nodelet.dev/allow-broken-references: "true"}}`
+			d.apply("db", strings.NewReplacer("{name: data-db-0}", allowed, "data-db-0", "renamed").Replace(postgresApp))
+		}},
 		{"deleted", func() {
 			out := d.output("delete", "-f", file, "--config", d.config(), "--static-pod-path", d.manifests)
 			require.Contains(d.t, out, "kept the data of claim default/data-db-0 in "+d.claims)

@@ -125,7 +125,8 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 		case broken.IsWarning:
 			plan.Warnings = append(plan.Warnings, broken.Message)
 		case broken.To.Kind == objects.Claim && a.Undo: // no other file could allow it
-			return fmt.Errorf("%s; to change the earlier manifest, apply an edited copy of it", broken.Message)
+			return fmt.Errorf("%s; to annotate the earlier manifest, apply an edited copy of it from %s.*",
+				broken.Message, filepath.Join(a.dir.path, "."+filepath.Base(a.dir.appPath(a.App))))
 		case broken.To.Kind == objects.Claim:
 			replacedClaims = errors.Join(replacedClaims, errors.New(broken.Message))
 		case a.Undo: // it takes only one application
