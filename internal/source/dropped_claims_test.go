@@ -102,6 +102,13 @@ func TestRenamedClaimIsHeldBackInAnyArrangementOfFiles(t *testing.T) {
 	}
 }
 
+func TestClaimThatMovesToAnotherFileIsNotRemoved(t *testing.T) {
+	h := withClaimsIn(t.TempDir(), newLastGoodStore(objects.FileSource, nil))
+	loadManifest(h, "/m", claim("old")+claim("unused")+mounting("old"))
+	loadManifest(h, "/claim", claim("old"))
+	require.Equal(t, "new", mountedClaim(loadManifest(h, "/m", claim("new")+mounting("new"))))
+}
+
 func TestHTTPAcceptsARenamedClaimWhenItHasFiles(t *testing.T) {
 	dir, handler := t.TempDir(), &fakeHandler{status: http.StatusOK, body: claim("old") + mounting("old")}
 	server := httptest.NewServer(handler)

@@ -36,7 +36,7 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 }
 
 func TestValidSecretOfARejectedFileReturnsAlone(t *testing.T) {
-	const shared = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}}\n---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n"
+	const shared = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}}\n---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: shop}}\n"
 	h := newLastGoodStore(objects.FileSource, nil)
 	loadManifest(h, "f", pods("a=1")+shared)
 	deliver(h, nil, 0)

@@ -135,7 +135,7 @@ func (r replacement) message(oldDir, nextDir claims.Directory) string {
 		next = "the empty claim " + r.next.claim.Name
 	}
 	if nextDir.IsEmpty && oldDir.Path != "" { // not cp: a delivered file is accepted as soon as the directory has one file
-		remedy = fmt.Sprintf("keep the old claim, or stop the pods and run mv -T %s %s",
+		remedy = fmt.Sprintf("keep the old claim, or stop the pods until the edit is accepted and run mv -T %s %s",
 			printable.ShellWord(oldDir.Path), printable.ShellWord(nextDir.Path))
 	}
 	return fmt.Sprintf("%s would start without the data of the removed claim %s, because the mountPath %s of container %s gets %s "+

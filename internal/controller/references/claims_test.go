@@ -53,7 +53,7 @@ func TestClaimThatIsReplacedByAnEmptyVolume(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for after, want := range map[string]string{
 				withEmptyDir(before):          `gets an emptyDir (volume "d"); keep the claim; to start empty`,
-				edited(before, "full", "new"): `gets the empty claim new (volume "d"); keep the old claim, or stop the pods and run mv -T /claims/full /claims/new;`,
+				edited(before, "full", "new"): `gets the empty claim new (volume "d"); keep the old claim, or stop the pods until the edit is accepted and run mv -T /claims/full /claims/new;`,
 			} {
 				messages, _ := broken(t, before, after)
 				require.Len(t, messages, 1)
@@ -98,6 +98,7 @@ func TestWhichEditsReplaceAClaim(t *testing.T) {
 		"other container's mount": {two, edited(withEmptyDir(two), mount, ""), 0},
 		"new container's mount":   {db, edited(db, "full", "also-full", "/data}]}", "/data}]}, {name: side, image: a, volumeMounts: [{name: tmp, mountPath: /data}]}"), 0},
 		"another workload":        {db, edited(renamed, "{name: db}", "{name: blog}"), 0},
+		"namesake of the owner":   {db, edited(db, "full", "also-full") + withEmptyDir(withClaim("batch/v1", "Job", dataJob)), 0},
 		"merged claims":           {both, edited(both, oldClaim, "", "claimName: full", "claimName: other"), 0},
 		"emptyDir gets a claim":   {withEmptyDir(db), renamed, 0},
 		"annotated workload":      {db, withEmptyDir(annotated), 0},
