@@ -82,7 +82,7 @@ func ignoredReadOnlyOption(v *corev1.PersistentVolume) []Hazard {
 		return nil
 	}
 	return []Hazard{newHazard(v, path, "ro", "ro is not applied to a directory of the machine, so pods can change its files; "+
-		"remove the option, and set readOnly: true where the pods mount the claim")}
+		"remove the option, and mount the file system read-only on the machine, or set readOnly: true where the pods mount the claim")}
 }
 
 // sharedSinglePodClaims finds the ReadWriteOncePod claims that several pods may use. owner declares the claims at path.
@@ -116,9 +116,8 @@ func optionsInMountPaths(o objects.Object) (hazards []Hazard) {
 	check := func(list *field.Path, i int, c *corev1.Container) {
 		for j, m := range c.VolumeMounts {
 			if at := podmanOptions.FindStringIndex(m.MountPath); at != nil {
-				hazards = append(hazards, newHazard(o, list.Index(i).Child("volumeMounts").Index(j).Child("mountPath"), m.MountPath, fmt.Sprintf(
-					"%.200q is the name of a directory, so the files in %.200s do not reach the volume, and are lost when the container restarts; "+
-						"remove %.200q", m.MountPath, m.MountPath[:at[0]], m.MountPath[at[0]:])))
+				path := list.Index(i).Child("volumeMounts").Index(j).Child("mountPath")
+				hazards = append(hazards, newHazard(o, path, m.MountPath, describeOptions(m.MountPath[:at[0]], m.MountPath[at[0]:])))
 			}
 		}
 	}
@@ -139,4 +138,13 @@ func optionsInMountPaths(o objects.Object) (hazards []Hazard) {
 		}
 	}
 	return hazards
+}
+
+func describeOptions(dir, options string) string {
+	text := fmt.Sprintf("%.200q is the name of a directory, so the files in %.200s do not reach the volume, and are lost when the container "+
+		"restarts; if the container runs, copy them out first; remove %.200q", dir+options, dir, options)
+	if strings.Contains(strings.ReplaceAll(options, ",", ":")+":", ":ro:") {
+		text += ", and set readOnly: true"
+	}
+	return text
 }

@@ -61,7 +61,7 @@ func TestHazardsAreProblemsOfObjectsInForce(t *testing.T) {
 		"other option":  {claim, volume("v", "local: {path: /d}, mountOptions: [errors=remount-ro]"), ""},
 
 		"option":         {claim, mounting("/data:Z"), `spec.containers[0].volumeMounts[0].mountPath: "/data:Z" is the name of a directory`},
-		"options":        {claim, mounting("/a:b:ro,z"), `files in /a:b do not reach the volume, and are lost when the container restarts; remove ":ro,z"`},
+		"options":        {claim, mounting("/a:b:ro,z"), `copy them out first; remove ":ro,z", and set readOnly: true`},
 		"device address": {claim, mounting("/sys/bus/pci/devices/0000:00:1f.0"), ""},
 		"option within":  {claim, mounting("/a:ro/b"), ""},
 		"init container": {claim, replicated("DaemonSet", "d", "", mounts("initContainers", "/a:U")+", "), "spec.template.spec.initContainers[0]"},

@@ -53,6 +53,8 @@ type applier struct {
 	inputOf  map[Ref]*Manifest         // maps each object that the agent acts on to the input that defines it
 	versions map[*Manifest][]*Manifest // maps each input to the installed files that it updates
 	replaced []*Manifest
+	// carriedOver are the kept objects, which the user's inputs lack and upgradeInputs adds to them.
+	carriedOver []Ref
 }
 
 // Apply plans the installation of inputs. They replace the files that hold their objects.
@@ -73,7 +75,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 			a.replaced = append(a.replaced, f)
 		} else if broken := f.Errors(); len(broken) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf(
-				"%s is left untouched, and its last good objects take precedence until it is corrected or removed: %s", f.name, broken[0].Message))
+				"%s is left untouched, and any last good objects of it take precedence until it is corrected or removed: %s", f.name, broken[0].Message))
 		}
 	}
 	if err := a.compare(plan); err != nil {
@@ -118,6 +120,8 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 	if err := source.CheckData(before, after); err != nil || a.CheckReferences == nil {
 		return err
 	}
+	// A claim that the release drops counts as removed even if its policy keeps it, as it does in a delivered file.
+	after = filter(after, func(o objects.Object) bool { return apis.KindOf(o) != objects.Claim || !slices.Contains(a.carriedOver, refOf(o)) })
 	var errs []error
 	var replacedClaims error
 	for _, broken := range a.CheckReferences(append(before, storedOnlyOf(a.dir.files)...), append(after, storedOnlyOf(kept)...)) {

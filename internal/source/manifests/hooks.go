@@ -26,6 +26,9 @@ func (a *applier) upgradeInputs(plan *Plan) error {
 			return err
 		}
 		a.inputs[i] = upgraded
+		for j := range result.Kept {
+			a.carriedOver = append(a.carriedOver, refOfDocument(&result.Kept[j]))
+		}
 		if len(result.Kept) > 0 {
 			plan.Notes = append(plan.Notes, fmt.Sprintf(
 				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object",

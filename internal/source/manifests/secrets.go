@@ -80,34 +80,41 @@ func (m *Manifest) versionsOf(ref Ref) []apis.RawDocument {
 	return filter(m.documents, func(d apis.RawDocument) bool { return refOfDocument(&d) == ref && !isHookCopy(&d, m.byRef[ref]) })
 }
 
-// regeneratedKeys returns the keys of a chart's Secret that get another value of the same length, unless the user permits that. A chart
-// that is rendered without the API generates its passwords again, each with its fixed length, but its data needs the old passwords.
+// regeneratedKeys returns the changed keys of a chart's Secret, if one of them keeps its length. It omits those that the user permits.
+// A chart that is rendered without the API generates its passwords again, each with its fixed length, but its data needs the old
+// passwords. The other keys are included because the length of a generated private key varies from one run to the next.
 func (a *applier) regeneratedKeys(in *Manifest, next *corev1.Secret) (keys []SecretKey) {
 	isFromHelm := slices.ContainsFunc(in.versionsOf(refOf(next)), func(d apis.RawDocument) bool { return d.IsFromHelm() })
 	if a.Undo || !isFromHelm {
 		return nil
 	}
-	before, after := a.valuesAtRisk(in, next), secretValues(next)
+	before, after := a.valuesAtRisk(next), secretValues(next)
+	isRegenerated := false
 	for _, name := range slices.Sorted(maps.Keys(after)) {
-		var isKept, keepsLength bool
+		var hadValue, isKept, keepsLength bool
 		for _, old := range before {
-			isKept, keepsLength = isKept || old[name] == after[name], keepsLength || len(old[name]) == len(after[name])
+			hadValue, isKept = hadValue || old[name] != "", isKept || old[name] == after[name]
+			keepsLength = keepsLength || len(old[name]) == len(after[name])
 		}
-		if key := (SecretKey{next.Name, name}); keepsLength && !isKept && !slices.Contains(a.Secrets.MayChange, key) {
-			keys = append(keys, key)
+		if key := (SecretKey{next.Name, name}); hadValue && !isKept && !slices.Contains(a.Secrets.MayChange, key) {
+			keys, isRegenerated = append(keys, key), isRegenerated || keepsLength
 		}
+	}
+	if !isRegenerated {
+		return nil
 	}
 	return keys
 }
 
-// valuesAtRisk returns the versions of a Secret's values that next replaces, and that the data of a claim may need.
-func (a *applier) valuesAtRisk(in *Manifest, next *corev1.Secret) (versions []map[string]string) {
-	ref := refOf(next)
+// valuesAtRisk returns the versions of a Secret's values that next replaces, and that the data of a claim may need. The claims of all
+// inputs count, because helm template --output-dir writes one file for each template.
+func (a *applier) valuesAtRisk(next *corev1.Secret) (versions []map[string]string) {
+	ref, hasClaims := refOf(next), objects.HasClaims(objectsOf(a.inputs))
 	if i := slices.IndexFunc(a.dir.files, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) }); i >= 0 {
 		f := a.dir.files[i]
 		// An install hook changes only while nothing depends on it. The claims of f count, because their data outlives them.
 		isCorrection := f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next)
-		if isCorrection || !objects.HasClaims(in.Objects) && !objects.HasClaims(f.Objects) {
+		if isCorrection || !hasClaims && !objects.HasClaims(f.Objects) {
 			return nil
 		}
 		for _, d := range f.versionsOf(ref) {
@@ -116,7 +123,7 @@ func (a *applier) valuesAtRisk(in *Manifest, next *corev1.Secret) (versions []ma
 		return versions
 	}
 	for _, old := range a.Secrets.Survivors {
-		if refOf(old) == ref && !objects.ReinstallKeeps(old, next) && objects.HasClaims(in.Objects) {
+		if refOf(old) == ref && !objects.ReinstallKeeps(old, next) && hasClaims {
 			versions = append(versions, secretValues(old))
 		}
 	}

@@ -110,6 +110,25 @@ func TestRegeneratedSecretIsRefused(t *testing.T) {
 	}
 }
 
+func TestRegeneratedSecretIsRefusedBesideAFileWithClaims(t *testing.T) {
+	load := func(name, text string) *Manifest {
+		m, err := Load(name, []byte(text), "")
+		require.NoError(t, err)
+		return m
+	}
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "secret.yaml"), []byte(rendered("", "hunter1")), 0o600))
+	_, err := open(t, dir).Apply([]*Manifest{load("secret.yaml", rendered("", "hunter2")), load("claim.yaml", dataClaim)}, ApplyOptions{})
+	require.ErrorContains(t, err, "--change-secret db/password")
+}
+
+func TestRefusalNamesEveryChangedKeyOfItsSecret(t *testing.T) {
+	c := regenerated(rendered, "", dataClaim)
+	c.next = strings.Replace(c.next, "user: app", "user: admin, added: x", 1)
+	_, err := c.plan(t, "shop")
+	require.ErrorContains(t, err, "--change-secret db/password,db/user\n")
+}
+
 func TestOtherSecretChangesAreNotRefused(t *testing.T) {
 	old, next := rendered("", "hunter1")+dataClaim, rendered("", "hunter2")+dataClaim
 	install, upgrade := asHook("pre-install"), asHook("pre-upgrade")

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -63,6 +65,9 @@ func printRetainedData(cmd *cobra.Command, deleted []objects.Object) error {
 	}
 	for i := range list.Items {
 		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o objects.Object) bool { return declaresClaim(o, c) }) {
+			if _, err := os.Stat(c.Path); filepath.IsAbs(c.Path) && errors.Is(err, fs.ErrNotExist) { // moved to a renamed claim
+				continue
+			}
 			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, printable.Line(c.Path))
 		}
 	}
