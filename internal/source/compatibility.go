@@ -76,16 +76,20 @@ func (c compatChecker) update(removed, added []objects.Object) {
 		delete(c.dependents, o)
 	}
 	groups := sync.OnceValue(func() []podGroup { return podGroups(c.all()) })
+	users := sync.OnceValue(func() usersByClaim { return claimUsersOf(groups()) })
 	for _, o := range slices.AppendSeq(slices.Clip(added), maps.Keys(c.dependents)) {
 		delete(c.differences, o)
-		otherPods := func() []podGroup {
+		c.hazards[o] = hazardsOf(o, func() usersByClaim {
 			c.dependents[o] = true
-			return groups()
-		}
-		if c.hazards[o] = hazardsOf(o, otherPods); len(c.hazards[o]) == 0 {
+			return users()
+		})
+		if len(c.hazards[o]) == 0 {
 			delete(c.hazards, o)
 		}
-		difference := c.difference(o, otherPods)
+		difference := c.difference(o, func() []podGroup {
+			c.dependents[o] = true
+			return groups()
+		})
 		reason := apis.ReasonNeedsCluster
 		if stored, ok := o.(*apis.StoredOnlyObject); ok && stored.Unservable != "" {
 			reason, difference = apis.ReasonMalformed, "not served, because "+stored.Unservable

@@ -45,22 +45,22 @@ func (h Hazard) problem() objects.Problem {
 
 // Hazards returns the hazards of objects that are installed together.
 func Hazards(all []objects.Object) (hazards []Hazard) {
-	groups := sync.OnceValue(func() []podGroup { return podGroups(all) })
+	users := sync.OnceValue(func() usersByClaim { return claimUsersOf(podGroups(all)) })
 	for _, o := range all {
-		hazards = append(hazards, hazardsOf(o, groups)...)
+		hazards = append(hazards, hazardsOf(o, users)...)
 	}
 	return hazards
 }
 
-// hazardsOf returns the hazards of one object. It calls groups only if the result depends on other objects' pods.
-func hazardsOf(o objects.Object, groups func() []podGroup) []Hazard {
+// hazardsOf returns the hazards of one object. It calls users only if the result depends on other objects' pods.
+func hazardsOf(o objects.Object, users func() usersByClaim) []Hazard {
 	switch o := o.(type) {
 	case *corev1.PersistentVolume:
 		return ignoredReadOnlyOption(o)
 	case *corev1.PersistentVolumeClaim:
-		return sharedSinglePodClaims(o, field.NewPath("spec", "accessModes"), []*corev1.PersistentVolumeClaim{o}, groups)
+		return sharedSinglePodClaims(o, field.NewPath("spec", "accessModes"), []*corev1.PersistentVolumeClaim{o}, users)
 	case *appsv1.StatefulSet:
-		return append(optionsInMountPaths(o), sharedSinglePodClaims(o, field.NewPath("spec", "volumeClaimTemplates"), apps.Claims(o), groups)...)
+		return append(optionsInMountPaths(o), sharedSinglePodClaims(o, field.NewPath("spec", "volumeClaimTemplates"), apps.Claims(o), users)...)
 	}
 	return optionsInMountPaths(o)
 }
@@ -87,15 +87,14 @@ func ignoredReadOnlyOption(v *corev1.PersistentVolume) []Hazard {
 
 // sharedSinglePodClaims finds the ReadWriteOncePod claims that several pods may use. owner declares the claims at path.
 func sharedSinglePodClaims(
-	owner objects.Object, path *field.Path, claims []*corev1.PersistentVolumeClaim, groups func() []podGroup,
+	owner objects.Object, path *field.Path, claims []*corev1.PersistentVolumeClaim, byClaim func() usersByClaim,
 ) (hazards []Hazard) {
 	const usersListedMax = 5
-	byClaim := sync.OnceValue(func() map[string]claimUsers { return usersByClaim(owner.GetNamespace(), groups()) })
 	for _, claim := range claims {
 		if !slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
 			continue
 		}
-		if users := byClaim()[claim.Name]; users.pods > 1 {
+		if users := byClaim()[pod.KeyOf(claim)]; users.pods > 1 {
 			hazards = append(hazards, newHazard(owner, path, claim.Name, fmt.Sprintf(
 				"ReadWriteOncePod is not enforced, so %d pods of %s could write to the claim %s at the same time; "+
 					"let only one pod use it, or use ReadWriteOnce if they may share it",

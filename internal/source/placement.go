@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -117,17 +118,18 @@ type claimUsers struct {
 	owners []string
 }
 
-// usersByClaim returns the users of the claims of a namespace. A rollout adds no user, because a pod that can write to a claim gets
-// no surge pod.
-func usersByClaim(namespace string, all []podGroup) map[string]claimUsers {
-	byClaim := map[string]claimUsers{}
+type usersByClaim map[types.NamespacedName]claimUsers
+
+// claimUsersOf returns the users of all claims. A rollout adds no user, because a pod that can write to a claim gets no surge pod.
+func claimUsersOf(all []podGroup) usersByClaim {
+	byClaim := usersByClaim{}
 	for _, g := range all {
-		if g.owner.GetNamespace() != namespace || !g.runsBesideOthers() {
+		if !g.runsBesideOthers() {
 			continue
 		}
 		for name, pods := range g.podsByClaim() {
-			users := byClaim[name]
-			byClaim[name] = claimUsers{users.pods + pods, append(users.owners, objects.RefOf(g.owner).String())}
+			key := types.NamespacedName{Namespace: g.owner.GetNamespace(), Name: name}
+			byClaim[key] = claimUsers{byClaim[key].pods + pods, append(byClaim[key].owners, objects.RefOf(g.owner).String())}
 		}
 	}
 	return byClaim
