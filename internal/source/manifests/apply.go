@@ -75,7 +75,8 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 			a.replaced = append(a.replaced, f)
 		} else if broken := f.Errors(); len(broken) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf(
-				"%s is left untouched, and any last good objects of it take precedence until it is corrected or removed: %s", f.name, broken[0].Message))
+				"%s is left untouched, and any last good objects of it take precedence until it is corrected or removed: %s",
+				f.name, broken[0].Message))
 		}
 	}
 	if err := a.compare(plan); err != nil {
@@ -121,7 +122,9 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 		return err
 	}
 	// A claim that the release drops counts as removed even if its policy keeps it, as it does in a delivered file.
-	after = filter(after, func(o objects.Object) bool { return apis.KindOf(o) != objects.Claim || !slices.Contains(a.carriedOver, refOf(o)) })
+	after = slices.DeleteFunc(after, func(o objects.Object) bool {
+		return apis.KindOf(o) == objects.Claim && slices.Contains(a.carriedOver, refOf(o))
+	})
 	var errs []error
 	var replacedClaims error
 	for _, broken := range a.CheckReferences(append(before, storedOnlyOf(a.dir.files)...), append(after, storedOnlyOf(kept)...)) {
