@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -73,11 +74,9 @@ func newHazard(o objects.Object, path *field.Path, value, detail string) Hazard 
 
 // ignoredReadOnlyOption finds the mount option ro on a directory of the machine, which nodelet uses as it is mounted.
 func ignoredReadOnlyOption(v *corev1.PersistentVolume) []Hazard {
-	path, options := field.NewPath("spec", "mountOptions"), strings.Join(v.Spec.MountOptions, ",")
-	if legacy := v.Annotations[corev1.MountOptionAnnotation]; legacy != "" { // it takes precedence, as with the kubelet
-		path, options = field.NewPath("metadata", "annotations").Key(corev1.MountOptionAnnotation), legacy
-	}
-	isReadOnly := slices.ContainsFunc(strings.Split(options, ","), func(option string) bool { return strings.TrimSpace(option) == "ro" })
+	lists, path := claims.MountOptions(v)
+	options := strings.Split(strings.Join(lists, ","), ",")
+	isReadOnly := slices.ContainsFunc(options, func(option string) bool { return strings.TrimSpace(option) == "ro" })
 	if !isReadOnly || v.Spec.Local == nil && v.Spec.HostPath == nil {
 		return nil
 	}
@@ -87,10 +86,10 @@ func ignoredReadOnlyOption(v *corev1.PersistentVolume) []Hazard {
 
 // sharedSinglePodClaims finds the ReadWriteOncePod claims that several pods may use. owner declares the claims at path.
 func sharedSinglePodClaims(
-	owner objects.Object, path *field.Path, claims []*corev1.PersistentVolumeClaim, byClaim func() usersByClaim,
+	owner objects.Object, path *field.Path, declared []*corev1.PersistentVolumeClaim, byClaim func() usersByClaim,
 ) (hazards []Hazard) {
 	const usersListedMax = 5
-	for _, claim := range claims {
+	for _, claim := range declared {
 		if !slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
 			continue
 		}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"k8s.io/apimachinery/pkg/runtime"
-
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -78,9 +76,8 @@ func (p *parsedManifest) addRatcheted(origin string, it item, kind string, errs 
 	}
 }
 
-// rejectChanged reports the objects that fail a ratcheted check. It marks those with a new invalid value as broken, and drops them.
+// rejectChanged reports the objects that fail a ratcheted check. It marks those with a new invalid value as broken.
 func (s *lastGoodStore) rejectChanged(content *parsedManifest) {
-	rejected := map[runtime.Object]bool{}
 	for _, r := range content.ratcheted {
 		installed := r.Object
 		if r.Object != nil && !content.isRestored {
@@ -89,11 +86,8 @@ func (s *lastGoodStore) rejectChanged(content *parsedManifest) {
 		errs, warnings := r.Judge(installed)
 		content.report(slices.Concat(errs, warnings)...)
 		if len(errs) > 0 {
-			content.broken, rejected[r.Object] = append(content.broken, r.id), true
+			content.broken = append(content.broken, r.id)
 		}
-	}
-	for _, items := range []*[]item{&content.items, &content.storedOnly, &content.upgradeHooks} {
-		*items = slices.DeleteFunc(slices.Clone(*items), func(it item) bool { return rejected[it.value] })
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
 )
 
@@ -57,10 +58,7 @@ func VolumeOf(v *corev1.PersistentVolume) Volume {
 	case s.Local != nil:
 		return Volume{Name: v.Name, Path: s.Local.Path, Type: TypeLocal, Group: group}
 	case s.NFS != nil:
-		options := v.Spec.MountOptions
-		if legacy := v.Annotations[corev1.MountOptionAnnotation]; legacy != "" { // it takes precedence, as with the kubelet
-			options = []string{legacy}
-		}
+		options, _ := MountOptions(v)
 		out := NFSVolume(v.Name, s.NFS, options)
 		out.Group = group
 		return out
@@ -68,4 +66,12 @@ func VolumeOf(v *corev1.PersistentVolume) Volume {
 		return Volume{Name: v.Name, Type: TypeCSI, Group: group}
 	}
 	return Volume{}
+}
+
+// MountOptions returns the mount options of a volume, and the field that has them. The annotation takes precedence, as with the kubelet.
+func MountOptions(v *corev1.PersistentVolume) ([]string, *field.Path) {
+	if legacy := v.Annotations[corev1.MountOptionAnnotation]; legacy != "" {
+		return []string{legacy}, field.NewPath("metadata", "annotations").Key(corev1.MountOptionAnnotation)
+	}
+	return v.Spec.MountOptions, field.NewPath("spec", "mountOptions")
 }

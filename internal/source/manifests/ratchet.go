@@ -16,16 +16,11 @@ import (
 
 // checkRatcheted returns the ratcheted errors that the agent would not tolerate. inputs have the user's line numbers.
 func (a *applier) checkRatcheted(plan *Plan, inputs []*Manifest) (err error) {
-	files := slices.Concat(a.replaced, a.dir.files) // of several copies of an object, the replaced one counts
-	all := slices.Concat(objectsOf(files), storedOnlyOf(files))
 	for _, in := range inputs {
 		for _, r := range in.Ratcheted {
-			var installed objects.Object
-			isVersion := func(o objects.Object) bool { return r.Object != nil && refOf(o) == refOf(r.Object) }
-			if a.Undo {
-				installed = r.Object
-			} else if i := slices.IndexFunc(all, isVersion); i >= 0 {
-				installed = all[i]
+			installed := r.Object
+			if r.Object != nil && !a.Undo {
+				installed = a.installedVersion(refOf(r.Object))
 			}
 			errs, warnings := r.Judge(installed)
 			plan.Warnings = append(plan.Warnings, objects.WarningMessages(warnings)...)
@@ -38,6 +33,17 @@ func (a *applier) checkRatcheted(plan *Plan, inputs []*Manifest) (err error) {
 		return fmt.Errorf("%w; an earlier nodelet ignored that object, so correct it in the earlier manifest, and apply that manifest", err)
 	}
 	return err
+}
+
+// installedVersion returns an object as the directory has it, or nil. Of several copies, the replaced one counts.
+func (a *applier) installedVersion(ref Ref) objects.Object {
+	files := slices.Concat(a.replaced, a.dir.files)
+	for _, o := range append(objectsOf(files), storedOnlyOf(files)...) {
+		if refOf(o) == ref {
+			return o
+		}
+	}
+	return nil
 }
 
 // markRestored adds [source.RestoredMark] to the input of an undo, if the agent needs the mark to accept it.

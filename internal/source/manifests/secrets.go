@@ -109,7 +109,7 @@ func (a *applier) regeneratedKeys(in *Manifest, next *corev1.Secret) (keys []Sec
 // valuesAtRisk returns the versions of a Secret's values that next replaces, and that the data of a claim may need. The claims of all
 // inputs count, because helm template --output-dir writes one file for each template.
 func (a *applier) valuesAtRisk(next *corev1.Secret) (versions []map[string]string) {
-	ref, hasClaims := refOf(next), objects.HasClaims(objectsOf(a.inputs))
+	ref, hasClaims := refOf(next), slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return objects.HasClaims(in.Objects) })
 	if i := slices.IndexFunc(a.dir.files, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) }); i >= 0 {
 		f := a.dir.files[i]
 		// An install hook changes only while nothing depends on it. The claims of f count, because their data outlives them.
