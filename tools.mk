@@ -1,11 +1,11 @@
 # The tools and packages that the checks and tests need. The Makefile includes this file.
 
 # Pinned tools. They are built from their own modules, or installed from conda-forge.
-GOLANGCI_VERSION   := v2.15.0
-DEADCODE_VERSION   := v0.52.0
+GOLANGCI_VERSION   := v2.16.0
+DEADCODE_VERSION   := v0.54.0
 GOTESTSUM_VERSION  := v1.13.0
-VULNCHECK_VERSION  := v1.10.0
-NFPM_VERSION       := v2.47.0
+VULNCHECK_VERSION  := v1.11.0
+NFPM_VERSION       := v2.49.1
 SHELLCHECK_VERSION := 0.10.0
 SHELLCHECK_BINARY  := $(TOOLS)/shellcheck-$(SHELLCHECK_VERSION)/bin/shellcheck
 ACTIONLINT_VERSION := 1.7.12
@@ -22,8 +22,8 @@ SHIM_STAMP         := $(CONTAINERD_DIR)/.shim-$(SHIM_TAGS)
 KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
-# The version in testdata/examples/network-policy. Version 2.12 needs Go 1.27.
-KUBE_ROUTER_VERSION := v2.10.0
+# The judge of the NetworkPolicies.
+KUBE_ROUTER_VERSION := v2.12.1
 KUBE_ROUTER_BINARY  := $(TOOLS)/kube-router-$(KUBE_ROUTER_VERSION)/kube-router
 # Debian 12's crun is too old for containerd 2.
 CRUN_VERSION       := 1.27
