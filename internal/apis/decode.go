@@ -246,7 +246,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		e := Error{Line: d.tree.firstLine + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
 		if e.Skipped() && reason != ReasonSkipped {
 			e = d.attachStoredOnlyObject(n, h, e)
-			e.IngressErrors = d.checkIngress(n, h, e)
+			e.NetworkingErrors = d.checkNetworking(n, h, e)
 		}
 		h.kind = h.distinctKind(reason)
 		d.report(h, []Error{e})

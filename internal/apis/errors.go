@@ -37,9 +37,9 @@ type Error struct {
 	Detail    string // human-readable description
 	// StoredOnly is the object, if nodelet stores and serves it without reconciling it.
 	StoredOnly *StoredOnlyObject
-	// IngressErrors are set for an invalid Ingress or IngressClass, which earlier nodelet versions accepted. Their Kind is KindIngress or
-	// KindIngressClass, even if the manifest misspells it.
-	IngressErrors []Error
+	// NetworkingErrors are set for an invalid Ingress, IngressClass or NetworkPolicy, which earlier nodelet versions accepted. Their Kind
+	// is KindIngress, KindIngressClass or KindNetworkPolicy, even if the manifest misspells it.
+	NetworkingErrors []Error
 }
 
 // Skipped reports whether the object is only skipped, which does not make its file invalid.

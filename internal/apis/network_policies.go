@@ -2,33 +2,50 @@ package apis
 
 import (
 	"encoding/json"
+	"fmt"
+	"maps"
 
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/kubernetes/pkg/apis/networking"
-	networkingapi "k8s.io/kubernetes/pkg/apis/networking/v1"
 	networkingvalidation "k8s.io/kubernetes/pkg/apis/networking/validation"
 	kjson "sigs.k8s.io/json"
 )
 
+func validateNetworkPolicy(p *networking.NetworkPolicy) field.ErrorList {
+	return networkingvalidation.ValidateNetworkPolicy(p, networkingvalidation.ValidationOptionsForNetworking(p, nil))
+}
+
 // defaultNetworkPolicySpec returns the spec of a NetworkPolicy with the defaults of the API server, or the first error for which that
-// server would reject it. spec may be nil.
-func defaultNetworkPolicySpec(spec json.RawMessage) (json.RawMessage, error) {
+// server would reject it. It checks all top-level fields, because a policy whose spec is misspelled or badly indented would otherwise
+// isolate its whole namespace. It does not check the metadata, whose errors leave no doubt about what the policy allows.
+func defaultNetworkPolicySpec(fields map[string]json.RawMessage) (json.RawMessage, error) {
+	fields = maps.Clone(fields)
+	delete(fields, "status")
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return nil, err
+	}
 	var policy networkingv1.NetworkPolicy
-	if spec != nil {
-		if unknownFields, err := kjson.UnmarshalStrict(spec, &policy.Spec); err != nil {
-			return nil, err
-		} else if len(unknownFields) > 0 {
-			return nil, unknownFields[0]
-		}
+	if unknownFields, err := kjson.UnmarshalStrict(body, &policy); err != nil {
+		return nil, err
+	} else if len(unknownFields) > 0 {
+		return nil, unknownFields[0]
 	}
-	networkingapi.SetObjectDefaults_NetworkPolicy(&policy)
-	validate := func(p *networking.NetworkPolicy) field.ErrorList {
-		var options networkingvalidation.NetworkPolicyValidationOptions
-		return networkingvalidation.ValidateNetworkPolicySpec(&p.Spec, options, field.NewPath("spec"))
-	}
-	if errs := validateAs(&policy, networkingapi.Convert_v1_NetworkPolicy_To_networking_NetworkPolicy, validate); len(errs) > 0 {
+	policy.Name = "any"
+	if errs := validateNetworking(&policy); len(errs) > 0 {
 		return nil, errs[0]
 	}
 	return json.Marshal(&policy.Spec)
+}
+
+// WhyInvalidPolicy returns why an object that is meant to be a NetworkPolicy has no DefaultedSpec. It is "" for all other objects.
+func (o *StoredOnlyObject) WhyInvalidPolicy() string {
+	switch {
+	case KindOf(o) == KindNetworkPolicy:
+		return o.Unservable
+	case intendedNetworkingKind(o.APIVersion, o.Kind) == "NetworkPolicy":
+		return fmt.Sprintf("it is invalid: apiVersion and kind must be %s and NetworkPolicy", networkingv1.SchemeGroupVersion)
+	}
+	return ""
 }

@@ -24,7 +24,7 @@ func ToleranceOf(installed, next runtime.Object) func(field, reason string) bool
 	errs := CheckSourceRangesAnnotation(installed)
 	for _, e := range Decode(text) {
 		if e != nil {
-			errs = append(errs, e.IngressErrors...)
+			errs = append(errs, e.NetworkingErrors...)
 		}
 	}
 	known := map[fault]bool{}

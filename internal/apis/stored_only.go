@@ -36,7 +36,8 @@ type StoredOnlyObject struct {
 	Typed runtime.Object
 	// Defines is the resource of a valid CustomResourceDefinition.
 	Defines *Resource
-	// DefaultedSpec is the spec of a valid NetworkPolicy with its defaults, on which policy controllers rely. It is served, but not stored.
+	// DefaultedSpec is the spec of a NetworkPolicy with its defaults. It is set exactly for the policies to enforce, and so is nil for an
+	// invalid policy that an earlier nodelet version installed. It is served, but not stored.
 	DefaultedSpec json.RawMessage
 	// Unservable is why the API must not serve the object, or "". A client would fail to decode the whole list, or a policy controller
 	// would stop enforcing the other policies.
@@ -92,12 +93,13 @@ func (o *StoredOnlyObject) UnmarshalJSON(data []byte) error {
 	for _, name := range []string{"apiVersion", "kind", "metadata"} {
 		delete(o.Fields, name)
 	}
-	o.Unservable = o.whyUndecodable()
-	if KindOf(o) == KindNetworkPolicy && o.Unservable == "" {
+	if KindOf(o) == KindNetworkPolicy {
 		var err error
-		if o.DefaultedSpec, err = defaultNetworkPolicySpec(o.Fields["spec"]); err != nil {
+		if o.DefaultedSpec, err = defaultNetworkPolicySpec(o.Fields); err != nil {
 			o.Unservable = "it is invalid: " + err.Error()
 		}
+	} else {
+		o.Unservable = o.whyUndecodable()
 	}
 	if KindOf(o) == KindCRD {
 		o.Defines = definedResource(o.Fields["spec"])

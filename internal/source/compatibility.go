@@ -86,6 +86,10 @@ func (c compatChecker) update(removed, added []objects.Object) {
 		if len(c.hazards[o]) == 0 {
 			delete(c.hazards, o)
 		}
+		if p, found := withheldProblem(o); found {
+			c.differences[o] = p
+			continue
+		}
 		difference := c.difference(o, func() []podGroup {
 			c.dependents[o] = true
 			return groups()
@@ -103,6 +107,22 @@ func (c compatChecker) update(removed, added []objects.Object) {
 			}
 		}
 	}
+}
+
+// withheldProblem returns the problem of an object that is in force, but does not have its effect because of a value that apply refuses.
+func withheldProblem(o objects.Object) (p objects.Problem, found bool) {
+	var detail string
+	if stored, ok := o.(*apis.StoredOnlyObject); ok {
+		if why := stored.WhyInvalidPolicy(); why != "" {
+			p.Kind, p.Reason, detail = stored.Kind, objects.ReasonInvalidPolicy, "not enforced, because "+why
+		}
+	}
+	if detail == "" {
+		return p, false
+	}
+	p.Origin, p.Object = pod.Origin(o), pod.KeyOf(o)
+	p.Message = printable.Line(fmt.Sprintf("%s: %s: %s", p.Origin, id{Kind: p.Kind, NamespacedName: p.Object}, detail))
+	return p, true
 }
 
 // warnings returns the merged warnings. The limit applies afterwards, so that many objects of one kind do not displace the others.

@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// Earlier nodelet versions accepted invalid Ingresses, and Services with the annotation for source ranges. Such an object must not
-// block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new value, and only
-// warn about a value that the version in force has, or that an undo restores.
+// Earlier nodelet versions accepted invalid Ingresses and NetworkPolicies, and Services with the annotation for source ranges. Such an
+// object must not block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new
+// value, and only warn about a value that the version in force has, or that an undo restores.
 
 // RestoredMark begins a manifest that an undo has restored although it fails a ratcheted check. The agent cannot tell an undo from
 // another edit, and no longer has the version that it restores.

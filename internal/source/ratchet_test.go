@@ -47,6 +47,7 @@ func TestRatchetedChecks(t *testing.T) {
 	class := document("networking.k8s.io/v1", "IngressClass", name, "controller: example.com/a")
 	service := document("v1", "Service", name+", annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: 0.0.0.0/0}",
 		"type: LoadBalancer, ports: [{port: 80}]")
+	policy := document("networking.k8s.io/v1", "NetworkPolicy", name, "ingress: [{ports: [{port: 80}]}]")
 	for _, c := range []struct {
 		valid, old, replacement, want string
 		// neverStored means that earlier nodelet versions ignored the invalid object.
@@ -60,6 +61,14 @@ func TestRatchetedChecks(t *testing.T) {
 		{ingress, "spec: {", "spec: {a: .inf, ", "not a finite number", true},
 		{ingress, "networking.k8s.io/v1", "extensions/v1beta1", "apiVersion: must be networking.k8s.io/v1", true},
 		{class, "example.com/a", "[a]", "spec.controller: must be a string", false},
+		{policy, "spec: {", "spec: {policyType: [], ", `spec.policyType: unknown field`, false},
+		{policy, "{port: 80}", "80", "spec.ingress[0].ports[0]: must be an object", false},
+		{policy, "port: 80", "port: 80800", "spec.ingress[0].ports[0].port: Invalid value", false},
+		{policy, "spec:", "sepc:", `sepc: unknown field`, false},
+		{policy, "kind: NetworkPolicy", "kind: NetworkPolicies", `did you mean "NetworkPolicy"`, false},
+		{policy, "k8s.io", "k8.io", "NetworkPolicy default/web at line", false},
+		{policy, "io/v1", "io/v1beta1", "must be networking.k8s.io/v1", true},
+		{policy, "name: web", "generateName: web", "metadata.name: must be set", true},
 		{service, "0.0.0.0/0", "10.0.0.0/8", "load-balancer-source-ranges]: not supported", false},
 	} {
 		invalid := strings.Replace(c.valid, c.old, c.replacement, 1)

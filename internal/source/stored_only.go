@@ -16,14 +16,14 @@ func (p *parsedManifest) addUndecoded(source, origin string, e *apis.Error) {
 		p.addStoredOnly(source, origin, e.StoredOnly, e.Line)
 		it.value = e.StoredOnly
 	}
-	if len(e.IngressErrors) == 0 {
+	if len(e.NetworkingErrors) == 0 {
 		p.reject(origin, e)
 		return
 	}
-	if it.Kind = e.IngressErrors[0].Kind; it.Kind == apis.KindIngressClass {
+	if it.Kind = e.NetworkingErrors[0].Kind; it.Kind == apis.KindIngressClass {
 		it.Namespace = ""
 	}
-	p.addRatcheted(origin, it, e.Kind, e.IngressErrors)
+	p.addRatcheted(origin, it, e.Kind, e.NetworkingErrors)
 }
 
 // addStoredOnly records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.

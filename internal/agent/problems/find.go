@@ -215,6 +215,7 @@ func (f *findings) addNode(s *State) {
 }
 
 func (f *findings) addSource(s *State, source Source, p objects.Problem) {
+	object := objects.Ref{Kind: p.Kind, NamespacedName: p.Object}
 	switch {
 	case p.Reason == objects.ReasonSecretsExposed:
 		f.add(0, agentapi.Problem{
@@ -222,11 +223,9 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 			Remedy: "run chmod o-rwx " + printable.ShellWord(source.Origin), Detail: p.Message,
 		})
 	case p.Reason == objects.ReasonUnsafe:
-		f.add(0, agentapi.Problem{
-			Kind: apps.ProblemUnsafeManifest, Object: nameOfOrigin(Source{Origin: p.Origin}),
-			Cause:  fmt.Sprintf("it is in force, but %s of %s puts data at risk", p.Field, objects.Ref{Kind: p.Kind, NamespacedName: p.Object}),
-			Remedy: "correct the file; nodelet status shows the correction", Detail: p.Message,
-		})
+		f.addUnsafe(p, fmt.Sprintf("%s of %s puts data at risk", p.Field, object))
+	case p.Reason == objects.ReasonInvalidPolicy:
+		f.addUnsafe(p, fmt.Sprintf("%s is invalid, and is not enforced", object))
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {
 			f.add(0, agentapi.Problem{
@@ -268,6 +267,13 @@ func nameOfOrigin(source Source) string {
 		return apps.ApplicationOf(source.Origin)
 	}
 	return source.Origin
+}
+
+func (f *findings) addUnsafe(p objects.Problem, harm string) {
+	f.add(0, agentapi.Problem{
+		Kind: apps.ProblemUnsafeManifest, Object: nameOfOrigin(Source{Origin: p.Origin}), Cause: "it is in force, but " + harm,
+		Remedy: "correct the file; nodelet status shows the correction", Detail: p.Message,
+	})
 }
 
 func (f *findings) addInvalid(p objects.Problem) {

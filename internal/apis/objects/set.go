@@ -148,6 +148,7 @@ func (p Problem) IsInformational() bool {
 func (p Problem) Warning() bool {
 	return slices.Contains([]string{
 		apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden, ReasonIgnoredForeign, ReasonUnsafe,
+		ReasonInvalidPolicy,
 	}, p.Reason)
 }
 
@@ -171,6 +172,9 @@ const ReasonSecretsExposed = "SecretsExposed"
 
 // ReasonUnsafe means that an object is in force although one of its values puts data at risk.
 const ReasonUnsafe = "Unsafe"
+
+// ReasonInvalidPolicy means that an installed NetworkPolicy is not enforced, because it is invalid.
+const ReasonInvalidPolicy = "InvalidPolicy"
 
 // ReasonDuplicate means that another object has the same name.
 const ReasonDuplicate = "Duplicate"

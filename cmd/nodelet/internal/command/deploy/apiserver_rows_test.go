@@ -28,7 +28,7 @@ const (
 
 func apiRows() []apiRow {
 	return slices.Concat(yamlRows(), serviceRows(), serviceEditRows(), podRows(), workloadRows(), jobRows(), dataRows(), storageRows(),
-		endpointRows(), ingressRows(), storedOnlyRows())
+		endpointRows(), ingressRows(), networkPolicyRows(), storedOnlyRows())
 }
 
 func rowOf(name string, versions ...string) apiRow { return apiRow{name: name, versions: versions} }
@@ -410,7 +410,6 @@ func storedOnlyRows() (rows []apiRow) {
 		{rbac + "ClusterRole", rules},
 		{rbac + "RoleBinding", binding},
 		{rbac + "ClusterRoleBinding", binding},
-		{"networking.k8s.io/v1 NetworkPolicy", "spec: {podSelector: {}}"},
 		{"policy/v1 PodDisruptionBudget", "spec: {minAvailable: 1}"},
 		{"autoscaling/v1 HorizontalPodAutoscaler", target},
 		{"autoscaling/v2 HorizontalPodAutoscaler", target},
