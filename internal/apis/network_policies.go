@@ -3,7 +3,6 @@ package apis
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -20,9 +19,16 @@ func validateNetworkPolicy(p *networking.NetworkPolicy) field.ErrorList {
 // server would reject it. It checks all top-level fields, because a policy whose spec is misspelled or badly indented would otherwise
 // isolate its whole namespace. It does not check the metadata, whose errors leave no doubt about what the policy allows.
 func defaultNetworkPolicySpec(fields map[string]json.RawMessage) (json.RawMessage, error) {
-	fields = maps.Clone(fields)
-	delete(fields, "status")
-	body, err := json.Marshal(fields)
+	values := map[string]any{} // this form has no repeated keys, which charts often render
+	for name, raw := range fields {
+		var value any
+		if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &value); err != nil {
+			return nil, err
+		}
+		values[name] = value
+	}
+	delete(values, "status")
+	body, err := json.Marshal(values)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +38,7 @@ func defaultNetworkPolicySpec(fields map[string]json.RawMessage) (json.RawMessag
 	} else if len(unknownFields) > 0 {
 		return nil, unknownFields[0]
 	}
-	policy.Name = "any"
+	policy.Name = "any" // validation requires a name
 	if errs := validateNetworking(&policy); len(errs) > 0 {
 		return nil, errs[0]
 	}

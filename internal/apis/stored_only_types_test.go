@@ -21,7 +21,7 @@ func TestEachBuiltinKindIsDecodedWithItsGoType(t *testing.T) {
 			}
 			field := jsonNames(reflect.TypeOf(newBuiltin(kind)).Elem())[3] // the first after the header
 			require.Contains(t, whyUndecodable(field), field, kind)
-			require.Empty(t, whyUndecodable("unknown"), kind)
+			require.Equal(t, kind.Kind == "NetworkPolicy", whyUndecodable("unknown") != "", kind)
 			require.Empty(t, whyUndecodable("status"), kind)
 		}
 	}

@@ -21,6 +21,9 @@ func TestInstalledPolicyIsEnforcedOrAProblem(t *testing.T) {
 		{"port: 80", "port: http", ""},
 		{"spec:", "status: {}\nspec:", ""},
 		{"name: a", "name: a, labels: {a: b c}", ""},
+		{"ingress:", "podSelector: {matchLabels: {a: b, a: b}}, ingress:", ""},
+		{"ingress:", "ingress: [{from: [{}]}], ingress:", ""}, // the last value counts, as with kubectl
+		{"{port: 80}", "&p {port: 80}, {<<: *p, port: 81}", ""},
 		{"{port: 80}", "80", "cannot unmarshal number"},
 		{"port: 80", "port: 80, protocol: HTTP", "spec.ingress[0].ports[0].protocol"},
 		{"port: 80", "port: 80800", "spec.ingress[0].ports[0].port"},
