@@ -35,7 +35,7 @@ func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []po
 	if c.StaticPodPath != "" {
 		f := &source.File{
 			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
-			CheckReferences: check.Broken,
+			CheckReferences: check.Broken, JoinsCluster: c.JoinsCluster(),
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -45,7 +45,7 @@ func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []po
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
-			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: check.Broken,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: check.Broken, JoinsCluster: c.JoinsCluster(),
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

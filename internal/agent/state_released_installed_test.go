@@ -21,7 +21,7 @@ import (
 // A later version may refuse these manifests for a new install. The installed objects must stay in force.
 func TestUpgradeKeepsInstalledObjects(t *testing.T) {
 	needs.Long(t)
-	withUpgradedMachine(t, "v0.5.0", "applications", func(s *testAgent, _ objects.Set) {
+	withUpgradedMachine(t, "v0.5.0", "applications", func(s *testAgent, manifests objects.Set) {
 		s.advance(time.Minute)
 		for name, word := range map[string]string{"chart": "other", "chart-removed": "first"} {
 			secret, found := s.a.components.Objects.Secret(pod.ObjectKey{NamespacedName: pod.ParseKey("shop/" + name)})
@@ -31,9 +31,29 @@ func TestUpgradeKeepsInstalledObjects(t *testing.T) {
 		var services []string
 		for _, service := range s.a.Services().Items {
 			services = append(services, service.Name)
+			require.Len(s, service.BalancerPorts, 1, "%s stays published", service.Name)
+			require.Len(s, service.NodePorts, 1, service.Name)
 		}
 		require.ElementsMatch(s, []string{"balancer-class", "balancer-ip"}, services)
+		require.NotContains(s, messagesOf(manifests, objects.ReasonUnpublished), "balancer")
+
+		enforced := map[string]bool{}
+		for _, o := range objects.OfType[*apis.StoredOnlyObject](manifests.Objects) {
+			enforced[o.Name] = o.DefaultedSpec != nil
+		}
+		require.Equal(s, map[string]bool{"policy": true, "policy-typo": false, "policy-invalid": false}, enforced)
+		require.Regexp(s, `policy-invalid: not enforced.*cidr.*\n.*policy-typo: not enforced.*policyType`,
+			messagesOf(manifests, objects.ReasonInvalidPolicy))
 	})
+}
+
+func messagesOf(set objects.Set, reason string) (text string) {
+	for _, p := range set.Problems {
+		if p.Reason == reason {
+			text += p.Message + "\n"
+		}
+	}
+	return text
 }
 
 // A later version may refuse these manifests for a new install. An installed application must still get its next image.

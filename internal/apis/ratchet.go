@@ -21,7 +21,7 @@ func ToleranceOf(installed, next runtime.Object) func(field, reason string) bool
 	faultIn := func(object *yaml3.Node, field string) fault {
 		return fault{listIndex.ReplaceAllString(field, "[]"), valueAt(object, field)}
 	}
-	errs := CheckSourceRangesAnnotation(installed)
+	errs := append(CheckSourceRangesAnnotation(installed), CheckBalancerAddress(installed)...)
 	for _, e := range Decode(text) {
 		if e != nil {
 			errs = append(errs, e.NetworkingErrors...)

@@ -44,6 +44,7 @@ func dropFieldsOfOtherTypes(s *corev1.Service) (dropped []string) {
 	dropIf(isAlias, "ipFamilies", reflect.ValueOf(&spec.IPFamilies))
 	dropIf(isAlias, "ipFamilyPolicy", reflect.ValueOf(&spec.IPFamilyPolicy))
 	dropIf(!isBalancer, "allocateLoadBalancerNodePorts", reflect.ValueOf(&spec.AllocateLoadBalancerNodePorts))
+	dropIf(!isBalancer, "loadBalancerIP", reflect.ValueOf(&spec.LoadBalancerIP))
 	dropIf(!isBalancer, "loadBalancerClass", reflect.ValueOf(&spec.LoadBalancerClass))
 	dropIf(!serviceapi.NeedsHealthCheck(s), "healthCheckNodePort", reflect.ValueOf(&spec.HealthCheckNodePort))
 	dropIf(!hasNodePorts && (isAlias || len(spec.ExternalIPs) == 0), "externalTrafficPolicy", reflect.ValueOf(&spec.ExternalTrafficPolicy))
@@ -85,8 +86,11 @@ func serviceTable() map[string]rules {
 		"ServiceSpec": merge(
 			supports("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
 				"sessionAffinityConfig", "publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
-			ignoresWithWarning(machine, "externalIPs", "loadBalancerIP"),
-			ignoresSilently(machine, "loadBalancerClass"),
+			ignoresWithWarning(machine, "externalIPs"),
+			sameRule(rule{ // CheckBalancerAddress applies this rule
+				support: fieldRejected, reason: "a LoadBalancer on one address; use hostPort with hostIP",
+				accepts: valueFilter{"a value that an earlier nodelet installed, or any value on a node of a cluster", always},
+			}, []string{"loadBalancerIP", "loadBalancerClass"}),
 			ignoresSilently(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
 			rules{
 				"ipFamilyPolicy": {

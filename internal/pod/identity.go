@@ -17,6 +17,10 @@ const (
 	OriginAnnotation = "nodelet.dev/config.origin"   // the file path or URL
 )
 
+// UnpublishedAnnotation marks a LoadBalancer Service that gets no port of the machine. Its value is the field that causes this. Only a
+// source sets it. It is stored with the Service, so that the Service does not count as installed with that field after a restart.
+const UnpublishedAnnotation = "nodelet.dev/unpublished"
+
 // Annotations that the cluster source sets, because only it can query the API server.
 const (
 	// RuntimeHandlerAnnotation holds the handler of a pod's RuntimeClass.

@@ -112,9 +112,15 @@ func (c compatChecker) update(removed, added []objects.Object) {
 // withheldProblem returns the problem of an object that is in force, but does not have its effect because of a value that apply refuses.
 func withheldProblem(o objects.Object) (p objects.Problem, found bool) {
 	var detail string
-	if stored, ok := o.(*apis.StoredOnlyObject); ok {
-		if why := stored.WhyInvalidPolicy(); why != "" {
-			p.Kind, p.Reason, detail = stored.Kind, objects.ReasonInvalidPolicy, "not enforced, because "+why
+	switch o := o.(type) {
+	case *apis.StoredOnlyObject:
+		if why := o.WhyInvalidPolicy(); why != "" {
+			p.Kind, p.Reason, detail = o.Kind, objects.ReasonInvalidPolicy, "not enforced, because "+why
+		}
+	case *corev1.Service:
+		if p.Field = o.Annotations[pod.UnpublishedAnnotation]; p.Field != "" {
+			p.Kind, p.Reason = apis.KindService, objects.ReasonUnpublished
+			detail = "not published on the machine, because " + p.Field + " is not supported; " + apis.BalancerAddressAdvice
 		}
 	}
 	if detail == "" {

@@ -21,6 +21,8 @@ type File struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
+	// JoinsCluster is set on a node of a cluster, which ignores loadBalancerIP and loadBalancerClass.
+	JoinsCluster bool
 	// CheckReferences, if set, rejects an edit that breaks a reference.
 	CheckReferences ReferenceCheck
 
@@ -71,6 +73,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
 	s.period, s.lastGood.podAPIAccess, s.lastGood.checkReferences = f.ScanPeriod, f.PodAPIAccess, f.CheckReferences
+	s.lastGood.joinsCluster = f.JoinsCluster
 	if f.parse != nil {
 		s.parse = f.parse
 	}

@@ -43,6 +43,8 @@ type HTTP struct {
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
+	// JoinsCluster is as in [File].
+	JoinsCluster bool
 	// CheckReferences is as in [File].
 	CheckReferences ReferenceCheck
 
@@ -73,6 +75,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{},
 	}
 	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.checkReferences = f.redirect, h.PodAPIAccess, h.CheckReferences
+	f.lastGood.joinsCluster = h.JoinsCluster
 	defer f.client.CloseIdleConnections()
 	var o outbox
 	timer := time.NewTimer(0)

@@ -39,6 +39,8 @@ type lastGoodStore struct {
 	byTopic map[id]sets.Set[definition]
 	// dataBytes is the size of the ConfigMaps and Secrets of all origins, and dataBytesMax its limit.
 	dataBytes, dataBytesMax int
+	// joinsCluster is [File.JoinsCluster].
+	joinsCluster bool
 
 	setBuilder
 }

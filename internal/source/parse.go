@@ -85,7 +85,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 		skipReason := exportSkipReason(d.Object)
 		it, problems := validateDocument(source, origin, d)
 		present[it.id] = true
-		out.addRatcheted(origin, it, it.Kind, ratchetedErrors(d))
+		out.checkRatcheted(origin, it, d)
 		switch {
 		case skipReason != "":
 			out.skip(it.id, it.line, apis.ReasonSkipped, skipReason)
@@ -310,6 +310,7 @@ func normalize(object metav1.Object, kind, source, origin string) {
 	annotations := map[string]string{}
 	maps.Copy(annotations, object.GetAnnotations())
 	delete(annotations, apps.Annotation) // the owning workload of a pod exported from nodelet
+	delete(annotations, pod.UnpublishedAnnotation)
 	annotations[pod.SourceAnnotation] = source
 	annotations[pod.OriginAnnotation] = origin
 	object.SetAnnotations(annotations)

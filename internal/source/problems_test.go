@@ -42,7 +42,7 @@ func TestSeverities(t *testing.T) {
 		{"warning", "no IPv6", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilies: [IPv4, IPv6]")},
 		{"warning", "ipFamilyPolicy is ignored", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilyPolicy: RequireDualStack")},
 		{"warning", "externalIPs is ignored and needs a cluster", document("v1", "Service", "a", "ports: [{port: 1}], externalIPs: [192.0.2.1]")},
-		{"warning", "loadBalancerIP", document("v1", "Service", "a", "ports: [{port: 1}], type: LoadBalancer, loadBalancerIP: 192.0.2.1")},
+		{"info", "loadBalancerIP has no effect", document("v1", "Service", "a", "ports: [{port: 1}], loadBalancerIP: 192.0.2.1")},
 		{"", "", pod("serviceAccountName: robot")},
 		{"", "", pod("serviceAccountName: robot, automountServiceAccountToken: false")},
 		{"error", `did you mean "Deployment"`, document("apps/v1", "Deploymnt", "a", "")},

@@ -11,7 +11,8 @@ import (
 
 // Earlier nodelet versions accepted invalid Ingresses and NetworkPolicies, and Services with the annotation for source ranges. Such an
 // object must not block the releases of its file after an upgrade, so these checks are ratcheted, as in Kubernetes: they reject a new
-// value, and only warn about a value that the version in force has, or that an undo restores.
+// value, and only warn about a value that the version in force has, or that an undo restores. The agent treats the address of a
+// LoadBalancer differently; see balancers.go.
 
 // RestoredMark begins a manifest that an undo has restored although it fails a ratcheted check. The agent cannot tell an undo from
 // another edit, and no longer has the version that it restores.
@@ -24,11 +25,16 @@ type Ratcheted struct {
 	Errors []objects.Problem
 
 	id id
+	// choosesAddress means that the errors are those of [apis.CheckBalancerAddress].
+	choosesAddress bool
 }
 
 // Judge divides the errors into those that reject the object, and warnings for the tolerated ones. installed is the version in force,
 // or nil. For an undo, it is the object itself.
-func (r Ratcheted) Judge(installed objects.Object) (errs, warnings []objects.Problem) {
+func (r Ratcheted) Judge(installed objects.Object, joinsCluster bool) (errs, warnings []objects.Problem) {
+	if r.choosesAddress && joinsCluster {
+		return nil, ignoredBalancerIP(r.Errors)
+	}
 	if r.Object == nil || installed == nil {
 		return r.Errors, nil
 	}
@@ -47,17 +53,26 @@ func (r Ratcheted) Judge(installed objects.Object) (errs, warnings []objects.Pro
 // toleratedSuffix ends the warning about a value that would be refused if it were new.
 const toleratedSuffix = "; this is tolerated only because the value has been installed before"
 
-// ratchetedErrors applies the ratcheted checks to an object of a kind that nodelet runs.
-func ratchetedErrors(d apis.Document) []apis.Error {
-	errs := apis.CheckSourceRangesAnnotation(d.Object)
-	for i := range errs {
-		errs[i].Line = d.LineOf(errs[i].Field)
+// checkRatcheted applies the ratcheted checks to an object of a kind that nodelet runs.
+func (p *parsedManifest) checkRatcheted(origin string, it item, d apis.Document) {
+	withLines := func(errs []apis.Error) []apis.Error {
+		for i := range errs {
+			errs[i].Line = d.LineOf(errs[i].Field)
+		}
+		return errs
 	}
-	return errs
+	if errs := apis.CheckSourceRangesAnnotation(d.Object); len(errs) > 0 {
+		p.ratcheted = append(p.ratcheted, newRatcheted(origin, it, it.Kind, withLines(errs)))
+	}
+	if errs := apis.CheckBalancerAddress(d.Object); len(errs) > 0 {
+		r := newRatcheted(origin, it, it.Kind, withLines(errs))
+		r.choosesAddress = true
+		p.ratcheted = append(p.ratcheted, r)
+	}
 }
 
-// addRatcheted records the errors of a ratcheted check. kind is spelled as in the manifest.
-func (p *parsedManifest) addRatcheted(origin string, it item, kind string, errs []apis.Error) {
+// newRatcheted describes the errors of a ratcheted check. kind is spelled as in the manifest.
+func newRatcheted(origin string, it item, kind string, errs []apis.Error) Ratcheted {
 	r := Ratcheted{id: it.id}
 	r.Object, _ = it.value.(objects.Object)
 	for _, e := range errs[:min(len(errs), problemsMax)] {
@@ -71,19 +86,21 @@ func (p *parsedManifest) addRatcheted(origin string, it item, kind string, errs 
 				origin, id{Kind: kind, NamespacedName: it.NamespacedName}, e.Line, detail)),
 		})
 	}
-	if len(errs) > 0 {
-		p.ratcheted = append(p.ratcheted, r)
-	}
+	return r
 }
 
 // rejectChanged reports the objects that fail a ratcheted check. It marks those with a new invalid value as broken.
 func (s *lastGoodStore) rejectChanged(content *parsedManifest) {
 	for _, r := range content.ratcheted {
+		if r.choosesAddress {
+			s.unpublishChanged(content, r)
+			continue
+		}
 		installed := r.Object
 		if r.Object != nil && !content.isRestored {
 			installed = s.installedVersion(id(objects.RefOf(r.Object)))
 		}
-		errs, warnings := r.Judge(installed)
+		errs, warnings := r.Judge(installed, s.joinsCluster)
 		content.report(slices.Concat(errs, warnings)...)
 		if len(errs) > 0 {
 			content.broken = append(content.broken, r.id)

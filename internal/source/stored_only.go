@@ -23,7 +23,7 @@ func (p *parsedManifest) addUndecoded(source, origin string, e *apis.Error) {
 	if it.Kind = e.NetworkingErrors[0].Kind; it.Kind == apis.KindIngressClass {
 		it.Namespace = ""
 	}
-	p.addRatcheted(origin, it, e.Kind, e.NetworkingErrors)
+	p.ratcheted = append(p.ratcheted, newRatcheted(origin, it, e.Kind, e.NetworkingErrors))
 }
 
 // addStoredOnly records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.

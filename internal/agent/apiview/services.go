@@ -23,7 +23,7 @@ func (p *projection) addServices() {
 		s := &p.Services[i]
 		o := objects.Copy(s.Service.Service)
 		o.Status = corev1.ServiceStatus{}
-		if o.Spec.Type == corev1.ServiceTypeLoadBalancer {
+		if services.IsPublishedBalancer(o) {
 			o.Status.LoadBalancer = p.loadBalancer()
 		}
 		p.add("v1", apis.KindService, o)

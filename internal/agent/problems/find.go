@@ -226,6 +226,8 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 		f.addUnsafe(p, fmt.Sprintf("%s of %s puts data at risk", p.Field, object))
 	case p.Reason == objects.ReasonInvalidPolicy:
 		f.addUnsafe(p, fmt.Sprintf("%s is invalid, and is not enforced", object))
+	case p.Reason == objects.ReasonUnpublished:
+		f.addUnsafe(p, fmt.Sprintf("%s is not published, because it has %s; use hostPort with hostIP for one address", object, p.Field))
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {
 			f.add(0, agentapi.Problem{

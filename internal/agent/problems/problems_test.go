@@ -47,6 +47,7 @@ func TestFind(t *testing.T) {
 		"split file":           {split, "ManifestMoved /m/db/service.yaml 0s"},
 		"exposed Secrets":      {dir(objects.Problem{Origin: "/m/a", Reason: objects.ReasonSecretsExposed}), "SecretsExposed /m 0s"},
 		"invalid policy":       {dir(objects.Problem{Origin: "/m/a", Reason: objects.ReasonInvalidPolicy}), "UnsafeManifest /m/a 0s"},
+		"unpublished Service":  {dir(objects.Problem{Origin: "/m/a", Reason: objects.ReasonUnpublished}), "UnsafeManifest /m/a 0s"},
 		"unsafe value":         {dir(objects.Problem{Origin: "/m/a", Reason: objects.ReasonUnsafe}), "UnsafeManifest /m/a 0s"},
 		"one failed check":     {tag(false), ""},
 		"two failed checks":    {tag(true), "TagCheckFailed sidecarset/mesh 0s"},

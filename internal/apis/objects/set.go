@@ -148,7 +148,7 @@ func (p Problem) IsInformational() bool {
 func (p Problem) Warning() bool {
 	return slices.Contains([]string{
 		apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden, ReasonIgnoredForeign, ReasonUnsafe,
-		ReasonInvalidPolicy,
+		ReasonInvalidPolicy, ReasonUnpublished,
 	}, p.Reason)
 }
 
@@ -175,6 +175,9 @@ const ReasonUnsafe = "Unsafe"
 
 // ReasonInvalidPolicy means that an installed NetworkPolicy is not enforced, because it is invalid.
 const ReasonInvalidPolicy = "InvalidPolicy"
+
+// ReasonUnpublished means that a LoadBalancer Service has no port of the machine, because it chooses its address.
+const ReasonUnpublished = "Unpublished"
 
 // ReasonDuplicate means that another object has the same name.
 const ReasonDuplicate = "Duplicate"

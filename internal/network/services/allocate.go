@@ -157,11 +157,16 @@ func wantsIP(s *corev1.Service) bool {
 	return s.Spec.Type != corev1.ServiceTypeExternalName && s.Spec.ClusterIP != corev1.ClusterIPNone
 }
 
+// IsPublishedBalancer reports whether a Service is a LoadBalancer that may have ports of the host.
+func IsPublishedBalancer(s *corev1.Service) bool {
+	return s.Spec.Type == corev1.ServiceTypeLoadBalancer && s.Annotations[pod.UnpublishedAnnotation] == ""
+}
+
 func wantsNodePort(s *corev1.Service, p *corev1.ServicePort) bool {
-	switch s.Spec.Type {
-	case corev1.ServiceTypeNodePort:
+	switch {
+	case s.Spec.Type == corev1.ServiceTypeNodePort:
 		return true
-	case corev1.ServiceTypeLoadBalancer:
+	case IsPublishedBalancer(s):
 		allocate := s.Spec.AllocateLoadBalancerNodePorts
 		return allocate == nil || *allocate || p.NodePort != 0
 	default:
@@ -199,7 +204,7 @@ func (a *allocator) takePort(s *Service, i int, port int32) bool {
 // takeBalancerPort gives a LoadBalancer one of its ports on the host, unless another Service has that. A port that
 // equals its own node port is on the host already.
 func (a *allocator) takeBalancerPort(s *Service, p *corev1.ServicePort) {
-	if s.Spec.Type != corev1.ServiceTypeLoadBalancer || s.hasBalancerPort(p) || p.NodePort == p.Port {
+	if !IsPublishedBalancer(s.Service) || s.hasBalancerPort(p) || p.NodePort == p.Port {
 		return
 	}
 	local := LocalPort{p.Protocol, p.Port}
@@ -277,6 +282,9 @@ func (a *allocator) keep(s *Service, desired *corev1.Service, stored Allocation)
 
 // balance gives a LoadBalancer the ports that it does not have yet, or records a problem.
 func (a *allocator) balance(s *Service, _ *corev1.Service, _ Allocation) {
+	if field := s.Annotations[pod.UnpublishedAnnotation]; field != "" {
+		s.addProblem("not published on the machine, because %s is not supported; see nodelet status", field)
+	}
 	for i := range s.Spec.Ports {
 		a.takeBalancerPort(s, &s.Spec.Ports[i])
 	}

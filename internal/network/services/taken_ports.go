@@ -48,7 +48,7 @@ func RequestedPorts(s *corev1.Service) (ports []LocalPort) {
 		if p.NodePort != 0 && wantsNodePort(s, p) {
 			ports = append(ports, LocalPort{p.Protocol, p.NodePort})
 		}
-		if s.Spec.Type == corev1.ServiceTypeLoadBalancer {
+		if IsPublishedBalancer(s) {
 			ports = append(ports, LocalPort{p.Protocol, p.Port})
 		}
 	}

@@ -29,6 +29,8 @@ type ApplyOptions struct {
 	Prune, PruneApp bool
 	// PodAPIAccess is the setting of that name, for warnings.
 	PodAPIAccess bool
+	// JoinsCluster is as in [source.File].
+	JoinsCluster bool
 	// Undo means that the input is an earlier manifest of App.
 	Undo bool
 	// Secrets has what the checks of changed Secrets need.

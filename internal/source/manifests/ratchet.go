@@ -22,7 +22,7 @@ func (a *applier) checkRatcheted(plan *Plan, inputs []*Manifest) (err error) {
 			if r.Object != nil && !a.Undo {
 				installed = a.installedVersion(refOf(r.Object))
 			}
-			errs, warnings := r.Judge(installed)
+			errs, warnings := r.Judge(installed, a.JoinsCluster)
 			plan.Warnings = append(plan.Warnings, objects.WarningMessages(warnings)...)
 			for _, p := range errs {
 				err = errors.Join(err, errors.New(p.Message))

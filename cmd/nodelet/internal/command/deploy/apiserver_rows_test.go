@@ -15,6 +15,7 @@ const (
 	exported        = "objects that were exported from a cluster are accepted"
 	notSupported    = "nodelet does not implement the field, and ignoring it would change what runs"
 	notFiltered     = "nodelet does not filter by source, and ignoring the ranges would open the port to all"
+	oneAddress      = "a LoadBalancer has every address of the machine, and ignoring the field would open the port to all"
 	cannotStart     = "no container could start, and the runtime's error would not name the field"
 	allocatedLate   = "the agent allocates addresses and ports, and nodelet services reports a request that it cannot meet"
 	ipv4Only        = "Services have only IPv4 addresses; a request for both families gets a warning"
@@ -98,7 +99,11 @@ func serviceRows() []apiRow {
 		rowOf("Service: invalid healthCheckNodePort", serviceOf(lb+"externalTrafficPolicy: Local, healthCheckNodePort: 70000")),
 		rowOf("Service: unknown traffic policy", serviceOf(lb+"externalTrafficPolicy: local")),
 		rowOf("Service: externalIPs with local traffic", serviceOf("externalIPs: [192.0.2.9], externalTrafficPolicy: Local")),
-		rowOf("Service: loadBalancerClass", serviceOf(lb+"loadBalancerClass: example.com/a")),
+		rowOf("Service: loadBalancerClass", serviceOf(lb+"loadBalancerClass: example.com/a")).differs(oneAddress),
+		rowOf("Service: empty loadBalancerClass", serviceOf(lb+"loadBalancerClass: ''")),
+		rowOf("Service: loadBalancerIP", serviceOf(lb+"loadBalancerIP: 192.0.2.1")).differs(oneAddress),
+		rowOf("Service: empty loadBalancerIP", serviceOf(lb+"loadBalancerIP: '', loadBalancerClass: null")),
+		rowOf("Service: ClusterIP with a loadBalancerIP", serviceOf("loadBalancerIP: 192.0.2.1")),
 		rowOf("Service: affinity settings without affinity", serviceOf("sessionAffinityConfig: {clientIP: {timeoutSeconds: 5}}")),
 		rowOf("Service: status", manifestOf("v1 Service", "", "spec: {ports: [{port: 80}]}, status: {loadBalancer: {ingress: [{ip: x}]}}")),
 		rowOf("Service: new ClusterIP with a traffic policy", serviceOf("externalTrafficPolicy: Local")).differs(readAgain),
@@ -128,7 +133,7 @@ func serviceEditRows() []apiRow {
 	return []apiRow{
 		retype("to ClusterIP, with the traffic policy", "NodePort", "ClusterIP", "externalTrafficPolicy: Local", ""),
 		retype("LoadBalancer to ClusterIP, with the traffic policy", "LoadBalancer", "ClusterIP", "externalTrafficPolicy: Cluster", ""),
-		retype("to NodePort, with the class", "LoadBalancer", "NodePort", "loadBalancerClass: a", ""),
+		retype("to NodePort, with the class", "LoadBalancer", "NodePort", "loadBalancerClass: a", "").installed(),
 		retype("to NodePort, with allocateLoadBalancerNodePorts", "LoadBalancer", "NodePort", "allocateLoadBalancerNodePorts: true", ""),
 		retype("to NodePort, with healthCheckNodePort", "LoadBalancer", "NodePort", "externalTrafficPolicy: Local, healthCheckNodePort: 30011", ""),
 		retype("to ClusterIP, with the nodePort", "NodePort", "ClusterIP", "", "nodePort: 30012"),
@@ -144,7 +149,7 @@ func serviceEditRows() []apiRow {
 		rowOf("Service edit: clusterIP", serviceOf("clusterIP: 10.96.0.32"), serviceOf("clusterIP: 10.96.0.33")).differs(replaces),
 		rowOf("Service edit: to headless", serviceOf(""), serviceOf("clusterIP: None")).differs(replaces),
 		rowOf("Service edit: class", serviceOf("type: LoadBalancer, loadBalancerClass: a"),
-			serviceOf("type: LoadBalancer, loadBalancerClass: b")).differs(replaces),
+			serviceOf("type: LoadBalancer, loadBalancerClass: b")).installed(),
 	}
 }
 

@@ -30,6 +30,13 @@ type apiRow struct {
 	versions []string
 	// difference is why nodelet's verdict is not the API server's.
 	difference string
+	// isInstalled means that only an earlier nodelet accepted the version before the edit.
+	isInstalled bool
+}
+
+func (r apiRow) installed() apiRow {
+	r.isInstalled = true
+	return r
 }
 
 func (r apiRow) differs(reason string) apiRow {
@@ -75,6 +82,11 @@ func TestApplyAgreesWithAPIServer(t *testing.T) {
 			var err error
 			for i := range row.versions {
 				require.NoError(t, err, "the version before the edit")
+				if i == 0 && row.isInstalled {
+					require.NoError(t, os.Mkdir(filepath.Join(dir, "manifests"), 0o700))
+					require.NoError(t, os.WriteFile(filepath.Join(dir, "manifests", "row.app.yaml"), []byte(row.manifest(i)), 0o600))
+					continue
+				}
 				cmd := applyCommand()
 				cmd.SetIn(strings.NewReader(row.manifest(i)))
 				cmd.SetOut(io.Discard)
