@@ -41,12 +41,12 @@ func stateOf(s *services.State, nodeIPs []string) agentapi.ServiceState {
 	}
 	allocation := s.Allocation()
 	out.NodePorts, out.BalancerPorts = allocation.NodePorts, allocation.BalancerPorts
-	switch s.Spec.Type {
-	case corev1.ServiceTypeLoadBalancer:
+	switch {
+	case services.IsPublishedBalancer(s.Service.Service):
 		if ip := firstIPv4(nodeIPs); ip.IsValid() && !ip.IsLoopback() { // Services are served on neither IPv6 nor loopback
 			out.External = ip.String()
 		}
-	case corev1.ServiceTypeExternalName:
+	case s.Spec.Type == corev1.ServiceTypeExternalName:
 		out.External = s.Spec.ExternalName
 	default:
 	}
