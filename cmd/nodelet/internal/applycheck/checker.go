@@ -65,7 +65,7 @@ func InputProblems(inputs []*manifests.Manifest) (notes, warnings []string) {
 // Plan returns the changes that install the inputs, with the notes and warnings of all checks, or an error if a check refuses them.
 func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manifests.Manifest, o Options) (*manifests.Plan, error) {
 	plan, err := dir.Apply(inputs, manifests.ApplyOptions{
-		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
+		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess, JoinsCluster: c.config.JoinsCluster(),
 		IsReleaseFailing: c.rollouts.isReleaseFailing, Releases: c.Releases(), InstallOf: c.histories.installOf,
 		CheckReferences: references.Checker{Directories: c.predictDirectories}.Broken,
 		Secrets: manifests.SecretOptions{
