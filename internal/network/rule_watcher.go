@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
@@ -36,7 +37,7 @@ func (r RuleWatcher) Run(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	watcher.Go(func() {
-		Watch(ctx, "nat", func(uint32) {
+		watch(ctx, unix.NFPROTO_IPV4, "nat", func(uint32) {
 			host.Notify(changed)
 		})
 	})

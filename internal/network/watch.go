@@ -43,15 +43,15 @@ func Generation() (uint32, error) {
 	return 0, errors.New("cannot read the nftables generation: the reply has none")
 }
 
-// Watch calls changed with the generation of each transaction that modifies an IPv4 table, until ctx
+// watch calls changed with the generation of each transaction that modifies a table, until ctx
 // ends. It also reports the current generation at the start and whenever notifications were lost.
 //
 // The monitor of google/nftables does not fit: it omits the table of set elements, and buffers
 // whole transactions of other programs.
-func Watch(ctx context.Context, table string, changed func(generation uint32)) {
+func watch(ctx context.Context, family uint8, table string, changed func(generation uint32)) {
 	for ctx.Err() == nil {
 		pause := overflowPause
-		if err := subscribe(ctx, table, changed); ctx.Err() == nil && !errors.Is(err, unix.ENOBUFS) {
+		if err := subscribe(ctx, family, table, changed); ctx.Err() == nil && !errors.Is(err, unix.ENOBUFS) {
 			klog.V(1).InfoS("Cannot watch nftables", "table", table, "err", err)
 			pause = failurePause
 		}
@@ -59,7 +59,7 @@ func Watch(ctx context.Context, table string, changed func(generation uint32)) {
 	}
 }
 
-func subscribe(ctx context.Context, table string, changed func(uint32)) error {
+func subscribe(ctx context.Context, family uint8, table string, changed func(uint32)) error {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{Groups: 1 << (unix.NFNLGRP_NFTABLES - 1)})
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func subscribe(ctx context.Context, table string, changed func(uint32)) error {
 		}
 		for _, m := range messages {
 			if id, last := generationOf(m); !last {
-				touched = touched || unix.ByteSliceToString(attribute(m, unix.NFTA_TABLE_NAME)) == table && m.Data[0] == unix.NFPROTO_IPV4
+				touched = touched || unix.ByteSliceToString(attribute(m, unix.NFTA_TABLE_NAME)) == table && m.Data[0] == family
 			} else if touched {
 				touched = false
 				changed(id)

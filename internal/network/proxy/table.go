@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/nftables"
+	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/knftables"
 
@@ -37,10 +37,7 @@ type Table struct {
 	routes  fallbackRoutes
 	dns     DNSRoute
 	access  Access
-	// generation is the ruleset generation of our last transaction, and latestGeneration that of the last one by any
-	// program.
-	generation       uint32
-	latestGeneration atomic.Uint32
+	tracker network.TableTracker
 }
 
 // NewTable does not touch nftables before the first Apply.
@@ -63,7 +60,7 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	tx, n := t.nft.NewTransaction(), readNetwork(states)
 	n.dns, n.access = t.dns, t.access
 	write(tx, states, n)
-	if t.applied == "" || t.latestGeneration.Load() > t.generation {
+	if t.applied == "" || t.tracker.NeedsRepair() {
 		t.applied, t.flows.dirty = "", true
 	}
 	if text := tx.String(); text != t.applied {
@@ -110,17 +107,12 @@ func (t *Table) update(ctx context.Context, states []services.State, n topology)
 	return err == nil
 }
 
-// run commits a transaction and records its generation. If another program commits first, the
-// transaction is mistaken for a foreign one, which costs one needless repair.
+// run commits a transaction.
 func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
-	before, err := network.Generation()
-	if err != nil {
-		return err
-	}
-	t.generation = before + 1
 	ctx, cancel := context.WithTimeout(ctx, nftTimeout)
 	defer cancel()
-	if err = t.nft.Run(ctx, tx); err != nil && ctx.Err() != nil {
+	err := t.tracker.Run(ctx, t.nft, tx)
+	if err != nil && ctx.Err() != nil {
 		return errNFTTimeout
 	}
 	return err
@@ -128,10 +120,7 @@ func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
 
 // Watch implements Rules.
 func (t *Table) Watch(ctx context.Context, changed func()) {
-	network.Watch(ctx, t.name, func(generation uint32) {
-		t.latestGeneration.Store(generation)
-		changed()
-	})
+	t.tracker.Watch(ctx, unix.NFPROTO_IPV4, t.name, changed)
 }
 
 // open initializes nft. A failure is cached for half a check period.
