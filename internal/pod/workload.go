@@ -12,6 +12,8 @@ const (
 	WorkloadAnnotation = "nodelet.dev/workload"
 	// CommandOfAnnotation marks the pod of a command Job, and names the workload that the pod was copied from.
 	CommandOfAnnotation = "nodelet.dev/command-of"
+	// CommandLabelsAnnotation has the labels of that workload's pod, as KEY=VALUE with commas between. NetworkPolicies use them.
+	CommandLabelsAnnotation = "nodelet.dev/command-labels"
 	// DefaultContainerAnnotation names the container that a command uses unless the user names another container.
 	DefaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
 	// KeepEmptyDirsAnnotation, if "true", keeps the content of emptyDir volumes when a container is updated in place.

@@ -9,6 +9,7 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
@@ -90,6 +91,7 @@ func commandTemplate(p *corev1.Pod, c corev1.Container) corev1.PodTemplateSpec {
 		pod.StoppedAnnotation, pod.RestartAnnotation, pod.RestartOnChangeAnnotation, pod.RestartOnLowerMemoryLimitAnnotation,
 		pod.ConfigHashAnnotation, pod.InitFilesAnnotation, pod.DefaultContainerAnnotation, pod.StandbyAnnotation)
 	t.Annotations[pod.CommandOfAnnotation] = p.Annotations[apps.Annotation]
+	t.Annotations[pod.CommandLabelsAnnotation] = labels.Set(p.Labels).String()
 	t.Spec.Containers, t.Spec.InitContainers = []corev1.Container{c}, nil
 	t.Spec.RestartPolicy = corev1.RestartPolicyNever
 	t.Spec.ReadinessGates, t.Spec.Subdomain = nil, ""
