@@ -123,6 +123,7 @@ linters:
             - "**/internal/host/criinfo/*.go"
             - "**/internal/host/printable/*.go"
             - "**/internal/injection/*.go"
+            - "**/internal/network/policies/*.go"
             - "**/internal/network/services/*.go"
             - "**/internal/node/devices/ledger/*.go"
             - "**/internal/node/eviction/*.go"

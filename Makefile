@@ -138,6 +138,7 @@ uninstall: tree ## remove the installed files, except configuration and state
 	find $(DESTDIR)$(PREFIX)/share/doc/nodelet -type d -empty -delete
 	if $(HAS_SYSTEMD); then systemctl daemon-reload; fi
 	if [ -z "$(DESTDIR)" ] && command -v nft >/dev/null; then nft delete table ip nodelet 2>/dev/null || true; fi # of Services
+	if [ -z "$(DESTDIR)" ] && command -v nft >/dev/null; then nft delete table inet nodelet-policies 2>/dev/null || true; fi # of NetworkPolicies
 	if [ -z "$(DESTDIR)" ]; then ip route flush table default proto 110 2>/dev/null || true; fi # and their routes
 	@echo "nodelet is removed. Pods keep running. Left in place: $(DESTDIR)$(ETC) and $(DESTDIR)$(STATE)"
 	@[ ! -d $(DESTDIR)$(STATE)/claims ] || echo "The data of PersistentVolumeClaims is kept in $(DESTDIR)$(STATE)/claims"

@@ -22,7 +22,7 @@ func guideGroups() []guideGroup {
 		{"Get started", []string{"installation", "application"}},
 		{"Run applications", []string{
 			"pods", "workloads", "services", "https", "storage", "databases", "secrets", "container-images", "sidecars", "tutorial",
-			"ingress", "devices",
+			"ingress", "network-policies", "devices",
 		}},
 		{"Release new versions", []string{"applying", "updates", "rollbacks", "rollback-data", "hooks", "helm", "delivery"}},
 		{"Operate a machine", []string{

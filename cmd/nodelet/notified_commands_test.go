@@ -31,6 +31,8 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/policies"
+	"nodelet.dev/nodelet/internal/source"
 )
 
 // brokenNode returns a state that has every kind of problem.
@@ -50,7 +52,8 @@ func brokenNode() *problems.State {
 			{Origin: "/my apps/c.yaml", Reason: objects.ReasonUnsafe},
 		}}},
 	}
-	s.Initialized = true
+	s.Initialized, s.PoliciesErr = true, errors.New("no nft")
+	s.Policies = policies.Of(source.Parse("a.yaml", []byte("{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: a}}")).StoredOnly)
 	add := func(o apps.Object, name string, edit func(w *workload.Progress, p *corev1.Pod)) {
 		o.SetNamespace("shop")
 		o.SetName(name)

@@ -133,7 +133,7 @@ func (a *Agent) start(loaded func()) {
 	}
 	backends.run("kept objects", loop.keptFile.run)
 	backends.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
-	loop.updateServices()
+	loop.updateNetwork()
 	loop.Handle(podmanager.ConfigChanged{Config: loop.config()})
 	loop.Handle(loop.shutdown.Open(backends.ctx))
 	loop.Handle(podmanager.PressureChanged{Pressures: a.evictor.Pressures()})

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/injection"
+	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/stats"
@@ -37,6 +38,7 @@ type api struct {
 	monitor   *monitor
 	client    *runtime.Client
 	services  *proxy.Proxy
+	policies  *enforcer.Enforcer
 	nodeStats *stats.Machine
 	// stateLostWarning is the warning to show if the agent found claim data but no state file.
 	stateLostWarning string

@@ -40,6 +40,14 @@ func (i inspector) Usage(ctx context.Context, withDisk bool) (*statsapi.Summary,
 	return summary, err
 }
 
+// PolicySupport implements server.Inspection.
+func (i inspector) PolicySupport(ctx context.Context) (out agentapi.PolicySupport) {
+	if err := i.policies.Check(ctx); err != nil {
+		out.Problem = err.Error()
+	}
+	return out
+}
+
 // Service implements server.Inspection.
 func (i inspector) Service(_ context.Context, key types.NamespacedName) (*corev1.Service, error) {
 	for _, s := range i.loop.objects.Services() {

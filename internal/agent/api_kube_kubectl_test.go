@@ -38,6 +38,7 @@ func newKubectlFixture(t *testing.T) *kubectlFixture {
 	t.Cleanup(cri.Close)
 	a, err := build(cfg, "v0", hostOverrides{
 		dial: cri.Bufconn(), noCgroups: true, noNetfilter: true, noContainerdAPI: true, noLogind: true, noHostStats: true, noPlugins: true,
+		policyFilter: &fakeFilter{},
 	})
 	require.NoError(t, err)
 	a.start(func() {})

@@ -21,11 +21,14 @@ import (
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/enforcer"
+	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/gc"
@@ -60,6 +63,7 @@ type hostOverrides struct {
 	httpTransport http.RoundTripper
 	// serviceRules replace the nftables table, with noNetfilter.
 	serviceRules proxy.Rules
+	policyFilter enforcer.Filter
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
 	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead
@@ -175,6 +179,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	view := introspection.NewView(health, introspection.ViewOptions{
 		Version: r.Version, StartupConfig: a.cfg, Current: r.Current, NodeInfo: r.NodeInfo, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
 		Activity: r.Activity, Volumes: r.Volumes, Objects: r.Objects, ConfigHash: r.hashContainerConfig, LocalServices: r.Objects.LocalServices,
+		Policies: r.Policies.State,
 	})
 	r.Metrics.Watch(view.Scrape)
 	shutdown := shutdownHandler{
@@ -200,7 +205,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.tags = a.newTagWatcher()
 	a.tags.Load()
 	view.FollowedTags, r.Images.Followed = a.tags.States, a.tags.Followed
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, policies: r.Policies, nodeStats: statsSource, logs: r.Logs}
 	a.monitor = newMonitor(view, r, overrides)
 	a.reloader = &reloader{
 		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: overrides.sources,
@@ -250,9 +255,13 @@ func (a *Agent) newSyncLoop(
 			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, InitialListing: r.InitialListing,
 		}),
 		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, userNamespaces: r.UserNamespaces, devices: r.Devices,
-		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
-		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
-		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
+		updateNetwork: func() {
+			r.Policies.Set(policies.Set{Policies: policies.Of(r.Objects.List(apis.KindNetworkPolicy)), Namespaces: checkpoints.NamespaceLabels()})
+			r.Services.SetEndpoints(r.Objects.Endpoints())
+			r.Services.Set(checkpoints.Services())
+		},
+		config:   func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
+		configCh: make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		sourcesChanged: make(chan struct{}, 1),
 		paths:          host.pathChecker, claimsLane: newClaimsLane(), claimTasks: host.claimTasks, listeners: r.Listeners,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
@@ -269,7 +278,7 @@ func (c *components) workerConfig(ports *network.HostPorts, traces podworkers.Tr
 		Mounter: volumes.Mounter{
 			Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain, ServiceHosts: c.Services.Hosts,
 		},
-		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, DNS: c.PodDNS,
+		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, Policies: c.Policies, DNS: c.PodDNS,
 	}
 	if traces == nil {
 		traces = workerdeps.Traces{Manager: c.Volumes, Client: c.Client}

@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
@@ -77,6 +78,7 @@ type components struct {
 	UserNamespaces *node.UserRanges
 	Prober         *probes.Manager
 	Services       *proxy.Proxy
+	Policies       *enforcer.Enforcer
 	Listeners      *listeners.Watcher
 	PodDNS         *poddns.Manager
 	ProbeMetrics   *metrics.Probes
@@ -105,6 +107,7 @@ func newComponents(ctx context.Context, d commonDeps, overrides hostOverrides) *
 		c.PodAPI = access.NewPodServer(d.Store, d.Pods, d.Objects)
 	}
 	c.Services = c.newServices(overrides)
+	c.Policies = c.newEnforcer(overrides)
 	c.Listeners = c.newListenerWatcher(overrides)
 	c.Services.IsStarting = c.Listeners.IsStarting
 	sources := images.NewPullHooks(images.Options{
@@ -157,11 +160,29 @@ func (c *components) newServices(overrides hostOverrides) *proxy.Proxy {
 	}
 	o.ClusterIPs, _ = netip.ParsePrefix(c.StartupConfig.Services.ClusterIPRange) // it was validated
 	if !overrides.noNetfilter {
-		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
-		table := strings.TrimPrefix(cgroups.DefaultRoot(c.StartupConfig.RootDirectory, config.Default().RootDirectory), "/")
+		table := c.tableName()
 		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(c.StartupConfig, c.NodeInfo, table)
 	}
 	return proxy.New(o)
+}
+
+// tableName is the name of the nftables table of Services. Like the cgroup root, it is per agent, so that two agents can share a machine.
+func (c *components) tableName() string {
+	return strings.TrimPrefix(cgroups.DefaultRoot(c.StartupConfig.RootDirectory, config.Default().RootDirectory), "/")
+}
+
+func (c *components) newEnforcer(overrides hostOverrides) *enforcer.Enforcer {
+	o := enforcer.Options{
+		Config: c.Current, Pods: c.Pods, Filter: overrides.policyFilter, DNSAddress: c.Services.DNSAddress, DNSChanged: c.Services.DNSChanged,
+		PodsBypassHost: func(ctx context.Context) (bool, error) {
+			status, err := c.Client.Status(ctx)
+			return status.PodsBypassHost, err
+		},
+	}
+	if o.Filter == nil {
+		o.Filter = enforcer.NewTable(c.tableName())
+	}
+	return enforcer.New(o)
 }
 
 // checkObjects returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim, and its host paths.
@@ -212,6 +233,7 @@ func (c *components) Run(ctx context.Context) error {
 	tasks.Go(func() error { return c.Prober.Run(ctx) })
 	tasks.Go(func() error { return c.Images.Run(ctx) })
 	tasks.Go(func() error { return c.Services.Run(ctx) })
+	tasks.Go(func() error { return c.Policies.Run(ctx) })
 	tasks.Go(func() error { return c.Listeners.Run(ctx) })
 	tasks.Go(func() error { return c.Devices.Run(ctx) })
 	tasks.Go(func() error { return c.containerGC.Run(ctx) })

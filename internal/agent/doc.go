@@ -53,6 +53,7 @@
 //   - web_app: webFixture, which compares an updated pod with a new pod.
 //   - sidecars, proxy: SidecarSets, and proxyFixture, which counts the outages of a hot upgrade.
 //   - devices, pressure, shutdown: a fake device plug-in, fake node statistics and a fake logind.
+//   - filter: a fake packet filter for NetworkPolicies.
 //   - traces: the changed files and the connections that keep a release from going back, and traceFixture, whose images leave them.
 //   - kept_file: reads and replaces the file of kept objects.
 //   - live_agent, cluster_node: an agent in real time, with its socket and manifest directory, or with a fake API server.

@@ -38,6 +38,7 @@ type testAgent struct {
 	checkPath      func(pod.RequiredPath) error // nil for the real check
 	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
 	traces         fakeTraces
+	filter         fakeFilter
 	httpTransport  http.RoundTripper
 	serviceRules   proxy.Rules // nil unless the test simulates another Service proxy
 
@@ -76,7 +77,8 @@ func (s *testAgent) start() {
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
 		checkPath: s.checkPath, listeners: s.listeners, traces: &s.traces, httpTransport: s.httpTransport, serviceRules: s.serviceRules,
-		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
+		policyFilter: &s.filter,
+		noCgroups:    true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {
 		m.shutdownWatcher = s.logind

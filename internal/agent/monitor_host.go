@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/storage"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/reach"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -30,6 +31,7 @@ type hostChecker struct {
 	addresses      *hostnet.Monitor
 	rules          *network.RuleChecker // nil without netfilter
 	prober         *reach.Prober
+	policies       *enforcer.Enforcer
 	disksCheckedAt time.Time
 
 	mu           sync.Mutex // guards listenErrors, which the servers set
@@ -46,7 +48,7 @@ func newHostChecker(view *introspection.View, c *components, overrides hostOverr
 		Pods: c.Pods.Started, Mounts: c.Client.ContainerMounts, IsReadOnly: storage.IsReadOnly,
 		Devices: c.mountDevicesOf, VolumePath: c.Volumes.HostPath, IsOnOtherDevice: volumes.IsOnOtherDevice,
 	}
-	h := &hostChecker{view: view, addresses: c.Network, listenErrors: map[string]string{}}
+	h := &hostChecker{view: view, addresses: c.Network, policies: c.Policies, listenErrors: map[string]string{}}
 	h.prober = &reach.Prober{
 		Server: c.Services.DNSServer, PID: c.routedContainerPID, Query: reach.Query(c.StartupConfig.ClusterDomain),
 	}
@@ -101,7 +103,7 @@ func (h *hostChecker) check(ctx context.Context) problems.Network {
 	}
 	faults := problems.Network{Conflicts: h.addresses.Addresses().Conflicts}
 	pods := h.view.Cache.Started()
-	faults.ProbeError = h.prober.Check(ctx, pods)
+	faults.ProbeError = h.prober.Check(ctx, slices.DeleteFunc(slices.Clone(pods), h.policies.BlocksDNS))
 	if h.rules != nil {
 		ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 		defer cancel()

@@ -125,7 +125,7 @@ type syncLoop struct {
 	userNamespaces    *node.UserRanges
 	devices           *devices.Manager
 	config            func() podmanager.Config
-	updateServices    func() // passes the current Services and endpoints to the proxy
+	updateNetwork     func() // passes the current NetworkPolicies, Services and endpoints to their rules
 }
 
 // pollBusyChannels serves each of the busy channels once, so that a flood on one cannot starve another.
@@ -155,8 +155,8 @@ func (l *syncLoop) applySet(set objects.Set) {
 	if changed.Storage || set.Source != pod.ClusterSource && l.hasRetainedClaims {
 		changed.Objects = append(changed.Objects, l.bindClaims(references())...)
 	}
-	if changed.Services {
-		l.updateServices()
+	if changed.Network {
+		l.updateNetwork()
 		l.listeners.ServicesChanged()
 	}
 	l.Handle(podmanager.SourceUpdated{

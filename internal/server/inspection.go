@@ -20,6 +20,8 @@ type Inspection interface {
 	Usage(ctx context.Context, withDisk bool) (*statsapi.Summary, error)
 	// Service returns a Service of the local sources, with its defaults.
 	Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error)
+	// PolicySupport tests whether the node can enforce NetworkPolicies.
+	PolicySupport(ctx context.Context) agentapi.PolicySupport
 	// AddDebugContainer adds an ephemeral container to a local pod.
 	AddDebugContainer(ctx context.Context, uid types.UID, c corev1.EphemeralContainer) error
 }
@@ -31,6 +33,7 @@ func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 	mux.HandleFunc("GET /services/{namespace}/{name}", jsonHandler(func(r *http.Request) (*corev1.Service, error) {
 		return a.Service(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")})
 	}))
+	mux.HandleFunc("GET /policySupport", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.PolicySupport(r.Context())) })
 	mux.HandleFunc("POST /debugContainers/{uid}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		var c corev1.EphemeralContainer
 		if err := readJSON(r, debugContainerBytesMax, &c); err != nil {

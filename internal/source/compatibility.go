@@ -166,8 +166,6 @@ func (c compatChecker) difference(o objects.Object, groups func() []podGroup) st
 	case !isStoredOnly || !apis.CanWorkStandalone(p.GroupKind()):
 	case kind == apis.KindIngress && !c.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
-	case kind == apis.KindNetworkPolicy && restricts(p, groups()) && !slices.ContainsFunc(groups(), podGroup.enforcesPolicies):
-		return "not enforced without a policy controller; to install kube-router, see nodelet help security"
 	case !c.kinds[kind]:
 		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object; " +
 			"a controller that writes objects needs a cluster"

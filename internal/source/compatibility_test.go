@@ -21,10 +21,6 @@ func TestCompatibilityWarnings(t *testing.T) {
 		"metadata: {name: s, annotations: {kubernetes.io/service-account.name: a}}"
 	reads := binding + role("r", "verbs: [get], resources: [pods]")
 	policy := func(spec string) string { return document("networking.k8s.io/v1", "NetworkPolicy", "a", spec) }
-	router := func(hostNetwork, firewall string) string {
-		return document("v1", "Pod", "r", "hostNetwork: "+hostNetwork+
-			", containers: [{name: kube-router, image: i, args: [--run-firewall="+firewall+"]}]")
-	}
 	const backend = "defaultBackend: {service: {name: a, port: {number: 80}}}"
 	class := document("networking.k8s.io/v1", "IngressClass", "a", "controller: example.com/a")
 	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", backend), document("example.com/v1", "Route", "a", "")
@@ -48,19 +44,9 @@ func TestCompatibilityWarnings(t *testing.T) {
 		{text: route + document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "routes.example.com",
 			"group: example.com, names: {kind: Route, plural: routes}, versions: [{name: v1, served: true}]")},
 		{text: document("example.com/v1", "Route", "a, labels: {a: 1}", ""), want: "in quotes"},
-		{text: policy("egress: [{}], ingress: [{ports: [{port: 80}]}]")},
-		{text: policy("ingress: [{ports: [{port: http}]}]")},
-		{text: policy("ingress: [{ports: [{port: 81}]}]"), want: "not enforced"},
-		{text: policy("ingress: [{ports: [{port: 80}], from: [{podSelector: {}}]}]"), want: "not enforced"},
-		{text: policy("ingress: [{ports: [{port: 80}]}, {ports: [{port: 5432}], from: [{podSelector: {}}]}]"), want: "not enforced"},
-		{text: policy("ingress: [{ports: [{port: 80}]}, {from: [{ipBlock: {cidr: 192.0.2.0/24}}]}]"), want: "not enforced"},
-		{text: policy("ingress: [{}, {from: [{podSelector: {}}]}]")},
-		{text: policy("podSelector: {}") + router("true", "true")},
-		{text: policy("podSelector: {}") + router("true", "false"), want: "see nodelet help security"},
-		{text: policy("podSelector: {}") + router("false", "true"), want: "see nodelet help security"},
+		{text: policy("podSelector: {}")},
 		{text: tokenSecret + "}\n", want: "gets no token"},
 		{text: tokenSecret + ", stringData: {token: abc}}\n"},
-		{text: policy("policyTypes: [Ingress, Egress], ingress: [{}]"), want: "not enforced"},
 	} {
 		h := newLastGoodStore(objects.FileSource, nil)
 		h.podAPIAccess = tt.access

@@ -33,7 +33,7 @@ func TestSeverities(t *testing.T) {
 		{"info", "always retained", statefulSet("s", "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}, ", "data")},
 
 		{"info", "Namespace a", document("v1", "Namespace", "a", "")},
-		{"warning", "not enforced", document("networking.k8s.io/v1", "NetworkPolicy", "a", "")},
+		{"", "", document("networking.k8s.io/v1", "NetworkPolicy", "a", "")},
 		{"warning", "spec: unknown field", document("rbac.authorization.k8s.io/v1", "RoleBinding", "system:a", "")},
 		{"warning", "must have a valid group", document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a", "")},
 		{"warning", "Device default/a", document("example.com/v1", "Device", "a", "")},

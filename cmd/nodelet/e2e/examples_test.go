@@ -56,11 +56,10 @@ func TestRealExamples(t *testing.T) {
 			dockerArchive(t, filepath.Join(images, tag+".tar"), "docker.io/library/busybox:"+tag, busybox(t, tag))
 		}
 		require.NoError(t, os.CopyFS(n.manifests, os.DirFS(dir)))
-		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "proxies")))        // see TestRealProxyExamples
-		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "tutorial")))       // see TestRealTutorial
-		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "application")))    // see TestRealOwnApplication
-		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "https")))          // see TestInteropHTTPSGuide
-		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "network-policy"))) // see TestInteropNetworkPolicyGuide
+		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "proxies")))     // see TestRealProxyExamples
+		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "tutorial")))    // see TestRealTutorial
+		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "application"))) // see TestRealOwnApplication
+		require.NoError(t, os.RemoveAll(filepath.Join(n.manifests, "https")))       // see TestInteropHTTPSGuide
 		n.start()
 		var status agentapi.Status
 		n.eventually("the examples are read", func() bool {

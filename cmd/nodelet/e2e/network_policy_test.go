@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/host/atomicfile"
@@ -15,86 +15,62 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestInteropNetworkPolicyGuide follows the guide's recipe with kube-router. Two namespaces are isolated, also for a pod that starts
-// later, while the agent is down, and after a power cut.
-func TestInteropNetworkPolicyGuide(t *testing.T) {
+// TestRealNetworkPolicyGuide follows the guide. A namespace is isolated from a pod's first packet on, also while the agent is down, after
+// a flush of the rules, and after a power cut.
+func TestRealNetworkPolicyGuide(t *testing.T) {
 	needs.Isolation(t)
-	program := os.Getenv("E2E_KUBE_ROUTER")
-	if program == "" {
-		t.Skip("run it with make test-interop")
-	}
 	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
-		image, err := testenv.KubeRouter(t.Context(), program)
-		require.NoError(t, err)
-		version := strings.TrimPrefix(filepath.Base(filepath.Dir(program)), "kube-router-")
-		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"docker.io/cloudnativelabs/kube-router:" + version: image}))
+		runShell(t, "echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables")
 		reader := startReader(t, n)
-		addPolicyPod(n, "shop", "cart")
-		addPolicyPod(n, "shop", "till")
-		addPolicyPod(n, "blog", "posts")
-		addPolicyPod(n, "blog", "feed")
+		addPolicyPod(n, "shop", "cart", 30080)
+		addPolicyPod(n, "blog", "posts", 30081)
 		awaitConnections(n, "posts", "cart.shop", true)
+		n.awaitLAN("30080")
 
-		followPolicyGuide(reader)
-		awaitIsolation := func() {
-			awaitConnections(n, "till", "cart.shop", true) // first, because a server that is down also refuses connections
-			awaitConnections(n, "feed", "posts.blog", true)
+		page := editedFile(t, "../../../docs/network-policies.md")
+		reader.writeManifests(page)
+		reader.followAll(page)
+		addPolicyPod(n, "shop", "till", 30082)
+		requireIsolation := func() {
+			awaitConnections(n, "till", "cart.shop", true) // first, because a server that is down also fails
+			awaitConnections(n, "cart", "cart.shop", true)
 			awaitConnections(n, "posts", "cart.shop", false)
-			awaitConnections(n, "cart", "posts.blog", false)
+			awaitConnections(n, "till", "posts.blog", false)
+			n.awaitLAN("30081")
+			require.False(t, reachableFromLAN("192.0.2.1:30080"))
 		}
-		awaitIsolation()
-		require.NotContains(t, n.output("status"), "not enforced")
-		require.Contains(t, reader.mustRun("nodelet exec -n blog posts -- nslookup -type=a cart.shop.svc.cluster.local."), "Name:")
-
-		addPolicyPod(n, "blog", "late")
-		awaitConnections(n, "posts", "late.blog", true)
-		awaitConnections(n, "late", "cart.shop", false)
-		awaitConnections(n, "cart", "late.blog", false)
+		requireIsolation()
+		require.Contains(t, reader.mustRun("nodelet exec -n shop till -- nslookup -type=a cart.shop.svc.cluster.local."), "Name:")
 
 		n.kill()
-		awaitIsolation()
+		requireIsolation()
 		n.start()
+		runShell(t, "nft flush ruleset")
+		awaitConnections(n, "posts", "cart.shop", false)
 
-		before := n.awaitReady("cart")
+		before := n.awaitReady("till")
 		n.cutPowerAndBoot(c)
-		n.eventually("the server restarts and passes its probe", func() bool {
-			p := n.pods()["cart"]
-			return isReady(&p) && containerID(&p, "main") != containerID(&before, "main")
+		n.eventually("the pods restart and pass their probes", func() bool {
+			p := n.pods()["till"]
+			return isReady(&p) && containerID(&p, "main") != containerID(&before, "main") && n.isReady("cart") && n.isReady("posts")
 		})
-		awaitIsolation()
+		requireIsolation()
+		require.Equal(t, []string{"closed", "closed"}, n.podOutput("till.first"))
+		require.Equal(t, []string{"open", "open"}, n.podOutput("posts.first"))
 	})
 }
 
-// followPolicyGuide runs the recipe. The test must not load modules or write to /etc, and the node has no systemd unit.
-func followPolicyGuide(n *tutorialNode) {
-	n.t.Helper()
-	dropIns := filepath.Join(n.dir, "config.d")
-	require.NoError(n.t, os.MkdirAll(dropIns, 0o755))
-	page := editedFile(n.t, "../../../docs/security.md", "/etc/modules-load.d", n.workDir, "/etc/nodelet/config.d", dropIns)
-	recipe := guideSection(n.t, page, "Isolate namespaces")
-	n.functions = `modprobe() { test -d /proc/sys/net/bridge; }; `
-	n.writeManifests(recipe)
-	for _, step := range tutorialSteps(n.t, recipe) {
-		if step.command == "sudo systemctl restart nodelet" {
-			n.stop()
-			n.start()
-			n.eventually("the agent responds", func() bool { return n.pods() != nil })
-			continue
-		}
-		n.follow(step)
-	}
-}
-
-// addPolicyPod starts a server with a Service and a probe. The pod writes its address to NAME.ip. If the file NAME.to appears, the
-// pod requests the host in that file, and writes the response or the error to NAME.result. Unlike exec, that works without the agent.
-func addPolicyPod(n *node, namespace, name string) {
+// addPolicyPod starts a server with a node port and a probe. Its first act is to ping the LAN, with the result in NAME.first. It writes its
+// address to NAME.ip. If the file NAME.to appears, the pod requests the host in that file, and writes the response or the error to
+// NAME.result. Unlike exec, that works without the agent.
+func addPolicyPod(n *node, namespace, name string, nodePort int) {
 	n.t.Helper()
 	n.apply(name, fmt.Sprintf(`
 apiVersion: v1
 kind: Service
 metadata: {name: %[2]s, namespace: %[1]s}
-spec: {selector: {app: %[2]s}, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: %[2]s}, ports: [{port: 80, nodePort: %[4]d}]}
 ---
 apiVersion: v1
 kind: Pod
@@ -111,20 +87,21 @@ spec:
     - sh
     - -c
     - |
-      mkdir -p /tmp/www; echo served > /tmp/www/index.html; httpd -h /tmp/www; hostname -i > /out/%[2]s.ip
+      if ping -c 1 -W 2 192.0.2.2; then echo open; else echo closed; fi | tail -n 1 >> /out/%[2]s.first
+      mkdir -p /tmp/www; echo served | tee /tmp/www/index.html > /tmp/www/hosts; httpd -h /tmp/www; hostname -i > /out/%[2]s.ip
       while sleep 0.1; do
         mv /out/%[2]s.to /tmp/to 2> /dev/null || continue
-        timeout 5 wget -qO- http://$(cat /tmp/to) > /out/%[2]s.new 2>&1
+        { timeout 1 wget -qO- http://$(cat /tmp/to) || echo "exit $?"; } > /out/%[2]s.new 2>&1
         mv /out/%[2]s.new /out/%[2]s.result
       done
-`, namespace, name, imageOne))
+`, namespace, name, imageOne, nodePort))
 	n.awaitReady(name)
 }
 
-// awaitConnections waits until a client pod is served or refused, both by a Service NAME.NAMESPACE and at the address of its pod.
+// awaitConnections waits until a client pod is served or times out, both by a Service NAME.NAMESPACE and at the address of its pod.
 func awaitConnections(n *node, client, service string, allowed bool) {
 	n.t.Helper()
-	want := "Connection refused"
+	want := "exit 143" // of a request that timeout has ended
 	if allowed {
 		want = "served"
 	}
@@ -142,7 +119,7 @@ func awaitConnections(n *node, client, service string, allowed bool) {
 	}
 	server, _, _ := strings.Cut(service, ".")
 	n.eventually(fmt.Sprintf("%s to %s: %s", client, service, want), func() bool {
-		address := strings.Join(n.podOutput(server+".ip"), "")
-		return strings.Contains(request(service), want) && strings.Contains(request(address), want)
+		address, err := netip.ParseAddr(strings.Join(n.podOutput(server+".ip"), ""))
+		return err == nil && strings.Contains(request(service), want) && strings.Contains(request(address.String()), want)
 	})
 }

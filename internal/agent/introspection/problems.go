@@ -45,6 +45,7 @@ func (v *View) Problems() []agentapi.Problem {
 	s.Pressures, s.LowDisks = v.pressureStates(), v.LowDisks()
 	s.Drained, s.RuntimeErr = v.SuspensionReason() != "" && !v.shuttingDown.Load(), v.PLEG.Health().Err
 	s.RemovedOrigins, s.ConfigProblem, s.Notifications = *v.removedOrigins.Load(), v.reload.Load().Problem, v.Notifications()
+	s.Policies, s.PoliciesErr = v.Policies()
 	if v.Storage != nil {
 		s.Storage = v.Storage.Faults()
 	}

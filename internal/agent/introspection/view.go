@@ -23,6 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -51,6 +52,8 @@ type ViewOptions struct {
 	Objects       values.Objects
 	// LocalServices returns the Services of the local manifests.
 	LocalServices func() []*corev1.Service
+	// Policies returns the NetworkPolicies of the local manifests, and why they are not enforced, or nil.
+	Policies func() ([]policies.Policy, error)
 	// ConfigHash hashes the values that a container would get now, in the format of its previous hash.
 	ConfigHash func(p *corev1.Pod, container, previousHash string) string
 }
@@ -175,8 +178,23 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 	out.FailedSidecarSets = failedSidecarSets(snapshot, failures)
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	out.Prepull = append(out.Prepull, v.Images.Prepulls()...)
-	out.FollowedTags = v.FollowedTags()
+	out.FollowedTags, out.NetworkPolicies = v.FollowedTags(), v.policyStates(snapshot)
 	out.Runtime = v.runtimeState(ctx)
+	return out
+}
+
+func (v *View) policyStates(s *Snapshot) (out []agentapi.PolicyState) {
+	list, err := v.Policies()
+	for _, p := range list {
+		state := agentapi.PolicyState{Namespace: p.Key.Namespace, Name: p.Key.Name, PolicyTypes: p.Spec.PolicyTypes, Enforced: err == nil}
+		for _, r := range s.Pods.Started {
+			if !pod.FromCluster(r.Pod) && p.Selects(r.Pod) {
+				state.Pods = append(state.Pods, r.Pod.Name)
+			}
+		}
+		slices.Sort(state.Pods)
+		out = append(out, state)
+	}
 	return out
 }
 

@@ -20,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
@@ -71,6 +72,9 @@ type State struct {
 	// A node of a cluster measures neither Storage nor Network, except for the Services of its local manifests.
 	Network Network
 	Storage Storage
+	// Policies are the NetworkPolicies of the local manifests, and PoliciesErr is why they are not enforced.
+	Policies    []policies.Policy
+	PoliciesErr error
 	// KeptFile is the state of the file that has the kept objects.
 	KeptFile KeptFile
 
@@ -145,6 +149,7 @@ func Find(s *State) []Finding {
 		f.addWorkloads(newInventory(s))
 		f.addClosedServices(s.ClosedServices)
 		f.addServiceOutages(s.Network.Services)
+		f.addUnenforcedPolicies(s)
 	}
 	if len(f) == 0 {
 		return nil

@@ -11,8 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
@@ -72,6 +74,27 @@ func (f *findings) addServiceOutages(list []services.Service) {
 		f.add(networkGrace, agentapi.Problem{
 			Kind: apps.ProblemNetworkBroken, Object: objects.RefOf(s.Service).String(), Down: s.LacksAllPorts(),
 			Cause: "connections do not reach its endpoints, because " + s.Outages[0].Cause, Remedy: s.Outages[0].Remedy,
+		})
+	}
+}
+
+// addUnenforcedPolicies leaves out the policies that would block nothing. It has no grace period, because the pods already run.
+func (f *findings) addUnenforcedPolicies(s *State) {
+	if s.PoliciesErr == nil || len(s.Policies) == 0 {
+		return
+	}
+	var pods []*corev1.Pod
+	for i := range s.Pods {
+		pods = append(pods, &s.Pods[i])
+	}
+	for i := range s.Workloads { // a workload may have no pod at the moment
+		pods = append(pods, workload.DeclaredPod(s.Workloads[i].Object, 0))
+	}
+	for _, p := range policies.NeedingEnforcement(s.Policies, pods) {
+		f.add(0, agentapi.Problem{
+			Kind: apps.ProblemPolicyNotEnforced, Object: objects.Ref{Kind: "NetworkPolicy", NamespacedName: p.Key}.String(),
+			Cause:  "the connections that it forbids may be open",
+			Remedy: "correct the node, or delete the policy; see nodelet help network-policies", Detail: s.PoliciesErr.Error(),
 		})
 	}
 }

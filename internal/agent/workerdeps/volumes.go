@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -15,12 +16,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Volumes implements podworkers.Volumes. It waits for the DNS server before the mounts, and adds cgroups to the teardown.
+// Volumes implements podworkers.Volumes. It waits for the DNS server and NetworkPolicies before the mounts, and adds cgroups to the
+// teardown.
 type Volumes struct {
 	volumes.Mounter
 	Cgroups  *cgroups.Manager
 	Images   *images.Manager
 	Services *proxy.Proxy
+	Policies *enforcer.Enforcer
 	DNS      *poddns.Manager
 }
 
@@ -28,6 +31,7 @@ type Volumes struct {
 func (v Volumes) TearDown(ctx context.Context, uid types.UID) error {
 	v.Images.Forget(uid)
 	v.DNS.Forget(uid)
+	v.Policies.Forget(uid)
 	return housekeeping.TearDown(ctx, v.Cgroups, v.Manager, uid)
 }
 
@@ -35,6 +39,9 @@ func (v Volumes) TearDown(ctx context.Context, uid types.UID) error {
 func (v Volumes) Mounts(ctx context.Context, p *corev1.Pod, container string, attempt uint32, ips []string) ([]pod.Mount, error) {
 	if p.Spec.HostNetwork || len(ips) > 0 {
 		v.Services.AwaitDNS(ctx, p, ips) // the container's first query must not be rejected
+	}
+	if err := v.Policies.Await(ctx, p, ips); err != nil { // its first packet must be filtered
+		return nil, err
 	}
 	return v.Mounter.Mounts(ctx, p, container, attempt, ips)
 }

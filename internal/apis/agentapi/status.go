@@ -4,6 +4,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -51,6 +52,23 @@ type Status struct {
 	Prepull []PrepullState `json:"prepull,omitempty"`
 	// FollowedTags lists the tags that workloads and SidecarSets follow.
 	FollowedTags []FollowedTag `json:"followedTags,omitempty"`
+	// NetworkPolicies are the valid policies of the local manifests.
+	NetworkPolicies []PolicyState `json:"networkPolicies,omitempty"`
+}
+
+// PolicyState is a NetworkPolicy and the pods that it selects.
+type PolicyState struct {
+	Namespace   string                    `json:"namespace"`
+	Name        string                    `json:"name"`
+	PolicyTypes []networkingv1.PolicyType `json:"policyTypes"`
+	Enforced    bool                      `json:"enforced"`
+	Pods        []string                  `json:"pods,omitempty"`
+}
+
+// PolicySupport says whether the node can enforce NetworkPolicies.
+type PolicySupport struct {
+	// Problem, if set, is the reason why it cannot.
+	Problem string `json:"problem,omitempty"`
 }
 
 // FollowedTag is an image tag that a workload or a SidecarSet follows.

@@ -23,6 +23,7 @@ const (
 	ProblemNotificationsFailing = "NotificationsFailing"
 	ProblemInvalidManifest      = "InvalidManifest"
 	ProblemUnsafeManifest       = "UnsafeManifest"
+	ProblemPolicyNotEnforced    = "PolicyNotEnforced"
 	ProblemInvalidConfig        = "InvalidConfig"
 	ProblemManifestMoved        = "ManifestMoved"
 	ProblemSourceUnreadable     = "SourceUnreadable"
@@ -62,6 +63,7 @@ func problemKinds() []problemKind {
 		{name: ProblemNotificationsFailing, rank: 120},
 		{name: ProblemInvalidManifest, rank: 130},
 		{name: ProblemUnsafeManifest, rank: 135},
+		{name: ProblemPolicyNotEnforced, rank: 85},
 		{name: ProblemInvalidConfig, rank: 140},
 		{name: ProblemManifestMoved, rank: 150},
 		{name: ProblemSourceUnreadable, rank: 200},

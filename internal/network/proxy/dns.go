@@ -117,6 +117,26 @@ func (p *Proxy) DNSServer() netip.Addr {
 	return address
 }
 
+// DNSAddress returns the address to which pods send their queries, also while the server does not answer, or the zero value.
+func (p *Proxy) DNSAddress() netip.Addr {
+	if address := p.snapshot.Load().dns.address; address.IsValid() {
+		return address
+	}
+	return p.loadDNSAddress()
+}
+
+// loadDNSAddress returns the address that was stored since the last boot, or the zero value.
+func (p *Proxy) loadDNSAddress() netip.Addr {
+	stored, err := metaDNS.Load(p.Store)
+	if err != nil {
+		klog.ErrorS(err, "Cannot load the DNS server's address; it may change")
+	}
+	if err != nil || !stored.Address.Is4() || stored.BootID != p.DNS.BootID {
+		return netip.Addr{}
+	}
+	return stored.Address
+}
+
 // DNSChanged returns a channel that is closed when the server next becomes available or unavailable.
 func (p *Proxy) DNSChanged() <-chan struct{} { return p.dnsChanged.Next() }
 
@@ -144,11 +164,8 @@ type nameserver struct {
 
 func newNameserver(p *Proxy) *nameserver {
 	n := &nameserver{proxy: p}
-	stored, err := metaDNS.Load(p.Store)
-	if err != nil {
-		klog.ErrorS(err, "Cannot load the DNS server's address; it may change")
-	} else if stored.Address.Is4() && stored.BootID == p.DNS.BootID {
-		n.setAddress(stored.Address)
+	if address := p.loadDNSAddress(); address.IsValid() {
+		n.setAddress(address)
 	}
 	return n
 }

@@ -16,12 +16,12 @@ import (
 type Changes struct {
 	// Objects are the changes that can affect a pod. A ServiceAccount counts as changed if one of its pull secrets did.
 	Objects []objects.Ref
-	// Services is set if Services or endpoints may have changed, and Storage if claims, volumes or their users may
-	// have.
-	Services, Storage bool
+	// Network is set if Services, endpoints, NetworkPolicies or Namespaces may have changed, and Storage if claims, volumes or their
+	// users may have.
+	Network, Storage bool
 }
 
-// classify sets Services and Storage from the differences between two sets of a local source.
+// classify sets Network and Storage from the differences between two sets of a local source.
 func (c *Changes) classify(before, after *objects.Set) {
 	changed := slices.Concat(objects.Diff(before.Objects, after.Objects))
 	changed = objects.Append(changed, slices.Concat(objects.Diff(before.Pods, after.Pods))...)
@@ -29,8 +29,8 @@ func (c *Changes) classify(before, after *objects.Set) {
 	c.Storage = c.Storage || !slices.Equal(before.SidecarSets, after.SidecarSets) || !slices.Equal(before.Problems, after.Problems)
 	for _, o := range changed {
 		switch apis.KindOf(o) {
-		case apis.KindService, apis.KindEndpoints, apis.KindEndpointSlice:
-			c.Services = true
+		case apis.KindService, apis.KindEndpoints, apis.KindEndpointSlice, apis.KindNetworkPolicy, apis.KindNamespace:
+			c.Network = true
 		case apis.KindPersistentVolume, apis.KindPersistentVolumeClaim:
 			c.Storage = true
 		default:

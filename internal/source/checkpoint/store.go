@@ -212,7 +212,7 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 	}
 	previous, known := s.lastObjects[set.Source]
 	removed, added := objects.Diff(previous, set.Objects)
-	s.lastObjects[set.Source], c.Services = set.Objects, !known
+	s.lastObjects[set.Source], c.Network = set.Objects, !known
 	if set.Source != pod.ClusterSource {
 		s.retainVersions(set.Source, removed, added, !known)
 		before := s.localSets[set.Source]

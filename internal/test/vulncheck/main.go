@@ -25,7 +25,7 @@ func exemptions() map[string]string {
 		"GO-2025-3521": "the kubelet's gitRepo volume can read other repositories on the node; " +
 			"nodelet rejects gitRepo volumes, and does not link that plug-in",
 		"GO-2025-3547": "a control plane may delete the NetworkPolicies of a namespace before its pods; " +
-			"nodelet enforces no NetworkPolicy, and does not link the namespace controller",
+			"nodelet does not link the namespace controller",
 	}
 }
 

@@ -79,6 +79,9 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 	before := c.podsOf(plan.Installed, func() []*kruise.SidecarSet { return sets().before })
 	after := c.podsOf(slices.Concat(plan.Inputs, plan.Kept), func() []*kruise.SidecarSet { return sets().after })
 	err = errors.Join(admitSidecarSets(plan, sets), admitPods(plan, before, after), c.admitRollbackVolumes(plan, after), admitObjects(plan))
+	if !o.Undo { // an earlier release must always be able to return
+		err = errors.Join(err, c.admitPolicies(ctx, plan))
+	}
 	if err != nil {
 		return nil, err
 	}

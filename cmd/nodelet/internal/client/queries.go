@@ -57,6 +57,11 @@ func (c *Client) Service(ctx context.Context, key types.NamespacedName) (*corev1
 	return get[*corev1.Service](ctx, c, "get Service "+key.String(), "/services/"+pathOf(key))
 }
 
+// PolicySupport asks whether the node can enforce NetworkPolicies.
+func (c *Client) PolicySupport(ctx context.Context) (agentapi.PolicySupport, error) {
+	return get[agentapi.PolicySupport](ctx, c, "test the support for NetworkPolicies", "/policySupport")
+}
+
 // Claims returns all PersistentVolumeClaims. measure adds their disk usage, which can take long.
 func (c *Client) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	return get[agentapi.ClaimList](ctx, c, "list the claims", "/claims?size="+strconv.FormatBool(measure))

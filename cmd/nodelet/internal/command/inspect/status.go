@@ -101,7 +101,11 @@ type snapshot struct {
 
 func takeSnapshot(ctx context.Context, c *client.Client, q target.Query) (s snapshot, err error) {
 	if q.Kind != "" {
-		if s.Target, err = c.Resolve(ctx, q); err == nil && (s.IsWorkload() || s.IsSidecarSet()) {
+		switch s.Target, err = c.Resolve(ctx, q); {
+		case err != nil:
+		case s.IsPod():
+			s.agent, err = c.Status(ctx)
+		case s.IsWorkload() || s.IsSidecarSet():
 			s.agent.FollowedTags, err = followedTags(ctx, c, s.Query)
 		}
 		return s, err
@@ -153,7 +157,7 @@ func (s *snapshot) document() any {
 func (s *snapshot) print(w io.Writer, table podTable) error {
 	switch {
 	case s.IsPod():
-		return printPod(w, &s.Pods[0], table.now)
+		return printPod(w, &s.Pods[0], s.agent.NetworkPolicies, table.now)
 	case s.IsSidecarSet():
 		if err := printSidecarSet(w, s.sidecarSet(), table.now); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,13 +12,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // printPod prints a pod's summary, containers and conditions.
-func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
+func printPod(w io.Writer, p *corev1.Pod, policies []agentapi.PolicyState, now time.Time) error {
 	row := status.RowOf(p)
 	fmt.Fprintf(w, "pod      %s/%s, %s", p.Namespace, p.Name, row.Status)
 	if p.Status.StartTime != nil {
@@ -35,6 +37,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 		}
 		fmt.Fprintf(w, "address  %s\n", strings.Join(ips, ", "))
 	}
+	printPolicies(w, p, policies)
 	fmt.Fprintln(w)
 	if err := printContainers(w, p, now); err != nil {
 		return err
@@ -47,6 +50,23 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", c.Type, c.Status, since, c.Reason, printable.Line(c.Message)))
 	}
 	return cli.PrintTable(w, rows)
+}
+
+// printPolicies names the NetworkPolicies that select a pod, with the directions in which they isolate it.
+func printPolicies(w io.Writer, p *corev1.Pod, policies []agentapi.PolicyState) {
+	for _, policy := range policies {
+		if policy.Namespace != p.Namespace || !slices.Contains(policy.Pods, p.Name) {
+			continue
+		}
+		var facts []string
+		for _, direction := range policy.PolicyTypes {
+			facts = append(facts, string(direction))
+		}
+		if !policy.Enforced {
+			facts = append(facts, "not enforced")
+		}
+		fmt.Fprintf(w, "policy   NetworkPolicy %s (%s)\n", policy.Name, strings.Join(facts, ", "))
+	}
 }
 
 func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {

@@ -1,4 +1,4 @@
-# kube-router enforces NetworkPolicies. It needs podAPIAccess and the module br_netfilter; see nodelet help security.
+# The policy controller of kube-router, as version 0.5.0 installed it. It needs podAPIAccess and the module br_netfilter.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: kube-router, namespace: kube-system}
@@ -32,7 +32,7 @@ spec:
       hostNetwork: true
       containers:
       - name: kube-router
-        image: docker.io/cloudnativelabs/kube-router:v2.10.0
+        image: nodelet.local/kube-router:1
         command: [kube-router]
         args:
         - --run-firewall=true

@@ -1,0 +1,74 @@
+package enforcer
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+)
+
+func TestAddressBelongsToThePodSeenLast(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	named := func(name string) *corev1.Pod { return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}} }
+	observed := func(name string, second int64, sandboxes ...pod.Sandbox) *podsync.Report {
+		r := &podsync.Report{Pod: named(name), Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.9.0.9"}}}}
+		r.Observed.TakenAt, r.Observed.Sandboxes, r.Record.Sandbox.Stopped = at(second), sandboxes, []string{"stopped"}
+		return r
+	}
+	ready := pod.Sandbox{Ready: true, IPs: []string{"10.9.0.2"}}
+	stored := &podsync.Report{Pod: named("stored"), Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.9.0.2"}}}}
+	start := map[types.UID]sighting{"new": {pod: named("new"), ips: ready.IPs, at: at(2)}}
+	for name, tt := range map[string]struct {
+		reports []*podsync.Report
+		starts  map[types.UID]sighting
+		want    string
+	}{
+		"the runtime is down":        {[]*podsync.Report{stored}, nil, "stored 10.9.0.2"},
+		"a start after a reboot":     {[]*podsync.Report{stored}, start, "new 10.9.0.2"},
+		"a start before any report":  {[]*podsync.Report{observed("old", 1, ready), observed("new", 1)}, start, "new 10.9.0.2"},
+		"an outdated report":         {[]*podsync.Report{observed("new", 3, ready), observed("old", 1, ready)}, nil, "new 10.9.0.2"},
+		"a stop after the start":     {[]*podsync.Report{observed("new", 3, pod.Sandbox{ID: "stopped", IPs: ready.IPs})}, start, ""},
+		"a dead sandbox has network": {[]*podsync.Report{observed("old", 1, pod.Sandbox{IPs: ready.IPs})}, nil, "old 10.9.0.2"},
+	} {
+		got := ""
+		for _, e := range endpointsOf(tt.reports, tt.starts) {
+			got += fmt.Sprint(e.Pod.Name, " ", e.Address)
+		}
+		require.Equal(t, tt.want, got, name)
+	}
+}
+
+func TestOnlyOurOwnLoadingResetsTheGlobalSwitches(t *testing.T) {
+	bin, settings := t.TempDir(), filepath.Join(t.TempDir(), "bridge")+"/"
+	t.Setenv("PATH", bin)
+	require.ErrorContains(t, canLoadBridgeFilter(t.Context(), settings), "br_netfilter cannot be loaded")
+	require.ErrorContains(t, loadBridgeFilter(t.Context(), settings), "br_netfilter cannot be loaded")
+
+	script := fmt.Sprintf("#!/bin/sh\n[ $1 = br_netfilter ] || exit 0\n/bin/mkdir %s; for t in ip ip6 arp; do printf 1 > %[1]sbridge-nf-call-${t}tables; done\n", settings)
+	require.NoError(t, os.WriteFile(filepath.Join(bin, "modprobe"), []byte(script), 0o700))
+	require.NoError(t, canLoadBridgeFilter(t.Context(), settings))
+	require.NoDirExists(t, settings)
+	switches := func() (values string) {
+		for _, table := range []string{"iptables", "ip6tables", "arptables"} {
+			value, err := os.ReadFile(settings + "bridge-nf-call-" + table)
+			require.NoError(t, err)
+			values += string(value)
+		}
+		return values
+	}
+	require.NoError(t, loadBridgeFilter(t.Context(), settings))
+	require.Equal(t, "000", switches())
+
+	require.NoError(t, os.WriteFile(settings+"bridge-nf-call-iptables", []byte("1"), 0o600)) // as Docker does
+	require.NoError(t, loadBridgeFilter(t.Context(), settings))
+	require.Equal(t, "100", switches())
+}

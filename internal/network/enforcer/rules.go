@@ -1,0 +1,154 @@
+package enforcer
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"sigs.k8s.io/knftables"
+
+	"nodelet.dev/nodelet/internal/network/policies"
+)
+
+const (
+	chainForward = "forward"
+	chainEgress  = "egress"
+	chainIngress = "ingress"
+)
+
+// ruleset is everything on which the table depends.
+type ruleset struct {
+	policies.Rules
+	// dns is the address of the node's DNS server, if valid.
+	dns netip.Addr
+	// bridges are the names of the pods' bridges.
+	bridges []string
+}
+
+// family is the name of an IP version in rules.
+type family string
+
+const (
+	ipv4 family = "ip"
+	ipv6 family = "ip6"
+)
+
+func (f family) has(address netip.Addr) bool { return address.Is4() == (f == ipv4) }
+
+// write adds the steps that replace all rules. The chains stay, because a packet can miss both the old and the new version of a base
+// chain that is created again.
+func (r *ruleset) write(tx *knftables.Transaction) {
+	tx.Add(&knftables.Table{Comment: new("NetworkPolicies of pods, written by nodelet")})
+	tx.Add(&knftables.Chain{
+		Name: chainForward, Type: new(knftables.FilterType), Hook: new(knftables.ForwardHook), Priority: new(knftables.FilterPriority),
+	})
+	tx.Add(&knftables.Chain{Name: chainEgress})
+	tx.Add(&knftables.Chain{Name: chainIngress})
+	tx.Flush(&knftables.Table{})
+	add := func(chain string, rules []string) {
+		for _, rule := range rules {
+			tx.Add(&knftables.Rule{Chain: chain, Rule: rule})
+		}
+	}
+	add(chainForward, r.forwardRules())
+	add(chainEgress, r.directionRules(r.Egress))
+	add(chainIngress, r.directionRules(r.Ingress))
+}
+
+// forwardRules send the new connections of isolated pods to the chain of each direction.
+func (r *ruleset) forwardRules() []string {
+	if len(r.Egress.Isolated)+len(r.Ingress.Isolated) == 0 {
+		return nil
+	}
+	rules := []string{"ct state established,related accept", "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"}
+	for _, bridge := range r.bridges {
+		// Each pod has a link-local address, which the runtime does not report. So those of all pods are closed.
+		rules = append(rules,
+			fmt.Sprintf("iifname %q ip6 saddr fe80::/10 drop", bridge), fmt.Sprintf("iifname %q ip6 daddr fe80::/10 drop", bridge))
+	}
+	for _, f := range []family{ipv4, ipv6} {
+		rules = append(rules, f.dispatch(r.Egress.Isolated, "saddr", chainEgress)...)
+		rules = append(rules, f.dispatch(r.Ingress.Isolated, "daddr", chainIngress)...)
+	}
+	return rules
+}
+
+// dispatch returns the rules that jump to a chain if a field has an isolated address. A pod still reaches itself through a Service.
+func (f family) dispatch(isolated []netip.Addr, field, chain string) []string {
+	var addresses, loops []string
+	for _, a := range isolated {
+		if f.has(a) {
+			addresses, loops = append(addresses, a.String()), append(loops, a.String()+" . "+a.String())
+		}
+	}
+	if len(addresses) == 0 {
+		return nil
+	}
+	return []string{
+		fmt.Sprintf("%s saddr . %[1]s daddr %s accept", f, setOf(loops)),
+		fmt.Sprintf("%s %s %s jump %s", f, field, setOf(addresses), chain),
+	}
+}
+
+// directionRules return for an allowed connection, which must still pass the other direction. They drop the others instead of
+// rejecting them, so that a client which starts a moment before its policy arrives succeeds with its next packet.
+func (r *ruleset) directionRules(d policies.Direction) (rules []string) {
+	for _, a := range d.Allowed {
+		for _, f := range []family{ipv4, ipv6} {
+			from, to := f.match("saddr", a.From), f.match("daddr", a.To)
+			if from == "" || to == "" {
+				continue
+			}
+			rules = append(rules, knftables.Concat(from, to, matchPorts(a), "return"))
+			if f.has(r.dns) && a.To.Contains(r.dns) { // while the agent is down, queries are translated to the machine's resolver
+				rules = append(rules, knftables.Concat(from, "ct original", f, "daddr", r.dns, matchPorts(a), "return"))
+			}
+		}
+	}
+	return append(rules, "drop")
+}
+
+// match returns the condition that a field has an address of the group, or "" if the group has none in this family.
+func (f family) match(field string, g policies.Group) string {
+	networks, except := f.texts(g.Networks), f.texts(g.Except)
+	switch {
+	case len(networks) == 0:
+		return ""
+	case len(except) == 0:
+		return fmt.Sprintf("%s %s %s", f, field, setOf(networks))
+	}
+	return fmt.Sprintf("%s %s %s %[1]s %[2]s != %[4]s", f, field, setOf(networks), setOf(except))
+}
+
+func (f family) texts(networks []netip.Prefix) (out []string) {
+	for _, p := range networks {
+		switch {
+		case !f.has(p.Addr()):
+		case p.IsSingleIP():
+			out = append(out, p.Addr().String())
+		default:
+			out = append(out, p.String())
+		}
+	}
+	return out
+}
+
+// matchPorts returns the condition for the ports of an allowance, or nothing if it has none.
+func matchPorts(a policies.Allowance) []string {
+	var ranges []string
+	for _, p := range a.Ports {
+		if p.First == p.Last {
+			ranges = append(ranges, strconv.Itoa(int(p.First)))
+		} else {
+			ranges = append(ranges, fmt.Sprintf("%d-%d", p.First, p.Last))
+		}
+	}
+	if len(ranges) == 0 {
+		return nil
+	}
+	return []string{strings.ToLower(string(a.Protocol)), "dport", setOf(ranges)}
+}
+
+// setOf returns an anonymous set, in which nft merges overlapping ranges.
+func setOf(elements []string) string { return "{ " + strings.Join(elements, ", ") + " }" }
