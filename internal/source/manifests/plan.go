@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -139,14 +140,17 @@ func (p *Plan) removeStaged() {
 	}
 }
 
-// Diff returns what Commit would change, as diff -u shows it. The algorithm is O(n log n): quadratic ones take too long
-// for a large chart in which every object changed.
+// Diff returns what Commit would change, as diff -u shows it, but without the values of Secrets. The algorithm is O(n log n):
+// quadratic ones take too long for a large chart in which every object changed.
 func (p *Plan) Diff() string {
+	edits := filter(p.edits, func(e edit) bool { return e.backupOf == "" })
+	files := make([]apis.FileChange, len(edits))
+	for i, e := range edits {
+		files[i] = apis.FileChange{Before: e.before, After: e.after}
+	}
 	var out strings.Builder
-	for _, e := range p.edits {
-		if e.backupOf != "" {
-			continue
-		}
+	for i, masked := range apis.MaskSecrets(files) {
+		e := edits[i]
 		from, to := e.path, e.path+" (new)"
 		if e.before == nil {
 			from = os.DevNull
@@ -154,7 +158,11 @@ func (p *Plan) Diff() string {
 		if e.after == nil {
 			to = os.DevNull
 		}
-		out.Write(diff.Diff(from, e.before, to, e.after))
+		text := diff.Diff(from, masked.Before, to, masked.After)
+		if len(text) == 0 && !bytes.Equal(e.before, e.after) {
+			text = fmt.Appendf(nil, "Files %s and %s differ only in text that is hidden, such as the comments or layout of a Secret\n", from, to)
+		}
+		out.Write(text)
 	}
 	return out.String()
 }

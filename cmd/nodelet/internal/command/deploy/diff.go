@@ -19,6 +19,7 @@ func diffCommand() *cobra.Command {
 		Use:   "diff -f FILE | DIR | URL | -",
 		Short: "Show what apply would change",
 		Long: `Show what apply --prune would change in the manifest directory, as diff -u does.
+The values of Secrets are masked, and those that change are marked (before) and (after).
 The exit code is 0 for no difference, 1 for a difference, and greater for an error.`,
 		Example: "  sudo nodelet diff -f shop.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
