@@ -3,10 +3,14 @@ package node
 import (
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 func kubeconfigCommand() *cobra.Command {
@@ -17,8 +21,9 @@ func kubeconfigCommand() *cobra.Command {
 		Short: "Enable read-only access for kubectl and print a kubeconfig",
 		Long: `Enable the read-only Kubernetes API and print a kubeconfig for kubectl, k9s and other clients.
 The file can exec into containers and read Secrets, so protect it like a root password, or use
---view. The API stays enabled until --disable. See: nodelet help kubectl`,
-		Example: `  mkdir -p ~/.kube && (umask 077; sudo nodelet kubeconfig > ~/.kube/nodelet)
+--view. If the output is a file that others can read, its mode becomes 0600. The API stays enabled
+until --disable. See: nodelet help kubectl`,
+		Example: `  mkdir -p ~/.kube && sudo nodelet kubeconfig > ~/.kube/nodelet
   KUBECONFIG=~/.kube/nodelet kubectl get all
   sudo nodelet kubeconfig --disable`,
 		Args: cli.NoArgs,
@@ -43,7 +48,35 @@ The file can exec into containers and read Secrets, so protect it like a root pa
 		if err != nil {
 			return err
 		}
+		if err := makePrivate(cmd.OutOrStdout()); err != nil {
+			cli.PrintWarnings(cmd, fmt.Sprintf("other users may be able to read the kubeconfig: cannot change its mode to 0600: %v", err))
+		}
 		return cli.PrintYAML(cmd.OutOrStdout(), config)
 	}
 	return cmd
+}
+
+// makePrivate changes the mode of the output to 0600 if it is a regular file that its group or other users can read.
+func makePrivate(out io.Writer) error {
+	file, isFile := logging.Unwrap(out).(interface {
+		Stat() (fs.FileInfo, error)
+		Chmod(mode fs.FileMode) error
+	})
+	if !isFile {
+		return nil
+	}
+	isExposed := func() bool {
+		info, err := file.Stat() // if this fails, so does the write
+		return err == nil && info.Mode().IsRegular() && info.Mode()&0o044 != 0
+	}
+	if !isExposed() {
+		return nil
+	}
+	if err := file.Chmod(0o600); err != nil {
+		return readlimit.Cause(err)
+	}
+	if isExposed() {
+		return errors.New("its file system ignores modes")
+	}
+	return nil
 }
