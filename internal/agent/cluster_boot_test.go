@@ -41,11 +41,61 @@ func TestClusterPodsStartOfflineAMinuteAfterBoot(t *testing.T) {
 		s.bootAgain()
 		s.advance(2 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
-		require.Contains(s, status.RowOf(s.getPod("db")).Why, "the API server has up to a minute")
+		require.Contains(s, status.RowOf(s.getPod("web")).Why, "the API server has up to a minute")
 		s.advance(56 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
 		s.advance(3 * time.Second)
+		require.Equal(s, []string{"daemon main", "static main", "web main"}, s.running())
+	})
+}
+
+func TestStatefulSetPodWaitsForTheAPIServerAfterBoot(t *testing.T) {
+	withStoredClusterPods(t, func(s *testAgent, daemon, db, web *corev1.Pod) {
+		s.bootAgain()
+		for range 2 {
+			s.advance(10 * time.Minute)
+			require.Equal(s, []string{"daemon main", "static main", "web main"}, s.running())
+			row := status.RowOf(s.getPod("db"))
+			require.Equal(s, "AwaitingConfirmation", row.Status)
+			require.Contains(s, row.Why, "waiting for the API server")
+			s.restart()
+		}
+		s.send(pod.ClusterSource, daemon, db, web)
 		require.Len(s, s.running(), 4)
+	})
+}
+
+// The other sources have not synced, which must not let the stored pod start in place of its replacement.
+func TestStatefulSetPodStaysDownUnlessTheListConfirmsIt(t *testing.T) {
+	for name, edit := range map[string]func(db *corev1.Pod, set *objects.Set){
+		"removed":     func(_ *corev1.Pod, set *objects.Set) { set.Pods = nil },
+		"replaced":    func(db *corev1.Pod, _ *objects.Set) { db.UID = "replacement" },
+		"terminating": func(db *corev1.Pod, _ *objects.Set) { db.DeletionTimestamp = new(metav1.Now()) },
+		"unresolved": func(db *corev1.Pod, set *objects.Set) {
+			set.Pods, set.IncompleteOrigins = nil, []string{pod.Origin(fromSource(pod.ClusterSource, db))}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withStoredClusterPods(t, func(s *testAgent, _, db, _ *corev1.Pod) {
+				s.bootAgain()
+				s.advance(5 * time.Minute)
+				set := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{db.DeepCopy()}}
+				edit(set.Pods[0], &set)
+				s.sendSet(set)
+				s.advance(5 * time.Minute)
+				require.Len(s, s.calls("RunPodSandbox", "db"), 1)
+			})
+		})
+	}
+}
+
+func TestRunningStatefulSetPodIsLeftAloneAfterAgentRestart(t *testing.T) {
+	withStoredClusterPods(t, func(s *testAgent, _, _, _ *corev1.Pod) {
+		s.restart()
+		s.advance(10 * time.Minute)
+		require.Len(s, s.running(), 4)
+		require.Len(s, s.calls("StartContainer", "db"), 1)
+		require.Equal(s, "Running", status.RowOf(s.getPod("db")).Status)
 	})
 }
 

@@ -43,7 +43,14 @@ const SharedOwnerLabel = "true"
 const ClusterSource = "api"
 
 // FirstListTimeout is how long stored cluster pods wait for the API server after a boot, counted from the start of the agent.
+// It does not apply to the pods of StatefulSets.
 const FirstListTimeout = time.Minute
+
+// FromClusterStatefulSet reports whether a StatefulSet of the cluster controls a pod. OpenKruise's kind of that name counts too.
+func FromClusterStatefulSet(p *corev1.Pod) bool {
+	owner := metav1.GetControllerOfNoCopy(p)
+	return FromCluster(p) && owner != nil && owner.Kind == "StatefulSet"
+}
 
 // FromCluster reports whether a pod comes from the API server. A cluster pod that cannot run on this node fails, so
 // that its controller replaces it. A local pod waits instead.

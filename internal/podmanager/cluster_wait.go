@@ -12,10 +12,10 @@ import (
 )
 
 // clusterWait delays the start of stored cluster pods after a boot. While the node was off, the cluster may have replaced them on
-// another node, and a StatefulSet promises that only one pod has an identity. The wait is limited, so that a node without its API
-// server still runs its pods.
+// another node. The wait is limited, so that a node without its API server still runs its pods. A StatefulSet promises that only one
+// pod has an identity, so its pods wait without a limit.
 type clusterWait struct {
-	until pod.Timestamp // zero once the wait has expired
+	until pod.Timestamp // zero once the limited wait has expired
 	pods  sets.Set[types.UID]
 }
 
@@ -38,19 +38,19 @@ func canMoveToOtherNode(p *corev1.Pod) bool {
 
 // delays reports whether a stored pod must keep waiting.
 func (w *clusterWait) delays(p *corev1.Pod, from *Sources) bool {
-	if w.until.IsZero() || !w.pods.Has(p.UID) {
+	if !w.pods.Has(p.UID) || w.until.IsZero() && !pod.FromClusterStatefulSet(p) {
 		return false
 	}
-	// Until its references are resolved, a listed pod is known only by name, and may be the replacement.
-	latest, synced := from.Latest(pod.ClusterSource)
-	return !synced || slices.Contains(latest.IncompleteOrigins, pod.Origin(p))
+	// The set lacks a listed pod until its references are resolved.
+	latest, _ := from.Latest(pod.ClusterSource)
+	return !slices.ContainsFunc(latest.Pods, func(listed *corev1.Pod) bool { return listed.UID == p.UID && listed.DeletionTimestamp == nil })
 }
 
-// expire ends the wait if its deadline is reached, and reports whether it did.
+// expire ends the limited wait if its deadline is reached, and reports whether it did.
 func (w *clusterWait) expire(now pod.Timestamp) bool {
 	if !w.until.Reached(now) {
 		return false
 	}
-	*w = clusterWait{}
+	w.until = pod.Timestamp{}
 	return true
 }

@@ -156,15 +156,19 @@ func (b *builder) createSandbox() {
 	b.setWaiting("", "ContainerCreating", "")
 }
 
-// reportSandboxBlocked explains why a stored pod may not start yet. A cluster pod can wait for a minute, so it gets a reason that
+// reportSandboxBlocked explains why a stored pod may not start yet. A cluster pod can wait for long, so it gets a reason that
 // the status shows instead of the last exit.
 func (b *builder) reportSandboxBlocked() {
 	const message = "checking that no other instance of the pod is running"
-	if pod.FromCluster(b.Pod) {
+	switch {
+	case pod.FromClusterStatefulSet(b.Pod):
+		b.setWaiting("", "AwaitingConfirmation",
+			"waiting for the API server: after a boot, a StatefulSet's pod starts only if the cluster confirms that it has not replaced the pod")
+	case pod.FromCluster(b.Pod):
 		b.setWaiting("", "AwaitingConfirmation", message+"; after a boot, the API server has up to a minute to confirm the pod")
-		return
+	default:
+		b.setWaiting("", "ContainerCreating", message)
 	}
-	b.setWaiting("", "ContainerCreating", message)
 }
 
 // reportSandboxFailure sets the pod's waiting reason. Missing devices are also the reason of the containers that wait
