@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"k8s.io/klog/v2"
 
@@ -41,17 +40,26 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 // state is loaded.
 func discardClusterState(db *store.Store, c *config.Configuration, node string) error {
 	if config.IsOff(c.CacheClusterSecrets) {
-		if err := errors.Join(checkpoint.RedactSecrets(db), db.Compact()); errors.Is(err, syscall.ENOSPC) {
-			// The agent must start to free the disk.
-			klog.ErrorS(err, "Cannot erase previously cached Secrets from the state file; restart nodelet when the disk has space")
-		} else if err != nil {
-			return fmt.Errorf("cannot delete the cached Secrets of the cluster: %w", err)
+		// Every start repeats this, which completes an interrupted attempt. A damaged file cannot be redacted. It goes first, so that
+		// Compact has its space and syncs its removal.
+		if err := errors.Join(db.RemoveCorruptFiles(), checkpoint.RedactSecrets(db), db.Compact()); err != nil {
+			// The agent must start, for example to free a full disk.
+			klog.ErrorS(err, "Cannot erase previously cached Secrets from the state file; remove the cause, and restart nodelet")
 		}
 	}
 	if !c.JoinsCluster() {
 		return nil
 	}
 	return discardPreviousCluster(db, c, node)
+}
+
+// describeSalvage returns the message for a damaged state file, which discardClusterState may have deleted.
+func describeSalvage(s *store.Salvage) string {
+	fate := fmt.Sprintf("the file is kept as %s for %d days", s.MovedTo, store.DamagedDays)
+	if _, err := os.Stat(s.MovedTo); errors.Is(err, fs.ErrNotExist) {
+		fate = "the file was deleted because it may have held Secrets of the cluster"
+	}
+	return fmt.Sprintf("%v; %s, and running pods are adopted without their history", s.Cause, fate)
 }
 
 // discardPreviousCluster deletes the pods, Secrets and keys of the stored cluster if the node now belongs to another one.

@@ -34,6 +34,7 @@
 //   - A local pod's UID, as in K8S_POD_UID and log paths, is only in its mirror's annotation kubernetes.io/config.mirror.
 //     kubernetes.io/config.hash differs, because an image swap must change it but keeps the UID.
 //   - Immutable ConfigMaps and Secrets stay watched, so that a pod sees one that is deleted and created again.
-//   - The cluster's Services, except headless ones, and the objects that pods refer to are stored for offline reboots. Each
-//     change of a pod compares them with the stored copies, which takes about 4 ms of CPU time per 100 objects.
+//   - The cluster's Services, except headless ones, and the objects that pods refer to are stored for offline reboots;
+//     Secrets only with cacheClusterSecrets. Each change of a pod compares them with the stored copies, which takes about 4 ms of CPU
+//     time per 100 objects.
 package cluster

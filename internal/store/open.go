@@ -90,6 +90,15 @@ const (
 
 // RemoveOldCorruptFiles removes the damaged files that have been there for DamagedDays.
 func (s *Store) RemoveOldCorruptFiles(now time.Time) error {
+	return s.removeCorruptFiles(func(moved time.Time) bool { return now.After(moved.AddDate(0, 0, DamagedDays)) })
+}
+
+// RemoveCorruptFiles removes all damaged files.
+func (s *Store) RemoveCorruptFiles() error {
+	return s.removeCorruptFiles(func(time.Time) bool { return true })
+}
+
+func (s *Store) removeCorruptFiles(isDue func(moved time.Time) bool) error {
 	dir, name := filepath.Split(s.path)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -99,7 +108,7 @@ func (s *Store) RemoveOldCorruptFiles(now time.Time) error {
 	for _, e := range entries {
 		since, is := strings.CutPrefix(e.Name(), name+damagedSuffix)
 		moved, err := time.Parse(damagedTime, since)
-		if is && err == nil && now.After(moved.AddDate(0, 0, DamagedDays)) {
+		if is && err == nil && isDue(moved) {
 			failed = append(failed, os.Remove(dir+e.Name()))
 		}
 	}

@@ -132,7 +132,8 @@ type Configuration struct {
 	// CertDirectory holds the node's certificates and keys; empty means rootDirectory/pki.
 	CertDirectory string `json:"certDirectory,omitempty"`
 	// CacheClusterSecrets stores the Secrets and service account tokens of cluster pods in the state file, so
-	// that these pods start after a reboot without the API server. Unset means true.
+	// that these pods start after a reboot without the API server. Unset means true, or false when nodelet runs as
+	// the kubelet. With false, each start of the agent erases the stored values.
 	CacheClusterSecrets *bool `json:"cacheClusterSecrets,omitempty"`
 	// NodeIP is the node's address, or an IPv4 and an IPv6 address separated by a comma. Empty means the current
 	// address of the default route's interface.

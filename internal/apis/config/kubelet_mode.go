@@ -51,6 +51,7 @@ func kubeletDefault() Configuration {
 	c.RootDirectory, c.CertDirectory = KubeletRoot, filepath.Join(KubeletRoot, "pki")
 	c.StaticPodPath, c.HealthzPort, c.CgroupRoot = "", 10248, "/"+kubepods
 	c.EnforceNodeAllocatable, c.ShutdownGracePeriod = []string{enforcePods}, &metav1.Duration{}
+	c.CacheClusterSecrets = new(false)
 	return c
 }
 

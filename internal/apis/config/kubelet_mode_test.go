@@ -108,6 +108,23 @@ func TestOnlyKubeletModeRunsAsKubelet(t *testing.T) {
 }
 
 // Earlier nodelet versions accepted these settings, so they are rejected only when nodelet is invoked as kubelet.
+func TestOnlyKubeletModeKeepsClusterSecretsOffTheDiskByDefault(t *testing.T) {
+	const head = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
+	for setting, isCached := range map[string]bool{
+		"": false, "cacheClusterSecrets: null": false, "cacheClusterSecrets: false": false, "cacheClusterSecrets: true": true,
+	} {
+		dir := writeFiles(t, map[string]string{"config.yaml": kubeletHead, "kubelet.d/secrets.yaml": head + setting})
+		s := config.FindKubelet(map[string]string{"config": filepath.Join(dir, "config.yaml")})
+		s.Dir = filepath.Join(dir, "kubelet.d")
+		l, err := config.Load(s)
+		require.NoError(t, err)
+		require.Equal(t, isCached, !config.IsOff(l.Config.CacheClusterSecrets), setting)
+	}
+	l, err := config.Load(config.Sources{})
+	require.NoError(t, err)
+	require.False(t, config.IsOff(l.Config.CacheClusterSecrets))
+}
+
 func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{
 		"k.yaml": kubeletHead + "readOnlyPort: 10255\ndefaultPodSysctls: {a: b}\nprotectKernelDefaults: true\n",

@@ -76,13 +76,17 @@ secret_is_in() {
 	on "find / -xdev -type f -newer /var/tmp/before-secret ! -path '/var/lib/etcd/*' -print0 |
 		xargs -0 grep -lsF -e $secret -e $(printf %s "$secret" | base64) || true" | xargs | diff - <(echo "$*")
 }
-secret_is_in /var/lib/kubelet/state.db
+secret_is_in # no file
 containers='ctr --namespace k8s.io tasks list | sort'
 before=$(on "$containers")
 script <<'END'
-printf 'apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\ncacheClusterSecrets: false\n' >/etc/nodelet/kubelet.d/secrets.yaml
+printf 'apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\ncacheClusterSecrets: true\n' >/etc/nodelet/kubelet.d/secrets.yaml
 systemctl restart kubelet
 END
+until_shows '^listening$' 'kubectl logs deployment/web'
+sleep 15 # the agent reads the Secret, and writes its state within seconds
+secret_is_in /var/lib/kubelet/state.db
+on 'rm /etc/nodelet/kubelet.d/secrets.yaml && systemctl restart kubelet'
 until_shows '^listening$' 'kubectl logs deployment/web'
 secret_is_in # no file
 
