@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -108,11 +107,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 	}
 	a.statsProvider = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(nodeInfo.Name) })
 	if corruption != nil {
-		recordProblem(a.events, objects.Problem{
-			Origin: cfg.RootDirectory, Reason: "StateDamaged",
-			Message: fmt.Sprintf("%v; the file is kept as %s for %d days, and running pods are adopted without their history",
-				corruption.Cause, corruption.MovedTo, store.DamagedDays),
-		})
+		recordProblem(a.events, objects.Problem{Origin: cfg.RootDirectory, Reason: "StateDamaged", Message: describeSalvage(corruption)})
 	}
 	if a.storedPods, err = db.All(); err != nil {
 		// Pods with unreadable state are adopted from the runtime; the others keep their state.
