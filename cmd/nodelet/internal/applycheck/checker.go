@@ -65,9 +65,9 @@ func InputProblems(inputs []*manifests.Manifest) (notes, warnings []string) {
 // Plan returns the changes that install the inputs, with the notes and warnings of all checks, or an error if a check refuses them.
 func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manifests.Manifest, o Options) (*manifests.Plan, error) {
 	plan, err := dir.Apply(inputs, manifests.ApplyOptions{
-		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess, JoinsCluster: c.config.JoinsCluster(),
+		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
 		IsReleaseFailing: c.rollouts.isReleaseFailing, Releases: c.Releases(), InstallOf: c.histories.installOf,
-		CheckReferences: references.Checker{Directories: c.predictDirectories}.Broken,
+		CheckReferences: references.Checker{Directories: c.predictDirectories}.Broken, JoinsCluster: c.config.JoinsCluster(),
 		Secrets: manifests.SecretOptions{
 			MayChange: o.ChangeSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
 		},
