@@ -43,7 +43,7 @@ func (w *clusterWait) delays(p *corev1.Pod, from *Sources) bool {
 	}
 	// The set lacks a listed pod until its references are resolved.
 	latest, _ := from.Latest(pod.ClusterSource)
-	return !slices.ContainsFunc(latest.Pods, func(listed *corev1.Pod) bool { return listed.UID == p.UID && listed.DeletionTimestamp == nil })
+	return !slices.ContainsFunc(latest.Pods, func(listed *corev1.Pod) bool { return listed.UID == p.UID })
 }
 
 // expire ends the limited wait if its deadline is reached, and reports whether it did.
