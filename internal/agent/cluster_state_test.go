@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -144,7 +145,11 @@ func TestTurningTheCacheOffErasesSecretsAndDisturbsNoPod(t *testing.T) {
 func TestInterruptedErasureOfSecretsIsCompleted(t *testing.T) {
 	needs.Long(t)
 	m := newClusterNode(t)
-	m.createSecret()
+	secret := &corev1.Secret{Namespace: "shop", Name: "key", Data: map[string][]byte{}}
+	for i := range 10000 { // more pages than later writes reuse
+		secret.Data["key"+strconv.Itoa(i)] = []byte("hunter2")
+	}
+	m.api.Create(secret)
 	m.createPodWithSecret("web", false)
 	m.start()
 	m.eventually("the pod runs", func() string { return m.clusterMismatch(1) })
