@@ -32,7 +32,7 @@ func runKubeconfig(t *testing.T, out io.Writer, args ...string) (stderr string, 
 // requireModeAfter gives a file a mode, redirects the command to it, and checks its mode then.
 func requireModeAfter(t *testing.T, file *os.File, before, after fs.FileMode, args ...string) {
 	t.Helper()
-	defer file.Close()
+	defer func() { require.NoError(t, file.Close()) }()
 	require.NoError(t, file.Chmod(before))
 	stderr, err := runKubeconfig(t, file, args...)
 	require.NoError(t, err)
@@ -58,12 +58,12 @@ func TestKubeconfigMakesItsFilePrivate(t *testing.T) {
 func TestKubeconfigLeavesPipesAndTerminalsAlone(t *testing.T) {
 	reader, pipe, err := os.Pipe()
 	require.NoError(t, err)
-	defer reader.Close()
+	defer func() { require.NoError(t, reader.Close()) }()
 	requireModeAfter(t, pipe, 0o644, 0o644)
 
 	master, terminal, err := clitest.OpenTerminal(80)
 	require.NoError(t, err)
-	defer master.Close()
+	defer func() { require.NoError(t, master.Close()) }()
 	requireModeAfter(t, terminal, 0o644, 0o644)
 }
 
