@@ -47,13 +47,14 @@ func TestUpgradeKeepsInstalledObjects(t *testing.T) {
 	})
 }
 
-func messagesOf(set objects.Set, reason string) (text string) {
+func messagesOf(set objects.Set, reason string) string {
+	var lines []string
 	for _, p := range set.Problems {
 		if p.Reason == reason {
-			text += p.Message + "\n"
+			lines = append(lines, p.Message)
 		}
 	}
-	return text
+	return strings.Join(lines, "\n")
 }
 
 // A later version may refuse these manifests for a new install. An installed application must still get its next image.
