@@ -95,9 +95,10 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		return nil, err
 	}
 	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(a.inputs)
+	plan.InstalledStoredOnly, plan.InputStoredOnly = storedOnlyOf(d.files), storedOnlyOf(a.inputs)
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnLabelConflicts()
-	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
+	plan.addCompatWarnings(plan.InputStoredOnly, storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	if err := a.checkSecrets(plan); err != nil {
 		return nil, err
 	}

@@ -18,9 +18,9 @@ import (
 // admitPolicies refuses a NetworkPolicy that begins to restrict traffic, if the node cannot enforce it. Only the agent can tell, because
 // it has other privileges and another PATH than this command. A node of a cluster only warns.
 func (c *Checker) admitPolicies(ctx context.Context, plan *manifests.Plan) error {
-	added := restrictingPolicies(plan.Inputs, slices.Concat(plan.Inputs, plan.Kept))
+	added := restrictingPolicies(plan.InputStoredOnly, slices.Concat(plan.Inputs, plan.Kept))
 	if len(added) > 0 {
-		installed := restrictingPolicies(plan.Installed, plan.Installed)
+		installed := restrictingPolicies(plan.InstalledStoredOnly, plan.Installed)
 		added = slices.DeleteFunc(added, func(key types.NamespacedName) bool { return slices.Contains(installed, key) })
 	}
 	if len(added) == 0 {
@@ -42,14 +42,14 @@ func (c *Checker) admitPolicies(ctx context.Context, plan *manifests.Plan) error
 	return errors.Join(errs...)
 }
 
-// restrictingPolicies returns those policies among some objects that need enforcement, given the pods of all objects.
-func restrictingPolicies(some, all []objects.Object) (out []types.NamespacedName) {
-	list := policies.Of(some)
+// restrictingPolicies returns the policies that need enforcement, given the pods of the other objects.
+func restrictingPolicies(storedOnly, others []objects.Object) (out []types.NamespacedName) {
+	list := policies.Of(storedOnly)
 	if len(list) == 0 {
 		return nil
 	}
 	var pods []*corev1.Pod
-	for _, o := range all {
+	for _, o := range others {
 		if p := declaredPod(o, 0); p != nil {
 			pods = append(pods, p)
 		}
