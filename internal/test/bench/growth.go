@@ -62,10 +62,11 @@ func growth(ctx context.Context, o options, dir string, r *results) error {
 
 // measureApplications is the program of a machine in the stage growth.
 func measureApplications(ctx context.Context, o options, m machine, r *results) error {
-	a, err := startApplications(ctx, o, m)
+	node, err := startApplications(ctx, o, m)
 	if err != nil {
 		return err
 	}
+	a := node.agent
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
 	}
@@ -91,7 +92,7 @@ func measureApplications(ctx context.Context, o options, m machine, r *results) 
 
 // startApplications starts containerd and the agent, and waits until the applications are available. Each application is a file
 // with a Deployment and a Service. The end of the machine stops everything.
-func startApplications(ctx context.Context, o options, m machine) (*agent, error) {
+func startApplications(ctx context.Context, o options, m machine) (*nodeletOrchestrator, error) {
 	runtime, err := testenv.Start(ctx, testenv.Options{Dir: m.path("c"), Flavor: testenv.Flavor(o.flavor)})
 	if err != nil {
 		return nil, err
@@ -112,7 +113,7 @@ func startApplications(ctx context.Context, o options, m machine) (*agent, error
 			return nil, err
 		}
 	}
-	return node.agent, node.agent.await(ctx, time.Second, func() (bool, error) {
+	return node, node.agent.await(ctx, time.Second, func() (bool, error) {
 		status, _ := node.agent.status(ctx) // the agent may not listen yet
 		isStarting := func(w agentapi.WorkloadState) bool { return w.Status.Reason != apps.ReasonAvailable }
 		return len(status.Workloads) == m.Applications && !slices.ContainsFunc(status.Workloads, isStarting), nil

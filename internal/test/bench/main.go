@@ -129,6 +129,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"change-watchers", changeWithWatchers},
 		{"change-services", changeWithServices},
 		{"growth", growth},
+		{"policies", networkPolicies},
 		{"job", job},
 		{"scale", scale},
 		{"probes", probeCost},
@@ -146,6 +147,7 @@ func run(ctx context.Context, o options) (err error) {
 	r.writeStack(os.Stdout)
 	r.writeAlternatives(os.Stdout)
 	r.writePair(os.Stdout, subjectCrun, subjectNodelet)
+	r.writePair(os.Stdout, subjectPolicies, subjectNodelet)
 	r.writePair(os.Stdout, subjectNodelet, subjectPodman)
 	r.writePair(os.Stdout, subjectCrun, subjectPodmanCrun)
 	for _, baseline := range o.baselineSubjects() {
