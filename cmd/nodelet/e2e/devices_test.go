@@ -95,7 +95,7 @@ func TestRealDevicePlugin(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{samplePluginImage: image}))
 	n := newNode(t, binary(t), c.Endpoint(), "--root-dir", "/var/lib/nodelet")
-	n.configure("services: {enabled: false}\ncgroupRoot: " + cgroups.DefaultRoot(filepath.Join(n.dir, "root"), "") + "\n")
+	n.configure("services: {enabled: false}\nroutedAccess: Pods\ncgroupRoot: " + cgroups.DefaultRoot(filepath.Join(n.dir, "root"), "") + "\n")
 	n.start()
 	awaitReason := func(name, reason string) {
 		n.await(name, reason, func(p *corev1.Pod) bool { return p.Status.Reason == reason })

@@ -138,7 +138,7 @@ func (n *node) configure(lines string) {
 	n.t.Helper()
 	switch {
 	case os.Getenv(binaryVariable) == "": // parallel tests share the network namespace, so the agent must not add DNS interfaces or rules
-		lines = "services: {enabled: false}\n" + lines
+		lines = "services: {enabled: false}\nroutedAccess: Pods\n" + lines
 	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
 		lines = "resolvConf: \"\"\n" + lines
 	}

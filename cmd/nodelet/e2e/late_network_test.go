@@ -111,7 +111,7 @@ func TestRealRoutedAccess(t *testing.T) {
 		for _, step := range []struct {
 			setting        string
 			pod, clusterIP bool
-		}{{"", true, false}, {"routedAccess: All", true, true}, {"routedAccess: None", false, false}} {
+		}{{"", false, false}, {"routedAccess: Pods", true, false}, {"routedAccess: All", true, true}, {"routedAccess: None", false, false}} {
 			n.configure(withoutDNS + step.setting)
 			n.reload()
 			n.eventually(step.setting+" applies", func() bool {

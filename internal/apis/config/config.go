@@ -416,7 +416,7 @@ func Default() Configuration {
 		ImageMinimumGCAge:           metav1.Duration{Duration: 2 * time.Minute},
 
 		Services:     Services{ClusterIPRange: "10.96.0.0/12"},
-		RoutedAccess: RoutedPods,
+		RoutedAccess: RoutedNone,
 
 		Address: "0.0.0.0", Port: 10250, NodeLeaseDurationSeconds: 40,
 		NodeStatusReportFrequency: metav1.Duration{Duration: 5 * time.Minute},

@@ -77,7 +77,7 @@ imageMinimumGCAge: 2m0s # default
 evictionPressureTransitionPeriod: 5m0s # default
 services:
   clusterIPRange: 10.96.0.0/12 # default
-routedAccess: Pods # default
+routedAccess: None # default
 logging:
   format: text # default
   verbosity: 3 # flag --v

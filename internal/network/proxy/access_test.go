@@ -23,7 +23,8 @@ func TestWhichNodesProtectLoopback(t *testing.T) {
 		pods                                                 []netip.Prefix
 		want                                                 bool
 	}{
-		"default":                {routedAccess: config.RoutedPods, pods: pods, want: true},
+		"default":                {routedAccess: config.Default().RoutedAccess, pods: pods, want: true},
+		"pods are open":          {routedAccess: config.RoutedPods, pods: pods, want: true},
 		"all routes are open":    {routedAccess: config.RoutedAll, pods: pods, want: true},
 		"isolated, Services off": {routedAccess: config.RoutedNone, disabledReason: "off", pods: pods, want: true},
 		"no rules are wanted":    {routedAccess: config.RoutedPods, disabledReason: "off", pods: pods},
@@ -41,15 +42,22 @@ func TestWhichNodesProtectLoopback(t *testing.T) {
 }
 
 func TestPodNeedsRulesWithoutServicesAndDNS(t *testing.T) {
-	for disabledReason, want := range map[string]bool{"": true, "Services are off": false} {
+	for _, tt := range []struct {
+		disabledReason, routedAccess string
+		want                         bool
+	}{
+		{"", config.RoutedPods, true},
+		{"Services are off", config.Default().RoutedAccess, true},
+		{"Services are off", config.RoutedPods, false},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t)
-			b.disabledReason = disabledReason
+			b.disabledReason, b.config.RoutedAccess = tt.disabledReason, tt.routedAccess
 			defer b.start()()
 			synctest.Wait()
 			b.setPodStatus("a", corev1.ConditionTrue, nil)
 			synctest.Wait()
-			require.Equal(t, want, b.rules.applied > 0, disabledReason)
+			require.Equal(t, tt.want, b.rules.applied > 0, tt)
 		})
 	}
 }

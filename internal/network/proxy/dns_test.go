@@ -110,9 +110,7 @@ func TestClusterNodeDoesNotIsolatePods(t *testing.T) {
 	p, c := &Proxy{Options: withHost(Options{})}, config.Default()
 	p.snapshot.Store(&snapshot{})
 	pods := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}
-	c.RoutedAccess = config.RoutedNone
-	p.Config.Store(c)
-	require.Equal(t, pods, p.access(pods).IsolatedPodNetworks)
+	require.Equal(t, pods, p.access(pods).IsolatedPodNetworks, "a standalone node does by default")
 	c.Kubeconfig = "/etc/kubeconfig"
 	p.Config.Store(c)
 	require.Empty(t, p.access(pods).IsolatedPodNetworks)

@@ -80,6 +80,7 @@ type fixture struct {
 	store          *store.Store
 	disabledReason string
 	apiPort        int32
+	config         config.Configuration
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -87,14 +88,14 @@ func newFixture(t *testing.T) *fixture {
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return &fixture{t: t, store: db, rules: &fakeRules{}}
+	return &fixture{t: t, store: db, rules: &fakeRules{}, config: config.Default()}
 }
 
 // start starts a new Proxy on the same store.
 func (b *fixture) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
-		DisabledReason: b.disabledReason, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
+		DisabledReason: b.disabledReason, Config: config.NewCurrent(b.config), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
 		UpdateHosts: func(*corev1.Pod, string) error { return nil }, APIPort: b.apiPort,
 	})

@@ -85,7 +85,7 @@ func (d demo) startOnFakeRuntime(ctx context.Context) error {
 		return err
 	}
 	// The namespace has no right to create cgroups or firewall rules.
-	return d.startAgent(ctx, "unix://"+fake.argument, "cgroupsPerQOS: false\nservices: {enabled: false}\n",
+	return d.startAgent(ctx, "unix://"+fake.argument, "cgroupsPerQOS: false\nservices: {enabled: false}\nroutedAccess: Pods\n",
 		"nsenter", "--target", strconv.Itoa(pid), "--user", "--mount", "--preserve-credentials")
 }
 

@@ -20,19 +20,13 @@ kind: NodeletConfiguration
 // AddDefaults adds a drop-in with the settings for a new standalone machine to a plan. They are not nodelet's
 // defaults, because they would change the behaviour of existing machines. Explicit settings are kept.
 func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error {
-	if dropInDir == "" || l.Config.JoinsCluster() || !m.isNew(p) {
+	if dropInDir == "" || l.Config.JoinsCluster() || !m.isNew(p) || l.Origins["imagePullFallback"].Kind != config.FromDefault {
 		return nil
 	}
-	var text string
-	if l.Origins["imagePullFallback"].Kind == config.FromDefault {
-		text += "imagePullFallback: " + config.PullFallbackLocal + " # use the local image if its registry is unreachable\n"
-	}
-	if l.Origins["routedAccess"].Kind == config.FromDefault {
-		text += "routedAccess: " + config.RoutedNone + " # other machines reach pods only through node ports and host ports\n"
-	}
+	const text = "imagePullFallback: " + config.PullFallbackLocal + " # use the local image if its registry is unreachable\n"
 	path := filepath.Join(dropInDir, dropInName)
 	existing, err := m.readFile(path)
-	if err == nil && existing == nil && text != "" {
+	if err == nil && existing == nil {
 		// It comes first, because the machine is no longer new after any other step.
 		p.Files = slices.Insert(p.Files, 0, File{Path: path, After: new(dropInHeader + text), Reload: true})
 	}

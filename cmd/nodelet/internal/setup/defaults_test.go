@@ -15,9 +15,9 @@ func TestOnlyANewMachineGetsDefaults(t *testing.T) {
 	for name, c := range map[string]struct{ existing, planned, configured, want string }{
 		"new":                     {want: "Local None"},
 		"pods wait for a network": {existing: pod, planned: network, want: "Local None"},
-		"in use":                  {existing: pod, want: "Never Pods"},
-		"set up before":           {existing: "/var/lib/nodelet/setup.json", planned: network, want: "Never Pods"},
-		"in a cluster":            {configured: "kubeconfig: /etc/kubeconfig", want: "Never Pods"},
+		"in use":                  {existing: pod, want: "Never None"},
+		"set up before":           {existing: "/var/lib/nodelet/setup.json", planned: network, want: "Never None"},
+		"in a cluster":            {configured: "kubeconfig: /etc/kubeconfig", want: "Never None"},
 		"an explicit fallback":    {configured: "imagePullFallback: Never", want: "Never None"},
 		"explicit access":         {configured: "routedAccess: All", want: "Local All"},
 	} {
@@ -34,6 +34,6 @@ func TestOnlyANewMachineGetsDefaults(t *testing.T) {
 		loaded, err = config.Load(sources)
 		require.NoError(t, err, name)
 		require.Equal(t, c.want, loaded.Config.ImagePullFallback+" "+loaded.Config.RoutedAccess, name)
-		require.Equal(t, c.want != "Never Pods", reloaded, name)
+		require.Equal(t, c.want != "Never None", reloaded, name)
 	}
 }
