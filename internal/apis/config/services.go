@@ -25,6 +25,9 @@ const (
 // Off reports whether Services are switched off.
 func (s Services) Off() bool { return IsOff(s.Enabled) }
 
+// IsolatesPods reports whether other hosts are blocked from reaching pod IPs. In a cluster they never are.
+func (c *Configuration) IsolatesPods() bool { return c.RoutedAccess == RoutedNone && !c.JoinsCluster() }
+
 func (c *Configuration) checkServices(l *errorList) {
 	l.check(slices.Contains([]string{RoutedNone, RoutedPods, RoutedAll}, c.RoutedAccess), "routedAccess",
 		"%q is not %s, %s or %s", c.RoutedAccess, RoutedNone, RoutedPods, RoutedAll)

@@ -33,11 +33,7 @@ type Access struct {
 	SkipReversePathCheck bool
 }
 
-// isolatesPods reports whether other hosts are blocked from reaching pod IPs. In a cluster they never are.
-func (p *Proxy) isolatesPods() bool {
-	c := p.Config.Load()
-	return c.RoutedAccess == config.RoutedNone && !c.JoinsCluster()
-}
+func (p *Proxy) isolatesPods() bool { return p.Config.Load().IsolatesPods() }
 
 // restrictsAccess reports whether pods need rules even without Services and DNS, at least to protect the loopback addresses. That is
 // so on a standalone node, unless its configuration asks for no rules at all.

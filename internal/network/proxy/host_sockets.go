@@ -17,7 +17,7 @@ import (
 // This file finds the ports on which the host's programs receive IPv4. It reads sock_diag(7) itself, because the functions of package
 // diag omit the option IPV6_V6ONLY.
 
-// Listening implements Rules. Errors are tolerated, because the rules themselves skip ports with a listening socket.
+// Listening implements Rules. Errors are tolerated, because on most kernels the rules skip ports with a listening socket.
 func (*Table) Listening() map[services.LocalPort]bool {
 	out := map[services.LocalPort]bool{}
 	for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {

@@ -38,6 +38,8 @@ type topology struct {
 	bridges []netip.Prefix
 	dns     DNSRoute
 	access  Access
+	// refused are the optional rules that the kernel lacks.
+	refused []string
 }
 
 // readNetwork finds the bridges of the endpoints. With br_netfilter there are none to masquerade, and clients keep
@@ -119,7 +121,10 @@ func contentsOf(states []services.State, n topology) tableContents {
 		}
 	}
 	writeDelayedRefusals(tx, states)
-	return *tx
+	return slices.DeleteFunc(*tx, func(o knftables.Object) bool {
+		rule, isRule := o.(*knftables.Rule)
+		return isRule && slices.Contains(n.refused, rule.Rule)
+	})
 }
 
 // writeDelayedRefusals makes a connection wait if its endpoint has closed its socket, or has not opened it yet. The kernel refuses
@@ -156,7 +161,7 @@ func writeBase(tx *tableContents, hasNodePorts bool, n topology) {
 		// A host process keeps its port, even if it starts listening after the rules were written.
 		const toHost, dispatch = "fib daddr type local ip daddr != 127.0.0.0/8", "meta l4proto . th dport vmap @" + mapNodePorts
 		tx.Add(&knftables.Chain{Name: chainNodePorts})
-		tx.Add(&knftables.Rule{Chain: chainNodePorts, Rule: "socket transparent { 0, 1 } return"})
+		tx.Add(&knftables.Rule{Chain: chainNodePorts, Rule: ruleHostKeepsPort})
 		tx.Add(&knftables.Rule{Chain: chainNodePorts, Rule: dispatch})
 		incoming = append(incoming, toHost+" jump "+chainNodePorts)
 		outgoing = append(outgoing, toHost+" "+dispatch)

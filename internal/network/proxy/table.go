@@ -37,6 +37,8 @@ type Table struct {
 	routes  fallbackRoutes
 	dns     DNSRoute
 	access  Access
+	// refused are the optional rules that the kernel has refused.
+	refused []string
 	tracker network.TableTracker
 }
 
@@ -57,24 +59,10 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	if err := t.open(); err != nil {
 		return err
 	}
-	tx, n := t.nft.NewTransaction(), readNetwork(states)
+	n := readNetwork(states)
 	n.dns, n.access = t.dns, t.access
-	write(tx, states, n)
-	if t.applied == "" || t.tracker.NeedsRepair() {
-		t.applied, t.flows.dirty = "", true
-	}
-	if text := tx.String(); text != t.applied {
-		began := time.Now()
-		if !t.update(ctx, states, n) {
-			if err := t.run(ctx, tx); err != nil {
-				if t.applied = ""; errors.Is(err, errNFTTimeout) {
-					return err
-				}
-				return fmt.Errorf("cannot apply the Service rules: nft rejected them; the kernel needs nf_tables with NAT: %w", err)
-			}
-		}
-		t.applied = text
-		klog.V(2).InfoS("Applied the Service rules", "took", time.Since(began))
+	if err := t.loadSupported(ctx, states, n, t.commit); err != nil {
+		return err
 	}
 	if err := t.routes.update(t.name, states, t.dns.Address); err != nil {
 		klog.ErrorS(err, "Cannot set the routes of Services; the machine reaches them only while it has a default route")
@@ -82,6 +70,28 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	if err := t.flows.update(states); err != nil {
 		klog.ErrorS(err, "Cannot clear stale UDP flows; clients that keep sending may not reach their Service")
 	}
+	return nil
+}
+
+// commit writes the table, unless the kernel already has these contents.
+func (t *Table) commit(ctx context.Context, states []services.State, n topology) error {
+	tx := t.nft.NewTransaction()
+	write(tx, states, n)
+	if t.applied == "" || t.tracker.NeedsRepair() {
+		t.applied, t.flows.dirty = "", true
+	}
+	text, began := tx.String(), time.Now()
+	if text == t.applied {
+		return nil
+	}
+	if !t.update(ctx, states, n) {
+		if err := t.run(ctx, tx); err != nil {
+			t.applied = ""
+			return err
+		}
+	}
+	t.applied = text
+	klog.V(2).InfoS("Applied the Service rules", "took", time.Since(began))
 	return nil
 }
 
@@ -109,9 +119,14 @@ func (t *Table) update(ctx context.Context, states []services.State, n topology)
 
 // run commits a transaction.
 func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
+	return callNFT(ctx, func(ctx context.Context, tx *knftables.Transaction) error { return t.tracker.Run(ctx, t.nft, tx) }, tx)
+}
+
+// callNFT runs or checks a transaction within nftTimeout.
+func callNFT(ctx context.Context, call func(context.Context, *knftables.Transaction) error, tx *knftables.Transaction) error {
 	ctx, cancel := context.WithTimeout(ctx, nftTimeout)
 	defer cancel()
-	err := t.tracker.Run(ctx, t.nft, tx)
+	err := call(ctx, tx)
 	if err != nil && ctx.Err() != nil {
 		return errNFTTimeout
 	}

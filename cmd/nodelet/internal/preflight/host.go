@@ -1,6 +1,8 @@
 package preflight
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +12,9 @@ import (
 	"github.com/prometheus/procfs"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/proxy"
 )
 
 func checkRoot(m Machine) Result {
@@ -87,12 +91,15 @@ func findOtherProxy(m Machine) network.OtherProxy {
 	return network.FindOtherProxy(chains)
 }
 
-// checkServices checks that no other proxy keeps nodelet from serving Services, and that nft can program their rules.
-func checkServices(m Machine, c *config.Configuration, other network.OtherProxy) Result {
-	const name = "services"
+const checkRules = "services"
+
+// checkServices checks that no other proxy keeps nodelet from serving Services, and that nft can program the agent's rules.
+func checkServices(ctx context.Context, m Machine, c *config.Configuration, other network.OtherProxy) Result {
+	const name = checkRules
 	switch {
-	case c.Services.Off():
+	case c.Services.Off() && !c.IsolatesPods():
 		return ok(name, "disabled in the configuration")
+	case c.Services.Off():
 	case other.Exists() && c.JoinsCluster():
 		return ok(name, "%s serves the Services of the cluster; Services in local manifests are not served", other.Name)
 	case other.Exists():
@@ -100,10 +107,36 @@ func checkServices(m Machine, c *config.Configuration, other network.OtherProxy)
 	}
 	for _, dir := range []string{"/usr/sbin", "/sbin", "/usr/bin", "/bin", "/usr/local/sbin", "/usr/local/bin"} {
 		if path := dir + "/nft"; m.exists(path) {
-			return ok(name, "%s is installed", path)
+			return tryRules(ctx, m, c, path)
 		}
 	}
+	if c.Services.Off() {
+		return warn(name, "install nftables", "nft is not installed: other machines can route through this one")
+	}
 	return warn(name, "install nftables", "nft is not installed: pods cannot reach Service addresses")
+}
+
+// tryRules checks that the kernel accepts the agent's rules.
+func tryRules(ctx context.Context, m Machine, c *config.Configuration, nft string) Result {
+	const name = checkRules
+	if m.Root != "" || m.UID != 0 {
+		return ok(name, "%s is installed", nft)
+	}
+	switch hostKeepsPorts, err := proxy.TryRules(ctx, !c.Services.Off()); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return warn(name, "run the check again when the machine is less busy", "the rules were not tested: nft did not finish")
+	case err != nil:
+		lines := strings.Split(err.Error(), "\n") // nft prints the first error, its rule, and then all other errors
+		r := fail(name, "install nftables 1.0.1 or later, and a kernel with the modules of nf_tables; after a kernel upgrade, reboot",
+			"%s", printable.Line(strings.Join(lines[:min(2, len(lines))], " ")))
+		if c.JoinsCluster() { // only the Services of local manifests need the rules
+			r.Status = Warn
+		}
+		return r
+	case !hostKeepsPorts:
+		return ok(name, "the kernel accepts the rules, but lacks nft_socket: a Service takes up to a minute to yield its port to a host program")
+	}
+	return ok(name, "%s is installed, and the kernel accepts the rules", nft)
 }
 
 func cgroupMounts(m Machine) []*mountinfo.Info {

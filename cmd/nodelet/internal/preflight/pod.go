@@ -74,7 +74,7 @@ func (p podTrial) run(ctx context.Context, earlier []Result) []Result {
 
 // prevents reports whether a result is a failure that concerns the start of a sandbox.
 func (p podTrial) prevents(r Result) bool {
-	unrelated := slices.Contains([]string{"clock", "kubeconfig", "API server", "cluster time"}, r.Name)
+	unrelated := slices.Contains([]string{"clock", "kubeconfig", "API server", "cluster time", checkRules}, r.Name)
 	return r.Status == Fail && !unrelated && (r.Name != "cgroup driver" || p.runtime.systemdDriver)
 }
 

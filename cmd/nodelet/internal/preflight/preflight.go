@@ -83,7 +83,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	}
 	rootDirLock := checkRootDir(m, c.RootDirectory)
 	otherProxy := findOtherProxy(m)
-	list = append(list, checkServices(m, c, otherProxy), rootDirLock.result)
+	list = append(list, checkServices(ctx, m, c, otherProxy), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
 	list = append(list, r.checkIPv6Only(m, c)...)
