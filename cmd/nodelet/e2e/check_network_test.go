@@ -37,6 +37,31 @@ func TestRealCheckExplainsADeadNetwork(t *testing.T) {
 	})
 }
 
+// TestRealCheckTriesTheRules uses an nft that refuses one expression, as a kernel without its module does.
+func TestRealCheckTriesTheRules(t *testing.T) {
+	needs.Isolation(t)
+	withSimulatedLAN(t, func(t *testing.T, _ *testenv.Containerd, n *node) {
+		t.Helper()
+		refuse := func(expression string) preflight.Result {
+			runShell(t, `nft=$(command -v nft); cp $nft /run/nft; cat >/run/picky <<'END'
+#!/bin/sh
+input=$(cat)
+case $input in *" `+expression+` "*) echo 'Error: Could not process rule' >&2; exit 1;; esac
+echo "$input" | /run/nft "$@"
+END
+				chmod +x /run/picky; mount --bind /run/picky $nft`)
+			defer runShell(t, "umount $(command -v nft)")
+			return n.checkResult("services")
+		}
+		result := refuse("socket")
+		require.Equal(t, preflight.OK, result.Status)
+		require.Contains(t, result.Message, "lacks nft_socket")
+		result = refuse("numgen")
+		require.Equal(t, preflight.Fail, result.Status)
+		require.Contains(t, result.Message, "Could not process rule")
+	})
+}
+
 // leftoverRules are the rules that each mode of kube-proxy leaves behind, reduced to those that name it or that drop packets.
 var leftoverRules = map[string]string{
 	"iptables": "iptables -t nat -N KUBE-SERVICES; iptables -t nat -A PREROUTING -j KUBE-SERVICES",

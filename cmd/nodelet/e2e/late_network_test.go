@@ -133,6 +133,34 @@ func TestRealRoutedAccess(t *testing.T) {
 	})
 }
 
+// TestRealBlockUplinkRouting runs an agent without pods and Services, whose default route appears late.
+func TestRealBlockUplinkRouting(t *testing.T) {
+	needs.Isolation(t)
+	withSimulatedLAN(t, func(t *testing.T, _ *testenv.Containerd, n *node) {
+		t.Helper()
+		runShell(t, `sysctl -w net.ipv4.ip_forward=1; ip netns add private; ip link add private type veth peer name eth0 netns private
+			ip address add 203.0.113.1/24 dev private; ip link set private up; ip -n private address add 203.0.113.2/24 dev eth0
+			ip -n private link set eth0 up; ip -n private route add default via 203.0.113.1`)
+		inNetns(t, "/run/netns/private", func() {
+			server, err := net.Listen("tcp4", "203.0.113.2:80")
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = server.Close() })
+		})
+		routes := func() bool { return connects(t, "/run/netns/lan", "203.0.113.2:80") }
+		n.configure("blockUplinkRouting: true\n")
+		n.start()
+		n.eventually("a machine without a default route has no uplink", routes)
+		runShell(t, "ip route add default via 192.0.2.2")
+		n.eventually("the uplink is closed", func() bool { return !routes() })
+		n.stop()
+		require.False(t, routes(), "the rules stay without an agent")
+		n.start()
+		n.configure("")
+		n.reload()
+		n.eventually("the uplink is open again", routes)
+	})
+}
+
 // TestRealIPv6OnlyDNS: the node's DNS server is IPv4, so the pod gets the machine's IPv6 resolvers.
 func TestRealIPv6OnlyDNS(t *testing.T) {
 	needs.Isolation(t)

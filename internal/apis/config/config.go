@@ -292,6 +292,10 @@ type Configuration struct {
 	// or All (pod IPs and ClusterIPs). Node ports and host ports are always reachable, and so are pod IPs in a
 	// cluster.
 	RoutedAccess string `json:"routedAccess,omitempty" live:"true"`
+	// BlockUplinkRouting drops the new IPv4 connections that a standalone node would route from an interface with a default route
+	// to another network. Published ports and the addresses of routedAccess stay open. Unset means false; nodelet setup sets it
+	// when it turns forwarding on.
+	BlockUplinkRouting bool `json:"blockUplinkRouting,omitempty" live:"true"`
 	// PodAPIAccess gives pods whose ServiceAccount has an RBAC binding a token for the read-only Kubernetes API. It
 	// applies only to a standalone node. Unset means false.
 	PodAPIAccess bool `json:"podAPIAccess,omitempty"`

@@ -28,6 +28,9 @@ func (s Services) Off() bool { return IsOff(s.Enabled) }
 // IsolatesPods reports whether other hosts are blocked from reaching pod IPs. In a cluster they never are.
 func (c *Configuration) IsolatesPods() bool { return c.RoutedAccess == RoutedNone && !c.JoinsCluster() }
 
+// ClosesUplinks reports whether blockUplinkRouting applies. In a cluster it does not, because other nodes route through this one.
+func (c *Configuration) ClosesUplinks() bool { return c.BlockUplinkRouting && !c.JoinsCluster() }
+
 func (c *Configuration) checkServices(l *errorList) {
 	l.check(slices.Contains([]string{RoutedNone, RoutedPods, RoutedAll}, c.RoutedAccess), "routedAccess",
 		"%q is not %s, %s or %s", c.RoutedAccess, RoutedNone, RoutedPods, RoutedAll)

@@ -159,7 +159,7 @@ func TestReloadAppliesOnlyLiveFields(t *testing.T) {
 	after.ImageCredentialProviderConfigFile, after.ImageCredentialProviderBinDir, after.RegistryConfigFiles = "/m", "/n", []string{"/o"}
 	after.ImageGCHighThresholdPercent, after.ImageGCLowThresholdPercent = new(int32(90)), new(int32(70))
 	after.ImagePullCredentialsVerificationPolicy, after.PreloadedImagesVerificationAllowlist = "NeverVerifyAllowlistedImages", []string{"q/*"}
-	after.RoutedAccess, after.PodAPIAccess = config.RoutedAll, true
+	after.RoutedAccess, after.BlockUplinkRouting, after.PodAPIAccess = config.RoutedAll, true, true
 	after.ImagePullFallback, after.PrepullImages = config.PullFallbackLocal, []string{"r"}
 	after.ImageMinimumGCAge.Duration, after.ImageMaximumGCAge.Duration = time.Second, time.Hour
 	after.Logging, after.Tracing = config.Logging{Format: "json", Verbosity: 5}, &config.Tracing{Endpoint: "p:1", SamplingRatePerMillion: new(int32(6))}

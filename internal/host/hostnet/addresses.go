@@ -26,13 +26,15 @@ type Addresses struct {
 	Conflicts []netip.Prefix
 	// ContainerGateway is an IPv4 address at which containers reach a host that has no other. It may be invalid.
 	ContainerGateway netip.Addr
+	// Uplinks are the sorted names of the interfaces with a default route. Only a Monitor sets them.
+	Uplinks []string
 
 	hadIPv4 bool
 }
 
 // ReadAddresses returns the addresses now, for callers that have no [Monitor] or cannot wait for it.
 func ReadAddresses() Addresses {
-	assigned, _ := listAddresses() // a partial result is the best available
+	assigned, _, _ := listAddresses() // a partial result is the best available
 	return summarize(assigned, Addresses{})
 }
 
@@ -129,13 +131,13 @@ func (a address) rank(current []string) []int64 {
 	}
 }
 
-// listAddresses queries the kernel. It looks up only the interfaces that have an address, not those of all pods.
-func listAddresses() (out []address, err error) {
+// listAddresses also returns the default routes. It looks up only the interfaces that have an address, not those of all pods.
+func listAddresses() (out []address, routes []netlink.Route, err error) {
 	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
-	var routes []netlink.Route
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		// A filter without a destination selects the default routes.
-		found, listErr := netlink.RouteListFiltered(family, &netlink.Route{Type: unix.RTN_UNICAST}, netlink.RT_FILTER_DST|netlink.RT_FILTER_TYPE)
+		// A filter without a destination selects the default routes, and one without a table selects all tables.
+		const fields = netlink.RT_FILTER_DST | netlink.RT_FILTER_TYPE | netlink.RT_FILTER_TABLE
+		found, listErr := netlink.RouteListFiltered(family, &netlink.Route{Type: unix.RTN_UNICAST}, fields)
 		routes, err = append(routes, found...), errors.Join(err, listErr)
 	}
 	links := map[int]netlink.Link{}
@@ -158,7 +160,29 @@ func listAddresses() (out []address, err error) {
 		next.metric, next.routeSource = defaultRouteOf(a, routes)
 		out = append(out, next)
 	}
-	return out, err
+	return out, routes, err
+}
+
+// uplinksOf returns the interfaces of default routes. Policy routing also has such routes into VPNs and containers, so outside of
+// the main table a route counts only if it leads to a gateway on another network.
+func uplinksOf(routes []netlink.Route) (names []string) {
+	for _, r := range routes {
+		for _, hop := range append(r.MultiPath, &netlink.NexthopInfo{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}) {
+			if hop.LinkIndex == 0 {
+				continue
+			}
+			link, err := netlink.LinkByIndex(hop.LinkIndex)
+			if err != nil || link.Attrs().Flags&net.FlagLoopback != 0 { // it may be gone
+				continue
+			}
+			name, hasGateway := link.Attrs().Name, hop.Gw != nil || hop.Via != nil
+			if r.Table == unix.RT_TABLE_MAIN || hasGateway && !internalLinks.MatchString(name) {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // defaultRouteOf returns the lowest metric of the default routes that use an address or its interface.
@@ -168,7 +192,7 @@ func defaultRouteOf(a netlink.Addr, routes []netlink.Route) (metric int64, sourc
 		sameFamily := (r.Family == unix.AF_INET) == (a.IP.To4() != nil)
 		sameLink := r.LinkIndex == a.LinkIndex ||
 			slices.ContainsFunc(r.MultiPath, func(hop *netlink.NexthopInfo) bool { return hop.LinkIndex == a.LinkIndex })
-		if !sameFamily || !sameLink && !r.Src.Equal(a.IP) {
+		if r.Table != unix.RT_TABLE_MAIN || !sameFamily || !sameLink && !r.Src.Equal(a.IP) {
 			continue
 		}
 		cost := int64(r.Priority)

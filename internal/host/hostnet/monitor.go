@@ -128,12 +128,13 @@ func watchRoutes() (waitFunc, error) {
 
 func (m *Monitor) refreshAddresses() {
 	before := m.Addresses()
-	assigned, err := listAddresses()
+	assigned, routes, err := listAddresses()
 	if err != nil && before.NodeIPs != nil {
 		klog.V(2).InfoS("Cannot list the host's addresses", "err", err) // a concurrent change triggers another refresh
 		return
 	}
 	next := summarize(assigned, before)
+	next.Uplinks = uplinksOf(routes)
 	if len(m.nodeIPs) > 0 {
 		next.NodeIPs = m.nodeIPs
 	}

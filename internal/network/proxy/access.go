@@ -25,6 +25,9 @@ type Access struct {
 	RestrictClusterIPs bool
 	// IsolatedPodNetworks are the pod CIDRs that other hosts can reach only through node ports and host ports.
 	IsolatedPodNetworks []netip.Prefix
+	// ClosedUplinks are the interfaces from which no new connection is routed to another network, except to OpenPodNetworks.
+	ClosedUplinks   []string
+	OpenPodNetworks []netip.Prefix
 	// APIPort, if set, is a TCP port that is reachable only from LocalNetworks and the node itself.
 	APIPort int32
 	// ProtectLoopback makes 127.0.0.0/8 unreachable from other hosts and from pods.
@@ -46,13 +49,16 @@ func (p *Proxy) tracksPods() bool {
 	return p.Rules != nil && (p.DNS.Serve || p.restrictsAccess() || len(*p.services.Load()) > 0)
 }
 
-// access applies the routedAccess setting to the networks of the pods.
+// access applies the settings routedAccess and blockUplinkRouting to the networks of the pods.
 func (p *Proxy) access(pods []netip.Prefix) Access {
 	a := Access{LocalNetworks: slices.Clone(pods), RestrictClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll, APIPort: p.APIPort}
 	for _, n := range p.Host.Addresses().ContainerNetworks {
 		if !contains(a.LocalNetworks, n.Addr()) {
 			a.LocalNetworks = append(a.LocalNetworks, n.Masked())
 		}
+	}
+	if a.ClosedUplinks = p.closedUplinks; !p.isolatesPods() {
+		a.OpenPodNetworks = pods
 	}
 	if len(pods) == 0 || !p.restrictsAccess() || p.snapshot.Load().otherProxy.Exists() {
 		return a

@@ -20,7 +20,7 @@ import (
 const ruleHostKeepsPort = "socket transparent { 0, 1 } return"
 
 // optionalRules returns the rules without which the table still works.
-func optionalRules() []string { return []string{ruleHostKeepsPort} }
+func optionalRules() []string { return []string{ruleHostKeepsPort, ruleAcceptIPsec} }
 
 // loadSupported calls load, and once more without the optional rules that the kernel refuses. Those rules stay out only if that
 // has helped, so that a passing failure of nft costs no rule.
@@ -93,7 +93,10 @@ func sampleTable() (states []services.State, n topology) {
 	n = topology{
 		bridges: pods,
 		dns:     DNSRoute{Address: clusterIP, Link: "dns", Fallback: netip.MustParseAddr("203.0.113.1"), Clients: pods},
-		access:  Access{LocalNetworks: pods, RestrictClusterIPs: true, IsolatedPodNetworks: pods, APIPort: 10250, ProtectLoopback: true},
+		access: Access{
+			LocalNetworks: pods, RestrictClusterIPs: true, IsolatedPodNetworks: pods, APIPort: 10250, ProtectLoopback: true,
+			ClosedUplinks: []string{"eth0"}, OpenPodNetworks: pods,
+		},
 	}
 	for i, affinity := range []corev1.ServiceAffinity{corev1.ServiceAffinityNone, corev1.ServiceAffinityClientIP} {
 		clusterIP = clusterIP.Next()

@@ -71,6 +71,8 @@ type Proxy struct {
 	allocated map[types.NamespacedName]services.Allocation
 	// endpointSlices is owned by the same goroutine.
 	endpointSlices services.EndpointSliceIndex
+	// closedUplinks mirrors the state file. It is owned by Run's goroutine.
+	closedUplinks []string
 
 	services atomic.Pointer[[]services.Service]
 	snapshot atomic.Pointer[snapshot]

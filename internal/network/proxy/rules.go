@@ -85,7 +85,7 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 // contentsOf returns the table for the Services, or nothing if they need none.
 func contentsOf(states []services.State, n topology) tableContents {
 	isolatesPods := len(n.access.IsolatedPodNetworks) > 0
-	restrictsAccess := isolatesPods || n.access.ProtectLoopback
+	restrictsAccess := isolatesPods || n.access.ProtectLoopback || len(n.access.ClosedUplinks) > 0
 	if !restrictsAccess && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
@@ -107,6 +107,9 @@ func contentsOf(states []services.State, n topology) tableContents {
 	}
 	if isolatesPods {
 		n.access.writePodIsolation(tx)
+	}
+	if len(n.access.ClosedUplinks) > 0 {
+		n.access.writeClosedUplinks(tx)
 	}
 	if n.access.ProtectLoopback {
 		writeLoopbackProtection(tx)

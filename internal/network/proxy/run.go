@@ -88,6 +88,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	defer l.shutdown(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
 	meta, err := p.Store.Meta(mayHaveRulesKey)
 	l.mayHaveRules = err != nil || len(meta) > 0
+	l.loadUplinks()
 	syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
 	p.Pods.WaitForSync(syncCtx)
 	cancel()
@@ -155,7 +156,8 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	podIPs, unblockPods := l.nameserver.takePodIPs()
 	defer unblockPods()
 	hasServices := len(*l.services.Load()) > 0
-	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.restrictsAccess()
+	l.followUplinks()
+	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.restrictsAccess() || len(l.closedUplinks) > 0
 	if !needed && !l.mayHaveRules {
 		return 0
 	}

@@ -57,10 +57,6 @@ func checkClock(m Machine) Result {
 	return ok(name, "%s, synchronized", now)
 }
 
-// The kernel forwards between all interfaces, and routedAccess protects only pods and Services.
-const routerNote = "forwarding makes this machine a router between its networks: unless a firewall prevents it, " +
-	"a neighbor on one network can reach the others; see nodelet help security"
-
 // ForwardingSwitch is the kernel's switch for IPv4 forwarding.
 const ForwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
 
@@ -76,7 +72,6 @@ func checkForwarding(m Machine) Result {
 		const sysctlFile = "/etc/sysctl.d/99-nodelet.conf"
 		r := fail(name, "sysctl -w net.ipv4.ip_forward=1 # to keep this after a reboot, put the same setting into "+sysctlFile,
 			"net.ipv4.ip_forward is %s: pods cannot reach DNS or other hosts, and other hosts cannot reach published ports", value)
-		r.SideEffect = routerNote
 		return r.withChanges(
 			Change{File: sysctlFile, Edit: replaceWith("net.ipv4.ip_forward = 1\n")}, Change{File: path, Edit: replaceWith("1\n")})
 	}
@@ -97,7 +92,7 @@ const checkRules = "services"
 func checkServices(ctx context.Context, m Machine, c *config.Configuration, other network.OtherProxy) Result {
 	const name = checkRules
 	switch {
-	case c.Services.Off() && !c.IsolatesPods():
+	case c.Services.Off() && !c.IsolatesPods() && !c.ClosesUplinks():
 		return ok(name, "disabled in the configuration")
 	case c.Services.Off():
 	case other.Exists() && c.JoinsCluster():

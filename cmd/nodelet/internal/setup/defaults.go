@@ -9,26 +9,57 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// dropInName sorts first, so that the administrator's drop-ins override it.
-const dropInName = "00-setup.yaml"
+// The drop-ins sort first, so that the administrator's drop-ins override them.
+const (
+	defaultsDropIn = "00-setup.yaml"
+	uplinkDropIn   = "00-uplink.yaml"
+)
 
 const dropInHeader = `# Written by nodelet setup. Edit these settings here: this file overrides config.yaml.
 apiVersion: config.nodelet.dev/v1alpha1
 kind: NodeletConfiguration
 `
 
-// AddDefaults adds a drop-in with the settings for a new standalone machine to a plan. They are not nodelet's
+// The notes of a plan that turns forwarding on.
+const (
+	routerNote = "forwarding makes this machine a router between its networks: unless a firewall prevents it, " +
+		"a neighbor on one network can reach the others; see nodelet help security"
+	closedUplinkNote = "with blockUplinkRouting, the agent lets no new connection be routed from the uplink to another network; " +
+		"published ports stay open; see nodelet help security"
+)
+
+// AddDefaults adds drop-ins with the settings for a standalone machine to a plan. They are not nodelet's
 // defaults, because they would change the behaviour of existing machines. Explicit settings are kept.
 func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error {
-	if dropInDir == "" || l.Config.JoinsCluster() || !m.isNew(p) || l.Origins["imagePullFallback"].Kind != config.FromDefault {
-		return nil
+	maySet := func(field string) bool {
+		return dropInDir != "" && !l.Config.JoinsCluster() && l.Origins[field].Kind == config.FromDefault
 	}
-	const text = "imagePullFallback: " + config.PullFallbackLocal + " # use the local image if its registry is unreachable\n"
-	path := filepath.Join(dropInDir, dropInName)
+	if lastChange(p.Files, preflight.ForwardingSwitch) >= 0 {
+		note := routerNote
+		if maySet("blockUplinkRouting") {
+			const text = "blockUplinkRouting: true # route no new connection from the uplink to another network\n"
+			if err := m.addDropIn(p, filepath.Join(dropInDir, uplinkDropIn), text); err != nil {
+				return err
+			}
+		}
+		if l.Config.ClosesUplinks() || lastChange(p.Files, filepath.Join(dropInDir, uplinkDropIn)) >= 0 {
+			note = closedUplinkNote
+		}
+		p.Notes = append(p.Notes, note)
+	}
+	if maySet("imagePullFallback") && m.isNew(p) {
+		const text = "imagePullFallback: " + config.PullFallbackLocal + " # use the local image if its registry is unreachable\n"
+		return m.addDropIn(p, filepath.Join(dropInDir, defaultsDropIn), text)
+	}
+	return nil
+}
+
+// addDropIn creates a drop-in unless it exists. It comes first, because the other steps remove the reason for it: afterwards the
+// machine is no longer new, and forwarding is on.
+func (m Machine) addDropIn(p *Plan, path, settings string) error {
 	existing, err := m.readFile(path)
 	if err == nil && existing == nil {
-		// It comes first, because the machine is no longer new after any other step.
-		p.Files = slices.Insert(p.Files, 0, File{Path: path, After: new(dropInHeader + text), Reload: true})
+		p.Files = slices.Insert(p.Files, 0, File{Path: path, After: new(dropInHeader + settings), Reload: true})
 	}
 	return err
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // A program that was installed after setup has found forwarding on, and may rely on it.
-const forwardingNote = "IPv4 forwarding stays on until the next boot, because Docker or a VPN may need it; " +
-	"to turn it off now, run sysctl -w net.ipv4.ip_forward=0"
+const forwardingNote = "IPv4 forwarding stays on until the next boot, because Docker or a VPN may need it, " +
+	"and makes this machine a router between its networks; to turn it off now, run sysctl -w net.ipv4.ip_forward=0"
 
 // Undo returns the plan that reverts setup. Externally modified files and the kernel's forwarding are skipped, and listed in the
 // plan's Notes.
