@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -152,12 +153,13 @@ func TestRealBlockUplinkRouting(t *testing.T) {
 		n.eventually("a machine without a default route has no uplink", routes)
 		runShell(t, "ip route add default via 192.0.2.2")
 		n.eventually("the uplink is closed", func() bool { return !routes() })
+		for _, blocks := range []bool{false, true} {
+			n.configure(fmt.Sprintln("blockUplinkRouting:", blocks))
+			n.reload()
+			n.eventually("the reload applies", func() bool { return routes() != blocks })
+		}
 		n.stop()
 		require.False(t, routes(), "the rules stay without an agent")
-		n.start()
-		n.configure("")
-		n.reload()
-		n.eventually("the uplink is open again", routes)
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/knftables"
 
@@ -101,13 +100,13 @@ func sampleTable() (states []services.State, n topology) {
 	for i, affinity := range []corev1.ServiceAffinity{corev1.ServiceAffinityNone, corev1.ServiceAffinityClientIP} {
 		clusterIP = clusterIP.Next()
 		s := &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: corev1.NamespaceDefault, Name: string(affinity)},
-			Spec:       corev1.ServiceSpec{ClusterIP: clusterIP.String(), SessionAffinity: affinity},
+			Namespace: corev1.NamespaceDefault, Name: string(affinity),
+			Spec: corev1.ServiceSpec{ClusterIP: clusterIP.String(), SessionAffinity: affinity},
 		}
 		states = append(states, services.State{Service: services.Service{Service: s}, AwaitingEndpoints: true, Ports: []services.Port{{
-			ServicePort: corev1.ServicePort{Protocol: corev1.ProtocolTCP, Port: 80},
-			Endpoints:   []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:80"), netip.MustParseAddrPort("192.0.2.3:80")},
-			NodePorts:   []int32{30000 + int32(i)}, HasRemoteEndpoint: true,
+			Protocol: corev1.ProtocolTCP, Port: 80,
+			Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:80"), netip.MustParseAddrPort("192.0.2.3:80")},
+			NodePorts: []int32{30000 + int32(i)}, HasRemoteEndpoint: true,
 		}}})
 	}
 	return states, n

@@ -157,7 +157,7 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	defer unblockPods()
 	hasServices := len(*l.services.Load()) > 0
 	l.followUplinks()
-	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.restrictsAccess() || len(l.closedUplinks) > 0
+	needed := hasServices || l.needsRules(podIPs)
 	if !needed && !l.mayHaveRules {
 		return 0
 	}
@@ -189,6 +189,11 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 		return 0 // DNS alone needs no periodic check
 	}
 	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, recheckStops, expires)
+}
+
+// needsRules reports whether the node needs rules even without Services.
+func (l *loop) needsRules(podIPs []netip.Addr) bool {
+	return l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.restrictsAccess() || len(l.closedUplinks) > 0
 }
 
 // nextSync returns the time until the earliest check, retry, lookup or expiry.

@@ -100,7 +100,7 @@ func TestRealClosedUplink(t *testing.T) {
 func TestRealClosedUplinkKeepsBridging(t *testing.T) {
 	needs.Isolation(t)
 	l := newTestNetwork(t)
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+	bridge := &netlink.Bridge{Name: "br0"}
 	require.NoError(t, netlink.LinkAdd(bridge))
 	l.addAddress("br0", "10.1.0.1/24")
 	if os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("1"), 0o600) != nil {
