@@ -108,7 +108,7 @@ type Configuration struct {
 	// NodeLabels are matched by node selectors and node affinity, in addition to kubernetes.io/hostname,
 	// kubernetes.io/os and kubernetes.io/arch.
 	NodeLabels map[string]string `json:"nodeLabels,omitempty" live:"true"`
-	// NamespaceLabels maps namespaces to labels for the namespaceSelector of SidecarSets. Every namespace
+	// NamespaceLabels maps namespaces to labels for the namespaceSelector of SidecarSets and NetworkPolicies. Every namespace
 	// also has its name in the label kubernetes.io/metadata.name.
 	NamespaceLabels map[string]map[string]string `json:"namespaceLabels,omitempty" live:"true"`
 	// KubeReserved maps cpu, memory and ephemeral-storage to the quantities reserved for nodelet and the container

@@ -170,7 +170,7 @@ func TestLongReasonsAreNotTruncated(t *testing.T) {
 			require.Equal(t, piped.String(), clitest.OnTerminal(t, 1000, write))
 		})
 	}
-	require.Contains(t, clitest.OnTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], now) }), escaped)
+	require.Contains(t, clitest.OnTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], nil, now) }), escaped)
 	require.Contains(t, clitest.OnTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, nil, podTable{now: now}) }), escaped)
 }
 
@@ -265,7 +265,7 @@ func TestListsWrapOnlyOnATerminal(t *testing.T) {
 		"pod": func(w io.Writer, text string) error {
 			p := statusPods(now)[0]
 			p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Message: text}}
-			return printPod(w, &p, now)
+			return printPod(w, &p, nil, now)
 		},
 		"status": func(w io.Writer, text string) error {
 			return printStatus(w, agentapi.Status{
