@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 
 	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/source"
@@ -54,6 +56,7 @@ func TestInteropNetworkPolicies(t *testing.T) {
 		runShell(t, "nft list tables | grep -e -policies | while read table; do nft delete $table; done")
 		n.wrapCommand = withoutPolicyRules
 		n.start()
+		lab.splitsPolicies = true
 		lab.compare("kube-router", seeds)
 		require.Contains(t, n.output("status", "-o", "json"), `"enforced": false`)
 		require.NotContains(t, n.output("status"), "networkpolicy")
@@ -77,6 +80,9 @@ type policyLab struct {
 	*node
 	endpoints   []policies.Endpoint
 	connections []labConnection
+	// splitsPolicies applies one policy for each direction, which means the same. kube-router has one chain for both directions of a
+	// policy, so between two pods that it selects, a rule for one direction also opens the other.
+	splitsPolicies bool
 }
 
 type labConnection struct {
@@ -174,6 +180,9 @@ func (l *policyLab) compare(enforcer string, seeds uint64) {
 				closed++
 			}
 		}
+		if l.splitsPolicies {
+			text = l.splitByDirection(set.Policies)
+		}
 		l.apply("policies", text)
 		var wrong []string
 		testenv.Poll(20*time.Second, 50*time.Millisecond, func() bool { wrong = l.differences(want); return len(wrong) == 0 })
@@ -183,6 +192,22 @@ func (l *policyLab) compare(enforcer string, seeds uint64) {
 	}
 	l.t.Logf("%s: %d open and %d closed connections", enforcer, open, closed)
 	require.Greater(l.t, 10*min(open, closed), open+closed, "the policies should decide both ways")
+}
+
+func (l *policyLab) splitByDirection(list []policies.Policy) string {
+	var documents []string
+	for _, p := range list {
+		for i, direction := range p.Spec.PolicyTypes {
+			half := networkingv1.NetworkPolicy{
+				APIVersion: "networking.k8s.io/v1", Kind: "NetworkPolicy", Namespace: p.Key.Namespace, Name: fmt.Sprint(p.Key.Name, "-", i), Spec: p.Spec,
+			}
+			half.Spec.PolicyTypes = []networkingv1.PolicyType{direction}
+			text, err := json.Marshal(half)
+			require.NoError(l.t, err)
+			documents = append(documents, "---\n"+string(text)+"\n")
+		}
+	}
+	return "# one policy for each direction\n" + strings.Join(documents, "")
 }
 
 func (l *policyLab) differences(want []bool) (wrong []string) {

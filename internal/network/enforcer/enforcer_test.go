@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,9 @@ import (
 
 func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
-	named := func(name string) *corev1.Pod { return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}} }
+	named := func(name string) *corev1.Pod {
+		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}}
+	}
 	observed := func(name string, second int64, sandboxes ...pod.Sandbox) *podsync.Report {
 		r := &podsync.Report{Pod: named(name), Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.9.0.9"}}}}
 		r.Observed.TakenAt, r.Observed.Sandboxes, r.Record.Sandbox.Stopped = at(second), sandboxes, []string{"stopped"}
@@ -39,11 +42,11 @@ func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 		"a stop after the start":     {[]*podsync.Report{observed("new", 3, pod.Sandbox{ID: "stopped", IPs: ready.IPs})}, start, ""},
 		"a dead sandbox has network": {[]*podsync.Report{observed("old", 1, pod.Sandbox{IPs: ready.IPs})}, nil, "old 10.9.0.2"},
 	} {
-		got := ""
+		var got []string
 		for _, e := range endpointsOf(tt.reports, tt.starts) {
-			got += fmt.Sprint(e.Pod.Name, " ", e.Address)
+			got = append(got, e.Pod.Name, e.Address.String())
 		}
-		require.Equal(t, tt.want, got, name)
+		require.Equal(t, tt.want, strings.Join(got, " "), name)
 	}
 }
 
@@ -57,13 +60,14 @@ func TestOnlyOurOwnLoadingResetsTheGlobalSwitches(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(bin, "modprobe"), []byte(script), 0o700))
 	require.NoError(t, canLoadBridgeFilter(t.Context(), settings))
 	require.NoDirExists(t, settings)
-	switches := func() (values string) {
+	switches := func() string {
+		var values []byte
 		for _, table := range []string{"iptables", "ip6tables", "arptables"} {
 			value, err := os.ReadFile(settings + "bridge-nf-call-" + table)
 			require.NoError(t, err)
-			values += string(value)
+			values = append(values, value...)
 		}
-		return values
+		return string(values)
 	}
 	require.NoError(t, loadBridgeFilter(t.Context(), settings))
 	require.Equal(t, "000", switches())

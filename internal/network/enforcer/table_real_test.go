@@ -167,7 +167,9 @@ func TestRealFlushedRulesAreRepaired(t *testing.T) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
-	watcher.Go(func() { unshare.InNetwork(t, m.spaces["node"], func() { m.table.Watch(ctx, func() { host.Notify(changed) }) }) })
+	watcher.Go(func() {
+		unshare.InNetwork(t, m.spaces["node"], func() { m.table.Watch(ctx, func() { host.Notify(changed) }) })
+	})
 	<-changed
 	m.shell("nft flush ruleset")
 	<-changed

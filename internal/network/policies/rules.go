@@ -73,24 +73,8 @@ func (s *Set) Rules(endpoints []Endpoint, dns netip.Addr) (out Rules) {
 				selected.add(e.Address)
 			}
 		}
-		if len(selected.Networks) == 0 {
-			continue
-		}
-		if p.isolates(networkingv1.PolicyTypeEgress) {
-			out.Egress.isolate(selected)
-			for _, rule := range p.Spec.Egress {
-				for _, to := range r.groups(p.Key.Namespace, rule.To) {
-					out.Egress.Allowed = append(out.Egress.Allowed, r.allowances(selected, to, rule.Ports)...)
-				}
-			}
-		}
-		if p.isolates(networkingv1.PolicyTypeIngress) {
-			out.Ingress.isolate(selected)
-			for _, rule := range p.Spec.Ingress {
-				for _, from := range r.groups(p.Key.Namespace, rule.From) {
-					out.Ingress.Allowed = append(out.Ingress.Allowed, r.allowances(from, selected, rule.Ports)...)
-				}
-			}
+		if len(selected.Networks) > 0 {
+			r.addPolicy(&out, p, selected)
 		}
 	}
 	return out
@@ -118,6 +102,26 @@ func dnsPod() *corev1.Pod {
 type resolver struct {
 	*Set
 	peers []Endpoint
+}
+
+// addPolicy adds the rules of a policy that selects some pods.
+func (r resolver) addPolicy(out *Rules, p *Policy, selected Group) {
+	if p.isolates(networkingv1.PolicyTypeEgress) {
+		out.Egress.isolate(selected)
+		for _, rule := range p.Spec.Egress {
+			for _, to := range r.groups(p.Key.Namespace, rule.To) {
+				out.Egress.Allowed = append(out.Egress.Allowed, r.allowances(selected, to, rule.Ports)...)
+			}
+		}
+	}
+	if p.isolates(networkingv1.PolicyTypeIngress) {
+		out.Ingress.isolate(selected)
+		for _, rule := range p.Spec.Ingress {
+			for _, from := range r.groups(p.Key.Namespace, rule.From) {
+				out.Ingress.Allowed = append(out.Ingress.Allowed, r.allowances(from, selected, rule.Ports)...)
+			}
+		}
+	}
 }
 
 // groups returns the peers of a rule: one group for each ipBlock, and one for all selected pods.

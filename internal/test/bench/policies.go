@@ -85,8 +85,8 @@ func applicationPolicies(n int) string {
 	var text strings.Builder
 	for _, name := range numbered("app", n) {
 		fmt.Fprintf(&text, `---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: %s, namespace: bench}, spec: {podSelector: {matchLabels: {app: %[1]s}},
-  ingress: [{from: [{podSelector: {}}], ports: [{port: 8080}]}], egress: [{}]}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: %s, namespace: bench},
+  spec: {podSelector: {matchLabels: {app: %[1]s}}, ingress: [{from: [{podSelector: {}}], ports: [{port: 8080}]}], egress: [{}]}}
 `, name)
 	}
 	return text.String()
