@@ -164,6 +164,22 @@ func TestCommandJobReachesWhatItsWorkloadReaches(t *testing.T) {
 	})
 }
 
+func TestSelfTestSkipsPodsThatPoliciesKeepFromDNS(t *testing.T) {
+	for spec, want := range map[string]string{"policyTypes: [Egress]": "", "policyTypes: [Ingress]": "NetworkBroken node"} {
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			r.applyFor(time.Minute)
+			var network fakeForwarding
+			network.connect(r.testAgent)
+			r.a.monitor.host.policies.DNSAddress = r.a.monitor.host.prober.Server
+			r.set.Objects = source.Parse("objects.yaml", []byte(policyManifest(spec))).StoredOnly
+			r.applyFor(time.Second)
+			network.dropsPods.Store(true)
+			r.advance(5 * time.Minute)
+			require.Equal(r, want, r.problems(), spec)
+		})
+	}
+}
+
 func TestClusterNodeEnforcesNoLocalPolicy(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.set.Objects = source.Parse("objects.yaml", []byte(policyManifest(""))).StoredOnly

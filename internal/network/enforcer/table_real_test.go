@@ -33,6 +33,7 @@ type machine struct {
 	table     *Table
 	spaces    map[string]netns.NsHandle
 	endpoints []policies.Endpoint
+	dns       netip.Addr
 }
 
 func newMachine(t *testing.T) *machine {
@@ -97,7 +98,7 @@ func (m *machine) apply(spec string) error {
 	text := "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: a}, spec: {" + spec + "}}"
 	set := policies.Set{Policies: policies.Of(source.Parse("a.yaml", []byte(text)).StoredOnly)}
 	require.Len(m, set.Policies, 1)
-	return m.table.Apply(m.Context(), set.Rules(m.endpoints, netip.Addr{}), m.endpoints, netip.Addr{})
+	return m.table.Apply(m.Context(), set.Rules(m.endpoints, m.dns), m.endpoints, m.dns)
 }
 
 // expect tests connections such as web>10.9.0.2:80, over TCP and UDP. The zone 2 is a namespace's eth0.
@@ -175,6 +176,20 @@ func TestRealFlushedRulesAreRepaired(t *testing.T) {
 	<-changed
 	require.NoError(t, m.apply(onlyWebReachesDB))
 	m.expect("web>10.9.0.2:80", "guest>10.9.0.2:80")
+}
+
+// While the agent is down, the rules of Services translate queries to the machine's resolver, which is vm1 here.
+func TestRealDNSRuleCoversTheFallback(t *testing.T) {
+	m := newMachine(t)
+	m.dns = netip.MustParseAddr("10.96.0.10")
+	m.shell("nft 'add table ip services { chain c { type nat hook prerouting priority dstnat; ip daddr 10.96.0.10 dnat to 10.8.0.2; }; }'")
+	const egressOfDB = "podSelector: {matchLabels: {app: db}}, policyTypes: [Egress], egress: "
+
+	require.NoError(t, m.apply(egressOfDB+"[{to: [{namespaceSelector: {}, podSelector: {matchLabels: {k8s-app: kube-dns}}}]}]"))
+	m.expect("db>10.96.0.10:80", "db>10.8.0.2:80")
+
+	require.NoError(t, m.apply(egressOfDB+"[{to: [{podSelector: {}}]}]"))
+	m.expect("web>10.96.0.10:80", "db>10.96.0.10:80")
 }
 
 func TestRealOtherPodNetworks(t *testing.T) {
