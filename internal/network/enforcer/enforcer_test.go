@@ -1,26 +1,31 @@
 package enforcer
 
 import (
+	"context"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 )
 
 func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	named := func(name string) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}}
+		return &corev1.Pod{Name: name, UID: types.UID(name)}
 	}
 	observed := func(name string, second int64, sandboxes ...pod.Sandbox) *podsync.Report {
 		r := &podsync.Report{Pod: named(name), Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.9.0.9"}}}}
@@ -48,6 +53,43 @@ func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 		}
 		require.Equal(t, tt.want, strings.Join(got, " "), name)
 	}
+}
+
+// recordingFilter is the table that an earlier agent has left.
+type recordingFilter struct {
+	Filter
+	applied chan []policies.Endpoint
+}
+
+func (recordingFilter) Exists() bool                  { return true }
+func (recordingFilter) Watch(context.Context, func()) {}
+
+func (f recordingFilter) Apply(_ context.Context, _ policies.Rules, endpoints []policies.Endpoint, _ netip.Addr) error {
+	f.applied <- endpoints
+	return nil
+}
+
+// An agent that is killed just after the start of a pod has not stored its address.
+func TestRulesStayUntilAdoptedPodsAreInspected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pods, filter := cache.New(), recordingFilter{applied: make(chan []policies.Endpoint, 10)}
+		report := podsync.Report{Pod: &corev1.Pod{UID: "db"}}
+		report.Record.Status = &corev1.PodStatus{}
+		pods.Put(report)
+		e := New(Options{
+			Config: config.NewCurrent(config.Default()), Pods: pods, Filter: filter,
+			DNSAddress: func() netip.Addr { return netip.Addr{} }, DNSChanged: func() <-chan struct{} { return nil },
+			PodsBypassHost: func(context.Context) (bool, error) { return false, nil },
+		})
+		e.Set(policies.Set{Policies: []policies.Policy{{Key: types.NamespacedName{Namespace: "other"}}}})
+		go func() { _ = e.Run(t.Context()) }()
+		time.Sleep(adoptionTimeout / 2)
+		require.Empty(t, filter.applied)
+
+		report.Observed.TakenAt, report.Observed.Sandboxes = time.Now(), []pod.Sandbox{{Ready: true, IPs: []string{"10.9.0.2"}}}
+		pods.Put(report)
+		require.Len(t, <-filter.applied, 1)
+	})
 }
 
 func TestOnlyOurOwnLoadingResetsTheGlobalSwitches(t *testing.T) {
