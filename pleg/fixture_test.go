@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -78,7 +77,7 @@ func (m *testRuntime) set(uid types.UID, parts ...string) {
 	if len(parts) == 0 {
 		return
 	}
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: desired.Sandboxes[0].ID, UID: uid}}
+	p := &corev1.Pod{Namespace: "default", Name: desired.Sandboxes[0].ID, UID: uid}
 	sandboxID, err := m.client.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p})
 	require.NoError(m.t, err)
 	for _, c := range desired.Containers {

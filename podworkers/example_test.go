@@ -88,16 +88,17 @@ func editWhenReady(p *corev1.Pod, s corev1.ContainerStatus) (edited bool) {
 func crashOnce() *corev1.Pod {
 	const script = "test -f /data/crashed && touch /ready && sleep 3600; touch /data/crashed; exit 1"
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "web", UID: uuid.NewUUID()},
+		Name: "web", UID: uuid.NewUUID(),
 		Spec: corev1.PodSpec{
 			TerminationGracePeriodSeconds: new(int64(1)),
 			Volumes:                       []corev1.Volume{{Name: "data"}}, // an emptyDir by default
 			Containers: []corev1.Container{{
 				Name: "main", Image: "docker.io/library/busybox:1.36", Command: []string{"sh", "-c", script},
 				VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
-				ReadinessProbe: &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{
-					Exec: &corev1.ExecAction{Command: []string{"test", "-f", "/ready"}},
-				}},
+				ReadinessProbe: &corev1.Probe{
+					PeriodSeconds: 1,
+					Exec:          &corev1.ExecAction{Command: []string{"test", "-f", "/ready"}},
+				},
 			}},
 		},
 	}

@@ -25,7 +25,7 @@ func withStoppablePod(t *testing.T, main corev1.Container, sidecars []corev1.Con
 	t.Helper()
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"] = time.Hour
-		main.LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check"}}}}
+		main.LivenessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"check"}}}
 		s := &stoppablePod{fixture: b, pod: newPod("p", main)}
 		for _, c := range sidecars {
 			c.RestartPolicy = new(corev1.ContainerRestartPolicyAlways)

@@ -148,7 +148,7 @@ func TestProgramsSeeOnlyTheirOwnPods(t *testing.T) {
 		require.Subset(t, labels, map[string]bool{"true": true, "named": true})
 
 		for _, other := range pods[:3] { // knowing a UID is not enough
-			require.NoError(t, programs[3].UpdatePod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: other.UID, DeletionTimestamp: new(metav1.Now())}}))
+			require.NoError(t, programs[3].UpdatePod(&corev1.Pod{UID: other.UID, DeletionTimestamp: new(metav1.Now())}))
 			programs[3].run(time.Minute)
 			require.Len(t, runningContainers(fake, other.UID), 1)
 		}

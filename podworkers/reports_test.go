@@ -5,13 +5,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 func TestReportQueueKeepsTheLatestReport(t *testing.T) {
 	report := func(uid types.UID, phase corev1.PodPhase) Report {
-		return Report{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid}}, Status: &corev1.PodStatus{Phase: phase}}
+		return Report{Pod: &corev1.Pod{UID: uid}, Status: &corev1.PodStatus{Phase: phase}}
 	}
 	q := newReportQueue()
 	q.add(report("b", corev1.PodRunning))

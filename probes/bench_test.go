@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -73,7 +72,7 @@ func BenchmarkProbes(b *testing.B) {
 		execer.n.Store(0)
 		began = cpu()
 		for i, id := range ids {
-			p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: types.UID(fmt.Sprint("uid-", i))}}
+			p := &corev1.Pod{UID: types.UID(fmt.Sprint("uid-", i))}
 			var targets []pod.ProbeTarget
 			for _, kind := range []pod.ProbeKind{pod.Liveness, pod.Readiness, pod.Startup} {
 				one := target(id, kind, func(p *corev1.Probe) { p.Exec.Command = []string{"true"} })
@@ -111,8 +110,8 @@ func fakePods(b *testing.B, n int) (client *runtime.Client, ids []string) {
 	require.NoError(b, client.Connect(ctx))
 	for i := range n {
 		p := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint("p", i), UID: types.UID(fmt.Sprint("uid-", i))},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+			Namespace: "shop", Name: fmt.Sprint("p", i), UID: types.UID(fmt.Sprint("uid-", i)),
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
 		}
 		_, err := client.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p, SpecHash: pod.SpecHash(p)})
 		require.NoError(b, err)

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/probes"
@@ -47,7 +46,7 @@ func withManager(t *testing.T, test func(s *fixture)) {
 		s := &fixture{
 			TB: t, began: time.Now(), at: map[string][]time.Duration{}, inFlight: map[string]int{},
 			handlers: map[string]func(context.Context) (int, error){},
-			pod:      &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "uid-web"}},
+			pod:      &corev1.Pod{Namespace: "shop", Name: "web", UID: "uid-web"},
 		}
 		s.Manager = probes.New(context.Background(), probes.Options{
 			Execer: s,
@@ -130,7 +129,7 @@ func (s *fixture) times(name string) []time.Duration {
 
 func probe(command string) *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:   corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{command}}},
+		Exec:           &corev1.ExecAction{Command: []string{command}},
 		TimeoutSeconds: 1, PeriodSeconds: 10, SuccessThreshold: 1, FailureThreshold: 3,
 	}
 }

@@ -293,7 +293,7 @@ func TestEphemeralTarget(t *testing.T) {
 	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{
-			EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "example/a:1"}, TargetContainerName: "main",
+			Name: "debug", Image: "example/a:1", TargetContainerName: "main",
 		}}
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)

@@ -60,8 +60,8 @@ func TestUnsupportedFeatures(t *testing.T) {
 		"user namespace, new runtime": {fakecri.Containerd24, corev1.PodSpec{HostUsers: new(false)}, convert.ReasonUserNamespaces},
 		"strict groups, old runtime":  {fakecri.Containerd16, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, convert.ReasonStrictGroups},
 		"strict groups, new runtime":  {fakecri.Containerd24, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, ""},
-		"image volume, old runtime":   {fakecri.Containerd16, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, convert.ReasonImageVolumes},
-		"image volume, new runtime":   {fakecri.Containerd24, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, ""},
+		"image volume, old runtime":   {fakecri.Containerd16, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", Image: &corev1.ImageVolumeSource{Reference: "x"}}}}, convert.ReasonImageVolumes},
+		"image volume, new runtime":   {fakecri.Containerd24, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", Image: &corev1.ImageVolumeSource{Reference: "x"}}}}, ""},
 		"AppArmor": {fakecri.Containerd24, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{
 			AppArmorProfile: &corev1.AppArmorProfile{Type: corev1.AppArmorProfileTypeRuntimeDefault},
 		}}, convert.ReasonAppArmor},

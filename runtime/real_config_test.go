@@ -91,8 +91,8 @@ func checkEphemeralTarget(t *testing.T, r realClient) {
 	p := newPod("target", shell("server", "sleep 4712"))
 	debug := shell("debug", "ps -o args")
 	p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{
-		EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: debug.Name, Image: p.Spec.Containers[0].Image, Command: debug.Command},
-		TargetContainerName:      "server",
+		Name: debug.Name, Image: p.Spec.Containers[0].Image, Command: debug.Command,
+		TargetContainerName: "server",
 	}}
 	sandbox, _ := r.start(t, p)
 	o, err := r.Inspect(t.Context(), p.UID)

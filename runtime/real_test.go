@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -93,8 +92,8 @@ func newPod(name string, containers ...corev1.Container) *corev1.Pod {
 		}
 	}
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: types.UID("uid-" + name), Labels: map[string]string{"app": name}},
-		Spec:       corev1.PodSpec{Containers: containers, DNSPolicy: corev1.DNSDefault, RestartPolicy: corev1.RestartPolicyNever},
+		Name: name, Namespace: "shop", UID: types.UID("uid-" + name), Labels: map[string]string{"app": name},
+		Spec: corev1.PodSpec{Containers: containers, DNSPolicy: corev1.DNSDefault, RestartPolicy: corev1.RestartPolicyNever},
 	}
 }
 

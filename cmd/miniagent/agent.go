@@ -153,12 +153,10 @@ func (a *agent) deleteOrphan(orphan pleg.Change) error {
 	now := metav1.Now()
 	graceSeconds := cmp.Or(sandbox.GraceSeconds, corev1.DefaultTerminationGracePeriodSeconds)
 	return a.workers.UpdatePod(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:                  sandbox.Key.Namespace,
-			Name:                       sandbox.Key.Name,
-			UID:                        orphan.UID,
-			DeletionTimestamp:          &now,
-			DeletionGracePeriodSeconds: &graceSeconds,
-		},
+		Namespace:                  sandbox.Key.Namespace,
+		Name:                       sandbox.Key.Name,
+		UID:                        orphan.UID,
+		DeletionTimestamp:          &now,
+		DeletionGracePeriodSeconds: &graceSeconds,
 	})
 }

@@ -16,7 +16,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -42,7 +41,7 @@ func brokenNode() *problems.State {
 		RuntimeErr: errors.New("refused"), ConfigProblem: "unknown field", Notifications: problems.Delivery{Refusals: 3},
 		Pressures: []agentapi.PressureState{{Condition: "DiskPressure"}}, KeptFile: problems.KeptFile{Unused: []string{"/var/kept.old"}},
 		FollowedTags:   []agentapi.FollowedTag{{Kind: "Deployment", Namespace: "shop", Name: "web", Problem: "403", ProblemPersists: true}},
-		ClosedServices: []problems.ClosedService{{Service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}}}},
+		ClosedServices: []problems.ClosedService{{Service: &corev1.Service{Name: "web"}}},
 		RemovedOrigins: []string{"/my apps/db.yaml"},
 		Sources: []problems.Source{{Name: "file", Origin: "/my apps", Problems: []objects.Problem{
 			{Origin: "/my apps/a.yaml", Reason: "Invalid"},
@@ -58,9 +57,9 @@ func brokenNode() *problems.State {
 		o.SetNamespace("shop")
 		o.SetName(name)
 		w := workload.Progress{Key: apps.KeyOf(o), Object: o, Status: apps.Status{Replicas: 1}}
-		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		p := corev1.Pod{
 			Namespace: "shop", Name: name + "-0", UID: types.UID(name), Annotations: map[string]string{apps.Annotation: w.Key.Kind + "/" + name},
-		}}
+		}
 		p.Spec = corev1.PodSpec{RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{{Name: "main", Image: "app:1"}}}
 		p.Status.Phase = corev1.PodRunning
 		edit(&w, &p)

@@ -34,10 +34,10 @@ func completions(t *testing.T, words ...string) (offered []string, files bool) {
 func TestCompletion(t *testing.T) {
 	dir := t.TempDir()
 	pods := corev1.PodList{Items: []corev1.Pod{
-		{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app"}, {Name: "cache"}}}},
-		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}}},
-		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-1", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}}},
-		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "till"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}}},
+		{Namespace: "default", Name: "web", Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app"}, {Name: "cache"}}}},
+		{Namespace: "shop", Name: "db-0", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}},
+		{Namespace: "shop", Name: "db-1", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}},
+		{Namespace: "shop", Name: "till", Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}}},
 	}}
 	pods.Items[1].Spec.Containers = []corev1.Container{{Name: "postgres"}}
 	byPath := map[string]any{"/pods": pods, "/services": agentapi.ServiceList{Items: []agentapi.ServiceState{{Namespace: "shop", Name: "db"}}}}

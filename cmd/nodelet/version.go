@@ -71,10 +71,8 @@ func currentVersion() versionInfo {
 // describeBuild takes the commit from Go's build settings. If the build has turned those off, it takes the commit from the version.
 func describeBuild(gitVersion string, settings []debug.BuildSetting) versionInfo {
 	v := versionInfo{
-		Info: apiversion.Info{
-			GitVersion: gitVersion, GitCommit: notRecorded, GitTreeState: notRecorded, BuildDate: notRecorded,
-			GoVersion: goruntime.Version(), Compiler: goruntime.Compiler, Platform: goruntime.GOOS + "/" + goruntime.GOARCH,
-		},
+		GitVersion: gitVersion, GitCommit: notRecorded, GitTreeState: notRecorded, BuildDate: notRecorded,
+		GoVersion: goruntime.Version(), Compiler: goruntime.Compiler, Platform: goruntime.GOOS + "/" + goruntime.GOARCH,
 		StateFormat: store.Format, ConfigVersion: config.APIVersion,
 	}
 	if major, rest, ok := strings.Cut(strings.TrimPrefix(v.GitVersion, "v"), "."); ok {

@@ -25,7 +25,7 @@ func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
 			r.checkPath = func(pod.RequiredPath) error { <-answer; return nil }
 			r.restart()
 			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{
-				Name: "share", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: share, Type: &pathType}},
+				Name: "share", HostPath: &corev1.HostPathVolumeSource{Path: share, Type: &pathType},
 			}}
 			r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "share", MountPath: "/share"}}
 			r.setMaxUnavailable(1)
@@ -51,7 +51,7 @@ func TestClaimsWaitForTheirDirectory(t *testing.T) {
 		other, db := &corev1.Pod{ObjectMeta: metaOf("other"), Spec: *spec.DeepCopy()}, &corev1.Pod{ObjectMeta: metaOf("db"), Spec: spec}
 		db.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		db.Spec.Volumes = []corev1.Volume{{
-			Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}},
+			Name: "data", PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 		}}
 		s.sendSet(objects.Set{
 			Source: "file", Pods: []*corev1.Pod{other, db}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}},

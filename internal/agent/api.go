@@ -190,7 +190,7 @@ func (a api) RestartState(key types.NamespacedName) (state agentapi.RestartState
 
 // RestartWorkload implements server.Agent. The restart has the same availability limits as an update.
 func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error) {
-	key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	key := apps.Key{Kind: kind, Namespace: namespace, Name: name}
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)

@@ -146,7 +146,7 @@ func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
 		api := s.a.newKubeAPI(s.Context())
 		ready, unready := newPod("ready"), newPod("unready")
 		ready.Labels, unready.Labels = map[string]string{"app": "web"}, map[string]string{"app": "web"}
-		unready.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		unready.Spec.Containers[0].ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"false"}}}
 		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{ready, unready}, Objects: []objects.Object{&corev1.Service{
 			ObjectMeta: metaOf("web"), Spec: corev1.ServiceSpec{Selector: ready.Labels, Ports: []corev1.ServicePort{{Port: 80}}},
 		}}})

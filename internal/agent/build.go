@@ -270,9 +270,7 @@ func (c *components) workerConfig(ports *network.HostPorts, traces podworkers.Tr
 		Devices: c.Devices, Ports: ports,
 	}
 	podVolumes := workerdeps.Volumes{
-		Mounter: volumes.Mounter{
-			Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain, ServiceHosts: c.Services.Hosts,
-		},
+		Manager: c.Volumes, SubPaths: c.Client.SubPaths, ClusterDomain: c.StartupConfig.ClusterDomain, ServiceHosts: c.Services.Hosts,
 		Cgroups: c.Cgroups, Images: c.Images, Services: c.Services, Policies: c.Policies, DNS: c.PodDNS,
 	}
 	if traces == nil {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
@@ -71,7 +70,7 @@ func newClaimsLane() *host.Lane { return &host.Lane{Freed: make(chan struct{}, 1
 // What changed meanwhile is not known then, so all claims count.
 func (l *syncLoop) bindInLane(references objects.InUse) []boundClaim {
 	store, declared, reportAll := l.claims, l.objects.Storage(), l.claimsOutdated
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}
+	node := &corev1.Node{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}
 	changed, ok := host.RunIn(l.claimsLane, laneWait, func() (changed []boundClaim) {
 		keys := store.Bind(declared, node, references.ClaimInUse)
 		for _, c := range declared.Claims {

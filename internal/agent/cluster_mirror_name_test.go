@@ -60,9 +60,10 @@ func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
 	field := &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}
 	p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "NAME", ValueFrom: &corev1.EnvVarSource{FieldRef: field}}}
 	p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "info", MountPath: "/info"}}
-	p.Spec.Volumes = []corev1.Volume{{Name: "info", VolumeSource: corev1.VolumeSource{
+	p.Spec.Volumes = []corev1.Volume{{
+		Name:        "info",
 		DownwardAPI: &corev1.DownwardAPIVolumeSource{Items: []corev1.DownwardAPIVolumeFile{{Path: "name", FieldRef: field}}},
-	}}}
+	}}
 	loseState := func() {
 		m.stop()
 		require.NoError(t, os.Remove(filepath.Join(m.cfg.RootDirectory, stateFile)))

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -51,7 +50,7 @@ func TestClusterNodeKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 func TestClusterNodePassesPodCIDRsToRuntime(t *testing.T) {
 	m := newClusterNode(t)
 	m.api.Create(&corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},
+		Name: m.cfg.NodeName, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},
 	})
 	m.start()
 	defer m.stop()
@@ -91,8 +90,8 @@ func TestClusterNodeKeepsVolumesInUseAfterRestart(t *testing.T) {
 	require.NoError(t, os.WriteFile(record, fmt.Appendf(nil,
 		`{"driver": "d", "handle": "h", "attachable": true, "staging": {"state": "done", "path": %q}}`, t.TempDir()), 0o600))
 	m.api.Create(&corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName},
-		Status:     corev1.NodeStatus{VolumesInUse: []corev1.UniqueVolumeName{name, "kubernetes.io/csi/d^released"}},
+		Name:   m.cfg.NodeName,
+		Status: corev1.NodeStatus{VolumesInUse: []corev1.UniqueVolumeName{name, "kubernetes.io/csi/d^released"}},
 	})
 	m.start()
 	defer m.stop()

@@ -31,10 +31,10 @@ func (m *clusterNode) fetchedPod(p *corev1.Pod, after int) bool {
 // Cluster pods start and terminate on the node, and local pods get mirror pods.
 func TestClusterNodePodLifecycle(t *testing.T) {
 	m := newClusterNode(t)
-	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
+	m.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings", Data: map[string]string{"color": "red"}})
 	web := newPod("web")
 	web.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
-		LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
+		Name: "settings",
 	}}}
 	m.createBoundPod(web)
 	m.write(newPod("plain"))
@@ -60,16 +60,16 @@ func TestClusterNodePodLifecycle(t *testing.T) {
 func TestStartDuringAPIServerOutage(t *testing.T) {
 	needs.Long(t)
 	m := newClusterNode(t)
-	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
+	m.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings", Data: map[string]string{"color": "red"}})
 	steady, crashing, plain := m.createBoundPod(newPod("steady")), newPod("crashing"), newPod("plain")
 	for _, p := range []*corev1.Pod{crashing, plain} {
 		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
-			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
+			Name: "settings",
 		}}}
 	}
 	m.writeObject("settings", &corev1.ConfigMap{ // an unrelated local object with the same name
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "blue"},
+		APIVersion: "v1", Kind: "ConfigMap",
+		Namespace: "shop", Name: "settings", Data: map[string]string{"color": "blue"},
 	})
 	m.createBoundPod(crashing)
 	m.start()
@@ -115,19 +115,19 @@ func TestStartDuringAPIServerOutage(t *testing.T) {
 // addServiceAccountVolume adds the projected service account volume to a pod.
 func addServiceAccountVolume(p *corev1.Pod) {
 	p.Spec.ServiceAccountName = "default"
-	p.Spec.Volumes = []corev1.Volume{{Name: "access", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
+	p.Spec.Volumes = []corev1.Volume{{Name: "access", Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{
 			{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}},
-			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},
+			{ConfigMap: &corev1.ConfigMapProjection{Name: "settings"}},
 		},
-	}}}}
+	}}}
 }
 
 // Cluster pods restart after a reboot, even if the API server is unavailable.
 func TestRebootDuringAPIServerOutage(t *testing.T) {
 	needs.Long(t)
 	m := newClusterNode(t)
-	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
+	m.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings"})
 	web := newPod("web")
 	addServiceAccountVolume(web)
 	m.createBoundPod(web)
@@ -159,7 +159,7 @@ func TestUnreliableCluster(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	m, random := newClusterNode(t), rand.New(rand.NewPCG(seed, 0))
-	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
+	m.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings"})
 	m.write(newPod("plain-local"))
 	m.start()
 	defer func() { m.stop() }()

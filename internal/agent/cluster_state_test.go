@@ -31,14 +31,14 @@ func (m *clusterNode) createPodWithSecret(name string, optional bool) *corev1.Po
 	m.Helper()
 	p := newPod(name)
 	p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{
-		LocalObjectReference: corev1.LocalObjectReference{Name: "key"}, Optional: &optional,
+		Name: "key", Optional: &optional,
 	}}}
 	return m.createBoundPod(p)
 }
 
 func (m *clusterNode) createSecret() {
 	m.Helper()
-	m.api.Create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "key"}, Data: map[string][]byte{"password": []byte("hunter2")}})
+	m.api.Create(&corev1.Secret{Namespace: "shop", Name: "key", Data: map[string][]byte{"password": []byte("hunter2")}})
 }
 
 // secretOnDisk reports whether the state directory has the password. The agent must be stopped.

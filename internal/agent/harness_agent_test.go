@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -87,7 +86,7 @@ func (s *testAgent) start() {
 		updates := make(chan objects.Set)
 		s.sourceChannels[name] = updates
 		m.sources = append(m.sources, podSource{
-			Source: introspection.Source{Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil }},
+			Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil },
 			run: func(ctx context.Context, out chan<- objects.Set) error {
 				for {
 					select {

@@ -65,7 +65,7 @@ func withData(t *testing.T, test func(d *dataFixture)) {
 
 func dataProbe() *corev1.Probe {
 	isReady := &corev1.ExecAction{Command: []string{"test", "-e", "/data/ready"}}
-	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: isReady}, PeriodSeconds: 5}
+	return &corev1.Probe{Exec: isReady, PeriodSeconds: 5}
 }
 
 // idle is a program that waits until it is stopped.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
@@ -93,7 +92,7 @@ func (m *clusterNode) env(name string) map[string]string {
 // waitForNode waits until the Node object satisfies a condition, and returns it.
 func (m *clusterNode) waitForNode(what string, condition func(*corev1.Node) bool) *corev1.Node {
 	m.Helper()
-	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}}
+	n := &corev1.Node{Name: m.cfg.NodeName}
 	m.eventually(what, func() string {
 		if m.api.Get(n) && condition(n) {
 			return ""

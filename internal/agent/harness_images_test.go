@@ -51,7 +51,7 @@ func (s *testAgent) pulledImages() map[string]int {
 func mountsImage(container int, reference string, policy corev1.PullPolicy) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
 		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
-			Name: "files", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: reference, PullPolicy: policy}},
+			Name: "files", Image: &corev1.ImageVolumeSource{Reference: reference, PullPolicy: policy},
 		})
 		c := &p.Spec.Containers[container]
 		c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: "files", MountPath: "/files"})

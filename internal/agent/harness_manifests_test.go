@@ -24,7 +24,7 @@ import (
 // newPod returns a pod with one container that runs until it is stopped.
 func newPod(name string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
+		Namespace: "shop", Name: name,
 		Spec: corev1.PodSpec{
 			Containers:                    []corev1.Container{{Name: "main", Image: "app:1"}},
 			TerminationGracePeriodSeconds: new(int64(20)),
@@ -67,15 +67,16 @@ var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
 // podAndClaimManifests returns a set with pod a and its claim.
 func podAndClaimManifests(name string) objects.Set {
 	consumer := newPod("a")
-	consumer.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+	consumer.Spec.Volumes = []corev1.Volume{{
+		Name:                  "data",
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
-	}}}
+	}}
 	consumer.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	return objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
 }
 
 func execProbe(command ...string) *corev1.Probe {
-	return &corev1.Probe{PeriodSeconds: 1, FailureThreshold: 1, ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: command}}}
+	return &corev1.Probe{PeriodSeconds: 1, FailureThreshold: 1, Exec: &corev1.ExecAction{Command: command}}
 }
 
 func withPriority(p *corev1.Pod, n int32) *corev1.Pod {
@@ -106,7 +107,7 @@ func withPort(p *corev1.Pod) {
 
 // readyAfter returns a probe that passes, but is first run after some seconds.
 func readyAfter(seconds int32) *corev1.Probe {
-	return &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, InitialDelaySeconds: seconds}
+	return &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"true"}}, InitialDelaySeconds: seconds}
 }
 
 // slowStoppingPod returns a pod with the given priority that is slow to terminate.
@@ -120,8 +121,8 @@ func slowStoppingPod(name string, priority int32) *corev1.Pod {
 
 func newPriorityClass(name string, value int32) *schedulingv1.PriorityClass {
 	return &schedulingv1.PriorityClass{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/file/" + name}},
-		Value:      value,
+		Name: name, Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/file/" + name},
+		Value: value,
 	}
 }
 
@@ -134,7 +135,7 @@ func defaultClass(name string, value int32) *schedulingv1.PriorityClass {
 // fileProbe returns a probe that succeeds while a file exists.
 func fileProbe(file string) *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"cat", file}}},
+		Exec:          &corev1.ExecAction{Command: []string{"cat", file}},
 		PeriodSeconds: 5, TimeoutSeconds: 1, FailureThreshold: 3, SuccessThreshold: 1,
 	}
 }

@@ -151,7 +151,7 @@ func (r *rolloutFixture) setOnlySecretKey(key, value string) {
 }
 
 func (r *rolloutFixture) readSecretKey(variable, key string) {
-	ref := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "login"}, Key: key}
+	ref := &corev1.SecretKeySelector{Name: "login", Key: key}
 	r.mainContainer().Env = []corev1.EnvVar{{Name: variable, ValueFrom: &corev1.EnvVarSource{SecretKeyRef: ref}}}
 }
 

@@ -135,7 +135,7 @@ func (w *webApp) editContainer(f []string) {
 	case "mount":
 		w.mount(c, f[2], f[3] == "ro")
 	case "probe":
-		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
+		c.ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"true"}}}
 	case "regular": // it turns a native sidecar into a regular container
 		c.RestartPolicy = nil
 		w.Spec.Containers = append(w.Spec.Containers, *c)
@@ -176,7 +176,7 @@ func (w *webApp) mount(c *corev1.Container, path string, readOnly bool) {
 	case "memory":
 		v.EmptyDir = &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}
 	case "config":
-		v.ConfigMap = &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}
+		v.ConfigMap = &corev1.ConfigMapVolumeSource{Name: "settings"}
 	case "downward":
 		v.DownwardAPI = &corev1.DownwardAPIVolumeSource{Items: []corev1.DownwardAPIVolumeFile{
 			{Path: "tier", FieldRef: variableSource("tier", "").FieldRef},

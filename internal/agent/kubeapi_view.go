@@ -126,9 +126,9 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	in.HostIPs = a.components.Network.NodeIPs()
 	in.NodeInfo, in.MaxPods, in.Pressures = a.NodeInfoWithDevices(), c.MaxPods, a.Pressures()
 	return corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: a.NodeInfo.Name, Labels: node.Labels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created},
-		Spec:       corev1.NodeSpec{Unschedulable: a.SuspensionReason() != ""},
-		Status:     registration.Status(*in),
+		Name: a.NodeInfo.Name, Labels: node.Labels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created,
+		Spec:   corev1.NodeSpec{Unschedulable: a.SuspensionReason() != ""},
+		Status: registration.Status(*in),
 	}
 }
 

@@ -146,7 +146,7 @@ func TestEvictionWithRestartPolicyNever(t *testing.T) {
 }
 
 func withVolume(p *corev1.Pod, limit string) *corev1.Pod {
-	v := corev1.Volume{Name: "scratch", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
+	v := corev1.Volume{Name: "scratch", EmptyDir: &corev1.EmptyDirVolumeSource{}}
 	if limit != "" {
 		v.EmptyDir.SizeLimit = new(resource.MustParse(limit))
 	}
@@ -305,7 +305,7 @@ func TestEvictionWhileMeasuring(t *testing.T) {
 	withPressure(t, func(s *testAgent, g *fakeStats) {
 		limit := resource.MustParse("1Gi")
 		files := editedPod(newPod("files"), func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: &limit}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "v", EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: &limit}}}
 		})
 		g.setUsage("greedy", eviction.Pod{MemoryBytes: 3 * gibi})
 		g.measureHangs.Store(true)

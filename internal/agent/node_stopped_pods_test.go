@@ -17,7 +17,7 @@ func TestStoppedPodReleasesResources(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.limitToThreeCPUs()
 		scratch := func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "scratch", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 		}
 		a, b := podWithCPU("a", "2", scratch), podWithCPU("b", "2")
 		s.send("file", a, b)

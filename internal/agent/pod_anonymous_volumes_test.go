@@ -27,7 +27,7 @@ func databaseImage(t *testing.T) fakecri.Options {
 
 func databasePod(name, hostPath, mountPath string) *corev1.Pod {
 	return podWithCPU(name, "0", func(p *corev1.Pod) {
-		p.Spec.Volumes = []corev1.Volume{{Name: "disk", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: hostPath}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "disk", HostPath: &corev1.HostPathVolumeSource{Path: hostPath}}}
 		p.Spec.Containers[0].Image, p.Spec.Containers[0].ImagePullPolicy = "db:1", corev1.PullIfNotPresent
 		p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "disk", MountPath: mountPath}}
 	})

@@ -36,7 +36,7 @@ func TestWhichStartsUndoAnEditOfTheHostsFile(t *testing.T) {
 		"crash":            {crash("helper"), false},
 		"injected sidecar": {crash("log"), true},
 		"debug container": {func(r *webFixture) {
-			debugger := corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debugger", Image: "tools:1"}}
+			debugger := corev1.EphemeralContainer{Name: "debugger", Image: "tools:1"}
 			require.NoError(r, r.a.Inspection().AddDebugContainer(r.Context(), r.uid("web-0"), debugger))
 			r.advance(time.Minute)
 			require.Contains(r, r.images("web-0"), "debugger=")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -20,10 +19,10 @@ import (
 func TestObjectsDeletedWithTheirPod(t *testing.T) {
 	unshare.Require(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
+		configMap := &corev1.ConfigMap{Namespace: "shop", Name: "settings", Annotations: map[string]string{pod.SourceAnnotation: "file"}}
 		consumer := editedPod(newPod("web"), func(p *corev1.Pod) {
-			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
-			p.Spec.Volumes = []corev1.Volume{{Name: "settings", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}}
+			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Name: "settings"}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "settings", ConfigMap: &corev1.ConfigMapVolumeSource{Name: "settings"}}}
 		})
 		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}})
 		require.Equal(s, []string{"web main"}, s.running())
@@ -37,12 +36,12 @@ func TestObjectsDeletedWithTheirPod(t *testing.T) {
 // Running pods keep their cached ConfigMaps until the cluster source has fetched them again.
 func TestCachedConfigMapIsKeptUntilFetched(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
-		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
+		configMap := &corev1.ConfigMap{
 			Namespace: "shop", Name: "settings", Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
-		}}
+		}
 		consumer := fromSource(pod.ClusterSource, apis.Default(editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.UID = "web-1"
-			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
+			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Name: "settings"}}}
 		})))
 		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}}
 		s.sendSet(known)

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -70,7 +69,7 @@ func TestPrepullSecrets(t *testing.T) {
 				Source: objects.FileSource, Pods: []*corev1.Pod{selectedPod("a")},
 				SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Objects: []objects.Object{&corev1.Secret{
-					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,
+					Namespace: "shop", Name: "registry", Type: corev1.SecretTypeDockerConfigJson,
 					Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths": {"r.example.com": {"username": "bob", "password": "right"}}}`)},
 				}},
 			}

@@ -69,9 +69,9 @@ func TestPodSecurityInPlace(t *testing.T) {
 		s.send("file", old, newPod("a"))
 		debug := func(name string, privileged bool) func(*corev1.Pod) {
 			return func(p *corev1.Pod) {
-				p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{
+				p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, corev1.EphemeralContainer{
 					Name: name, Image: "app:1", SecurityContext: &corev1.SecurityContext{Privileged: &privileged},
-				}})
+				})
 			}
 		}
 		old = editedPod(old, debug("plain", false))

@@ -33,9 +33,10 @@ func TestHostPathCorrected(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		with := func(path string) *corev1.Pod {
 			return editedPod(newPod("a"), func(p *corev1.Pod) {
-				p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{
+				p.Spec.Volumes = []corev1.Volume{{
+					Name:     "v",
 					HostPath: &corev1.HostPathVolumeSource{Path: path, Type: new(corev1.HostPathDirectory)},
-				}}}
+				}}
 				p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}
 			})
 		}

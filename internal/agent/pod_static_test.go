@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
@@ -156,7 +155,7 @@ func TestStaticPodSelectsLabelsOfTheNodeObject(t *testing.T) {
 	needs.Long(t)
 	m := newClusterNode(t)
 	m.cfg.SetRunsAsKubelet(true)
-	m.api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName, Labels: map[string]string{"disk": "ssd"}}})
+	m.api.Create(&corev1.Node{Name: m.cfg.NodeName, Labels: map[string]string{"disk": "ssd"}})
 	m.write(editedPod(newPod("web"), func(p *corev1.Pod) {
 		p.Spec.NodeSelector, p.Spec.PriorityClassName = map[string]string{"disk": "ssd"}, "only-in-the-cluster"
 	}))

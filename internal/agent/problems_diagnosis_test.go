@@ -37,7 +37,7 @@ func TestReasonNamesTheCause(t *testing.T) {
 			}}
 		},
 		"^Secret shop/db does not exist": func(_ *corev1.PodSpec, c *corev1.Container) {
-			c.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "db"}}}}
+			c.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{Name: "db"}}}
 		},
 	} {
 		t.Run(want, func(t *testing.T) {

@@ -178,9 +178,10 @@ func TestRunsDoNotPileUpWhileADiskIsMissing(t *testing.T) {
 			Schedule: "*/5 * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: c.taskSpec("ok")},
 		}}
 		spec := &backup.Spec.JobTemplate.Spec.Template.Spec
-		spec.Volumes = []corev1.Volume{{Name: "disk", VolumeSource: corev1.VolumeSource{
+		spec.Volumes = []corev1.Volume{{
+			Name:     "disk",
 			HostPath: &corev1.HostPathVolumeSource{Path: disk, Type: new(corev1.HostPathDirectory)},
-		}}}
+		}}
 		spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "disk", MountPath: "/disk"}}
 		expectRuns := func(after time.Duration, active, succeeded int) {
 			c.put(backup)

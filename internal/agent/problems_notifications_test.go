@@ -155,9 +155,10 @@ func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
 func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:migrates": crashAfter(12*time.Second, 1)}, func(r *rolloutFixture) {
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{
+			Name:     "data",
 			HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()},
-		}}}
+		}}
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		r.mainContainer().ReadinessProbe = readyAfter(15)
 		chat := r.openInbox()

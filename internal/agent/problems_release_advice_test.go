@@ -26,7 +26,7 @@ func (r *rolloutFixture) setSecrets(value, certificate string) {
 		secret := &corev1.Secret{ObjectMeta: metaOf(s[0]), Data: map[string][]byte{s[1]: []byte(s[2])}}
 		secret.Annotations[pod.OriginAnnotation] = "/file/secrets"
 		r.set.Objects = append(r.set.Objects, secret)
-		source := corev1.EnvFromSource{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: s[0]}}}
+		source := corev1.EnvFromSource{SecretRef: &corev1.SecretEnvSource{Name: s[0]}}
 		r.mainContainer().EnvFrom = append(r.mainContainer().EnvFrom, source)
 	}
 }
@@ -175,9 +175,10 @@ func TestAdviceForAMissedDeadlineDependsOnTheProgram(t *testing.T) {
 		want string
 	}{
 		"long migration": {func(f *serverFixture) {
-			f.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+			f.web.Spec.Template.Spec.Volumes = []corev1.Volume{{
+				Name:     "data",
 				HostPath: &corev1.HostPathVolumeSource{Path: f.TempDir()},
-			}}}
+			}}
 			f.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 			f.mainContainer().ReadinessProbe = readyAfter(600)
 			f.traces.changeFileIn(30 * time.Second)

@@ -166,7 +166,7 @@ func TestStartupProbeAllowsASlowStart(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.set.Pods = []*corev1.Pod{editedPod(newPod("slow"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].StartupProbe = &corev1.Probe{
-				ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}},
+				Exec:          &corev1.ExecAction{Command: []string{"false"}},
 				PeriodSeconds: 30, FailureThreshold: 30, TimeoutSeconds: 1, SuccessThreshold: 1,
 			}
 		})}
@@ -210,7 +210,7 @@ func TestHookThatWaitsForARolloutIsNoProblem(t *testing.T) {
 
 func TestUnavailableNamesTheFailingProbe(t *testing.T) {
 	probe := &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"sh", "-c", "echo hunter2; false"}}},
+		Exec:          &corev1.ExecAction{Command: []string{"sh", "-c", "echo hunter2; false"}},
 		PeriodSeconds: 10, FailureThreshold: 3, TimeoutSeconds: 1, SuccessThreshold: 1,
 	}
 	for want, edit := range map[string]func(c *corev1.Container){

@@ -46,7 +46,7 @@ func TestStatefulSetGoesBackWithTheClaimOfItsTemplate(t *testing.T) {
 		db := &appsv1.StatefulSet{ObjectMeta: d.web.ObjectMeta}
 		db.Name, db.Spec.Selector, db.Spec.Template = "db", &metav1.LabelSelector{}, *d.web.Spec.Template.DeepCopy()
 		db.Spec.Template.Spec.Volumes = nil
-		db.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}}
+		db.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{Name: "data"}}
 		d.web.Spec.Replicas = new(int32(0))
 		for _, image := range []string{"db:1", "db:half"} {
 			db.Spec.Template.Spec.Containers[0].Image = image

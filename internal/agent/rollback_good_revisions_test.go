@@ -159,7 +159,7 @@ func TestSidecarAnswersOnlyForPodsThatItBreaks(t *testing.T) {
 				r.apply()
 			}
 			healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
-			r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+			r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, Exec: healthy}
 			r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 			applySidecar("log:1")
 			if brokenBefore {

@@ -55,7 +55,7 @@ func withRepair(t *testing.T, prepare, test func(f *repairFixture)) {
 }
 
 func (f *repairFixture) probeWith(command ...string) {
-	f.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: command}}}
+	f.mainContainer().ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: command}}
 }
 
 func (f *repairFixture) replaceCommand() { f.mainContainer().Command = []string{"sleep", "86400"} }

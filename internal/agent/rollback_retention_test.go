@@ -124,7 +124,7 @@ func TestOldVersionKeepsItsSecret(t *testing.T) {
 	for name, versions := range map[string]func(s *testAgent) (before, after objects.Set){
 		"postponed update of a bare pod": func(*testAgent) (before, after objects.Set) {
 			old := editedPod(newPod("a"), func(p *corev1.Pod) {
-				p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}}}
+				p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{Name: "key"}}}
 			})
 			next := editedPod(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.Hostname, p.Spec.Containers[0].Image, p.Spec.Containers[0].ImagePullPolicy = "other", "absent:1", corev1.PullNever

@@ -77,7 +77,7 @@ func TestEveryKindHasTheDeadline(t *testing.T) {
 				}
 				applyFor(time.Minute)
 				r.mainContainer().Image = "app:2"
-				r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+				r.mainContainer().ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"false"}}}
 				applyFor(9 * time.Minute)
 				require.Equal(r, "main=app:2", r.images("web-0"))
 				r.advance(2 * time.Minute)
@@ -121,7 +121,7 @@ func TestWrongLivenessProbeIsRolledBack(t *testing.T) {
 	needs.Long(t)
 	forEachStrategyWith(t, nil, func(r *rolloutFixture) {
 		r.apply()
-		r.mainContainer().LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		r.mainContainer().LivenessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"false"}}}
 		r.applyImage("2")
 		r.advance(15 * time.Minute)
 		r.expectPod(apps.ReasonRolledBack, "main=app:1")
@@ -142,7 +142,7 @@ func TestOnlyAStartingNeighbourOfTheSameFileExcusesCrashes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withRecreatedPod(t, nil, func(r *rolloutFixture) {
 				r.setNeighbour("log:1", func(db *corev1.Container) {
-					db.ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: c.probe}}
+					db.ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, Exec: c.probe}
 				})
 				if c.origin != "" {
 					r.set.Workloads[0].GetAnnotations()[pod.OriginAnnotation] = c.origin
@@ -165,7 +165,7 @@ func TestPodsThatCrashTogetherDoNotExcuseOneAnother(t *testing.T) {
 		r.apply()
 		r.setNeighbour("log:2", func(db *corev1.Container) {
 			never := &corev1.ExecAction{Command: []string{"false"}}
-			db.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: never}}
+			db.ReadinessProbe = &corev1.Probe{Exec: never}
 		})
 		r.mainContainer().Image = "app:bad"
 		r.applyFor(25 * time.Second)

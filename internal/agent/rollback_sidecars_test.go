@@ -94,7 +94,7 @@ func TestNewSidecarSetWaitsOutsideRunningPodForItsImage(t *testing.T) {
 func TestPodThatIsHeldForItsDataLosesFailedNewSidecar(t *testing.T) {
 	withRecreatedPod(t, nil, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{
-			{Name: "data", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}}},
+			{Name: "data", HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}},
 		}
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		r.apply()
@@ -148,7 +148,7 @@ func TestRemovalOfSidecarIsTriedInOnePod(t *testing.T) {
 		withRollouts(t, 2, func(r *rolloutFixture) {
 			r.web.Spec.Template.Labels, r.web.Spec.ProgressDeadlineSeconds = map[string]string{"app": "web"}, new(int32(60))
 			healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
-			r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+			r.mainContainer().ReadinessProbe = &corev1.Probe{Exec: healthy}
 			r.setSidecarSet("logs", coldUpgradeSpec("log:1"), removeOnDelete)
 			r.apply()
 			r.set.SidecarSets = nil

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -125,7 +124,7 @@ func TestFollowingSidecarRestartsWithoutRegistryAndLeavesFailedBuild(t *testing.
 		r.reboot()
 		require.Equal(r, "log=app:1 main=app:2", r.images("web-0"))
 
-		r.findBuild(apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: "logs"}})
+		r.findBuild(apps.Key{Kind: kruise.Kind, Name: "logs"})
 		require.Len(r, r.a.Status(r.Context()).FailedSidecarSets, 1)
 		applySidecar("env: [{name: EDIT, value: x}], ")
 		r.advance(time.Minute)

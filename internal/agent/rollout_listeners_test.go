@@ -89,7 +89,7 @@ func TestNextReleaseDoesNotPromoteAReleaseThatNeverListened(t *testing.T) {
 
 func TestWhichReleasesWaitForAListener(t *testing.T) {
 	needs.Long(t)
-	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
+	probe := &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"true"}}}
 	for name, c := range map[string]struct {
 		from, to      string
 		hidden        bool

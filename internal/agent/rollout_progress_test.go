@@ -171,7 +171,7 @@ func TestRestartOnChangeRespectsMaxUnavailable(t *testing.T) {
 func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"false"}}}
 		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b", "c"} {
 			r.setConfig("env", value)

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -37,7 +36,7 @@ func podWithMountsAndEnv(name string) *corev1.Pod {
 	return editedPod(selectedPod(name), func(p *corev1.Pod) {
 		p.Labels["from"] = "main"
 		p.Annotations = map[string]string{"from": "main"}
-		p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "data", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 		c := &p.Spec.Containers[0]
 		c.Env = []corev1.EnvVar{{Name: "HOME", Value: "/home"}, {Name: "PORT", Value: "80"}, {Name: "ZONE", Value: "z"}, {Name: "SUB", Value: "s"}}
 		c.VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data", SubPathExpr: "$(SUB)"}}
@@ -189,8 +188,8 @@ func TestKruisePatches(t *testing.T) {
 				"\npatchPodMetadata: [{annotations: {"+key+": '{\"b\":2}'}, patchPolicy: MergePatchJson}]")
 		}
 		list := &corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource}},
-			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
+			Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource},
+			Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
 		webPod := editedPod(selectedPod("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
 		s.sendSet(objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{webPod}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})

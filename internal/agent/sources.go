@@ -5,7 +5,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
@@ -38,7 +37,7 @@ func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []po
 			CheckReferences: check.Broken, JoinsCluster: c.JoinsCluster(),
 		}
 		list = append(list, podSource{
-			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
+			Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
 		})
 	}
@@ -48,7 +47,7 @@ func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []po
 			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess, CheckReferences: check.Broken, JoinsCluster: c.JoinsCluster(),
 		}
 		list = append(list, podSource{
-			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,
+			Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems, run: h.Run,
 			reload: func(c config.Configuration) { h.Fetch(c.StaticPodURLHeader, c.HTTPCheckFrequency.Duration) },
 		})
 	}
@@ -58,7 +57,7 @@ func (a *Agent) newSources(lastGood map[string]map[string][]objects.Object) []po
 // claimDirectories is [references.Checker.Directories]. It runs on the goroutine of a source.
 func (a *Agent) claimDirectories(all []objects.Object) claims.Directories {
 	r := a.components
-	self := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.NodeInfo.Name, Labels: podManagerConfig(r.Current.Load(), r.NodeInfo).Labels}}
+	self := &corev1.Node{Name: r.NodeInfo.Name, Labels: podManagerConfig(r.Current.Load(), r.NodeInfo).Labels}
 	return r.Volumes.Claims.PredictDirectories(checkpoint.StorageAmong(all), self)
 }
 

@@ -62,7 +62,7 @@ func TestAdoptedPodWaitsForLateDisk(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, errors.Join(unix.Unmount(point, 0), os.Remove(point))) })
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := newPod("album")
-		p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: point}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "data", HostPath: &corev1.HostPathVolumeSource{Path: point}}}
 		p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		s.send("file", p)
 		require.NoError(s, os.RemoveAll(filepath.Join(s.cfg.RootDirectory, "host-paths")), "earlier versions kept no records")

@@ -33,7 +33,7 @@ func TestStateCommitCount(t *testing.T) {
 		s.send("file", first, second)
 		requireCommits(2, "pod start")
 		probed := newPod("probed")
-		probed.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, PeriodSeconds: 1}
+		probed.Spec.Containers[0].ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"true"}}, PeriodSeconds: 1}
 		s.send("file", first, second, probed)
 		requireCommits(2, "pod start with a probe")
 		fresh := newPod("fresh")

@@ -158,7 +158,7 @@ func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
 	const setup = "set helper KRUISE_CONTAINER_PRIORITY 10"
 	probed := newWebApp("Pod").edit(setup + ", annotate nodelet.dev/swap-order serial")
 	probed.container("helper").ReadinessProbe = &corev1.Probe{
-		InitialDelaySeconds: 2, PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}},
+		InitialDelaySeconds: 2, PeriodSeconds: 1, Exec: &corev1.ExecAction{Command: []string{"true"}},
 	}
 	for name, app := range map[string]*webApp{"serial with a probe": probed, "workload": newWebApp("StatefulSet").edit(setup)} {
 		t.Run(name, func(t *testing.T) {

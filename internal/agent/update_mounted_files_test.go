@@ -47,8 +47,8 @@ func withMountedFiles(t *testing.T, replicas int32, test func(r *rolloutFixture)
 		template := &r.web.Spec.Template
 		template.Labels, template.Annotations = map[string]string{"app": "web"}, map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		template.Spec.Volumes = []corev1.Volume{
-			{Name: "conf", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "conf"}}}},
-			{Name: "tls", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "conf"}}},
+			{Name: "conf", ConfigMap: &corev1.ConfigMapVolumeSource{Name: "conf"}},
+			{Name: "tls", Secret: &corev1.SecretVolumeSource{SecretName: "conf"}},
 		}
 		r.mainContainer().Image = "reader:1"
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "conf", MountPath: "/conf"}, {Name: "tls", MountPath: "/tls"}}

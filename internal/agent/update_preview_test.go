@@ -10,7 +10,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/agent/restarts"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -174,7 +173,7 @@ func (a *previewApp) manifests(s *testAgent) objects.Set {
 			o.GetAnnotations()[apps.RollbackVolumeAnnotation] = a.rollbackVolume
 		}
 		if o, is := o.(*appsv1.StatefulSet); is && a.hasClaim {
-			o.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}, Spec: claim.Spec}}
+			o.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{Name: "data", Spec: claim.Spec}}
 		}
 		if o, is := o.(*appsv1.Deployment); is && a.hasClaim {
 			source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}

@@ -24,7 +24,7 @@ func TestReplaceLacksImage(t *testing.T) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "typo:1", Command: succeedSoon()}}
 		},
 		"a volume": func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "typo:1"}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "v", Image: &corev1.ImageVolumeSource{Reference: "typo:1"}}}
 			p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}
 		},
 		"pull policy Never": func(p *corev1.Pod) {

@@ -49,7 +49,7 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 	withRollouts(t, 4, func(r *rolloutFixture) {
 		r.onFailure(apps.OnFailureHold)
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, Exec: healthy}
 		r.apply()
 		r.touch("web-0", "main", "/unhealthy")
 		r.advance(10 * time.Second)
@@ -153,7 +153,7 @@ func TestMaxUnavailableAppliesToRelabeledUnreadyPods(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.onFailure(apps.OnFailureHold)
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
-		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, Exec: healthy}
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.touch("web-0", "main", "/unhealthy")

@@ -90,7 +90,7 @@ func TestFailedStartInPlaceGetsNewSandbox(t *testing.T) {
 			withLeftovers(t, func(r *leftoverFixture) {
 				template := &r.web.Spec.Template
 				template.Annotations = map[string]string{"nodelet.dev/restart-on-change": "true"}
-				template.Spec.Volumes = []corev1.Volume{{Name: "cache", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+				template.Spec.Volumes = []corev1.Volume{{Name: "cache", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 				r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "cache", MountPath: "/cache"}}
 				r.setConfig("env", "a")
 				r.setEnvFrom("env")
@@ -187,7 +187,7 @@ func TestFailedRestartRunsNoInitContainerOnFilledEmptyDir(t *testing.T) {
 	for readOnly, sandboxes := range map[bool]int{false: 1, true: 2} {
 		withLeftovers(t, func(r *leftoverFixture) {
 			spec := &r.web.Spec.Template.Spec
-			spec.Volumes = []corev1.Volume{{Name: "repo", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+			spec.Volumes = []corev1.Volume{{Name: "repo", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 			spec.InitContainers = []corev1.Container{{
 				Name: "clone", Image: "tool:1", Command: succeedSoon(),
 				VolumeMounts: []corev1.VolumeMount{{Name: "repo", MountPath: "/repo", ReadOnly: readOnly}},

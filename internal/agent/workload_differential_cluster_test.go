@@ -47,7 +47,7 @@ func TestRealWorkloadControllers(t *testing.T) {
 	client, err := kubeclient.New(config, "test")
 	require.NoError(t, err)
 	api := client.Core
-	require.NoError(t, api.Post().Resource("nodes").Body(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}).Do(t.Context()).Error())
+	require.NoError(t, api.Post().Resource("nodes").Body(&corev1.Node{Name: "edge"}).Do(t.Context()).Error())
 	for path, patch := range map[string]string{"edge": `{"spec":{"taints":null}}`, "edge/status": `{"status":{"allocatable":{"pods":"1000"}}}`} {
 		require.NoError(t, api.Patch(types.MergePatchType).Resource("nodes").Suffix(path).Body([]byte(patch)).Do(t.Context()).Error())
 	}
@@ -82,8 +82,8 @@ type clusterRun struct {
 }
 
 func (c *clusterRun) run() {
-	c.do(c.api.Post().Resource("namespaces").Body(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.namespace}}))
-	c.do(c.api.Post().AbsPath(c.path("ServiceAccount")).Body(&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}}))
+	c.do(c.api.Post().Resource("namespaces").Body(&corev1.Namespace{Name: c.namespace}))
+	c.do(c.api.Post().AbsPath(c.path("ServiceAccount")).Body(&corev1.ServiceAccount{Name: "default"}))
 	w, err := c.api.Get().AbsPath(c.path("Pod")).Param("watch", "true").Param("resourceVersion", "0").Watch(c.Context())
 	require.NoError(c, err)
 	defer w.Stop()

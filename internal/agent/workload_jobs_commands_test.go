@@ -87,7 +87,7 @@ func TestCommandPodIsNoServer(t *testing.T) {
 		succeed := &corev1.ExecAction{Command: []string{"true"}}
 		c := r.mainContainer()
 		c.Args, c.Ports = []string{"serve"}, []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}}
-		c.LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: succeed}}
+		c.LivenessProbe = &corev1.Probe{Exec: succeed}
 		c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: succeed}}
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "migrate", Image: "tool:1", Command: succeedSoon()}}
 		r.setSidecarSet("logs", strings.Join([]string{

@@ -66,7 +66,7 @@ func TestClaimsOfStatefulSet(t *testing.T) {
 					Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{
 						{Name: "main", Image: "db:1", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}},
 					}}},
-					VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
+					VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: "data"}},
 				},
 			})}})
 			s.advance(time.Minute)

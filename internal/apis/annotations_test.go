@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 )
@@ -13,8 +12,8 @@ import (
 func TestPullFallback(t *testing.T) {
 	for value, expect := range map[string]string{"local": "local", "Local": "local", "never": "never", "": "?", "lokal": "?"} {
 		p := apis.Default(&corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "a", Annotations: map[string]string{apis.AnnotationPullFallback: value}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+			Name: "a", Annotations: map[string]string{apis.AnnotationPullFallback: value},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
 		})
 		errs := apis.Validate(p)
 		if expect != "?" {
@@ -44,8 +43,8 @@ func TestVariables(t *testing.T) {
 		{from, `spec.containers[0].env[KRUISE_CONTAINER_PRIORITY]: Invalid value: "": ` + wantErr},
 	} {
 		p := apis.Default(&corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "default"},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Image: "web:1", Env: []corev1.EnvVar{tc.env}}}},
+			Name: "a", Namespace: "default",
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Image: "web:1", Env: []corev1.EnvVar{tc.env}}}},
 		})
 		errs := apis.Validate(p)
 		if tc.want == "" {
@@ -121,8 +120,8 @@ func TestNodeletAnnotations(t *testing.T) {
 		{"nodelet.dev/standby-containers", "web,web", `metadata.annotations[nodelet.dev/standby-containers]: Invalid value: "web,web": must be a comma-separated list of container names without spaces or duplicates, such as "web,db"`},
 	} {
 		p := apis.Default(&corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "default", Annotations: map[string]string{tc.name: tc.value}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Image: "web:1"}}},
+			Name: "a", Namespace: "default", Annotations: map[string]string{tc.name: tc.value},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Image: "web:1"}}},
 		})
 		errs := apis.Validate(p)
 		if tc.want == "" {

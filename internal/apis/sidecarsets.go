@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -20,7 +19,7 @@ import (
 // apply. Field paths are the same in both.
 func SidecarSetAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "sidecars", Namespace: corev1.NamespaceDefault},
+		Name: "sidecars", Namespace: corev1.NamespaceDefault,
 		Spec: corev1.PodSpec{
 			Volumes: s.Spec.Volumes, ImagePullSecrets: s.Spec.ImagePullSecrets,
 			RestartPolicy: corev1.RestartPolicyAlways, DNSPolicy: corev1.DNSClusterFirst,
@@ -119,8 +118,8 @@ func dependsOnPod(key string) bool {
 // validateInPod applies the rules for pods to an image and to annotations, and reports the errors at path.
 func validateInPod(path *field.Path, image string, annotations map[string]string) field.ErrorList {
 	errs := Validate(Default(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "app", Annotations: annotations},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: image}}},
+		Name: "app", Annotations: annotations,
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: image}}},
 	}))
 	for _, e := range errs {
 		e.Field = path.String()

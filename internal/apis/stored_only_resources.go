@@ -93,7 +93,7 @@ func definedResource(text json.RawMessage) *Resource {
 	}
 	err := json.Unmarshal(text, &spec)
 	r := &Resource{
-		GroupKind: schema.GroupKind{Group: spec.Group, Kind: spec.Names.Kind}, Plural: spec.Names.Plural,
+		Group: spec.Group, Kind: spec.Names.Kind, Plural: spec.Names.Plural,
 		ShortNames: spec.Names.ShortNames, ClusterScoped: spec.Scope == "Cluster",
 	}
 	for _, v := range spec.Versions {

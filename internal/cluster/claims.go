@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/storage/ephemeral"
 
@@ -48,7 +47,7 @@ func resolveClaim(
 ) (out *corev1.PersistentVolumeClaim, refreshAt time.Time, _ error) {
 	annotations := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 	out = &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.PerPodClaimName(p, name), Annotations: annotations},
+		Namespace: p.Namespace, Name: pod.PerPodClaimName(p, name), Annotations: annotations,
 	}
 	claim, volume, err := readClaim(ctx, client, types.NamespacedName{Namespace: p.Namespace, Name: name})
 	if err == nil && mustOwn {

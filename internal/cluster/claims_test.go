@@ -15,12 +15,12 @@ import (
 
 func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 	volume := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: "disk", Annotations: map[string]string{claims.GroupAnnotation: "1234"}},
+		Name: "disk", Annotations: map[string]string{claims.GroupAnnotation: "1234"},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{Local: &corev1.LocalVolumeSource{Path: "/data"}}, MountOptions: []string{"noexec"},
 		},
 	}
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data"}}
+	claim := &corev1.PersistentVolumeClaim{Namespace: "shop", Name: "data"}
 	withFixture(t, func(s *fixture) {
 		s.api.Create(volume)
 		s.api.Create(claim)
@@ -55,9 +55,9 @@ func (s *fixture) claim(podName, name string) map[string]string {
 
 // bind creates a claim that is bound to a new hostPath volume at /VOLUME.
 func (s *fixture) bind(name, volume string, owners ...metav1.OwnerReference) *corev1.PersistentVolumeClaim {
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, OwnerReferences: owners}}
+	claim := &corev1.PersistentVolumeClaim{Namespace: "shop", Name: name, OwnerReferences: owners}
 	s.api.Create(claim)
-	s.api.Create(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: volume}, Spec: corev1.PersistentVolumeSpec{
+	s.api.Create(&corev1.PersistentVolume{Name: volume, Spec: corev1.PersistentVolumeSpec{
 		PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/" + volume}},
 		ClaimRef:               &corev1.ObjectReference{UID: claim.UID},
 	}})
@@ -88,7 +88,7 @@ func TestEphemeralClaimMustBelongToItsPod(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		foreign := s.bind("web-scratch", "foreign")
 		p := newPod("web")
-		p.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "scratch", Ephemeral: &corev1.EphemeralVolumeSource{}}}
 		s.api.Create(p)
 		s.settle()
 		require.Contains(s, s.claim("web", "web-scratch")[pod.VolumeProblemAnnotation], "was not created for pod shop/web")

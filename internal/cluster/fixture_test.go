@@ -47,7 +47,7 @@ func withFixture(t *testing.T, prepare, test func(s *fixture)) {
 		require.NoError(t, err)
 		s.source = NewSource("edge")
 		s.reporter = NewReporter(s.source, s.staticPodsKnown.Load)
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+		node := &corev1.Node{Name: "edge"}
 		s.api.Create(node)
 		s.reporter.SetNode(node)
 		if prepare != nil {
@@ -147,8 +147,8 @@ func (s *fixture) requests(after int, suffix string, methods ...string) []string
 // newPod is a pod that the scheduler placed on the node.
 func newPod(name string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
-		Spec:       corev1.PodSpec{NodeName: "edge", Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+		Namespace: "shop", Name: name,
+		Spec: corev1.PodSpec{NodeName: "edge", Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
@@ -56,7 +55,7 @@ func (i *issuer) fetchFuncs(p *corev1.Pod) fetchFuncs[*corev1.Secret] {
 			if got.data == nil {
 				annotations[pod.VolumeProblemAnnotation] = got.problem
 			}
-			return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, Annotations: annotations}, Data: got.data},
+			return &corev1.Secret{Namespace: key.Namespace, Name: name, Annotations: annotations, Data: got.data},
 				got.refreshAt, err
 		}
 	}

@@ -41,8 +41,8 @@ func (s *fixture) projectedCertificates() (certificates, problem string) {
 
 func bundle(name, signer, version, text string) *certificatesv1.ClusterTrustBundle {
 	return &certificatesv1.ClusterTrustBundle{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"v": version}},
-		Spec:       certificatesv1.ClusterTrustBundleSpec{SignerName: signer, TrustBundle: text},
+		Name: name, Labels: map[string]string{"v": version},
+		Spec: certificatesv1.ClusterTrustBundleSpec{SignerName: signer, TrustBundle: text},
 	}
 }
 
@@ -113,7 +113,7 @@ func (s *fixture) pendingRequest() *certificatesv1.PodCertificateRequest {
 }
 
 func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
-	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "default"}}
+	account := &corev1.ServiceAccount{Namespace: "shop", Name: "default"}
 	withFixture(t, func(s *fixture) {
 		s.api.Create(account)
 		s.api.Create(podWithProjection(corev1.VolumeProjection{PodCertificate: &corev1.PodCertificateProjection{

@@ -19,13 +19,13 @@ import (
 // newMirrorPod returns the mirror pod of a static pod. References to API objects are removed, because NodeRestriction forbids
 // them and the local objects do not exist in the cluster.
 func newMirrorPod(p *corev1.Pod, node *corev1.Node) *corev1.Pod {
-	out := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+	out := &corev1.Pod{
 		Namespace: p.Namespace, Name: pod.MirrorName(p.Name, node.Name), Labels: p.Labels,
 		Annotations: map[string]string{corev1.MirrorPodAnnotationKey: string(p.UID), pod.SourceAnnotation: pod.Source(p)},
 		OwnerReferences: []metav1.OwnerReference{{
 			APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID, Controller: new(true),
 		}},
-	}}
+	}
 	for name, value := range p.Annotations {
 		if _, ours := out.Annotations[name]; !ours {
 			out.Annotations[name] = value

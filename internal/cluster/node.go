@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
@@ -82,8 +81,8 @@ func (n *nodeReader) read(ctx context.Context) (_ *corev1.Node, refreshAt time.T
 		return nil, refreshAt, fmt.Errorf("cannot read Node %s: %w", n.name, err)
 	}
 	return &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels},
-		Spec:       corev1.NodeSpec{Taints: node.Spec.Taints},
-		Status:     corev1.NodeStatus{Allocatable: node.Status.Allocatable},
+		Name: node.Name, Labels: node.Labels,
+		Spec:   corev1.NodeSpec{Taints: node.Spec.Taints},
+		Status: corev1.NodeStatus{Allocatable: node.Status.Allocatable},
 	}, refreshAt, nil
 }

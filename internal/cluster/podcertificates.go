@@ -108,10 +108,8 @@ func (c *podCertificate) create(ctx context.Context, i *issuer, p *corev1.Pod, s
 		return err
 	}
 	r := &certificatesv1.PodCertificateRequest{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: p.Namespace, GenerateName: "req-",
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: p.Name, UID: p.UID}},
-		},
+		Namespace: p.Namespace, GenerateName: "req-",
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: p.Name, UID: p.UID}},
 		Spec: certificatesv1.PodCertificateRequestSpec{
 			SignerName: s.SignerName, PodName: p.Name, PodUID: p.UID, ServiceAccountName: account.Name, ServiceAccountUID: account.UID,
 			NodeName: types.NodeName(node.Name), NodeUID: node.UID, MaxExpirationSeconds: s.MaxExpirationSeconds,

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -24,7 +23,7 @@ func podWithVolume(name string, v corev1.VolumeSource) *corev1.Pod {
 }
 
 func fromConfigMap(name string) corev1.VolumeSource {
-	return corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}}
+	return corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{Name: name}}
 }
 
 func fromToken(seconds int64) corev1.VolumeSource {
@@ -79,11 +78,11 @@ func TestUnresolvedReferences(t *testing.T) {
 
 // TestReferences checks that an object is watched and delivered for as long as a pod refers to it.
 func TestReferences(t *testing.T) {
-	settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}}
+	settings := &corev1.ConfigMap{Namespace: "shop", Name: "settings", Data: map[string]string{"color": "red"}}
 	recreated := settings.DeepCopy()
 	withFixture(t, func(s *fixture) {
 		s.api.Create(settings)
-		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "other"}})
+		s.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "other"})
 		s.api.Create(podWithVolume("web", fromConfigMap("settings")))
 		s.api.Create(newPod("db"))
 	}, func(s *fixture) {
@@ -169,9 +168,9 @@ func TestClaims(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		for name, from := range volumes {
 			s.api.Create(&corev1.PersistentVolume{
-				ObjectMeta: metav1.ObjectMeta{Name: "volume-" + name}, Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: from},
+				Name: "volume-" + name, Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: from},
 			})
-			s.api.Create(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}})
+			s.api.Create(&corev1.PersistentVolumeClaim{Namespace: "shop", Name: name})
 			s.api.Create(podWithVolume(name, fromClaim(name)))
 		}
 	}, func(s *fixture) {
@@ -182,7 +181,7 @@ func TestClaims(t *testing.T) {
 		s.settle()
 		require.Equal(s, count, len(s.updates()), "a claim that stays unbound causes no update")
 		for name := range volumes {
-			c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+			c := &corev1.PersistentVolumeClaim{Namespace: "shop", Name: name}
 			s.api.Update(c, func() { c.Spec.VolumeName, c.Status.Phase = "volume-"+name, corev1.ClaimBound })
 		}
 		s.settle()

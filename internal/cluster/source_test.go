@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -103,10 +102,10 @@ func TestLostWatches(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		steady := newPod("steady")
 		steady.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
-			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
+			Name: "settings",
 		}}}
 		s.api.Create(steady)
-		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
+		s.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings"})
 	}, func(s *fixture) {
 		steady, before := s.pod("steady"), len(s.updates())
 		for _, fault := range []struct {
@@ -178,7 +177,7 @@ func TestRuntimeClass(t *testing.T) {
 		s.api.Create(p)
 	}, func(s *fixture) {
 		require.NotContains(s, s.pod("web").Annotations, pod.RuntimeHandlerAnnotation)
-		s.api.Create(&nodev1.RuntimeClass{ObjectMeta: metav1.ObjectMeta{Name: "gvisor"}, Handler: "runsc"})
+		s.api.Create(&nodev1.RuntimeClass{Name: "gvisor", Handler: "runsc"})
 		s.settle()
 		require.Equal(s, "runsc", s.pod("web").Annotations[pod.RuntimeHandlerAnnotation])
 		count := len(s.updates())
@@ -190,7 +189,7 @@ func TestRuntimeClass(t *testing.T) {
 
 func TestNodeIsReadAfterPodsArrive(t *testing.T) {
 	withFixture(t, func(s *fixture) { s.api.Create(newPod("old")) }, func(s *fixture) {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+		node := &corev1.Node{Name: "edge"}
 		require.True(s, s.api.Get(node))
 		s.api.Update(node, func() { node.Labels = map[string]string{"disk": "ssd"} })
 		clearFault := s.api.Fail(fakeapi.Fault{Path: "/nodes/edge$", Code: http.StatusInternalServerError})
@@ -248,7 +247,7 @@ func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
 func TestHeadlessServicesAreNotDelivered(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		for name, ip := range map[string]string{"db": corev1.ClusterIPNone, "web": "10.96.0.5"} {
-			s.api.Create(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.ServiceSpec{ClusterIP: ip}})
+			s.api.Create(&corev1.Service{Namespace: "shop", Name: name, Spec: corev1.ServiceSpec{ClusterIP: ip}})
 		}
 		s.settle()
 		services := objects.OfType[*corev1.Service](s.lastUpdate().Objects)
@@ -262,7 +261,7 @@ func TestFirstListFollowsLateAPIServer(t *testing.T) {
 	for _, late := range []time.Duration{15 * time.Second, 35 * time.Second, 55 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			api := fakeapi.InMemory(t)
-			api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
+			api.Create(&corev1.Node{Name: "edge"})
 			client, err := kubeclient.New(api.Config(), "nodelet/test")
 			require.NoError(t, err)
 			api.Stop()

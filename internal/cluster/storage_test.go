@@ -77,7 +77,7 @@ func TestCSITokensAreCachedUntilTheyNearExpiry(t *testing.T) {
 		storage := NewStorage("edge")
 		storage.Connect(s.source.client)
 		token := func(uid types.UID, audience string) string {
-			p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", UID: uid}, Spec: corev1.PodSpec{ServiceAccountName: "web"}}
+			p := &corev1.Pod{Namespace: "shop", UID: uid, Spec: corev1.PodSpec{ServiceAccountName: "web"}}
 			status, err := storage.Token(s.Context(), p, storagev1.TokenRequest{Audience: audience})
 			if err != nil {
 				return err.Error()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -33,7 +32,7 @@ func TestUnreliable(t *testing.T) {
 	for seed := first; seed < first+10; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
 		withFixture(t, func(s *fixture) {
-			s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
+			s.api.Create(&corev1.ConfigMap{Namespace: "shop", Name: "settings"})
 		}, func(s *fixture) {
 			for i := range 20 {
 				volume := fromConfigMap("settings")

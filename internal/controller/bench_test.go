@@ -19,7 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsync"
 )
 
 // benchNode drives a Manager whose saves succeed and whose pods are ready at once. It isolates the Manager's share of
@@ -35,7 +34,7 @@ func newBenchNode(b *testing.B) *benchNode {
 	b.Helper()
 	n := &benchNode{now: t0, snapshot: objects.Set{Source: objects.FileSource}, pods: map[types.UID]*corev1.Pod{}}
 	n.manager = testManager(b, objects.FileSource)
-	n.handle(podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: cpus("10000"), MaxPods: 10000}})
+	n.handle(podmanager.ConfigChanged{Allocatable: cpus("10000"), MaxPods: 10000})
 	n.handle(StateRecovered{})
 	n.handle(podmanager.RuntimePodsListed{})
 	return n
@@ -74,7 +73,7 @@ func (n *benchNode) readyReport(p *corev1.Pod) podmanager.WorkerReported {
 			ID: c.Name, Name: c.Name, Image: c.Image, State: pod.StateRunning, Hash: pod.ContainerSpecHash(p, c),
 		})
 	}
-	return podmanager.WorkerReported{Report: podsync.Report{Pod: p, Status: status, Observed: observed, InspectedAt: n.now}}
+	return podmanager.WorkerReported{Pod: p, Status: status, Observed: observed, InspectedAt: n.now}
 }
 
 func inMesh(p *corev1.Pod) { p.Labels["mesh"] = "true" }
@@ -100,10 +99,10 @@ func (n *benchNode) addDeployments(pods int) {
 func (n *benchNode) addPodsWithSidecars(count int) {
 	n.addPods(count)
 	n.snapshot.SidecarSets = []*kruise.SidecarSet{kruise.WithDefaults(&kruise.SidecarSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "proxy"},
+		Name: "proxy",
 		Spec: kruise.Spec{
 			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{"mesh": "true"}},
-			Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy"}}},
+			Containers: []kruise.Container{{Name: "proxy", Image: "envoy"}},
 		},
 	})}
 }

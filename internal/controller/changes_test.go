@@ -36,7 +36,7 @@ func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
 				}
 			}
 		}
-		handle(podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: cpus("1000"), MaxPods: 1000}}, StateRecovered{}, podmanager.RuntimePodsListed{}, podmanager.SourceUpdated{Snapshot: snapshot}, podmanager.Tick{})
+		handle(podmanager.ConfigChanged{Allocatable: cpus("1000"), MaxPods: 1000}, StateRecovered{}, podmanager.RuntimePodsListed{}, podmanager.SourceUpdated{Snapshot: snapshot}, podmanager.Tick{})
 		require.Len(t, m.pods.Pods.Instances, 2*n)
 		step := ""
 		return testing.AllocsPerRun(5, func() {

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -205,7 +204,7 @@ func mayRun(i *podmanager.Instance) bool { return !i.Deleting && !i.Terminated()
 
 // claimUsers returns all instances of a workload's pods, and the other pods that mount a claim, sorted by name.
 func (w *workloads) claimUsers(owner apps.Key, claim string) (users []*podmanager.Instance) {
-	ref := objects.Ref{Kind: objects.Claim, NamespacedName: types.NamespacedName{Namespace: owner.Namespace, Name: claim}}
+	ref := objects.Ref{Kind: objects.Claim, Namespace: owner.Namespace, Name: claim}
 	for _, key := range podmanager.SortedKeys(w.pods.ByOwner[owner].Union(w.pods.ByReferencedObject[ref])) {
 		e := w.pods.Entries[key]
 		for _, i := range append([]*podmanager.Instance{e.Active}, e.Terminating...) {

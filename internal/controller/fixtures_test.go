@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -21,7 +20,7 @@ import (
 var t0 = pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"}
 
 func podKey(name string) pod.ObjectKey {
-	return pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "default", Name: name}}
+	return pod.ObjectKey{Namespace: "default", Name: name}
 }
 
 func cpus(n string) corev1.ResourceList {
@@ -31,11 +30,9 @@ func cpus(n string) corev1.ResourceList {
 // testPod returns a local pod that requests one CPU. Its UID is its name.
 func testPod(name string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "default", Name: name, UID: types.UID(name), Labels: map[string]string{"app": name},
-			Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: name + ".yaml"},
-		},
-		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
+		Namespace: "default", Name: name, UID: types.UID(name), Labels: map[string]string{"app": name},
+		Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: name + ".yaml"},
+		Spec:        corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}
 	withCPU("1")(p)
 	for _, edit := range edits {
@@ -61,7 +58,7 @@ func testManager(tb testing.TB, sources ...string) *Manager {
 		NodeName: "node", Sources: sources, SecurityChecker: checker,
 		NewUID: func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) },
 	}), nil, nil)
-	m.pods.Apply(t0, podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: cpus("2"), MaxPods: 10}})
+	m.pods.Apply(t0, podmanager.ConfigChanged{Allocatable: cpus("2"), MaxPods: 10})
 	return m
 }
 

@@ -7,8 +7,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -45,16 +43,14 @@ type referenceCollector struct {
 
 func collectReferences(from *podmanager.Sources, pods *podmanager.Table, w *workloads, injector *sidecars) objects.InUse {
 	c := &referenceCollector{
-		InUse: objects.InUse{
-			Images:          map[string][]objects.Referrer{},
-			Objects:         map[objects.Ref][]objects.Referrer{},
-			UnsyncedSources: from.Unsynced(),
-			RuntimeListed:   pods.RuntimeListed,
-			HasUnknownPods:  pods.HasOrphans(),
-		},
-		declared:   map[apps.Key]objects.Object{},
-		rejected:   map[apps.Key]bool{},
-		namespaces: map[string]bool{},
+		Images:          map[string][]objects.Referrer{},
+		Objects:         map[objects.Ref][]objects.Referrer{},
+		UnsyncedSources: from.Unsynced(),
+		RuntimeListed:   pods.RuntimeListed,
+		HasUnknownPods:  pods.HasOrphans(),
+		declared:        map[apps.Key]objects.Object{},
+		rejected:        map[apps.Key]bool{},
+		namespaces:      map[string]bool{},
 	}
 	for _, snapshot := range from.Sorted() {
 		c.addManifests(&snapshot.Set)
@@ -299,7 +295,7 @@ func (c *referenceCollector) addInSelectedNamespaces(
 }
 
 func sidecarSetKey(name string) apps.Key {
-	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: name}}
+	return apps.Key{Kind: kruise.Kind, Name: name}
 }
 
 func (c *referenceCollector) addPod(p *corev1.Pod, use objects.ReferenceKind) {
@@ -321,7 +317,7 @@ func (c *referenceCollector) addSpec(user objects.Referrer, namespace string, sp
 }
 
 func (c *referenceCollector) addObjects(user objects.Referrer, namespace string, spec *corev1.PodSpec) {
-	for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec}) {
+	for _, ref := range objects.ReferencesOf(&corev1.Pod{Name: user.Pod, Spec: *spec}) {
 		c.addObject(user, ref.Kind, namespace, ref.Name)
 	}
 	for _, name := range values.RequiredKeys(spec) {
@@ -330,7 +326,7 @@ func (c *referenceCollector) addObjects(user objects.Referrer, namespace string,
 }
 
 func (c *referenceCollector) addObject(user objects.Referrer, kind string, namespace, name string) {
-	ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	ref := objects.Ref{Kind: kind, Namespace: namespace, Name: name}
 	c.Objects[ref] = append(c.Objects[ref], user)
 }
 

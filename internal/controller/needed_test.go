@@ -25,7 +25,7 @@ import (
 var webMeta = metav1.ObjectMeta{Namespace: "default", Name: "web"}
 
 func claimVolume(name, claim string) corev1.Volume {
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
+	return corev1.Volume{Name: name, PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}
 }
 
 // templateReferencing returns a template whose image, ConfigMap, pull secret and claim all have one name.
@@ -43,7 +43,7 @@ func podReferencing(name string) *corev1.Pod {
 
 func setReferencing(name string) *kruise.SidecarSet {
 	spec := templateReferencing(name).Spec
-	return &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: "log"}, Spec: kruise.Spec{
+	return &kruise.SidecarSet{Name: "log", Spec: kruise.Spec{
 		Containers: []kruise.Container{{Container: spec.Containers[0]}}, Volumes: spec.Volumes, ImagePullSecrets: spec.ImagePullSecrets, CustomVersion: name,
 	}}
 }
@@ -197,9 +197,9 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	fromCluster(p)
 	fromCluster(blocked)
 	p.Spec.InitContainers = []corev1.Container{{Image: "init"}}
-	p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Image: "debug"}}}
-	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "volume"}}})
-	set.Spec.InitContainers = []kruise.Container{{Container: corev1.Container{Image: "sidecar-init", ImagePullPolicy: corev1.PullNever}}}
+	p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{Image: "debug"}}
+	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Image: &corev1.ImageVolumeSource{Reference: "volume"}})
+	set.Spec.InitContainers = []kruise.Container{{Image: "sidecar-init", ImagePullPolicy: corev1.PullNever}}
 	set.Spec.Containers[0].UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "empty"}
 	set.Spec.NamespaceSelector = &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "other"}}
 
@@ -218,7 +218,7 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 	for replicas, want := range map[int32]string{0: "", 2: "data-web-5 data-web-6 old-web-5 old-web-6"} {
 		o := &appsv1.StatefulSet{ObjectMeta: webMeta, Spec: appsv1.StatefulSetSpec{
 			Replicas: &replicas, Ordinals: &appsv1.StatefulSetOrdinals{Start: 5},
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: "data"}},
 		}}
 		o.Spec.Template.Spec.Volumes = []corev1.Volume{claimVolume("data", "overridden")}
 		m := managerAfterInitialRelist(t)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	batchv1 "k8s.io/api/batch/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -32,7 +31,7 @@ type RunCommand struct {
 }
 
 func jobKey(namespace, name string) apps.Key {
-	return apps.Key{Kind: "Job", NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	return apps.Key{Kind: "Job", Namespace: namespace, Name: name}
 }
 
 // Check returns the workload's containers that the Job omits, or an error if the Job cannot start.

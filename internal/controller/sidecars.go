@@ -49,7 +49,7 @@ func newSidecars(pods *podmanager.Manager, c *changes, w *workloads) *sidecars {
 	return &sidecars{
 		podView:         newPodView(pods, c),
 		workloads:       w,
-		historyState:    historyState{histories: map[string]sidecarset.History{}},
+		histories:       map[string]sidecarset.History{},
 		stored:          newStoredCollection(),
 		blocked:         map[setPodKey]blockedUpdate{},
 		blockedSince:    map[string]pod.Timestamp{},

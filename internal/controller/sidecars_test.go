@@ -19,9 +19,9 @@ var errDisk = errors.New("disk full")
 // proxySidecars has one unsaved set, which adds a container with one CPU to the pod web.
 func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 	t.Helper()
-	set := kruise.WithDefaults(&kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: "proxy"}, Spec: kruise.Spec{
+	set := kruise.WithDefaults(&kruise.SidecarSet{Name: "proxy", Spec: kruise.Spec{
 		Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
-		Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}}},
+		Containers: []kruise.Container{{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}},
 	}})
 	s := testManager(t).sidecars
 	for _, p := range running {

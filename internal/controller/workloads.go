@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -53,7 +52,7 @@ type workloadPlan struct {
 }
 
 func (p *workloadPlan) templatePod() *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.key.Namespace}, Spec: apis.TemplateOf(p.object).Spec}
+	return &corev1.Pod{Namespace: p.key.Namespace, Spec: apis.TemplateOf(p.object).Spec}
 }
 
 func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {

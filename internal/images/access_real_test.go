@@ -10,7 +10,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -58,7 +57,7 @@ func (r *accessFixture) start() {
 }
 
 func (r *accessFixture) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{
+	p := &corev1.Pod{Namespace: "shop", Name: "web", Spec: corev1.PodSpec{
 		Containers: []corev1.Container{{Name: "main", Image: image, ImagePullPolicy: policy}},
 	}}
 	return r.runtime.PullImage(ctx, runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0], Auths: auths})

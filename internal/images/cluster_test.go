@@ -14,7 +14,7 @@ import (
 func TestClusterNodeSubstitutesNoImage(t *testing.T) {
 	cfg := config.Default()
 	cfg.Kubeconfig = "/etc/kubernetes/kubelet.conf"
-	m := &Manager{PullHooks: &PullHooks{Options: Options{Config: config.NewCurrent(cfg)}}}
+	m := &Manager{PullHooks: &PullHooks{Config: config.NewCurrent(cfg)}}
 	failure := errors.New(`failed to pull image "pause:1"`)
 	_, err := m.CreateSandbox(t.Context(), func() (string, error) { return "", failure })
 	require.Equal(t, failure, err)

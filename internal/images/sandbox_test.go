@@ -16,7 +16,7 @@ import (
 func TestSandboxesOfBurstShareImageCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var checks atomic.Int32
-		hooks := &PullHooks{Options: Options{Config: config.NewCurrent(config.Default())}}
+		hooks := &PullHooks{Config: config.NewCurrent(config.Default())}
 		hooks.pins.connect = func(context.Context) (*local.Client, error) {
 			checks.Add(1)
 			return nil, errNoContainerdAPI

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/injection"
@@ -28,7 +27,7 @@ func TestCanary(t *testing.T) {
 
 // New pods and running pods get the base, unless its canary is injected instead.
 func TestCanaryDisplacesBaseOnlyWhereItIsInjected(t *testing.T) {
-	web := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "web"}}}
+	web := &corev1.Pod{Labels: map[string]string{"app": "web"}}
 	for name, c := range map[string]struct {
 		edit      func(canary *kruise.SidecarSet)
 		displaces bool

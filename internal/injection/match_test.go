@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -23,7 +22,7 @@ func setOf(t *testing.T, spec string) *kruise.SidecarSet {
 func TestMatches(t *testing.T) {
 	namespaces := injection.Namespaces{"shop": {"team": "a"}, "own": {corev1.LabelMetadataName: "other"}}
 	web := func(namespace string) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Labels: map[string]string{"app": "web"}}}
+		return &corev1.Pod{Namespace: namespace, Labels: map[string]string{"app": "web"}}
 	}
 	const app = "selector: {matchLabels: {app: web}}\n"
 	for name, c := range map[string]struct {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestEmptyImageHasPullPolicyOfItsSidecar(t *testing.T) {
-	c := kruise.Container{Container: corev1.Container{Name: "proxy", Image: "proxy:1", ImagePullPolicy: corev1.PullNever}}
+	c := kruise.Container{Name: "proxy", Image: "proxy:1", ImagePullPolicy: corev1.PullNever}
 	c.UpgradeStrategy.UpgradeType, c.UpgradeStrategy.HotUpgradeEmptyImage = kruise.HotUpgrade, "empty:1"
 	spec := injection.AsPodSpec(&kruise.SidecarSet{Spec: kruise.Spec{Containers: []kruise.Container{c}}})
 	require.True(t, pod.NeededImages(&corev1.Pod{Spec: *spec})["empty:1"].PullNever)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
@@ -44,7 +43,7 @@ func TestHostPortConflictsBetweenPods(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			named := func(name, spec string) *corev1.Pod {
-				p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name, UID: types.UID(name)}}
+				p := &corev1.Pod{Namespace: "n", Name: name, UID: types.UID(name)}
 				require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &p.Spec))
 				return p
 			}

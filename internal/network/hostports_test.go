@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -14,8 +13,8 @@ import (
 
 func withPorts(name string, ports ...corev1.ContainerPort) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name)},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Ports: ports}}},
+		Namespace: "default", Name: name, UID: types.UID(name),
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Ports: ports}}},
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
@@ -39,7 +38,7 @@ func (d *fakeMetaStore) PutMeta(_ string, value []byte) error {
 }
 
 func podOf(uid string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: uid, UID: types.UID(uid)}}
+	return &corev1.Pod{Namespace: "n", Name: uid, UID: types.UID(uid)}
 }
 
 // openRanges writes the subuid and subgid files and loads the stored ranges.

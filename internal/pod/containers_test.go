@@ -106,7 +106,7 @@ func specWithAllKinds() *corev1.PodSpec {
 		RestartPolicy:       corev1.RestartPolicyNever,
 		InitContainers:      []corev1.Container{{Name: "seed"}, {Name: "proxy", RestartPolicy: policy("Always")}, {Name: "retry", RestartPolicy: policy("OnFailure")}},
 		Containers:          []corev1.Container{{Name: "web", RestartPolicy: policy("Always")}},
-		EphemeralContainers: []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "tools:1"}}},
+		EphemeralContainers: []corev1.EphemeralContainer{{Name: "debug", Image: "tools:1"}},
 	}
 }
 

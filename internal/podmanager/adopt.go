@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/specdiff"
@@ -157,7 +156,7 @@ func (m *Manager) deleteOrphan(uid types.UID) {
 	o := m.Pods.takeOrphan(uid)
 	p := reconstruct(uid, o)
 	rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true}, m.now)
-	m.startWorker(Start{Instance: pod.Instance{Submitted: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
+	m.startWorker(Start{Submitted: p, Pod: p, Record: rec, Observed: o}, asTerminating)
 }
 
 // reconstruct rebuilds enough of a pod from runtime labels to terminate it gracefully.
@@ -197,11 +196,9 @@ func reconstruct(uid types.UID, o pod.Observation) *corev1.Pod {
 func identityPod(id pod.Identity) *corev1.Pod {
 	grace := id.GraceSeconds
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: id.Key.Namespace, Name: id.Key.Name, UID: id.UID,
-			Annotations: map[string]string{pod.SourceAnnotation: id.Source, pod.OriginAnnotation: id.Origin},
-		},
-		Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, RestartPolicy: corev1.RestartPolicyNever},
+		Namespace: id.Key.Namespace, Name: id.Key.Name, UID: id.UID,
+		Annotations: map[string]string{pod.SourceAnnotation: id.Source, pod.OriginAnnotation: id.Origin},
+		Spec:        corev1.PodSpec{TerminationGracePeriodSeconds: &grace, RestartPolicy: corev1.RestartPolicyNever},
 	}
 }
 

@@ -16,7 +16,7 @@ func TestReconstruct(t *testing.T) {
 	hook, err := pod.EncodeHandler(&corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3}})
 	require.NoError(t, err)
 	o := pod.Observation{
-		Sandboxes: []pod.Sandbox{{ID: "s", Identity: pod.Identity{UID: "u", Key: types.NamespacedName{Namespace: "shop", Name: "web"}, GraceSeconds: 7}}},
+		Sandboxes: []pod.Sandbox{{ID: "s", UID: "u", Key: types.NamespacedName{Namespace: "shop", Name: "web"}, GraceSeconds: 7}},
 		Containers: []pod.Container{
 			{ID: "m1", Name: "main", Kind: pod.KindNormal, Attempt: 1, Image: "new", PreStop: hook, CreatedAt: time.Unix(9, 0)},
 			{ID: "m0", Name: "main", Kind: pod.KindNormal, Image: "old", CreatedAt: time.Unix(3, 0)},

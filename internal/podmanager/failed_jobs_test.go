@@ -20,8 +20,8 @@ func TestPodOfFailedJobIsRecoveredAsStopping(t *testing.T) {
 		p.Annotations[apps.Annotation] = "Job/fill"
 		var started []pod.Record
 		for _, effect := range w.m.Handle(w.now, controller.StateRecovered{
-			StateRecovered: podmanager.StateRecovered{Pods: []pod.Instance{{Submitted: p, Pod: p}}},
-			Workloads:      map[string][]byte{"job/fill": []byte(`{"runs":{"fill":` + run + `}}`)},
+			Pods:      []pod.Instance{{Submitted: p, Pod: p}},
+			Workloads: map[string][]byte{"job/fill": []byte(`{"runs":{"fill":` + run + `}}`)},
 		}) {
 			if start, is := effect.(podmanager.Start); is {
 				started = append(started, start.Record)

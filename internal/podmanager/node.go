@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -78,7 +77,7 @@ type rejection struct {
 
 // newRejection returns a rejection that does not depend on other pods.
 func newRejection(reason, message string) *rejection {
-	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, eventKey: message}
+	return &rejection{Reason: reason, Message: message, eventKey: message}
 }
 
 func (r *rejection) withCause(cause pod.Cause) *rejection {
@@ -112,7 +111,7 @@ func (n *Node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod)
 		return p, why
 	}
 	if r := admission.Admit(n.forAdmission(p), admittedPods, defaulted); r != nil {
-		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, eventKey: r.Reason, mayFitLater: r.MayFitLater}
+		return p, &rejection{Reason: r.Reason, Message: r.Message, eventKey: r.Reason, mayFitLater: r.MayFitLater}
 	}
 	return p, nil
 }
@@ -160,7 +159,7 @@ func (n *Node) forAdmission(p *corev1.Pod) admission.Node {
 
 // Object returns the node as a DaemonSet selects it.
 func (n *Node) Object() *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.NodeName, Labels: n.Labels}}
+	return &corev1.Node{Name: n.NodeName, Labels: n.Labels}
 }
 
 // withClasses is resolveClasses for callers that tolerate an invalid PriorityClass.

@@ -96,15 +96,13 @@ func (t *Table) add(in pod.Instance, as role, now pod.Timestamp) *Instance {
 		table:           t,
 		Key:             pod.ScopedKey(in.Pod),
 		workerStartedAt: now,
-		instanceState: instanceState{
-			Desired:  in.Submitted,
-			Pod:      in.Pod,
-			Sidecars: in.Sidecars,
-			resize:   resize{desired: in.Pod},
-			Deleting: deleting,
-			failing:  in.Record.Stop != nil && !deleting,
-			Report:   podsync.ReportFromCheckpoint(in.Pod, in.Record),
-		},
+		Desired:         in.Submitted,
+		Pod:             in.Pod,
+		Sidecars:        in.Sidecars,
+		resize:          resize{desired: in.Pod},
+		Deleting:        deleting,
+		failing:         in.Record.Stop != nil && !deleting,
+		Report:          podsync.ReportFromCheckpoint(in.Pod, in.Record),
 	}
 	instance.edit(func(s *instanceState) { s.readySince, s.endedAt = instance.statusTimes(now) })
 	t.Instances[in.Pod.UID] = instance

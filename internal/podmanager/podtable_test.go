@@ -48,7 +48,7 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 }
 
 func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
-	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: podKey("web").NamespacedName}}
+	box := pod.Sandbox{ID: "box", CreatedAt: at, UID: "uid", Key: podKey("web").NamespacedName}
 	return pod.Observation{TakenAt: at, Sandboxes: []pod.Sandbox{box}, Containers: containers}
 }
 

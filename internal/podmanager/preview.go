@@ -22,7 +22,7 @@ type DeclaredVersion struct {
 }
 
 func (v DeclaredVersion) node() *Node {
-	return &Node{Settings: Settings{ConfigHash: v.ConfigHash}, nodeState: nodeState{priorityClasses: v.PriorityClasses}}
+	return &Node{ConfigHash: v.ConfigHash, priorityClasses: v.PriorityClasses}
 }
 
 // Preview applies the rules for updates without an agent. It assumes a pod that has started from Before, and that runs.

@@ -95,7 +95,7 @@ func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	case "cleaned-up": // the instance with this UID is cleaned up
 		return w.handle(podmanager.WorkerFinished{UID: types.UID(name)})
 	case "stop":
-		return w.handle(podmanager.Stop{Key: key, Stopped: podmanager.Stopped{Since: w.now.Wall}})
+		return w.handle(podmanager.Stop{Key: key, Since: w.now.Wall})
 	case "start":
 		return w.handle(podmanager.Resume{Key: key})
 	case "drain":
@@ -109,9 +109,10 @@ func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	case "shutdown-cancelled":
 		return w.handle(podmanager.ShutdownCancelled{})
 	case "evict":
-		return w.handle(podmanager.Evict{Key: key, Eviction: podmanager.Eviction{
+		return w.handle(podmanager.Evict{
+			Key: key,
 			UID: w.reports[name].Pod.UID, Signal: eviction.Memory, At: w.now, Message: "the node is short of memory",
-		}})
+		})
 	case "restore":
 		return w.handle(podmanager.ResumeEvicted{Key: key})
 	case "pulled":
@@ -199,9 +200,10 @@ func (w *harness) orphans(t *testing.T, lines string) map[types.UID]pod.Observat
 }
 
 func (w *harness) running(p *corev1.Pod) pod.Observation {
-	return pod.Observation{TakenAt: w.now.Wall, Sandboxes: []pod.Sandbox{{ID: "box", Ready: true, Identity: pod.Identity{
+	return pod.Observation{TakenAt: w.now.Wall, Sandboxes: []pod.Sandbox{{
+		ID: "box", Ready: true,
 		UID: p.UID, Key: pod.KeyOf(p), Source: pod.Source(p), Origin: pod.Origin(p), Spec: pod.SpecHash(p),
-	}}}}
+	}}}
 }
 
 func (w *harness) observe(t *testing.T, name string, d *datadriven.TestData) string {
@@ -318,9 +320,9 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 	fields := strings.Fields(line)
 	grace := int64(30)
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: fields[0], Annotations: map[string]string{
+		Namespace: "default", Name: fields[0], Annotations: map[string]string{
 			pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: "file " + fields[0] + ".yaml",
-		}},
+		},
 		Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}
 	main := &p.Spec.Containers[0]
@@ -362,7 +364,7 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 			port := intstr.Parse(value).IntVal
 			main.Ports = []corev1.ContainerPort{{ContainerPort: port, HostPort: port}}
 		case "iscsi":
-			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", ISCSI: &corev1.ISCSIVolumeSource{}}}
 		case "os":
 			p.Spec.OS = &corev1.PodOS{Name: corev1.OSName(value)}
 		case "never":

@@ -20,7 +20,7 @@ func (n *Node) checkGrowth(current, next *corev1.Pod, admittedPods []admission.A
 	if result.Reason == "" {
 		return nil
 	}
-	return &rejection{Wait: pod.Wait{Reason: "Resize" + result.Reason, Message: result.Message}, eventKey: result.Reason}
+	return &rejection{Reason: "Resize" + result.Reason, Message: result.Message, eventKey: result.Reason}
 }
 
 // IsPulling reports whether the pull of one of the images is in progress.

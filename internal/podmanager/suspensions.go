@@ -40,8 +40,8 @@ type suspensionState struct {
 
 func newSuspensions(pods *Table) *suspensions {
 	return &suspensions{
-		pods:            pods,
-		suspensionState: suspensionState{stopped: map[pod.ObjectKey]Stopped{}, evicted: map[pod.ObjectKey]Eviction{}},
+		pods:    pods,
+		stopped: map[pod.ObjectKey]Stopped{}, evicted: map[pod.ObjectKey]Eviction{},
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/klog/v2"
@@ -30,9 +29,9 @@ func listEvents(a PodQueries) http.HandlerFunc {
 		}
 		list, newest, _ := a.EventsSince(revision)
 		WriteJSON(w, &corev1.EventList{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "EventList"},
-			ListMeta: metav1.ListMeta{ResourceVersion: strconv.FormatUint(newest, 10)},
-			Items:    matching(list, selector),
+			APIVersion: "v1", Kind: "EventList",
+			ResourceVersion: strconv.FormatUint(newest, 10),
+			Items:           matching(list, selector),
 		})
 	}
 }

@@ -22,7 +22,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -124,8 +123,8 @@ func (*fakeAgent) SidecarSets() []agentapi.SidecarSetState {
 
 func (*fakeAgent) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"},
-		Items:    []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}},
+		APIVersion: "v1", Kind: "PodList",
+		Items: []corev1.Pod{{Name: "web", Status: corev1.PodStatus{Phase: corev1.PodRunning}}},
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
@@ -137,7 +136,7 @@ func TestCheckData(t *testing.T) {
 	megabyte := strings.Repeat("x", 1_000_000-1)
 	var list []objects.Object
 	for i := range 102 {
-		list = append(list, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("c", i)}, Data: map[string]string{"k": megabyte}})
+		list = append(list, &corev1.ConfigMap{Name: fmt.Sprint("c", i), Data: map[string]string{"k": megabyte}})
 	}
 	require.NoError(t, CheckData(nil, list[:100]))
 	require.ErrorContains(t, CheckData(list[:100], list[:101]),

@@ -10,7 +10,6 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 )
@@ -75,7 +74,7 @@ func controllersOf(kind string, o metav1.Object) []id {
 		return nil
 	}
 	named := func(kind, name string) id {
-		return id{Kind: kind, NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}
+		return id{Kind: kind, Namespace: o.GetNamespace(), Name: name}
 	}
 	direct := named(owner.Kind, owner.Name)
 	deployment, hashed := strings.CutSuffix(owner.Name, "-"+o.GetLabels()[appsv1.DefaultDeploymentUniqueLabelKey])

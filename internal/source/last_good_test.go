@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -18,7 +16,7 @@ import (
 func TestLastGoodProperties(t *testing.T) {
 	origins, names := []string{"a", "b", "c"}, []string{"x", "y"}
 	key := func(name string) id {
-		return id{Kind: apis.KindPod, NamespacedName: types.NamespacedName{Namespace: "default", Name: name}}
+		return id{Kind: apis.KindPod, Namespace: "default", Name: name}
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		h := newLastGoodStore(objects.FileSource, nil)
@@ -37,9 +35,9 @@ func TestLastGoodProperties(t *testing.T) {
 				for _, name := range names {
 					switch rapid.SampledFrom([]string{"good", "broken", "absent"}).Draw(t, name) {
 					case "good":
-						p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+						p := &corev1.Pod{
 							Name: name, Namespace: "default", Annotations: map[string]string{pod.OriginAnnotation: origin},
-						}}
+						}
 						now.items = append(now.items, item{id: key(name), value: p})
 					case "broken":
 						now.broken = append(now.broken, key(name))

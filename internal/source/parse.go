@@ -208,7 +208,7 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 	}
 	normalize(object, d.Kind, source, origin)
 	it := item{
-		id:          id{Kind: d.Kind, NamespacedName: pod.KeyOf(object)},
+		Kind: d.Kind, NamespacedName: pod.KeyOf(object),
 		line:        d.Line,
 		value:       d.Object,
 		controllers: controllersOf(d.Kind, object),

@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
@@ -193,5 +192,5 @@ func topicsOf(it item) []id {
 
 // secretTopic has no namespace, because a SidecarSet names a Secret in the namespace of each pod.
 func secretTopic(name string) id {
-	return id{Kind: apis.KindSecret, NamespacedName: types.NamespacedName{Name: name}}
+	return id{Kind: apis.KindSecret, Name: name}
 }

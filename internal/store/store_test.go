@@ -20,7 +20,6 @@ import (
 	"go.etcd.io/bbolt"
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -38,8 +37,8 @@ func TestMain(m *testing.M) {
 
 func instance(uid string) pod.Instance {
 	user := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "p-" + uid, Namespace: "default"},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "busybox"}}},
+		Name: "p-" + uid, Namespace: "default",
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "busybox"}}},
 	}
 	effective := user.DeepCopy()
 	effective.UID = types.UID(uid)

@@ -63,12 +63,12 @@ func TestConfigHash(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			in := mountInput(t, tt.container)
 			in.Pod.Spec.Volumes = []corev1.Volume{
-				{Name: "cm", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "cm"}}}},
-				{Name: "items", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "sec", Items: []corev1.KeyToPath{{Key: "a", Path: "./x"}, {Key: "b", Path: "d/e"}}}}},
-				{Name: "all", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
-					{Secret: &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "sec"}, Items: []corev1.KeyToPath{{Key: "a", Path: "s"}}}},
-					{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "cm"}, Items: []corev1.KeyToPath{{Key: "b", Path: "t"}}}},
-				}}}},
+				{Name: "cm", ConfigMap: &corev1.ConfigMapVolumeSource{Name: "cm"}},
+				{Name: "items", Secret: &corev1.SecretVolumeSource{SecretName: "sec", Items: []corev1.KeyToPath{{Key: "a", Path: "./x"}, {Key: "b", Path: "d/e"}}}},
+				{Name: "all", Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
+					{Secret: &corev1.SecretProjection{Name: "sec", Items: []corev1.KeyToPath{{Key: "a", Path: "s"}}}},
+					{ConfigMap: &corev1.ConfigMapProjection{Name: "cm", Items: []corev1.KeyToPath{{Key: "b", Path: "t"}}}},
+				}}},
 			}
 			hash := func(a, b string) string { return hmacKey.Hash(in.Pod, in.Container, objects(a, b), "") }
 			first := hash("1", "1")

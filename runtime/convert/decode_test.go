@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"pgregory.net/rapid"
@@ -26,11 +25,11 @@ func TestIdentityRoundTrip(t *testing.T) {
 			Source:       rapid.SampledFrom([]string{"", "file", "http"}).Draw(t, "source"),
 			Origin:       rapid.String().Draw(t, "origin"),
 		}
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		p := &corev1.Pod{
 			Namespace: want.Key.Namespace, Name: want.Key.Name, UID: want.UID,
 			Labels:      rapid.MapOf(rapid.SampledFrom([]string{LabelPodUID, LabelOwned, LabelPodName, "x"}), rapid.String()).Draw(t, "labels"),
 			Annotations: map[string]string{pod.SourceAnnotation: want.Source, pod.OriginAnnotation: want.Origin, AnnotationSpecHash: "forged", AnnotationIDRange: "0+65536", AnnotationBootID: "forged"},
-		}}
+		}
 		p.Spec.TerminationGracePeriodSeconds = &want.GraceSeconds
 		idRange := pod.IDRange{First: rapid.Uint32().Draw(t, "first"), Length: rapid.Uint32().Draw(t, "length")}
 		annotations := sandboxAnnotations(SandboxInput{Pod: p, SpecHash: specHash, Users: idRange})
@@ -55,7 +54,7 @@ func TestContainerHash(t *testing.T) {
 		pod.ClusterSource: "b912efa4",  // from HashContainer of Kubernetes 1.30.10
 		"file":            nodeletHash, // as earlier nodelet versions wrote it for all pods
 	} {
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{pod.SourceAnnotation: source}}}
+		p := &corev1.Pod{Annotations: map[string]string{pod.SourceAnnotation: source}}
 		annotations := containerAnnotations(ContainerInput{Pod: p, Container: c})
 		require.Equal(t, want, annotations[AnnotationHash], source)
 		require.Equal(t, nodeletHash, Container(&runtimeapi.Container{Annotations: annotations}).Hash, source)
@@ -81,7 +80,7 @@ func TestOwned(t *testing.T) {
 func TestSandboxDetails(t *testing.T) {
 	listed := Sandbox(&runtimeapi.PodSandbox{Id: "s", Metadata: &runtimeapi.PodSandboxMetadata{Attempt: 3}, CreatedAt: 1}, "")
 	require.Equal(t, pod.Sandbox{
-		ID: "s", Attempt: 3, Ready: true, CreatedAt: time.Unix(0, 1).UTC(), Identity: pod.Identity{GraceSeconds: 30},
+		ID: "s", Attempt: 3, Ready: true, CreatedAt: time.Unix(0, 1).UTC(), GraceSeconds: 30,
 	}, listed)
 	status := &runtimeapi.PodSandboxStatus{Network: &runtimeapi.PodSandboxNetworkStatus{
 		Ip: "10.0.0.1", AdditionalIps: []*runtimeapi.PodIP{{Ip: "nonsense"}, {Ip: "fd00::1"}},

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"pgregory.net/rapid"
@@ -18,7 +17,7 @@ import (
 )
 
 func podNamed(name string, change func(*corev1.PodSpec)) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: "u"}}
+	p := &corev1.Pod{Name: name, Namespace: "shop", UID: "u"}
 	p.Spec.Containers = []corev1.Container{{Name: "main", Image: "example/main:1"}}
 	if change != nil {
 		change(&p.Spec)

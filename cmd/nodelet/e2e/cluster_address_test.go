@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -23,7 +22,7 @@ func TestRealNodeFollowsAddress(t *testing.T) {
 	n.startFakeCRI()
 	n.start()
 	awaitAddress := func(want string) {
-		object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+		object := &corev1.Node{Name: "edge"}
 		n.eventually("the Node has "+want, func() bool { return api.Get(object) && object.Status.Addresses[0].Address == want })
 	}
 	awaitAddress("192.0.2.1")
@@ -35,8 +34,8 @@ func TestRealNodeFollowsAddress(t *testing.T) {
 	n.reload() // triggers the update that otherwise comes within 10 s
 	awaitAddress("192.0.2.2")
 	web := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
-		Spec:       corev1.PodSpec{NodeName: "edge", Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+		Namespace: "shop", Name: "web",
+		Spec: corev1.PodSpec{NodeName: "edge", Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
 	}
 	api.Create(web)
 	n.eventually("the pod has the new host IP", func() bool { return api.Get(web) && web.Status.HostIP == "192.0.2.2" })

@@ -17,7 +17,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
@@ -339,8 +338,8 @@ func TestKilledWithoutAPIServer(t *testing.T) {
 	cri := n.startFakeCRI()
 	createPod := func(name string, policy corev1.RestartPolicy) *corev1.Pod {
 		p := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
-			Spec:       corev1.PodSpec{NodeName: "edge", RestartPolicy: policy, Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+			Namespace: "shop", Name: name,
+			Spec: corev1.PodSpec{NodeName: "edge", RestartPolicy: policy, Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
 		}
 		api.Create(p)
 		return p

@@ -19,7 +19,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -226,7 +225,7 @@ func TestRealPullSecrets(t *testing.T) {
 			return strings.Contains(n.podEvents("with", "FailedToRetrieveImagePullSecret"), "there is no Secret default/login")
 		})
 		secret, err := json.Marshal(corev1.Secret{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: metav1.ObjectMeta{Name: "login"},
+			APIVersion: "v1", Kind: "Secret", Name: "login",
 			Type: corev1.SecretTypeDockerConfigJson, StringData: map[string]string{corev1.DockerConfigJsonKey: dockerConfig(map[string]string{registry: "bob:right"})},
 		})
 		require.NoError(t, err)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -78,8 +77,8 @@ func (p *tablePod) manifest(t *testing.T) string {
 		}
 	}
 	text, err := yaml.Marshal(corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Labels: p.Labels, Annotations: p.Annotations}, Spec: full.Spec,
+		APIVersion: "v1", Kind: "Pod",
+		Name: p.Name, Labels: p.Labels, Annotations: p.Annotations, Spec: full.Spec,
 	})
 	require.NoError(t, err)
 	return string(text)

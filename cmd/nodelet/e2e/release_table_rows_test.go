@@ -73,7 +73,7 @@ func (r *releaseRow) manifest(t *testing.T, appImage, dir string) string {
 	objects := []runtime.Object{workload}
 	if r.TargetPort != 0 {
 		objects = append(objects, &corev1.Service{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Service"}, ObjectMeta: metav1.ObjectMeta{Name: r.Name},
+			APIVersion: "v1", Kind: "Service", Name: r.Name,
 			Spec: corev1.ServiceSpec{Selector: labels, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(r.TargetPort)}}},
 		})
 	}
@@ -114,7 +114,7 @@ func (r *releaseRow) podSpec(t *testing.T, appImage, dir string) corev1.PodSpec 
 	p := tablePod{Spec: *r.Pod.DeepCopy()}
 	p.Spec.TerminationGracePeriodSeconds = new(int64(90)) // every program exits earlier
 	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
-		Name: "test", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir}},
+		Name: "test", HostPath: &corev1.HostPathVolumeSource{Path: dir},
 	})
 	for _, c := range p.containers() {
 		c.Image = imageOne

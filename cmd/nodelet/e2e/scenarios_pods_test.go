@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // podOption adds a container or a setting to a scenario's pod.
@@ -21,12 +20,12 @@ type containerOption func(c *corev1.Container)
 // touch("x") creates.
 func (s *scenarioT) pod(policy corev1.RestartPolicy, parts ...podOption) *corev1.Pod {
 	p := &corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Name: s.name},
+		APIVersion: "v1", Kind: "Pod",
+		Name: s.name,
 		Spec: corev1.PodSpec{
 			RestartPolicy:                 policy,
 			TerminationGracePeriodSeconds: new(int64(30)),
-			Volumes:                       []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: s.n.outDir}}}},
+			Volumes:                       []corev1.Volume{{Name: "out", HostPath: &corev1.HostPathVolumeSource{Path: s.n.outDir}}},
 		},
 	}
 	for _, add := range parts {
@@ -146,7 +145,7 @@ func hooks(c *corev1.Container) *corev1.Lifecycle {
 // fileProbe returns a probe that tests for a file every second.
 func fileProbe(file string, failures int32) *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"test", "-e", "LOG-" + file}}},
+		Exec:          &corev1.ExecAction{Command: []string{"test", "-e", "LOG-" + file}},
 		PeriodSeconds: 1, FailureThreshold: failures, TimeoutSeconds: 20, // the machine may be busy
 	}
 }

@@ -48,7 +48,7 @@ func (n *node) securityPod(name, podFields string, contexts map[string]string) s
 	require.NoError(n.t, yaml.UnmarshalStrict([]byte("{spec: "+podFields+"}"), &p))
 	p.APIVersion, p.Kind, p.Name = "v1", "Pod", name
 	p.Spec.TerminationGracePeriodSeconds = new(int64(1))
-	p.Spec.Volumes = []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: n.outDir}}}}
+	p.Spec.Volumes = []corev1.Volume{{Name: "out", HostPath: &corev1.HostPathVolumeSource{Path: n.outDir}}}
 	for container, context := range contexts {
 		c := corev1.Container{
 			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", securityReportScript, container},

@@ -5,13 +5,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 )
 
 // endpointsOf converts the EndpointSlices of a Service for clients that read Endpoints.
 func endpointsOf(s *corev1.Service, list []*discoveryv1.EndpointSlice) *corev1.Endpoints {
-	out := &corev1.Endpoints{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name, CreationTimestamp: s.CreationTimestamp}}
+	out := &corev1.Endpoints{Namespace: s.Namespace, Name: s.Name, CreationTimestamp: s.CreationTimestamp}
 	// nodelet apply skips Endpoints with this label.
 	out.Labels = map[string]string{"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 	maps.Copy(out.Labels, s.Labels)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
@@ -27,7 +26,7 @@ func TestUnprovenPodServesOnlyWithoutOthers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tt.spec.Selector = map[string]string{"app": "web"}
 			named := func(name string) *corev1.Pod {
-				return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: tt.spec.Selector}}
+				return &corev1.Pod{Name: name, Labels: tt.spec.Selector}
 			}
 			tt.old.Pod, tt.old.Address = named("old"), netip.MustParseAddr("10.1.0.1")
 			unproven := services.Pod{Pod: pod.WithDirectives(named("new"), pod.Directives{Unproven: true}), Address: tt.old.Address.Next(), Ready: true}

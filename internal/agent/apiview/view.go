@@ -185,7 +185,7 @@ func (p *projection) addEvents() {
 		e := objects.Copy(&p.Events[i])
 		e.Namespace = cmp.Or(e.Namespace, corev1.NamespaceDefault)
 		ref := &e.InvolvedObject
-		if o := p.byKey[apps.Key{Kind: ref.Kind, NamespacedName: types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}}]; o != nil {
+		if o := p.byKey[apps.Key{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name}]; o != nil {
 			ref.APIVersion, ref.UID = o.GetObjectKind().GroupVersionKind().GroupVersion().String(), cmp.Or(ref.UID, o.GetUID())
 		}
 		p.add("v1", "Event", e)
@@ -202,11 +202,9 @@ func (p *projection) addNamespaces() {
 	}
 	for _, name := range names {
 		p.add("v1", "Namespace", &corev1.Namespace{
-			ObjectMeta: metav1.ObjectMeta{
-				Name: name, Labels: apps.Merge(p.Namespaces[name], map[string]string{corev1.LabelMetadataName: name}),
-				CreationTimestamp: p.Node.CreationTimestamp,
-			},
-			Status: corev1.NamespaceStatus{Phase: corev1.NamespaceActive},
+			Name: name, Labels: apps.Merge(p.Namespaces[name], map[string]string{corev1.LabelMetadataName: name}),
+			CreationTimestamp: p.Node.CreationTimestamp,
+			Status:            corev1.NamespaceStatus{Phase: corev1.NamespaceActive},
 		})
 	}
 }

@@ -151,13 +151,14 @@ func (p *projection) addCronJobRuns(o *batchv1.CronJob, w workload.Progress) {
 	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.LastScheduleTime)}
 	for _, name := range slices.Sorted(maps.Keys(w.State.Runs)) {
 		run := w.State.Runs[name]
-		job := &batchv1.Job{Spec: run.Spec, ObjectMeta: metav1.ObjectMeta{
+		job := &batchv1.Job{
+			Spec:      run.Spec,
 			Namespace: o.Namespace, Name: name, Labels: o.Spec.JobTemplate.Labels, Generation: 1, OwnerReferences: ownedBy(o),
 			CreationTimestamp: metav1.NewTime(run.Started.Wall),
 			Annotations: apps.Merge(o.Spec.JobTemplate.Annotations, map[string]string{
 				apps.Annotation: "CronJob/" + o.Name, pod.OriginAnnotation: o.Annotations[pod.OriginAnnotation],
 			}),
-		}}
+		}
 		status, ready := workload.RunStatus(job, run, w.OwnedPods)
 		job = withDefaults(job)
 		p.add(workload.APIVersionOf(job), "Job", job)

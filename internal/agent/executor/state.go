@@ -59,14 +59,12 @@ func Recover(db EntryStore, pods []pod.Instance, sets []*kruise.SidecarSet) cont
 		klog.ErrorS(err, "Cannot load the last hot upgrade version; deriving the next one from the clock")
 	}
 	return controller.StateRecovered{
-		StateRecovered: podmanager.StateRecovered{
-			Pods:         pods,
-			Stopped:      loadSuspensions[podmanager.Stopped](db, podmanager.ReasonStopped),
-			Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
-			DrainedSince: LoadMeta(db, MetaDrained),
-		},
-		Workloads:   loadEntries(db, WorkloadCollection),
-		SidecarSets: controller.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, RevisionCollection), HotUpgradeVersion: version},
+		Pods:         pods,
+		Stopped:      loadSuspensions[podmanager.Stopped](db, podmanager.ReasonStopped),
+		Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
+		DrainedSince: LoadMeta(db, MetaDrained),
+		Workloads:    loadEntries(db, WorkloadCollection),
+		SidecarSets:  controller.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, RevisionCollection), HotUpgradeVersion: version},
 	}
 }
 

@@ -20,16 +20,16 @@ func TestRevisionFailureIsPublished(t *testing.T) {
 	failure := &apps.RevisionFailure{Changed: []apps.Change{{What: "ConfigMap", Name: "edited"}}}
 	web := &appsv1.Deployment{}
 	for _, name := range []string{"edited", "unchanged"} {
-		source := corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}}
+		source := corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{Name: name}}
 		web.Spec.Template.Spec.Volumes = append(web.Spec.Template.Spec.Volumes, corev1.Volume{VolumeSource: source})
 	}
-	s := &Snapshot{Status: controller.Status{
+	s := &Snapshot{
 		Workloads: []workload.Progress{{Key: apps.KeyOf(web), Object: web, Status: apps.Status{Reason: apps.ReasonRolledBack, Failure: failure}}},
 		SidecarSets: []controller.SidecarSetView{
 			{Set: &kruise.SidecarSet{}},
 			{Set: &kruise.SidecarSet{}, Progress: sidecarset.Progress{State: sidecarset.StateRolledBack, Failure: failure}},
 		},
-	}}
+	}
 	r := workloadRollout(s.Workloads[0], nil, nil)
 	require.Same(t, failure, r.Failure)
 	require.Equal(t, []agentapi.RolloutInput{{Kind: "ConfigMap", Name: "edited"}}, r.Inputs)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -72,7 +71,7 @@ func (a *StubAgent) Checks(context.Context) []server.Check {
 
 // Pods implements server.Reporter.
 func (*StubAgent) Pods(context.Context) *corev1.PodList {
-	return &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
+	return &corev1.PodList{APIVersion: "v1", Kind: "PodList", Items: []corev1.Pod{}}
 }
 
 // EventsSince implements server.Reporter.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -30,7 +29,7 @@ func newFixture(listening ...[]string) *fixture {
 		{Protocol: corev1.ProtocolTCP, TargetPort: intstr.FromInt32(8080)}, {Protocol: corev1.ProtocolTCP, TargetPort: intstr.FromString("metrics")},
 	}}}
 	for i, addresses := range listening {
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: types.UID(fmt.Sprint("c", i))}}
+		p := &corev1.Pod{UID: types.UID(fmt.Sprint("c", i))}
 		p.Spec.Containers = []corev1.Container{{Ports: []corev1.ContainerPort{{Name: "metrics", ContainerPort: 9090}}}}
 		f.state.SelectedPods = append(f.state.SelectedPods, services.Pod{Pod: p, Ready: true})
 		f.listening[string(p.UID)] = addresses

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -69,7 +68,7 @@ func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager
 // evict evicts a pod, and simulates its worker's report that it has stopped.
 func (n *fakeNode) evict(name string, at pod.Timestamp) {
 	p := testPod(name)
-	n.controllers.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), Eviction: podmanager.Eviction{UID: p.UID, Signal: eviction.Memory, At: at}})
+	n.controllers.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), UID: p.UID, Signal: eviction.Memory, At: at})
 	if !n.stuck {
 		n.controllers.Handle(n.now(), podmanager.WorkerReported{Report: podsync.ReportFromCheckpoint(p, pod.Record{Suspension: &pod.Suspension{}})})
 	}
@@ -106,9 +105,9 @@ func (n *fakeNode) Measure(_ context.Context, pods []*corev1.Pod, _ eviction.Sig
 }
 
 func testPod(name string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+	return &corev1.Pod{
 		Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource},
-	}}
+	}
 }
 
 // withEvictor runs test in virtual time, on a healthy node with two pods. Purging images frees the disk.
@@ -153,9 +152,10 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 
 func TestSynchronizeTakesOneAction(t *testing.T) {
 	limit := func(n *fakeNode) {
-		n.running[0].Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{
+		n.running[0].Spec.Volumes = []corev1.Volume{{
+			Name:     "scratch",
 			EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: new(resource.MustParse("1Mi"))},
-		}}}
+		}}
 	}
 	for name, tt := range map[string]struct {
 		arrange  func(*fakeNode)

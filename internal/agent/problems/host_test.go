@@ -22,13 +22,13 @@ import (
 
 // stateWithRuns has a CronJob whose pod "old" has succeeded, and whose pod "new" runs.
 func stateWithRuns() *State {
-	job := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Name: "a"}}
+	job := &batchv1.CronJob{Name: "a"}
 	s := &State{}
 	s.Initialized, s.Workloads = true, []workload.Progress{{Key: apps.KeyOf(job), Object: job}}
 	for i, uid := range []types.UID{"old", "new"} {
 		s.Pods = append(s.Pods, corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{UID: uid, CreationTimestamp: metav1.Unix(int64(i), 0), Annotations: map[string]string{apps.Annotation: "CronJob/a"}},
-			Status:     corev1.PodStatus{Phase: corev1.PodRunning, PodIP: "10.88.0.2"},
+			UID: uid, CreationTimestamp: metav1.Unix(int64(i), 0), Annotations: map[string]string{apps.Annotation: "CronJob/a"},
+			Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIP: "10.88.0.2"},
 		})
 	}
 	s.Pods[0].Status.Phase = corev1.PodSucceeded

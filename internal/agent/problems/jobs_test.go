@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
@@ -14,14 +13,16 @@ import (
 
 // The tests of the whole agent cannot cover this rule, because only containerd reports downloads.
 func TestPendingJobIsNotStuckDuringADownload(t *testing.T) {
-	state := State{Pods: []corev1.Pod{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "backup-0", Annotations: map[string]string{apps.Annotation: "Job/backup"}},
-		Status:     corev1.PodStatus{Phase: corev1.PodPending},
-	}}}
-	state.Initialized = true
-	state.Workloads = []workload.Progress{{
-		Key: apps.ParseKey("shop/job/backup"), Object: &batchv1.Job{}, Status: apps.Status{Reason: apps.ReasonRunning},
-	}}
+	state := State{
+		Pods: []corev1.Pod{{
+			Namespace: "shop", Name: "backup-0", Annotations: map[string]string{apps.Annotation: "Job/backup"},
+			Status: corev1.PodStatus{Phase: corev1.PodPending},
+		}},
+		Initialized: true,
+		Workloads: []workload.Progress{{
+			Key: apps.ParseKey("shop/job/backup"), Object: &batchv1.Job{}, Status: apps.Status{Reason: apps.ReasonRunning},
+		}},
+	}
 
 	found := Find(&state)
 	require.Len(t, found, 1)

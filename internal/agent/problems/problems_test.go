@@ -92,8 +92,10 @@ func TestCauseOfFailedReleaseQuotesNoCommand(t *testing.T) {
 }
 
 func undecidedIf(isDrained bool) func(agentapi.Problem) *agentapi.Problem {
-	s := State{Drained: isDrained}
-	s.Initialized = true
+	s := State{
+		Drained:     isDrained,
+		Initialized: true,
+	}
 	return Undecided(&s)
 }
 
@@ -182,7 +184,7 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 		var listed []agentapi.Problem
 		for _, c := range measured {
 			now = now.Add(time.Minute)
-			found := map[rune][]Finding{'x': {{Problem: agentapi.Problem{Kind: apps.ProblemUnavailable, Object: "web"}}}}[c]
+			found := map[rune][]Finding{'x': {{Kind: apps.ProblemUnavailable, Object: "web"}}}[c]
 			listed = tracker.Update(found, undecidedIf(c == '?'), now)
 		}
 		require.Equal(t, want, listed[0].DescribeDuration(now), measured)
@@ -190,7 +192,7 @@ func TestDurationSaysWhenAProblemWasAbsent(t *testing.T) {
 }
 
 func TestMomentWithoutAProblemDoesNotMakeItIntermittent(t *testing.T) {
-	outage := Finding{Problem: agentapi.Problem{Kind: apps.ProblemUnavailable, Object: "web", Down: true}}
+	outage := Finding{Kind: apps.ProblemUnavailable, Object: "web", Down: true}
 	start := outage
 	start.IsOrdinary, start.Grace = true, time.Hour
 	for name, between := range map[string][][]Finding{

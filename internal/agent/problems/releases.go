@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
@@ -95,10 +94,11 @@ func nonEmpty(clauses ...string) []string {
 func (f *findings) addFailedRelease(r *failedRelease) {
 	next := printable.Sentence(printable.Sentence(r.Warnings...), r.Outlook.String())
 	cause := printable.Sentence(r.Serving.Effect, r.DescribeFailure(r.brief, changesMax), next)
-	*f = append(*f, Finding{IsTransient: r.isTransient, Problem: agentapi.Problem{
-		Kind: apps.ProblemReleaseFailed, Object: r.object.String(),
+	*f = append(*f, Finding{
+		IsTransient: r.isTransient,
+		Kind:        apps.ProblemReleaseFailed, Object: r.object.String(),
 		Cause: cause, Remedy: r.remedy, Down: r.Serving.Down, Release: r.Release, Detail: r.detail,
-	}})
+	})
 }
 
 // failureOf returns the failure of a workload's revision or of a hook, or nil.
@@ -237,8 +237,8 @@ func (in *inventory) newFailedHook(hook *workload.Progress) *failedRelease {
 	cause := fmt.Sprintf("the Helm hook %s (image %s) has ended with %s", name, image, hook.Status.Reason)
 	retry := "nodelet restart " + name
 	out := &failedRelease{
-		Verdict: apps.Verdict{Cause: cause, Changes: in.editedInputsOfHook(hook), Hook: hook.Key},
-		object:  hook.Key, brief: cause, lastAdvice: "correct the release, or retry with `" + retry + "`",
+		Cause: cause, Changes: in.editedInputsOfHook(hook), Hook: hook.Key,
+		object: hook.Key, brief: cause, lastAdvice: "correct the release, or retry with `" + retry + "`",
 		remedy: jobRemedy(name, in.podsOf[hook.Key]) + ", then correct the release or run " + retry,
 	}
 	ending := "has ended with " + hook.Status.Reason

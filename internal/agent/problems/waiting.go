@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
@@ -32,11 +31,12 @@ func describeWait(reason string, awaited pod.Awaited) string {
 
 func (f *findings) addWaiting(s subject, grace time.Duration, what, detail string) {
 	measured := s.measure()
-	*f = append(*f, Finding{Grace: grace, IsOrdinary: s.isStarting, Problem: agentapi.Problem{
+	*f = append(*f, Finding{
+		Grace: grace, IsOrdinary: s.isStarting,
 		Kind: apps.ProblemUpdateWaiting, Object: s.name, Down: measured.isDown(), Release: s.release,
 		Cause:  printable.Sentence(measured.describe(applicationIsServing), "its update waits for "+what),
 		Remedy: "see nodelet status " + s.name, Detail: detail,
-	}})
+	})
 }
 
 // addWaitForHook adds the condition of a workload that waits for a Helm hook. A running hook gets the longer hookGrace. A hook

@@ -184,11 +184,12 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	}
 	state := fmt.Sprintf("pod %s is %s", p.Name, row.Status)
 	isOrdinary, measured := s.isStarting && !slices.ContainsFunc(s.pods, hasSetback), s.measure()
-	*f = append(*f, Finding{Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary, Problem: agentapi.Problem{
+	*f = append(*f, Finding{
+		Grace: grace, IsTransient: isRetrying, IsOrdinary: isOrdinary,
 		Kind: apps.ProblemUnavailable, Object: s.name, Down: measured.isDown(), Release: s.release,
 		Cause:  printable.Sentence(measured.describe(applicationIsServing), state, faults.Summary(p), secretsCause),
 		Remedy: remedy, Detail: row.Why,
-	}})
+	})
 }
 
 // startupBudget returns the longest time that a startup probe allows for its container to start, among the containers of a pod

@@ -29,9 +29,9 @@ func newChecker(list mounts) *Checker {
 	r := &podsync.Report{Pod: &corev1.Pod{}, Observed: pod.Observation{Containers: []pod.Container{{ID: "1", Name: "db"}}}}
 	r.Pod.UID, r.Pod.Spec.Containers = "uid", []corev1.Container{{Name: "db", VolumeMounts: list}}
 	r.Pod.Spec.Volumes = []corev1.Volume{
-		{Name: "claim", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}},
-		{Name: "host", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{}}},
-		{Name: "scratch", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
+		{Name: "claim", PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}},
+		{Name: "host", HostPath: &corev1.HostPathVolumeSource{}},
+		{Name: "scratch", EmptyDir: &corev1.EmptyDirVolumeSource{}},
 	}
 	return &Checker{
 		NodeDirs: []string{"/root"}, ImagesDir: func(context.Context) (string, error) { return "/images", nil },

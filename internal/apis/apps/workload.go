@@ -60,7 +60,7 @@ func ParseKey(text string) Key {
 	}
 	for _, kind := range Kinds() {
 		if len(parts) >= 3 && strings.EqualFold(kind, parts[1]) {
-			return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: parts[0], Name: parts[2]}}
+			return Key{Kind: kind, Namespace: parts[0], Name: parts[2]}
 		}
 	}
 	return Key{}
@@ -68,7 +68,7 @@ func ParseKey(text string) Key {
 
 // KeyOf returns the key of a workload.
 func KeyOf(o Object) Key {
-	return Key{Kind: KindOf(o), NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}}
+	return Key{Kind: KindOf(o), Namespace: o.GetNamespace(), Name: o.GetName()}
 }
 
 // KindOf returns the kind of a workload.
@@ -99,7 +99,7 @@ const Annotation = pod.WorkloadAnnotation
 // OwnerOf returns the workload that created a pod, or false if there is none.
 func OwnerOf(p *corev1.Pod) (Key, bool) {
 	kind, name, marked := strings.Cut(p.Annotations[Annotation], "/")
-	return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}, marked
+	return Key{Kind: kind, Namespace: p.Namespace, Name: name}, marked
 }
 
 // PodName returns the name of the pod with an ordinal.
@@ -152,9 +152,10 @@ func SameOwner(a, b *corev1.Pod) bool {
 func AddClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podName string) {
 	for i := range templates {
 		name := templates[i].Name
-		volume := corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
+		volume := corev1.Volume{
+			Name:                  name,
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ReplicaClaimName(name, podName)},
-		}}
+		}
 		found := false
 		for j := range spec.Volumes {
 			if spec.Volumes[j].Name == name {

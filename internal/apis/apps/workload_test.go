@@ -7,17 +7,16 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func statefulSet(replicas int32, claims ...string) *appsv1.StatefulSet {
-	s := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
+	s := &appsv1.StatefulSet{Namespace: "shop", Name: "db"}
 	s.Spec.Replicas = &replicas
 	s.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"app": "db"}}
 	for _, name := range claims {
-		s.Spec.VolumeClaimTemplates = append(s.Spec.VolumeClaimTemplates, corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		s.Spec.VolumeClaimTemplates = append(s.Spec.VolumeClaimTemplates, corev1.PersistentVolumeClaim{Name: name})
 	}
 	return s
 }
@@ -54,7 +53,7 @@ func TestKeyOmitsDefaultNamespace(t *testing.T) {
 func TestKeyRoundTrips(t *testing.T) {
 	for _, kind := range apps.Kinds() {
 		for _, namespace := range []string{"default", "shop", "job"} { // a namespace may be named like a kind
-			key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: "deployment"}}
+			key := apps.Key{Kind: kind, Namespace: namespace, Name: "deployment"}
 			require.Equal(t, key, apps.ParseKey(key.String()))
 		}
 	}

@@ -98,18 +98,18 @@ func TestBind(t *testing.T) {
 }
 
 func TestVolumeHasOneClaim(t *testing.T) {
-	got := Bind(Input{Manifests: Manifests{
+	got := Bind(Input{
 		Claims:  []*corev1.PersistentVolumeClaim{claim(t, "first", ""), claim(t, "second", `storageClassName: ""`), claim(t, "named", "volumeName: a")},
 		Volumes: []*corev1.PersistentVolume{volume(t, "a", ""), volume(t, "b", "")},
-	}})
+	})
 	require.Equal(t, "a", got[keyOf("named")].Volume.Name)
 	require.Equal(t, "b", got[keyOf("first")].Volume.Name)
 	require.Equal(t, "PersistentVolume a is requested by claim default/named; PersistentVolume b is bound to claim default/first", got[keyOf("second")].Pending)
 }
 
 func TestTooManyVolumesLeaveNewClaimsPending(t *testing.T) {
-	got := Bind(Input{Manifests: Manifests{
+	got := Bind(Input{
 		Claims: []*corev1.PersistentVolumeClaim{claim(t, "db", "")}, Volumes: slices.Repeat([]*corev1.PersistentVolume{volume(t, "a", "")}, VolumesMax+1),
-	}})
+	})
 	require.Contains(t, got[keyOf("db")].Pending, "the limit is 1000")
 }

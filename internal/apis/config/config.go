@@ -387,7 +387,7 @@ func Default() Configuration {
 	pulls, qps := int32(4), int32(5)
 	high, low := int32(defaultImageGCHighPercent), int32(80)
 	return Configuration{
-		TypeMeta:                 metav1.TypeMeta{APIVersion: APIVersion, Kind: Kind},
+		APIVersion: APIVersion, Kind: Kind,
 		RootDirectory:            "/var/lib/nodelet",
 		RunDirectory:             "/run/nodelet",
 		StaticPodPath:            "/etc/nodelet/manifests",

@@ -36,7 +36,7 @@ func ReferencesOf(p *corev1.Pod) (refs []Ref) {
 	configMaps, secrets, claims := apis.References(p)
 	for kind, names := range map[string]map[string]bool{ConfigMap: configMaps, Secret: secrets, Claim: claims} {
 		for name := range names {
-			refs = append(refs, Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}})
+			refs = append(refs, Ref{Kind: kind, Namespace: p.Namespace, Name: name})
 		}
 	}
 	return refs

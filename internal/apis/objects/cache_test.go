@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -14,11 +13,11 @@ import (
 )
 
 func configMap(name, value string) *corev1.ConfigMap {
-	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Data: map[string]string{"k": value}}
+	return &corev1.ConfigMap{Namespace: "shop", Name: name, Data: map[string]string{"k": value}}
 }
 
 func secret(name, value string) *corev1.Secret {
-	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Data: map[string][]byte{"k": []byte(value)}}
+	return &corev1.Secret{Namespace: "shop", Name: name, Data: map[string][]byte{"k": []byte(value)}}
 }
 
 // Replace swaps all objects of a source and returns the changed ones.
@@ -36,7 +35,7 @@ func TestReplace(t *testing.T) {
 	require.Equal(t, "2", a.Data["k"])
 	_, ok = cache.ConfigMap(localKey("b"))
 	require.False(t, ok)
-	_, ok = cache.Secret(pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "other", Name: "s"}})
+	_, ok = cache.Secret(pod.ObjectKey{Namespace: "other", Name: "s"})
 	require.False(t, ok)
 
 	cache.Replace("http", configMap("a", "3"), configMap("c", "3"))
@@ -79,10 +78,10 @@ func TestCluster(t *testing.T) {
 func TestPriorityClasses(t *testing.T) {
 	cache := objects.NewCache()
 	class := func(name string, value int32) *schedulingv1.PriorityClass {
-		return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
+		return &schedulingv1.PriorityClass{Name: name, Value: value}
 	}
 	require.Empty(t, cache.PriorityClasses())
-	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", NamespacedName: types.NamespacedName{Name: "b"}}}, cache.Replace("http", class("b", 1)))
+	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", Name: "b"}}, cache.Replace("http", class("b", 1)))
 	cache.Replace("file", class("b", 2), class("a", 3))
 	require.Equal(t, []*schedulingv1.PriorityClass{class("a", 3), class("b", 2)}, cache.PriorityClasses())
 	require.Empty(t, cache.Replace("file", class("a", 3), class("b", 2)))

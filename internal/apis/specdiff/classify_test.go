@@ -14,7 +14,7 @@ import (
 
 func userPod(edits ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "n"},
+		Name: "p", Namespace: "n",
 		Spec: corev1.PodSpec{
 			InitContainers: []corev1.Container{{Name: "i", Image: "busybox:1"}},
 			Containers: []corev1.Container{{Name: "c", Image: "busybox:1", Resources: corev1.ResourceRequirements{
@@ -33,7 +33,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 	image := func(i string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.Containers[0].Image = i }
 	}
-	debug := corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "d", Image: "x"}}
+	debug := corev1.EphemeralContainer{Name: "d", Image: "x"}
 	sidecar := func(p *corev1.Pod) { p.Spec.InitContainers[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways) }
 	withDebug := func(p *corev1.Pod) { p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, debug) }
 	tests := []struct {

@@ -17,7 +17,6 @@ import (
 
 	certificatesv1 "k8s.io/api/certificates/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/cert"
@@ -125,7 +124,7 @@ func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.Certificate
 	}
 	digest := sha256.Sum256(parsed.RawTBSCertificateRequest) // the signature differs each time
 	return &certificatesv1.CertificateSigningRequest{
-		ObjectMeta: metav1.ObjectMeta{Name: "node-csr-" + hex.EncodeToString(digest[:16])},
+		Name: "node-csr-" + hex.EncodeToString(digest[:16]),
 		Spec: certificatesv1.CertificateSigningRequestSpec{
 			Request: text, SignerName: c.signer, Usages: []certificatesv1.KeyUsage{certificatesv1.UsageDigitalSignature, c.usage},
 		},

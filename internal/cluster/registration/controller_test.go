@@ -153,8 +153,8 @@ func TestExistingNode(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.change(func() {
 			c.node = &corev1.Node{
-				ObjectMeta: metav1.ObjectMeta{Name: "edge", Labels: map[string]string{"site": "south", "rack": "4"}},
-				Spec:       corev1.NodeSpec{ProviderID: "metal://1"},
+				Name: "edge", Labels: map[string]string{"site": "south", "rack": "4"},
+				Spec: corev1.NodeSpec{ProviderID: "metal://1"},
 				Status: corev1.NodeStatus{
 					Capacity:        corev1.ResourceList{"example.com/dongle": resource.MustParse("3"), "hugepages-1Gi": resource.MustParse("1Gi")},
 					VolumesAttached: []corev1.AttachedVolume{{Name: "disk"}},
@@ -301,7 +301,7 @@ func TestFaults(t *testing.T) {
 // TestLabelsForbidden: labels that cannot be changed do not keep the node from being ready.
 func TestLabelsForbidden(t *testing.T) {
 	inCluster(t, func(c *cluster) {
-		c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
+		c.change(func() { c.node = &corev1.Node{Name: "edge"} })
 		c.injectFault(time.Minute, func(call string, _ *http.Request) error {
 			if call == patchNode {
 				return apierrors.NewForbidden(schema.GroupResource{Resource: "nodes"}, "edge", errors.New("is not allowed to modify labels: site"))
@@ -364,7 +364,7 @@ func TestShutdown(t *testing.T) {
 
 // TestForeignLabelValue checks that a label which another client changed is not removed.
 func TestForeignLabelValue(t *testing.T) {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetachAnnotation: "true"}}}
+	node := &corev1.Node{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetachAnnotation: "true"}}
 	require.Empty(t, metadataPatch(node, map[string]string{"site": "north"}, nil, nil, ""))
 	require.Equal(t, map[string]any{"metadata": map[string]any{"labels": map[string]any{"rack": nil}}},
 		metadataPatch(node, map[string]string{"rack": "4"}, map[string]string{"site": "west"}, nil, ""))

@@ -133,9 +133,9 @@ func (c *Controller) ensureCSINode(ctx context.Context) (*storagev1.CSINode, err
 		return nil, err
 	}
 	created := &storagev1.CSINode{}
-	return created, client.Post().Resource("csinodes").Body(&storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{
+	return created, client.Post().Resource("csinodes").Body(&storagev1.CSINode{
 		Name: node.Name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}},
-	}}).Do(ctx).Into(created)
+	}).Do(ctx).Into(created)
 }
 
 func ownedBy(o *storagev1.CSINode, node *corev1.Node) bool {

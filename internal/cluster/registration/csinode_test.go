@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
@@ -75,7 +74,7 @@ func (r *csiFixture) register(drivers ...csi.DriverInfo) {
 }
 
 func (r *csiFixture) objects() (*corev1.Node, *storagev1.CSINode) {
-	node, csiNode := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}, &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+	node, csiNode := &corev1.Node{Name: "edge"}, &storagev1.CSINode{Name: "edge"}
 	r.api.Get(node)
 	r.api.Get(csiNode)
 	return node, csiNode
@@ -144,7 +143,7 @@ func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
 		r.register(diskDriver())
 		old, _ := r.objects()
 		r.api.DeleteNow(old)
-		r.api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
+		r.api.Create(&corev1.Node{Name: "edge"})
 		time.Sleep(2 * updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
 		node, csiNode := r.objects()
@@ -203,7 +202,7 @@ func TestChangedEntryIsRemovedFirst(t *testing.T) {
 }
 
 func TestCheckDriver(t *testing.T) {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"kubernetes.io/rack": "7"}}}
+	node := &corev1.Node{Labels: map[string]string{"kubernetes.io/rack": "7"}}
 	with := func(key, value string) csi.DriverInfo {
 		return csi.DriverInfo{Name: "Disks.example.com", NodeID: "n", Topology: map[string]string{key: value}}
 	}

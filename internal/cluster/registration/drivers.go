@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
@@ -73,7 +72,7 @@ func planDrivers(node *corev1.Node, drivers []csi.DriverInfo) driverPlan {
 	drivers = slices.Clone(drivers)
 	slices.SortFunc(drivers, func(a, b csi.DriverInfo) int { return cmp.Compare(a.Name, b.Name) })
 	for _, d := range drivers {
-		if err := CheckDriver(d, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); err != nil {
+		if err := CheckDriver(d, &corev1.Node{Labels: labels}); err != nil {
 			plan.refused[d.Name] = err.Error()
 			continue
 		}

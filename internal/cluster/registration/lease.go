@@ -74,7 +74,7 @@ func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
 		next = &coordinationv1.Lease{}
 		err := request(l.client.Get()).Name(l.name).Do(ctx).Into(next)
 		if apierrors.IsNotFound(err) {
-			next = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: corev1.NamespaceNodeLease, Name: l.name}}
+			next = &coordinationv1.Lease{Namespace: corev1.NamespaceNodeLease, Name: l.name}
 		} else if err != nil {
 			return nil, err
 		}

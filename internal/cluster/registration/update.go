@@ -61,9 +61,9 @@ func (c *Controller) create(ctx context.Context, labels map[string]string, statu
 	defer cancel()
 	status.Conditions, _ = mergeConditions(nil, status.Conditions, metav1.Now())
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: c.o.Name, Labels: labels, Annotations: c.annotations()},
-		Spec:       corev1.NodeSpec{Taints: c.taints(), ProviderID: c.o.ProviderID},
-		Status:     status,
+		Name: c.o.Name, Labels: labels, Annotations: c.annotations(),
+		Spec:   corev1.NodeSpec{Taints: c.taints(), ProviderID: c.o.ProviderID},
+		Status: status,
 	}
 	created := &corev1.Node{}
 	if err := c.o.Client.Core.Post().Resource("nodes").Body(node).Do(ctx).Into(created); err != nil {

@@ -6,13 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // createNodeAsAdmin creates an empty Node, and checks that the Controller takes it over.
 func (c *cluster) createNodeAsAdmin() {
 	c.Helper()
-	c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
+	c.change(func() { c.node = &corev1.Node{Name: "edge"} })
 	time.Sleep(25 * time.Second)
 	node, lease := c.snapshot()
 	require.Equal(c, corev1.ConditionTrue, Readiness(node))

@@ -12,7 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/controller/containerstate"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 )
 
 var startedAt = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
@@ -23,13 +22,13 @@ func newReport() *containerstate.Report {
 		InitContainers: []corev1.Container{{Name: "init", Image: "app:2"}},
 		Containers:     []corev1.Container{{Name: "main", Image: "app:2"}},
 	}}
-	return &containerstate.Report{Current: true, Report: podsync.Report{Pod: p, Status: &corev1.PodStatus{}, Observed: pod.Observation{
+	return &containerstate.Report{Current: true, Pod: p, Status: &corev1.PodStatus{}, Observed: pod.Observation{
 		Sandboxes: []pod.Sandbox{{ID: "live", Ready: true}},
 		Containers: []pod.Container{{
 			ID: "c1", Name: "main", SandboxID: "live", State: pod.StateExited, StartedAt: startedAt,
 			Hash: pod.ContainerSpecHash(p, &p.Spec.Containers[0]), Inputs: pod.Inputs{ImageID: "new"},
 		}},
-	}}}
+	}}
 }
 
 func TestDescribeCrashes(t *testing.T) {

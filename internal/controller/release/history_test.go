@@ -20,7 +20,7 @@ func TestHistoryIsBoundedAndHasNoSecretValue(t *testing.T) {
 	require.Len(t, releases, releasesMax)
 	require.Equal(t, apps.Release{
 		Number: 25, Time: time.Unix(1, 0), Images: []string{},
-		Changed: []string{"secret/s"}, Outcome: apps.Outcome{Result: apps.RolloutProgressing},
+		Changed: []string{"secret/s"}, Result: apps.RolloutProgressing,
 		ManifestDigest: ManifestDigest(contents(&n.inForce)),
 	}, releases[releasesMax-1])
 	stored, err := json.Marshal(n.TakeUnsaved())

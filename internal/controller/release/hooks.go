@@ -7,7 +7,6 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -119,12 +118,12 @@ func (s *Stage) runAsJob(set *objects.Set, p *corev1.Pod, inForce objects.Object
 		return
 	}
 	job := &batchv1.Job{
-		TypeMeta: metav1.TypeMeta{APIVersion: batchv1.SchemeGroupVersion.String(), Kind: "Job"}, ObjectMeta: p.ObjectMeta,
+		APIVersion: batchv1.SchemeGroupVersion.String(), Kind: "Job", ObjectMeta: p.ObjectMeta,
 	}
 	job.Annotations = apps.Merge(p.Annotations, map[string]string{apps.HookPodAnnotation: "true"})
 	job.Spec.Template = corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{Labels: p.Labels, Annotations: apps.WithoutKeys(p.Annotations, pod.SourceAnnotation, pod.OriginAnnotation)},
-		Spec:       p.Spec,
+		Labels: p.Labels, Annotations: apps.WithoutKeys(p.Annotations, pod.SourceAnnotation, pod.OriginAnnotation),
+		Spec: p.Spec,
 	}
 	if p.Spec.RestartPolicy == corev1.RestartPolicyNever {
 		job.Spec.BackoffLimit = new(int32(0))
@@ -159,6 +158,6 @@ func asDeclared(o objects.Object) objects.Object {
 		return job
 	}
 	return &corev1.Pod{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: apis.KindPod}, ObjectMeta: job.ObjectMeta, Spec: job.Spec.Template.Spec,
+		APIVersion: "v1", Kind: apis.KindPod, ObjectMeta: job.ObjectMeta, Spec: job.Spec.Template.Spec,
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -101,7 +100,7 @@ func versionsOf(manifest []objects.Object) []string {
 			continue
 		}
 		read := sets.New[string]()
-		for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: o.GetNamespace()}, Spec: t.Spec}) {
+		for _, ref := range objects.ReferencesOf(&corev1.Pod{Namespace: o.GetNamespace(), Spec: t.Spec}) {
 			read.Insert(values[ref])
 		}
 		read.Delete("")

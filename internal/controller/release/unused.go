@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -21,7 +20,7 @@ func (s *Stage) unusedHooks(installed, inForce []objects.Object) []objects.Ref {
 	referenced, used := sets.New[objects.Ref](), sets.New[objects.Ref]()
 	for _, o := range slices.Concat(installed, inForce) {
 		if t := templateOf(o); t != nil {
-			refs := objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: o.GetNamespace()}, Spec: t.Spec})
+			refs := objects.ReferencesOf(&corev1.Pod{Namespace: o.GetNamespace(), Spec: t.Spec})
 			if referenced.Insert(refs...); s.mayHaveData(o) {
 				used.Insert(refs...).Insert(objects.RefOf(o))
 			}

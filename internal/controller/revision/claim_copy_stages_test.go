@@ -45,17 +45,17 @@ func copyCallers() map[string]func(ReleaseState) ReleaseState {
 		}
 	}
 	newBuild := prepare("db:1", func(p *NextPod) {
-		c := Container{Name: "db", Start: Start{Image: "db:1"}}
-		c.ImageID = "new"
-		p.Containers, p.CanStart = []Container{c}, false
+		p.Containers, p.CanStart = []Container{{Name: "db", Image: "db:1", ImageID: "new"}}, false
 	})
 	return map[string]func(ReleaseState) ReleaseState{
 		"new image": prepare("db:3", func(*NextPod) {}),
 		"revert":    prepare("db:1", func(*NextPod) {}),
 		"repair":    prepare("db:2", func(p *NextPod) { p.IsRepair = true }),
 		"new build": func(rs ReleaseState) ReleaseState {
-			good := Start{Image: "db:1"}
-			good.ImageID = "old"
+			good := Start{
+				Image:   "db:1",
+				ImageID: "old",
+			}
 			rs.Good[0].Containers = map[string]Start{"db": good}
 			return newBuild(rs)
 		},

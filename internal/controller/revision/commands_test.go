@@ -135,7 +135,7 @@ func (s *scenario) block(c *command) {
 func (s *scenario) addInitContainer(c *command) {
 	p := s.pod(c)
 	p.Containers = append(p.Containers, revision.Container{
-		Name: "init", NameInPod: "init", Start: revision.Start{Image: "new"}, Init: true, HasData: c.flag("volume"),
+		Name: "init", NameInPod: "init", Image: "new", Init: true, HasData: c.flag("volume"),
 	})
 	s.judge()
 }
@@ -238,7 +238,7 @@ func (s *scenario) showStored(c *command) {
 func (s *scenario) addSidecar(p *revision.Pod, set string, hasVolume bool) {
 	p.Sets = append(p.Sets, set)
 	p.Sidecars = append(p.Sidecars, revision.Container{
-		Name: set, NameInPod: set, Set: set, ID: set, Start: revision.Start{Image: set}, Deadline: sidecarDeadline,
+		Name: set, NameInPod: set, Set: set, ID: set, Image: set, Deadline: sidecarDeadline,
 		Started: true, RunningSince: s.Now.Wall, HasData: hasVolume,
 	})
 }

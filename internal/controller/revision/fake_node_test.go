@@ -48,16 +48,17 @@ func inputs(imageID, conf string) pod.Inputs {
 // firstInstall returns a node whose pods have just started from the template v1.
 func firstInstall(t *testing.T) *fakeNode {
 	t.Helper()
-	n := &fakeNode{t: t, traces: map[string]pod.Trace{}, Input: revision.Input{
+	n := &fakeNode{
+		t: t, traces: map[string]pod.Trace{},
 		Desired: revision.Desired{Template: "v1", Values: inputs("", "1")}, Deadline: deadline,
 		Now: pod.Timestamp{Wall: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
-	}}
+	}
 	n.Neighbours = func(types.NamespacedName) revision.Neighbours {
 		return revision.Neighbours{Starting: n.starting, Crashed: n.crashed}
 	}
 	for _, name := range []string{"a", "b"} {
 		n.Pods = append(n.Pods, revision.Pod{
-			Key: types.NamespacedName{Name: name}, View: revision.View{UID: types.UID(name)}, MinReady: minReady,
+			Key: types.NamespacedName{Name: name}, UID: types.UID(name), MinReady: minReady,
 			Containers: make([]revision.Container, 1),
 		})
 	}
@@ -148,7 +149,7 @@ func (n *fakeNode) start(p *revision.Pod, template string, in pod.Inputs) {
 	p.Template, p.ReadySince = template, pod.Timestamp{}
 	p.Containers[0] = revision.Container{
 		Name: "main", NameInPod: "main", ID: fmt.Sprint("c", n.attempts), Started: true, RunningSince: n.Now.Wall,
-		Start: revision.Start{Inputs: in, Image: "app:" + template, SpecHash: template}, HasData: p.Containers[0].HasData,
+		Inputs: in, Image: "app:" + template, SpecHash: template, HasData: p.Containers[0].HasData,
 	}
 	n.judge()
 }

@@ -28,7 +28,7 @@ func TestValuesOfCopies(t *testing.T) {
 	rs := ReleaseState{CopiedFor: ClaimWriters{Images: []string{"db:1"}}}
 	var values []CopyValue
 	for _, kept := range []keptCopy{
-		{Unfinished: true}, {Obsolete: true}, {Spare: true}, {ForCorrection: true}, {}, {copyRef: copyRef{Images: []string{"db:1"}}},
+		{Unfinished: true}, {Obsolete: true}, {Spare: true}, {ForCorrection: true}, {}, {Images: []string{"db:1"}},
 	} {
 		values = append(values, rs.valueOf(kept))
 	}

@@ -10,7 +10,7 @@ import (
 
 func TestQuotedTextNeverChangesTheBriefCause(t *testing.T) {
 	failureOf := func(c Container) *Failure {
-		j, p := judge{ReleaseState: ReleaseState{State: Retry}}, &Pod{Containers: []Container{c}}
+		j, p := judge{State: Retry}, &Pod{Containers: []Container{c}}
 		j.countCrashes([]*Pod{p})
 		return j.containerFailure(p)
 	}

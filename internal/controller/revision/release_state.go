@@ -220,8 +220,8 @@ func (e Evidence) Exists() bool { return e.LogPath != "" || e.ProbedPod != "" }
 // NewFailure returns the failure of a container, or of the whole pod if c is zero. cause must quote nothing.
 func NewFailure(podName string, c Container, cause string) *Failure {
 	f := &Failure{
-		RevisionFailure: apps.RevisionFailure{Pod: podName, Container: c.NameInPod, Cause: cause, Brief: cause},
-		ImageID:         c.ImageID, Set: c.Set, Evidence: Evidence{LogPath: c.LogPath, Container: c.NameInPod},
+		Pod: podName, Container: c.NameInPod, Cause: cause, Brief: cause,
+		ImageID: c.ImageID, Set: c.Set, Evidence: Evidence{LogPath: c.LogPath, Container: c.NameInPod},
 		StoppedByProbe: len(c.Crashes) > 0 && c.Crashes[len(c.Crashes)-1].ByProbe,
 	}
 	if f.StoppedByProbe {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
@@ -125,8 +124,8 @@ func (w *fakeNode) add(name string) *fakePod {
 // admit adds a pod without sidecars.
 func (w *fakeNode) admit(name string) *fakePod {
 	p := &fakePod{started: w.now, running: map[string]process{}, runningSince: map[string]time.Time{}, exits: map[string][]revision.Crash{}, declared: &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name}},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
+		Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
 	}}
 	w.pods[name] = p
 	w.injectSidecars(p)
@@ -224,8 +223,8 @@ func (w *fakeNode) wait(d time.Duration) {
 
 func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	m := sidecarset.PodState{
-		View: revision.View{InspectedAt: w.now, Suspended: p.suspended},
-		Pod:  p.declared, StatusCurrent: true, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		InspectedAt: w.now, Suspended: p.suspended,
+		Pod: p.declared, StatusCurrent: true, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
 		Containers: map[string]hotupgrade.ContainerState{}, ConfigHashes: pod.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
@@ -95,7 +94,7 @@ func TestRevisionForNewPod(t *testing.T) {
 			h := revised(t, history, coldSpec("v3", c.spec))
 			var got []string
 			for _, name := range []string{"a", "b"} {
-				p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"name": name}}}
+				p := &corev1.Pod{Name: name, Labels: map[string]string{"name": name}}
 				v, err := h.RevisionForNewPod(p, nil)
 				if err != nil {
 					require.ErrorContains(t, err, c.want)
@@ -116,7 +115,7 @@ func TestRevisionForNewPodWithPercentPartition(t *testing.T) {
 	h = revised(t, h, coldSpec("v2", "injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 30%}"))
 	old := 0
 	for i := range 1000 {
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: fmt.Sprintf("p%d", i)}}
+		p := &corev1.Pod{Namespace: "n", Name: fmt.Sprintf("p%d", i)}
 		v, err := h.RevisionForNewPod(p, nil)
 		require.NoError(t, err)
 		again, err := h.RevisionForNewPod(p, nil)

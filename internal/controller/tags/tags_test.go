@@ -15,7 +15,7 @@ type rollout struct {
 }
 
 func newRollout() *rollout {
-	return &rollout{Known: Known{Good: map[string]Build{"a": {ID: "a1", Name: "a"}, "b": {ID: "b1", Name: "b"}}}}
+	return &rollout{Good: map[string]Build{"a": {ID: "a1", Name: "a"}, "b": {ID: "b1", Name: "b"}}}
 }
 
 // check returns the declared names after a check.

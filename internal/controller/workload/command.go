@@ -86,10 +86,12 @@ func (d *Decision) NewCommand(job, container string, command []string, now pod.T
 
 // commandTemplate reduces a pod to one container. The template has no labels, so that no Service selects its pod.
 func commandTemplate(p *corev1.Pod, c corev1.Container) corev1.PodTemplateSpec {
-	t := corev1.PodTemplateSpec{Spec: p.Spec}
-	t.Annotations = apps.WithoutKeys(p.Annotations,
-		pod.StoppedAnnotation, pod.RestartAnnotation, pod.RestartOnChangeAnnotation, pod.RestartOnLowerMemoryLimitAnnotation,
-		pod.ConfigHashAnnotation, pod.InitFilesAnnotation, pod.DefaultContainerAnnotation, pod.StandbyAnnotation)
+	t := corev1.PodTemplateSpec{
+		Spec: p.Spec,
+		Annotations: apps.WithoutKeys(p.Annotations,
+			pod.StoppedAnnotation, pod.RestartAnnotation, pod.RestartOnChangeAnnotation, pod.RestartOnLowerMemoryLimitAnnotation,
+			pod.ConfigHashAnnotation, pod.InitFilesAnnotation, pod.DefaultContainerAnnotation, pod.StandbyAnnotation),
+	}
 	t.Annotations[pod.CommandOfAnnotation] = p.Annotations[apps.Annotation]
 	t.Annotations[pod.CommandLabelsAnnotation] = labels.Set(p.Labels).String()
 	t.Spec.Containers, t.Spec.InitContainers = []corev1.Container{c}, nil

@@ -72,7 +72,7 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 	out := map[string]workload.OwnedPod{}
 	for name, p := range n.pods {
 		owned := workload.OwnedPod{
-			Pod: p.pod, View: revision.View{InspectedAt: n.at(n.now)}, RunsCurrentSpec: p.oldImage == "",
+			Pod: p.pod, InspectedAt: n.at(n.now), RunsCurrentSpec: p.oldImage == "",
 			Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created),
 			Listening: pod.Listening{State: pod.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
 		}
@@ -94,7 +94,7 @@ func (n *fakeNode) describe(p *fakePod) revision.Container {
 	spec := &p.pod.Spec.Containers[0]
 	c := revision.Container{
 		Name: spec.Name, NameInPod: spec.Name, ID: fmt.Sprint(p.pod.Name, "@", p.changed), Started: true, Ready: n.ready(p),
-		Start:   revision.Start{Inputs: pod.Inputs{ImageID: "sha256:" + spec.Image}, Image: spec.Image, SpecHash: pod.WholeContainerHash(spec)},
+		ImageID: "sha256:" + spec.Image, Image: spec.Image, SpecHash: pod.WholeContainerHash(spec),
 		HasData: slices.ContainsFunc(p.pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil }),
 	}
 	if n.crashes && strings.Contains(n.broken, spec.Image) {

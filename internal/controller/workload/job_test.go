@@ -7,14 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	batchv1 "k8s.io/api/batch/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 func job(completions, parallelism int, change ...func(*batchv1.JobSpec)) *batchv1.Job {
-	o := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "fill"}, Spec: batchv1.JobSpec{
+	o := &batchv1.Job{Namespace: "shop", Name: "fill", Spec: batchv1.JobSpec{
 		Completions: new(int32(completions)), Parallelism: new(int32(parallelism)), BackoffLimit: new(int32(6)), Template: templateOf("a:1"),
 	}}
 	for _, f := range change {
@@ -111,7 +110,7 @@ func TestJobSuccessResetsBackOff(t *testing.T) {
 }
 
 func cronJob(schedule string, change ...func(*batchv1.CronJobSpec)) *batchv1.CronJob {
-	o := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "backup"}, Spec: batchv1.CronJobSpec{
+	o := &batchv1.CronJob{Namespace: "shop", Name: "backup", Spec: batchv1.CronJobSpec{
 		Schedule: schedule, JobTemplate: batchv1.JobTemplateSpec{Spec: job(1, 1).Spec}, ConcurrencyPolicy: batchv1.AllowConcurrent,
 		SuccessfulJobsHistoryLimit: new(int32(3)), FailedJobsHistoryLimit: new(int32(1)),
 	}}

@@ -18,15 +18,15 @@ import (
 
 func templateOf(image string) corev1.PodTemplateSpec {
 	return corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "web"}},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}},
+		Labels: map[string]string{"app": "web"},
+		Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}},
 	}
 }
 
 func deployment(replicas int, image, maxUnavailable string) *appsv1.Deployment {
 	unavailable := intstr.Parse(maxUnavailable)
 	return &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		Namespace: "shop", Name: "web",
 		Spec: appsv1.DeploymentSpec{
 			Replicas: new(int32(replicas)), Template: templateOf(image),
 			Strategy: appsv1.DeploymentStrategy{Type: appsv1.RollingUpdateDeploymentStrategyType, RollingUpdate: &appsv1.RollingUpdateDeployment{MaxUnavailable: &unavailable}},
@@ -109,10 +109,10 @@ func TestMinReadySeconds(t *testing.T) {
 
 func statefulSet(replicas int, image string) *appsv1.StatefulSet {
 	return &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"},
+		Namespace: "shop", Name: "db",
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: new(int32(replicas)), ServiceName: "db", Template: templateOf(image), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: "data"}},
 		},
 	}
 }
@@ -154,7 +154,7 @@ func TestClaims(t *testing.T) {
 }
 
 func TestDaemonSet(t *testing.T) {
-	o := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "agent"}, Spec: appsv1.DaemonSetSpec{Template: templateOf("a:1")}}
+	o := &appsv1.DaemonSet{Namespace: "shop", Name: "agent", Spec: appsv1.DaemonSetSpec{Template: templateOf("a:1")}}
 	w := newFakeNode(t, o)
 	require.Equal(t, "   0  agent-0 starts with a:1", w.run(5))
 	o = o.DeepCopy()

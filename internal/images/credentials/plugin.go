@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	credentialprovider "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -27,7 +26,7 @@ const (
 // run executes the plugin, with the request on stdin and the response on stdout.
 func (p *provider) run(ctx context.Context, repository string) (*credentialprovider.CredentialProviderResponse, error) {
 	request, err := json.Marshal(&credentialprovider.CredentialProviderRequest{
-		TypeMeta: metav1.TypeMeta{APIVersion: p.config.APIVersion, Kind: "CredentialProviderRequest"}, Image: repository,
+		APIVersion: p.config.APIVersion, Kind: "CredentialProviderRequest", Image: repository,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot run credential provider %s: %w", p.config.Name, err)

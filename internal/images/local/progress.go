@@ -102,11 +102,11 @@ func (p *Pulls) Close() error { return p.c.Close() }
 // digestIn returns the digest that the reference of an ingest ends with, such as
 // layer-sha256:…
 func digestIn(ref string) (digest.Digest, bool) {
-	colon := strings.LastIndex(ref, ":")
-	if colon < 0 {
+	before, _, ok := strings.CutLast(ref, ":")
+	if !ok {
 		return "", false
 	}
-	d, err := digest.Parse(ref[strings.LastIndexAny(ref[:colon], "-@")+1:])
+	d, err := digest.Parse(ref[strings.LastIndexAny(before, "-@")+1:])
 	return d, err == nil
 }
 

@@ -24,7 +24,6 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/images/local"
@@ -105,7 +104,7 @@ func (r *fixture) image(name string) local.Image {
 // checkUsable looks an image up as a container with pull policy Never does.
 func (r *fixture) checkUsable(name string) error {
 	c := corev1.Container{Name: "main", Image: name, ImagePullPolicy: corev1.PullNever}
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "default"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
+	p := &corev1.Pod{Name: "p", Namespace: "default", Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
 	_, err := r.runtime.PullImage(r.t.Context(), runtime.ImageRequest{Pod: p, Container: &c})
 	return err
 }
@@ -115,7 +114,7 @@ func (r *fixture) run(podName, image string) *corev1.Pod {
 	r.t.Helper()
 	ctx := r.t.Context()
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: podName, Namespace: "shop", UID: "uid-1"},
+		Name: podName, Namespace: "shop", UID: "uid-1",
 		Spec: corev1.PodSpec{DNSPolicy: corev1.DNSDefault, Containers: []corev1.Container{{
 			Name: "main", Image: image, ImagePullPolicy: corev1.PullNever, Command: []string{"sleep", "1000"},
 		}}},

@@ -105,7 +105,7 @@ func serveAPI(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	items := map[string][]metav1.Object{"namespaces": {&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}}}
+	items := map[string][]metav1.Object{"namespaces": {&corev1.Namespace{Name: "shop"}}}
 	for _, s := range testStates() {
 		if s.Name != "unallocated" { // impossible in a cluster
 			items["services"] = append(items["services"], s.Service.Service)

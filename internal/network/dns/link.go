@@ -140,7 +140,7 @@ func (l *Link) HasRoute() bool {
 
 // Remove deletes the interface at once. The sockets stay open.
 func (l *Link) Remove() {
-	_ = netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: l.Index}}) // closing the sockets also removes it
+	_ = netlink.LinkDel(&netlink.Veth{Index: l.Index}) // closing the sockets also removes it
 }
 
 // HasHostRoute reports whether the host has a /32 route to address, such as one to another agent's DNS server.

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/network/services"
@@ -23,7 +22,7 @@ func testStates() []services.State {
 	labels := map[string]string{"app": "db"}
 	service := func(name, clusterIP string, selector map[string]string, endpoints ...services.Endpoint) services.Service {
 		return services.Service{ManualEndpoints: endpoints, Service: &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
+			Namespace: "shop", Name: name,
 			Spec: corev1.ServiceSpec{ClusterIP: clusterIP, Selector: selector, Ports: []corev1.ServicePort{
 				{Name: "sql", Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(5432)},
 			}},
@@ -36,7 +35,7 @@ func testStates() []services.State {
 	}
 	pod := func(hostname, ip string, ready bool) services.Pod {
 		return services.Pod{Address: netip.MustParseAddr(ip), Ready: ready, Pod: &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Labels: labels}, Spec: corev1.PodSpec{Hostname: hostname, Subdomain: "db"},
+			Namespace: "shop", Labels: labels, Spec: corev1.PodSpec{Hostname: hostname, Subdomain: "db"},
 		}}
 	}
 	var many []services.Endpoint

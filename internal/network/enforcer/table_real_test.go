@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/network/policies"
@@ -88,7 +87,7 @@ func (m *machine) attach(name, onNode, gateway string, addresses ...string) {
 }
 
 func (m *machine) addPod(name string, addresses ...string) {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, Labels: map[string]string{"app": name}}}
+	p := &corev1.Pod{Namespace: "default", Name: name, Labels: map[string]string{"app": name}}
 	for _, address := range addresses {
 		m.endpoints = append(m.endpoints, policies.Endpoint{Pod: p, Address: netip.MustParseAddr(address)})
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/source"
 )
@@ -29,8 +28,8 @@ func parse(t *testing.T, specs ...string) []Policy {
 
 func podWithPort(namespace, app string, http int32) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Labels: map[string]string{"app": app}},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: http}}}}},
+		Namespace: namespace, Labels: map[string]string{"app": app},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: http}}}}},
 	}
 }
 
@@ -75,7 +74,7 @@ func TestRules(t *testing.T) {
 	} {
 		set := Set{Policies: parse(t, strings.Split(tt.specs, ";")...), Namespaces: map[string]map[string]string{"blog": {"team": "a"}}}
 		rules := set.Rules(endpoints, addresses["dns"])
-		for _, connection := range strings.Fields(tt.open + " " + tt.closed) {
+		for connection := range strings.FieldsSeq(tt.open + " " + tt.closed) {
 			f := strings.FieldsFunc(connection+"/TCP", func(r rune) bool { return strings.ContainsRune(">:/", r) })
 			got := rules.Allows(addresses[f[0]], netip.MustParseAddrPort(addresses[f[1]].String()+":"+f[2]), corev1.Protocol(f[3]))
 			require.Equal(t, slices.Contains(strings.Fields(tt.open), connection), got, "%s with %s", connection, tt.specs)

@@ -41,7 +41,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 	l := &testNetwork{t: t}
 	l.node = l.namespace()
 	l.setLinkUp("lo")
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "pods"}}
+	bridge := &netlink.Bridge{Name: "pods"}
 	require.NoError(t, netlink.LinkAdd(bridge))
 	l.addAddress("pods", "10.9.0.1/24")
 	require.NoError(t, os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600))
@@ -84,7 +84,7 @@ func (l *testNetwork) addPeer(name, ip, gateway string, bridge *netlink.Bridge) 
 	p := peer{ns: l.namespace(), ip: ip}
 	l.setLinkUp("lo")
 	unshare.InNetwork(l.t, l.node, func() {
-		veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
+		veth := &netlink.Veth{Name: name, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
 		require.NoError(l.t, netlink.LinkAdd(veth))
 		l.setLinkUp(name)
 		if bridge != nil {

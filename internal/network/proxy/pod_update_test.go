@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/network/services"
 )
@@ -13,7 +12,7 @@ import (
 func TestAffectsEndpoints(t *testing.T) {
 	newPod := func(app, tier, hostname string) *corev1.Pod {
 		return &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app, "tier": tier}}, Spec: corev1.PodSpec{Hostname: hostname},
+			Labels: map[string]string{"app": app, "tier": tier}, Spec: corev1.PodSpec{Hostname: hostname},
 		}
 	}
 	var p Proxy

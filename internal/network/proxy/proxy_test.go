@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -110,7 +109,7 @@ func (b *fixture) start() (stop func()) {
 
 func (b *fixture) setPodStatus(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
 	r := podsync.Report{
-		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}},
+		Pod: &corev1.Pod{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}},
 		Status: &corev1.PodStatus{
 			Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: "10.1.0." + map[string]string{"a": "1", "b": "2"}[name]}},
 			Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}},
@@ -308,7 +307,7 @@ func TestDisablingServicesRemovesRules(t *testing.T) {
 	b.Set(web())
 	b.waitForEndpoints("")
 	require.Equal(t, "Services are off", b.List().Problem)
-	require.Empty(t, b.Env(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}))
+	require.Empty(t, b.Env(&corev1.Pod{Namespace: "shop"}))
 }
 
 // TestExternalName checks that ExternalNames are resolved by the host's resolver.

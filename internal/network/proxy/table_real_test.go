@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -21,7 +20,7 @@ import (
 
 func podAt(name, ip string) services.Pod {
 	return services.Pod{
-		Pod:     &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}},
+		Pod:     &corev1.Pod{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}},
 		Address: addr(ip), Ready: true,
 	}
 }
@@ -29,7 +28,7 @@ func podAt(name, ip string) services.Pod {
 // service returns a LoadBalancer with its address and its ports on the host.
 func service(ports ...corev1.ServicePort) services.Service {
 	s := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		Namespace: "shop", Name: "web",
 		Spec: corev1.ServiceSpec{
 			Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.96.0.10", Selector: map[string]string{"app": "web"}, Ports: ports,
 		},
@@ -132,7 +131,7 @@ func TestRealTable(t *testing.T) {
 			apply(a, b)
 			require.Len(t, l.countReplies(l.c.ns, "10.96.0.10:80"), 1)
 
-			cilium := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "cilium_host"}}
+			cilium := &netlink.Bridge{Name: "cilium_host"}
 			require.NoError(t, netlink.LinkAdd(cilium))
 			require.Equal(t, "Cilium", table.Check().Name)
 			require.NoError(t, netlink.LinkDel(cilium))

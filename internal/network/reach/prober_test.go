@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -26,7 +25,7 @@ func runningPod(n int) *podsync.Report {
 	id := strconv.Itoa(n)
 	return &podsync.Report{
 		Pod: &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-" + id}, Spec: corev1.PodSpec{Containers: []corev1.Container{{}}},
+			Namespace: "shop", Name: "web-" + id, Spec: corev1.PodSpec{Containers: []corev1.Container{{}}},
 		},
 		Observed: pod.Observation{
 			Sandboxes:  []pod.Sandbox{{ID: "sandbox", Ready: true, IPs: []string{"fd00::" + id, "10.88.0." + id}}},

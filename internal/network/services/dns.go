@@ -41,12 +41,12 @@ func WithDNS(states []State, address netip.Addr) []State {
 	}
 	return append(slices.Clip(states), State{
 		Service: Service{Service: &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: DNSNamespace, Name: DNSName},
-			Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: address.String()},
+			Namespace: DNSNamespace, Name: DNSName,
+			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: address.String()},
 		}},
 		Ports: []Port{
-			{ServicePort: corev1.ServicePort{Name: "dns", Protocol: corev1.ProtocolUDP, Port: 53}},
-			{ServicePort: corev1.ServicePort{Name: "dns-tcp", Protocol: corev1.ProtocolTCP, Port: 53}},
+			{Name: "dns", Protocol: corev1.ProtocolUDP, Port: 53},
+			{Name: "dns-tcp", Protocol: corev1.ProtocolTCP, Port: 53},
 		},
 	})
 }

@@ -7,11 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func selecting(namespace string, selector map[string]string) Service {
-	return Service{Service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace}, Spec: corev1.ServiceSpec{Selector: selector}}}
+	return Service{Service: &corev1.Service{Namespace: namespace, Spec: corev1.ServiceSpec{Selector: selector}}}
 }
 
 func TestSelectorIndexAgreesWithSelects(t *testing.T) {
@@ -25,7 +24,7 @@ func TestSelectorIndexAgreesWithSelects(t *testing.T) {
 			external := selecting(namespace, set)
 			external.Spec.Type = corev1.ServiceTypeExternalName
 			list = append(list, selecting(namespace, set), selecting(namespace, set), external)
-			pods = append(pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Labels: set}})
+			pods = append(pods, &corev1.Pod{Namespace: namespace, Labels: set})
 		}
 	}
 	index := NewSelectorIndex(list)

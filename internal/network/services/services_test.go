@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
@@ -21,7 +20,7 @@ var ranges = Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/12")}
 
 func newService(t *testing.T, name, spec string) *corev1.Service {
 	t.Helper()
-	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+	s := &corev1.Service{Namespace: "shop", Name: name}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &s.Spec))
 	if s.Spec.Type == "" {
 		s.Spec.Type = corev1.ServiceTypeClusterIP
@@ -34,7 +33,7 @@ func newService(t *testing.T, name, spec string) *corev1.Service {
 
 func newPod(t *testing.T, name, ip, spec string) Pod {
 	t.Helper()
-	p := Pod{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}}, Ready: true}
+	p := Pod{Pod: &corev1.Pod{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}, Ready: true}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &p.Spec))
 	if ip != "" {
 		p.Address = netip.MustParseAddr(ip)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -127,7 +126,7 @@ func TestKernel(t *testing.T) {
 
 func podWithResources(uid string, r corev1.ResourceRequirements) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "p", UID: types.UID(uid)},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Resources: r}}},
+		Namespace: "n", Name: "p", UID: types.UID(uid),
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Resources: r}}},
 	}
 }

@@ -85,6 +85,6 @@ func TestContainerStatsWithBothDrivers(t *testing.T) {
 	} {
 		got, err := podStats(k, Name{"p"}, driver, []string{"b", "exited", "removed"})
 		require.NoError(t, err)
-		require.Equal(t, PodStats{Stats: Stats{Processes: 3}, PID: 7, Containers: map[string]Stats{"b": {Processes: 2}}}, got, driver)
+		require.Equal(t, PodStats{Processes: 3, PID: 7, Containers: map[string]Stats{"b": {Processes: 2}}}, got, driver)
 	}
 }

@@ -20,7 +20,6 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 	podresourcesapi "k8s.io/kubelet/pkg/apis/podresources/v1"
@@ -141,8 +140,8 @@ func (r *fixture) create(p *corev1.Pod) (ids []string, err error) {
 func gpuPod(name string) *corev1.Pod {
 	limits := corev1.ResourceRequirements{Limits: corev1.ResourceList{gpu: resource.MustParse("1")}}
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name)},
-		Spec:       corev1.PodSpec{InitContainers: []corev1.Container{{Name: "init"}}, Containers: []corev1.Container{{Name: "main", Resources: limits}}},
+		Namespace: "shop", Name: name, UID: types.UID(name),
+		Spec: corev1.PodSpec{InitContainers: []corev1.Container{{Name: "init"}}, Containers: []corev1.Container{{Name: "main", Resources: limits}}},
 	}
 }
 

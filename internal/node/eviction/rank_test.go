@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
@@ -16,7 +15,7 @@ import (
 
 // newPod returns a pod with a priority, and memory and disk requests.
 func newPod(name string, priority int32, memory, disk string) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}, Spec: corev1.PodSpec{Priority: &priority, Containers: []corev1.Container{{Name: "c"}}}}
+	p := &corev1.Pod{Namespace: "n", Name: name, Spec: corev1.PodSpec{Priority: &priority, Containers: []corev1.Container{{Name: "c"}}}}
 	requests := corev1.ResourceList{}
 	if memory != "" {
 		requests[corev1.ResourceMemory] = resource.MustParse(memory)
@@ -141,7 +140,7 @@ func TestExceededLimit(t *testing.T) {
 		return p
 	}
 	withVolume := func(p *corev1.Pod, limit string, medium corev1.StorageMedium) *corev1.Pod {
-		v := corev1.Volume{Name: "v", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: medium}}}
+		v := corev1.Volume{Name: "v", EmptyDir: &corev1.EmptyDirVolumeSource{Medium: medium}}
 		if limit != "" {
 			v.EmptyDir.SizeLimit = new(resource.MustParse(limit))
 		}
@@ -189,9 +188,9 @@ func TestExceededLimit(t *testing.T) {
 func TestReclaimableVolumes(t *testing.T) {
 	p := newPod("a", 0, "", "")
 	p.Spec.Volumes = []corev1.Volume{
-		{Name: "d", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
-		{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}},
-		{Name: "h", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/"}}},
+		{Name: "d", EmptyDir: &corev1.EmptyDirVolumeSource{}},
+		{Name: "m", EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}},
+		{Name: "h", HostPath: &corev1.HostPathVolumeSource{Path: "/"}},
 	}
 	for s, want := range map[eviction.Signal][]string{
 		eviction.Memory: {"m"}, eviction.AllocatableMemory: {"m"}, eviction.NodeFS: {"d"}, eviction.NodeFSInodes: {"d"}, eviction.ImageFS: {"d"},

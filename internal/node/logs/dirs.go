@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
@@ -25,7 +24,7 @@ func (m *Manager) podDirs(uid types.UID, key types.NamespacedName) (dirs []strin
 	dirs = slices.Clone(m.initialDirs[uid])
 	m.mu.Unlock()
 	for _, name := range []string{key.Name, pod.MirrorName(key.Name, m.NodeName)} {
-		dir := convert.LogDir(m.dir, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, UID: uid}})
+		dir := convert.LogDir(m.dir, &corev1.Pod{Namespace: key.Namespace, Name: name, UID: uid})
 		// The name of an orphaned pod comes from labels in the runtime, and may contain slashes.
 		if slices.Contains(dirs, dir) || strings.Contains(key.Namespace+name+string(uid), "/") {
 			continue

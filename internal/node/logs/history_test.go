@@ -14,7 +14,7 @@ func TestHistoryOfAnApplicationHasAllItsLogs(t *testing.T) {
 	log := func(application, kind, workload, podName string) kept.Log {
 		key := apps.Key{Kind: kind}
 		key.Namespace, key.Name = "default", workload
-		return kept.Log{Container: kept.Container{Application: application, Workload: key, Pod: podName}}
+		return kept.Log{Application: application, Workload: key, Pod: podName}
 	}
 	all := []kept.Log{
 		log("store", "Deployment", "api", "api-0"), log("market", "Deployment", "api", "api-0"),

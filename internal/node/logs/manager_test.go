@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -23,7 +22,7 @@ import (
 
 func TestTerminationMessages(t *testing.T) {
 	dir := t.TempDir()
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "u"}}
+	p := &corev1.Pod{Namespace: "shop", Name: "a", UID: "u"}
 	files := volumes.New(volumes.Options{Root: dir})
 	l := New(dir, cache.New(), files, true)
 	c := pod.Container{Name: "main", Attempt: 3, ExitCode: 1, StartedAt: time.Now(), LogTells: true}

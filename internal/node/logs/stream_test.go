@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
@@ -31,7 +30,7 @@ func (c *cancelingClient) Write(p []byte) (int, error) {
 
 func TestCanceledStreamStopsBeforeTheEndOfTheLog(t *testing.T) {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "u"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
+		Namespace: "shop", Name: "a", UID: "u", Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
 	}
 	pods, c := cache.New(), pod.Container{ID: "c", Name: "main", State: pod.StateRunning}
 	report := podsync.Report{Pod: p}

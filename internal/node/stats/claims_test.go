@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -39,8 +38,8 @@ func TestBrokenClaimsDoNotHideOthers(t *testing.T) {
 			return nil
 		}
 		pods := []corev1.Pod{{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", UID: "1"},
-			Spec:       corev1.PodSpec{Volumes: []corev1.Volume{{Name: "nfs"}, {Name: "gone"}, {Name: "tmp"}, {Name: "data"}}},
+			Namespace: "shop", UID: "1",
+			Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "nfs"}, {Name: "gone"}, {Name: "tmp"}, {Name: "data"}}},
 		}}
 		for range 5 {
 			began := time.Now()
@@ -63,8 +62,8 @@ func (p fakeCSIStats) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return slic
 
 func TestInlineVolumesAreInSummaryButNotInClaims(t *testing.T) {
 	inline, claim := statsapi.VolumeStats{Name: "inline"}, statsapi.VolumeStats{Name: "data", PVCRef: &statsapi.PVCReference{Name: "db"}}
-	p := &Provider{Options: Options{Volumes: fakeCSIStats{inline, claim}}}
-	pods := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "1"}}}
+	p := &Provider{Volumes: fakeCSIStats{inline, claim}}
+	pods := []corev1.Pod{{UID: "1"}}
 	require.Equal(t, []statsapi.VolumeStats{inline, claim}, p.clusterVolumes(t.Context(), pods)["1"])
 	require.Equal(t, []statsapi.VolumeStats{claim}, p.Claims(t.Context(), pods)["1"])
 }

@@ -55,7 +55,7 @@ func (m *fakeNode) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (c
 	}
 	used := uint64(time.Since(m.began))
 	return cgroups.PodStats{
-		Stats: cgroups.Stats{CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, SwapBytes: 9, Processes: 2},
+		CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, SwapBytes: 9, Processes: 2,
 		Containers: map[string]cgroups.Stats{ids[0]: {
 			SwapBytes: 8, SwapLimitBytes: new(uint64(10)), CacheBytes: 20, Disks: map[cgroups.Device]cgroups.DiskStats{{Major: 4095, Minor: 1}: {Reads: 1}},
 			Pressure: cgroups.Pressure{IO: &ocicgroups.PSIStats{Some: ocicgroups.PSIData{Total: 3}}},
@@ -98,13 +98,13 @@ func pods() []corev1.Pod {
 	started := metav1.Unix(1000, 0)
 	return []corev1.Pod{
 		{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Resources: corev1.ResourceRequirements{Limits: limits}}}},
+			Namespace: "shop", Name: "web", UID: "1",
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Resources: corev1.ResourceRequirements{Limits: limits}}}},
 			Status: corev1.PodStatus{StartTime: &started, ContainerStatuses: []corev1.ContainerStatus{{
 				Name: "app", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: started}},
 			}}},
 		},
-		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "done", UID: "2"}},
+		{Namespace: "shop", Name: "done", UID: "2"},
 	}
 }
 

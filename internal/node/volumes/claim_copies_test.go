@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -67,7 +66,7 @@ func (f *copyFixture) declareCopy() { f.declareClaim(f.task.Copy) }
 
 func (f *copyFixture) declareClaim(name string) {
 	m := dataClaim()
-	m.Claims = append(m.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}})
+	m.Claims = append(m.Claims, &corev1.PersistentVolumeClaim{Namespace: "n", Name: name})
 	bindClaims(f.ClaimStore, m)
 }
 

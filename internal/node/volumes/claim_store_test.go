@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -18,9 +17,9 @@ import (
 var dataKey = types.NamespacedName{Namespace: "n", Name: "data"}
 
 func dataClaim(volumes ...corev1.PersistentVolumeSource) claims.Manifests {
-	m := claims.Manifests{Claims: []*corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "data"}}}}
+	m := claims.Manifests{Claims: []*corev1.PersistentVolumeClaim{{Namespace: "n", Name: "data"}}}
 	for _, s := range volumes {
-		m.Volumes = append(m.Volumes, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "disk"}, Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: s}})
+		m.Volumes = append(m.Volumes, &corev1.PersistentVolume{Name: "disk", Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: s}})
 	}
 	return m
 }

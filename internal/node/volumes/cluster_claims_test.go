@@ -46,7 +46,7 @@ func TestUnusedVolumeDoesNotBlockClusterPod(t *testing.T) {
 			require.NoError(t, m.SetUp(t.Context(), p))
 
 			p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{
-				EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", VolumeMounts: mounts},
+				Name: "debug", VolumeMounts: mounts,
 			}}
 			_, err := m.Mounts(t.Context(), Request{Pod: p, Container: "debug"})
 			require.ErrorContains(t, err, message, "a later mount must not get an empty directory")

@@ -237,7 +237,7 @@ func TestOptionalSubPaths(t *testing.T) {
 		"ConfigMap": {ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: name, Optional: optional}},
 		"Secret":    {Secret: &corev1.SecretVolumeSource{SecretName: "late", Optional: optional}},
 		"key": {ConfigMap: &corev1.ConfigMapVolumeSource{
-			LocalObjectReference: corev1.LocalObjectReference{Name: "there"}, Optional: optional, Items: []corev1.KeyToPath{{Key: "k", Path: "k"}},
+			Name: "there", Optional: optional, Items: []corev1.KeyToPath{{Key: "k", Path: "k"}},
 		}},
 		"projection": {Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
 			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: name, Optional: optional}},

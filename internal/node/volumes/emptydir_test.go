@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
@@ -42,10 +41,10 @@ func TestEmpty(t *testing.T) {
 	require.FileExists(t, outside)
 
 	require.ErrorContains(t, m.Empty(t.Context(), p, "gone"), `cannot empty volume "gone"`)
-	require.Error(t, m.Empty(t.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: ".."}}, "e"))
+	require.Error(t, m.Empty(t.Context(), &corev1.Pod{UID: ".."}, "e"))
 
 	// A memory-backed emptyDir is emptied too.
-	inMemory := testPod([]corev1.Volume{{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}}})
+	inMemory := testPod([]corev1.Volume{{Name: "m", EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}})
 	require.NoError(t, m.SetUp(t.Context(), inMemory))
 	t.Cleanup(func() { require.NoError(t, unmountAll(m.emptyDir(inMemory.UID, "m"))) })
 	require.NoError(t, os.WriteFile(filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"), nil, 0o600))

@@ -145,9 +145,10 @@ func TestContentUpdateSkipsForeignMounts(t *testing.T) {
 		for place, below := range map[string]string{"on": "", "in": "mnt"} {
 			t.Run(kind+" "+place, func(t *testing.T) {
 				item := corev1.DownwardAPIVolumeFile{Path: "labels", FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.labels"}}
-				m, p := newManager(t), testPod([]corev1.Volume{{Name: "d", VolumeSource: corev1.VolumeSource{
+				m, p := newManager(t), testPod([]corev1.Volume{{
+					Name:        "d",
 					DownwardAPI: &corev1.DownwardAPIVolumeSource{Items: []corev1.DownwardAPIVolumeFile{item}},
-				}}}, mountOf("d"))
+				}}, mountOf("d"))
 				require.NoError(t, m.SetUp(t.Context(), p))
 				share := filepath.Join(contentPlugin{m.host}.contentDir(uid, &p.Spec.Volumes[0]), below)
 				require.NoError(t, os.MkdirAll(share, 0o700))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func fixedHosts(text string) HostsText { return func() string { return text } }
@@ -16,7 +15,7 @@ func fixedHosts(text string) HostsText { return func() string { return text } }
 // The file is bind-mounted, so the test reads it through a descriptor that stays open.
 func TestHostsFileIsWrittenInPlace(t *testing.T) {
 	const first = "first\n" + servicesBegin + servicesEnd
-	m, p := New(Options{Root: t.TempDir()}), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u"}}
+	m, p := New(Options{Root: t.TempDir()}), &corev1.Pod{UID: "u"}
 	require.NoError(t, m.UpdateHosts(p, "10.96.0.2\tdb\n"), "a pod without a hosts file")
 	require.NoError(t, m.resetHosts(p.UID, fixedHosts(first)))
 	require.NoFileExists(t, m.hostsFile(p.UID))

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -17,7 +16,7 @@ func TestHostsTextHasServicesAfterThePodsOwnLines(t *testing.T) {
 	m := Mounter{Manager: New(Options{Root: t.TempDir()}), ClusterDomain: "cluster.local"}
 	m.ServiceHosts = func(string) string { return services }
 	textFor := func(policy corev1.DNSPolicy, hostNetwork bool) string {
-		text, err := m.hostsText(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{
+		text, err := m.hostsText(&corev1.Pod{Namespace: "shop", Name: "web", Spec: corev1.PodSpec{
 			Subdomain: "front", HostAliases: []corev1.HostAlias{{IP: "192.0.2.9", Hostnames: []string{"DB"}}},
 			DNSPolicy: policy, HostNetwork: hostNetwork,
 		}}, []string{"192.0.2.1"})

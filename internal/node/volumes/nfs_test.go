@@ -91,7 +91,7 @@ func TestNFSClaim(t *testing.T) {
 	volume.Spec.MountOptions = []string{"hard", "nfsvers=4.1"}
 	bindClaims(m.Claims, manifests)
 	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
-		Name: volume.Name, VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{Server: "other", Path: export}},
+		Name: volume.Name, NFS: &corev1.NFSVolumeSource{Server: "other", Path: export},
 	})
 	p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, mountOf(volume.Name))
 	require.NoError(t, m.SetUp(t.Context(), p))

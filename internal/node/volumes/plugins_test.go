@@ -26,7 +26,7 @@ func (s scratchPlugin) source(context.Context, *corev1.Pod, *corev1.Volume) (sou
 func TestListedPluginIsSetUpAndMounted(t *testing.T) {
 	m, dir := New(Options{Root: t.TempDir()}), filepath.Join(t.TempDir(), "scratch")
 	p := &corev1.Pod{Spec: corev1.PodSpec{
-		Volumes:    []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}}},
+		Volumes:    []corev1.Volume{{Name: "data", ISCSI: &corev1.ISCSIVolumeSource{}}},
 		Containers: []corev1.Container{{Name: "main", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}}},
 	}}
 	p.UID = "1"

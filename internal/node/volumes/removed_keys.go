@@ -30,7 +30,7 @@ func (m *Manager) sourceForMount(ctx context.Context, p *corev1.Pod, v *corev1.V
 		if own.Secret != nil {
 			own.Secret.Items = items
 		} else {
-			secret := &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: s.Name}, Items: items}
+			secret := &corev1.SecretProjection{Name: s.Name, Items: items}
 			own.Projected.Sources = []corev1.VolumeProjection{{Secret: secret}}
 		}
 		if err := plugin.setUp(ctx, p, own); err != nil {

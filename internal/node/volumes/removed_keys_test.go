@@ -21,11 +21,11 @@ func TestRemovedKeyAppearsOnlyWhereItIsRequired(t *testing.T) {
 	items := []corev1.KeyToPath{{Key: "old", Path: "old"}, {Key: "user", Path: "user"}}
 	secret := func(name string, items []corev1.KeyToPath, optional bool) corev1.Volume {
 		from := &corev1.SecretVolumeSource{SecretName: "login", Items: items, Optional: &optional}
-		return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{Secret: from}}
+		return corev1.Volume{Name: name, Secret: from}
 	}
-	projected := corev1.Volume{Name: "projected", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
-		Sources: []corev1.VolumeProjection{{Secret: &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "login"}}}},
-	}}}
+	projected := corev1.Volume{Name: "projected", Projected: &corev1.ProjectedVolumeSource{
+		Sources: []corev1.VolumeProjection{{Secret: &corev1.SecretProjection{Name: "login"}}},
+	}}
 	for _, c := range []struct {
 		volume              corev1.Volume
 		subPath, file, want string

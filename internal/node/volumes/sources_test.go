@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -21,9 +20,9 @@ func TestPathThatDoesNotAnswerIsNamed(t *testing.T) {
 		for _, jobs := range []*backgroundJobs{&m.jobs, &m.Claims.jobs} {
 			jobs.calls.Start("answer "+share, func() error { <-answer; return nil })
 		}
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "a"}, Spec: corev1.PodSpec{
+		p := &corev1.Pod{UID: "a", Spec: corev1.PodSpec{
 			Containers: []corev1.Container{{Name: "main", VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}}},
-			Volumes:    []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: share}}}},
+			Volumes:    []corev1.Volume{{Name: "v", HostPath: &corev1.HostPathVolumeSource{Path: share}}},
 		}}
 		want := "host path " + share + " has not answered"
 		require.ErrorContains(t, m.SetUp(t.Context(), p), want)
@@ -47,7 +46,7 @@ func TestClaimsWaitOnlyForTheirOwnPath(t *testing.T) {
 		hang := func(path string) { s.jobs.calls.Start("answer "+path, func() error { <-answer; return nil }) }
 		var declared claims.Manifests
 		bind := func(name string) Claim {
-			declared.Claims = append(declared.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}})
+			declared.Claims = append(declared.Claims, &corev1.PersistentVolumeClaim{Namespace: "n", Name: name})
 			s.Bind(declared, &corev1.Node{}, func(types.NamespacedName) bool { return false })
 			c, _ := s.Get(types.NamespacedName{Namespace: "n", Name: name})
 			return c

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -47,7 +46,7 @@ func newManager(t *testing.T) *Manager {
 
 func testPod(volumes []corev1.Volume, mounts ...corev1.VolumeMount) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "n", UID: uid},
+		Name: "p", Namespace: "n", UID: uid,
 		Spec: corev1.PodSpec{
 			Volumes:    volumes,
 			Containers: []corev1.Container{{Name: "c", VolumeMounts: mounts, TerminationMessagePath: "/dev/termination-log"}},
@@ -60,7 +59,7 @@ func mountOf(volume string) corev1.VolumeMount {
 }
 
 func emptyDirVolume(name string) corev1.Volume {
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
+	return corev1.Volume{Name: name, EmptyDir: &corev1.EmptyDirVolumeSource{}}
 }
 
 func memoryVolume(name, size string) corev1.Volume {
@@ -73,7 +72,7 @@ func memoryVolume(name, size string) corev1.Volume {
 }
 
 func hostPathVolume(name, path string, kind corev1.HostPathType) corev1.Volume {
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: path, Type: &kind}}}
+	return corev1.Volume{Name: name, HostPath: &corev1.HostPathVolumeSource{Path: path, Type: &kind}}
 }
 
 func modeOf(t *testing.T, path string) fs.FileMode {
@@ -334,8 +333,8 @@ func TestCancelled(t *testing.T) {
 // TestImageMount checks that an image volume is a read-only runtime mount without a volume directory.
 func TestImageMount(t *testing.T) {
 	m := New(Options{Root: t.TempDir()})
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop", UID: "u"}, Spec: corev1.PodSpec{
-		Volumes: []corev1.Volume{{Name: "i", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "tools:1"}}}},
+	p := &corev1.Pod{Name: "p", Namespace: "shop", UID: "u", Spec: corev1.PodSpec{
+		Volumes: []corev1.Volume{{Name: "i", Image: &corev1.ImageVolumeSource{Reference: "tools:1"}}},
 		Containers: []corev1.Container{{Name: "c", VolumeMounts: []corev1.VolumeMount{
 			{Name: "i", MountPath: "/tools"}, {Name: "i", MountPath: "part", SubPath: "bin", MountPropagation: new(corev1.MountPropagationHostToContainer)},
 		}}},

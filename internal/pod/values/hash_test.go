@@ -37,7 +37,7 @@ func TestPinsRestoreConfigMapsButNotSecrets(t *testing.T) {
 			{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref("optional"), Optional: new(true)}},
 		},
 	}
-	volume := corev1.Volume{Name: "conf", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: ref("conf")}}}
+	volume := corev1.Volume{Name: "conf", ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: ref("conf")}}
 	p := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{c}, Volumes: []corev1.Volume{volume}}}
 	for name, tt := range map[string]struct {
 		object  string

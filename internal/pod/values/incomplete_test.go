@@ -33,12 +33,12 @@ func TestIncompleteValuesAreNotRecorded(t *testing.T) {
 		{name: "conf", subPath: "b", incomplete: true},
 		{name: "gone", incomplete: true},
 	} {
-		source := &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: c.name}, Optional: &c.optional}
+		source := &corev1.ConfigMapVolumeSource{Name: c.name, Optional: &c.optional}
 		if c.item != "" {
 			source.Items = []corev1.KeyToPath{{Key: c.item, Path: "file"}}
 		}
 		inputs := values.OfPod(&corev1.Pod{Spec: corev1.PodSpec{
-			Volumes:    []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{ConfigMap: source}}},
+			Volumes:    []corev1.Volume{{Name: "v", ConfigMap: source}},
 			Containers: []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "v", SubPath: c.subPath}}}},
 		}}, onlyKeyA{}, nil)
 		require.Equal(t, c.incomplete, inputs.Incomplete, "%+v", c)

@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
@@ -89,7 +88,7 @@ func Admit(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 
 // checkAffinity matches the pod's node selector and affinity against the node's labels.
 func checkAffinity(node Node, p *corev1.Pod) *Rejection {
-	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels}}
+	object := &corev1.Node{Name: node.Name, Labels: node.Labels}
 	match, err := nodeaffinity.GetRequiredNodeAffinity(p).Match(object)
 	if match && err == nil {
 		return nil

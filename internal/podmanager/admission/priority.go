@@ -7,7 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -57,7 +56,7 @@ func findClass(name string, classes []*schedulingv1.PriorityClass) *schedulingv1
 	if !builtin {
 		return nil
 	}
-	return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
+	return &schedulingv1.PriorityClass{Name: name, Value: value}
 }
 
 // checkMismatch rejects a pod whose priority or preemption policy differs from that of its class.

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
@@ -182,7 +181,7 @@ func TestNoOvercommit(t *testing.T) {
 func TestNewResize(t *testing.T) {
 	podWithCPU := func(cpu string) *corev1.Pod {
 		return &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "p", UID: "u"},
+			Namespace: "n", Name: "p", UID: "u",
 			Spec: corev1.PodSpec{
 				Priority: new(int32(7)), Overhead: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("10m")},
 				Containers: []corev1.Container{{Name: "c", Resources: corev1.ResourceRequirements{

@@ -5,11 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func sysctlPod(change func(*corev1.PodSpec), names ...string) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "p"}}
+	p := &corev1.Pod{Namespace: "shop", Name: "p"}
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{}
 	for _, name := range names {
 		p.Spec.SecurityContext.Sysctls = append(p.Spec.SecurityContext.Sysctls, corev1.Sysctl{Name: name, Value: "1"})
@@ -84,7 +83,7 @@ func TestSysctls(t *testing.T) {
 func TestPodSecurityLevels(t *testing.T) {
 	guard, err := NewSecurityChecker()
 	require.NoError(t, err)
-	defaultPod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "p"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "a"}}}}
+	defaultPod := &corev1.Pod{Namespace: "shop", Name: "p", Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "a"}}}}
 	hostNetworkPod := defaultPod.DeepCopy()
 	hostNetworkPod.Spec.HostNetwork = true
 	restrictedPod := defaultPod.DeepCopy()

@@ -16,9 +16,9 @@ import (
 )
 
 func report(uid types.UID, created int64) podsync.Report {
-	return podsync.Report{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+	return podsync.Report{Pod: &corev1.Pod{
 		Namespace: "default", Name: "web", UID: uid, CreationTimestamp: metav1.Unix(created, 0),
-	}}}
+	}}
 }
 
 func TestFindPrefersTheDesiredInstance(t *testing.T) {

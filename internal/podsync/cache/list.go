@@ -47,7 +47,7 @@ func (ps Pods) UpdateCause(uid types.UID) pod.Cause { return ps.descriptions[uid
 // pods that await their first inspection.
 func (ps Pods) PodList(fallback status.Uninspected) (*corev1.PodList, []*podsync.Report) {
 	all := ps.All()
-	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: make([]corev1.Pod, len(all))}
+	list := &corev1.PodList{APIVersion: "v1", Kind: "PodList", Items: make([]corev1.Pod, len(all))}
 	for i, r := range all {
 		p := &list.Items[i]
 		*p = *r.Pod

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"pgregory.net/rapid"
 	"sigs.k8s.io/yaml"
 
@@ -49,7 +48,7 @@ func newFixture(p *corev1.Pod) *fixture {
 // parsePod builds the pod default/shop from a YAML spec, with the few defaults that the planner depends on.
 func parsePod(t *testing.T, spec string) *corev1.Pod {
 	t.Helper()
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "shop", UID: "uid-1"}}
+	p := &corev1.Pod{Namespace: "default", Name: "shop", UID: "uid-1"}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &p.Spec))
 	if p.Spec.RestartPolicy == "" {
 		p.Spec.RestartPolicy = corev1.RestartPolicyAlways

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -15,7 +14,7 @@ func oneIn(t *rapid.T, n int, label string) bool { return rapid.IntRange(1, n).D
 
 // drawPod draws a small pod with all kinds of containers, policies and probes.
 func drawPod(t *rapid.T) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "shop", UID: "uid-1"}}
+	p := &corev1.Pod{Namespace: "default", Name: "shop", UID: "uid-1"}
 	p.Spec.RestartPolicy = rapid.SampledFrom([]corev1.RestartPolicy{
 		corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever,
 	}).Draw(t, "policy")

@@ -27,7 +27,7 @@ func statusTime(seconds int) metav1.Time { return metav1.NewTime(clock(seconds).
 
 func parsePod(t *testing.T, spec string) *corev1.Pod {
 	t.Helper()
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "shop", UID: "uid-1", Generation: 7}}
+	p := &corev1.Pod{Namespace: "default", Name: "shop", UID: "uid-1", Generation: 7}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &p.Spec))
 	return p
 }

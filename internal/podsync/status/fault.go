@@ -88,13 +88,13 @@ func FaultsOf(p *corev1.Pod) Faults {
 // podFaults returns the faults that concern no single container. Without a diagnosis, a message of the status is shown as it is.
 func podFaults(p *corev1.Pod, d Diagnosis) (faults Faults) {
 	if w := cmp.Or(d.Wait, pod.Wait{Reason: p.Status.Reason, Message: p.Status.Message}); w != (pod.Wait{}) {
-		faults = append(faults, Fault{Kind: Blocked, Diagnosis: Diagnosis{Wait: w}})
+		faults = append(faults, Fault{Kind: Blocked, Wait: w})
 	}
 	isTrue := map[corev1.PodConditionType]bool{}
 	for _, c := range p.Status.Conditions {
 		if isTrue[c.Type] = c.Status == corev1.ConditionTrue; isTrue[c.Type] && c.Type == pod.ConditionUpdatePending {
 			w := pod.Wait{Reason: c.Reason, Message: c.Message, Cause: d.UpdateCause}
-			faults = append(faults, Fault{Kind: UpdatePending, Since: c.LastTransitionTime.Time, Diagnosis: Diagnosis{Wait: w}})
+			faults = append(faults, Fault{Kind: UpdatePending, Since: c.LastTransitionTime.Time, Wait: w})
 		}
 	}
 	for _, gate := range p.Spec.ReadinessGates {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestRowNamesWhatBlocksReadiness(t *testing.T) {
-	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 90}}}
+	probe := &corev1.Probe{GRPC: &corev1.GRPCAction{Port: 90}}
 	p := &corev1.Pod{
 		Spec: corev1.PodSpec{
 			Containers:     []corev1.Container{{Name: "c", StartupProbe: probe, ReadinessProbe: probe}},

@@ -47,7 +47,7 @@ func TestTerminationMessagesShareLimit(t *testing.T) {
 			}
 			for n := range tt.kinds[2] {
 				c := add("debug", n)
-				spec.EphemeralContainers = append(spec.EphemeralContainers, corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: c.Name}})
+				spec.EphemeralContainers = append(spec.EphemeralContainers, corev1.EphemeralContainer{Name: c.Name})
 			}
 			st := Compute(in)
 			total := 0

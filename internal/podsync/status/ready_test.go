@@ -67,7 +67,7 @@ func TestRunningInitContainerIsStarted(t *testing.T) {
 func TestPodLevelStatus(t *testing.T) {
 	in := newInput(t)
 	in.Pod.Spec.Containers = append(in.Pod.Spec.Containers, corev1.Container{Name: "api"})
-	in.Pod.Spec.EphemeralContainers = append(in.Pod.Spec.EphemeralContainers, corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "ask"}})
+	in.Pod.Spec.EphemeralContainers = append(in.Pod.Spec.EphemeralContainers, corev1.EphemeralContainer{Name: "ask"})
 	in.HostIPs = []string{"192.0.2.1", "2001:db8::1"}
 	in.Record.Sandbox.IPs = []string{"10.1.0.1", "fd00::1"}
 	st := status.Compute(in)

@@ -84,12 +84,12 @@ func (e encoder) bookmark(m metav1.ObjectMeta) any {
 	case asMetadata:
 		return metav1.PartialObjectMetadata{TypeMeta: metaType(asMetadata), ObjectMeta: m}
 	}
-	return metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: e.kind.version.String(), Kind: e.kind.name}, ObjectMeta: m}
+	return metav1.PartialObjectMetadata{APIVersion: e.kind.version.String(), Kind: e.kind.name, ObjectMeta: m}
 }
 
 func (e encoder) table(version string, rows ...metav1.TableRow) metav1.Table {
 	return metav1.Table{
-		TypeMeta: metaType(asTable), ListMeta: metav1.ListMeta{ResourceVersion: version}, ColumnDefinitions: e.kind.definitions(), Rows: rows,
+		TypeMeta: metaType(asTable), ResourceVersion: version, ColumnDefinitions: e.kind.definitions(), Rows: rows,
 	}
 }
 
@@ -107,7 +107,7 @@ func (e encoder) row(o objects.Object) metav1.TableRow {
 
 // writeList encodes one item at a time, so that a large list needs no large buffer.
 func (e encoder) writeList(w http.ResponseWriter, list []objects.Object, version string) {
-	empty := metav1.List{ListMeta: metav1.ListMeta{ResourceVersion: version}}
+	empty := metav1.List{ResourceVersion: version}
 	empty.APIVersion, empty.Kind = e.kind.version.String(), e.kind.name+"List"
 	var envelope any = &empty
 	switch e.representation {

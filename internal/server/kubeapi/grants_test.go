@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -51,7 +50,7 @@ func TestPodLogStreamEndsWithItsGrant(t *testing.T) {
 }
 
 func TestKubeletPodListNeedsAGrantOnTheNode(t *testing.T) {
-	node := &corev1.Node{TypeMeta: metav1.TypeMeta{Kind: "Node"}, ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+	node := &corev1.Node{Kind: "Node", Name: "edge"}
 	for rule, want := range map[string]int{
 		"apiGroups: [''], resources: [nodes/proxy]":                        http.StatusOK,
 		"apiGroups: [''], resources: [nodes/pods]":                         http.StatusOK,

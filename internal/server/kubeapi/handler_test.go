@@ -114,9 +114,9 @@ func decode[T any](t *testing.T, w *httptest.ResponseRecorder) (out T) {
 
 func newPod(name, app string, containers ...string) *corev1.Pod {
 	p := &corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": app}},
-		Status:     corev1.PodStatus{Phase: corev1.PodRunning},
+		APIVersion: "v1", Kind: "Pod",
+		Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": app},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning},
 	}
 	for _, c := range containers {
 		p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: c})
@@ -207,7 +207,7 @@ func TestRepresentations(t *testing.T) {
 }
 
 func TestAccessReviewsMatchAuthorization(t *testing.T) {
-	secret := &corev1.Secret{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a"}}
+	secret := &corev1.Secret{APIVersion: "v1", Kind: "Secret", Namespace: "shop", Name: "a"}
 	a := newFakeAgent(t.Context(), newPod("a", "web", "main"), secret)
 	const reviews = "/apis/authorization.k8s.io/v1/"
 	for _, user := range []access.User{{}, {View: true}} {
@@ -263,8 +263,8 @@ func FuzzRequest(f *testing.F) {
 		f.Add(http.MethodPost, path, "", ";,=", []byte("k8s\x00\xff"))
 	}
 	secret := &corev1.Secret{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", Annotations: map[string]string{"value": "hunter2"}},
+		APIVersion: "v1", Kind: "Secret",
+		Namespace: "shop", Name: "a", Annotations: map[string]string{"value": "hunter2"},
 	}
 	f.Fuzz(func(t *testing.T, method, path, query, accept string, body []byte) {
 		synctest.Test(t, func(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -47,7 +46,7 @@ func (h *handler) servePods(w *response, q request) error {
 	if err != nil {
 		return err
 	}
-	list := corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
+	list := corev1.PodList{APIVersion: "v1", Kind: "PodList", Items: []corev1.Pod{}}
 	for _, p := range objects.OfType[*corev1.Pod](st.list(apis.KindPod)) {
 		list.Items = append(list.Items, *p)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -47,7 +46,7 @@ func podUser(account string) access.User {
 }
 
 func TestPodTokenCannotWriteOrExec(t *testing.T) {
-	node := &corev1.Node{TypeMeta: metav1.TypeMeta{Kind: "Node"}, ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+	node := &corev1.Node{Kind: "Node", Name: "edge"}
 	all := grant("root", "{verbs: ['*'], apiGroups: ['*'], resources: ['*']}, {verbs: ['*'], nonResourceURLs: ['*']}")
 	a := newFakeAgent(t.Context(), append(parseStoredOnly(t, all), newPod("a", "web", "main"), node)...)
 	for line, want := range map[string]int{

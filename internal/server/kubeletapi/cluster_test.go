@@ -22,7 +22,6 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/types"
@@ -118,9 +117,9 @@ func (*fakeAgent) Live() error { return nil }
 
 func (*fakeAgent) Pods(context.Context) *corev1.PodList {
 	newPod := func(source, name string, running bool) corev1.Pod {
-		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		p := corev1.Pod{
 			Namespace: "shop", Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{pod.SourceAnnotation: source},
-		}}
+		}
 		p.Spec.Containers = []corev1.Container{{Name: "app"}}
 		if running {
 			p.Status.ContainerStatuses = []corev1.ContainerStatus{{

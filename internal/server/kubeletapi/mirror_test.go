@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -20,9 +19,9 @@ func (similarNames) Pods(context.Context) *corev1.PodList {
 	list := &corev1.PodList{}
 	for source, names := range map[string][]string{"file": {"etcd", "db", "late"}, "api": {"etcd", "web"}} {
 		for _, name := range names {
-			list.Items = append(list.Items, corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+			list.Items = append(list.Items, corev1.Pod{
 				Namespace: "shop", Name: name, UID: types.UID(source + "-uid"), Annotations: map[string]string{pod.SourceAnnotation: source},
-			}})
+			})
 		}
 	}
 	return list

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -42,10 +41,10 @@ func redactSecrets(list []objects.Object) []objects.Object {
 	list = slices.Clone(list)
 	for i, o := range list {
 		if _, is := o.(*corev1.Secret); is {
-			list[i] = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
+			list[i] = &corev1.Secret{
 				Namespace: o.GetNamespace(), Name: pod.UncachedSecretPrefix + strings.TrimPrefix(o.GetName(), pod.UncachedSecretPrefix),
 				Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
-			}}
+			}
 		}
 	}
 	return list

@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -26,7 +25,7 @@ func NewRef(kind, namespace, name string) Ref {
 	} else {
 		namespace = cmp.Or(namespace, corev1.NamespaceDefault)
 	}
-	return Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	return Ref{Kind: kind, Namespace: namespace, Name: name}
 }
 
 func refOf(o objects.Object) Ref { return NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()) }

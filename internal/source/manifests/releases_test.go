@@ -44,7 +44,7 @@ func (r *releaser) apply(outcomes ...string) (last *Plan) {
 		require.NoError(r.t, err)
 		require.NoError(r.t, last.Commit(r.t.Context()))
 		r.history.Releases = append(r.history.Releases,
-			apps.Release{Number: number, Added: []string{name}, ManifestDigest: name, Outcome: apps.Outcome{Result: outcome}})
+			apps.Release{Number: number, Added: []string{name}, ManifestDigest: name, Result: outcome})
 	}
 	return last
 }
@@ -110,7 +110,7 @@ func TestCopyFromAnotherHistoryIsNotRestored(t *testing.T) {
 func TestManifestIsKeptUnderItsEditAndNotUnderABuild(t *testing.T) {
 	r := newReleaser(t)
 	r.apply(complete)
-	r.history.Releases = append(r.history.Releases, apps.Release{Number: 2, Outcome: apps.Outcome{Result: complete}})
+	r.history.Releases = append(r.history.Releases, apps.Release{Number: 2, Result: complete})
 	r.apply(complete)
 	r.requireKept(1)
 }

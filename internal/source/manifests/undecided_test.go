@@ -32,7 +32,7 @@ func (r *releaser) play(steps string) {
 		results := map[byte]string{'+': complete, '-': apps.ReasonRolledBack, '?': apps.ReasonSuperseded}
 		if result := results[step[len(step)-1]]; result != "" {
 			r.history.Releases = append(r.history.Releases,
-				apps.Release{Number: len(r.history.Releases) + 1, Added: []string{name}, ManifestDigest: name, Outcome: apps.Outcome{Result: result}})
+				apps.Release{Number: len(r.history.Releases) + 1, Added: []string{name}, ManifestDigest: name, Result: result})
 		}
 	}
 }

@@ -59,7 +59,7 @@ type eventKey struct {
 }
 
 func eventKeyOf(e *corev1.Event) eventKey {
-	id := eventKey{aggregateKey: aggregateKey{object: e.InvolvedObject, eventType: e.Type, reason: e.Reason}, message: e.Message}
+	id := eventKey{object: e.InvolvedObject, eventType: e.Type, reason: e.Reason, message: e.Message}
 	if len(e.Message) >= len(AggregatedPrefix) && e.Message[:len(AggregatedPrefix)] == AggregatedPrefix {
 		id.message = ""
 	}
@@ -86,7 +86,7 @@ func (l *Log) Add(ref corev1.ObjectReference, eventType, reason, message string)
 // AddAnnotated is Add with annotations. A repeat replaces them.
 func (l *Log) AddAnnotated(ref corev1.ObjectReference, annotations map[string]string, eventType, reason, message string) {
 	l.onEvent(eventType, reason)
-	e := l.add(eventKey{aggregateKey: aggregateKey{object: ref, eventType: eventType, reason: reason}, message: message}, annotations,
+	e := l.add(eventKey{object: ref, eventType: eventType, reason: reason, message: message}, annotations,
 		metav1.Now())
 	if e.Count&(e.Count-1) == 0 {
 		logEvent(e, message)
@@ -144,10 +144,8 @@ func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *
 // newEvent returns an event with a count of zero.
 func (l *Log) newEvent(id eventKey, now metav1.Time) corev1.Event {
 	return corev1.Event{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Event"},
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: id.object.Namespace, Name: fmt.Sprintf("%s.%x.%d", id.object.Name, now.UnixNano(), l.revision), CreationTimestamp: now,
-		},
+		APIVersion: "v1", Kind: "Event",
+		Namespace: id.object.Namespace, Name: fmt.Sprintf("%s.%x.%d", id.object.Name, now.UnixNano(), l.revision), CreationTimestamp: now,
 		InvolvedObject: id.object, Type: id.eventType, Reason: id.reason, FirstTimestamp: now,
 		Source:              corev1.EventSource{Component: l.component, Host: l.host},
 		ReportingController: l.component, ReportingInstance: l.host,

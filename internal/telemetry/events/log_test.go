@@ -9,16 +9,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 var web = &corev1.Pod{
-	ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "u1"},
-	Spec:       corev1.PodSpec{InitContainers: []corev1.Container{{Name: "prep"}}, Containers: []corev1.Container{{Name: "app"}}},
+	Namespace: "shop", Name: "web", UID: "u1",
+	Spec: corev1.PodSpec{InitContainers: []corev1.Container{{Name: "prep"}}, Containers: []corev1.Container{{Name: "app"}}},
 }
 
 func objectRef(name string) corev1.ObjectReference {
-	return PodReference(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}, "")
+	return PodReference(&corev1.Pod{Namespace: "shop", Name: name}, "")
 }
 
 func TestRepeatsAreCounted(t *testing.T) {
@@ -107,7 +106,7 @@ func TestContainerField(t *testing.T) {
 	spec := &corev1.PodSpec{
 		Containers:          []corev1.Container{{Name: "app"}},
 		InitContainers:      []corev1.Container{{Name: "prep"}},
-		EphemeralContainers: []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug"}}},
+		EphemeralContainers: []corev1.EphemeralContainer{{Name: "debug"}},
 	}
 	for name, want := range map[string]string{
 		"": "", "app": "spec.containers{app}", "prep": "spec.initContainers{prep}", "debug": "spec.ephemeralContainers{debug}",

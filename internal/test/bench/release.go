@@ -29,7 +29,7 @@ func goodReleases() (releases []goodRelease) {
 		return application{key: key, title: title, kind: "StatefulSet", spec: dataClaim, server: dataMount}
 	}
 	for _, unprobed := range []goodRelease{
-		{application: application{key: "Stateless", title: "stateless", kind: "Deployment"}, startSeconds: 20, onSIGTERM: "exit 0"},
+		{key: "Stateless", title: "stateless", kind: "Deployment", startSeconds: 20, onSIGTERM: "exit 0"},
 		{application: withClaim("Obeys", "claim, obeys SIGTERM"), startSeconds: 5, onSIGTERM: "exit 0"},
 		{application: withClaim("Ignores", "claim, ignores SIGTERM"), startSeconds: 5},
 	} {

@@ -26,7 +26,7 @@ func TestSign(t *testing.T) {
 	request, err := cert.MakeCSR(key, &pkix.Name{CommonName: "system:node:edge", Organization: []string{"system:nodes"}}, nil, nil)
 	require.NoError(t, err)
 	r := &certificatesv1.CertificateSigningRequest{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "csr-"},
+		GenerateName: "csr-",
 		Spec: certificatesv1.CertificateSigningRequestSpec{
 			Request: request, SignerName: certificatesv1.KubeAPIServerClientKubeletSignerName, Usages: []certificatesv1.KeyUsage{certificatesv1.UsageClientAuth},
 		},

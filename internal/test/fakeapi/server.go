@@ -122,7 +122,7 @@ func (s *Server) Stop() {
 
 // Config returns a client configuration for the server.
 func (s *Server) Config() *rest.Config {
-	c := &rest.Config{Host: "https://" + s.address, BearerToken: "test", TLSClientConfig: rest.TLSClientConfig{CAData: s.ca.pem()}}
+	c := &rest.Config{Host: "https://" + s.address, BearerToken: "test", CAData: s.ca.pem()}
 	if s.memory != nil {
 		c.Dial = s.memory.dial
 	}

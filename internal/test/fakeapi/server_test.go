@@ -33,8 +33,8 @@ func newClient(t *testing.T, s *Server) *kubeclient.Client {
 
 func newPod(name, node string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
+		Namespace: "shop", Name: name,
+		Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}
 }
 
@@ -94,7 +94,7 @@ func TestWatch(t *testing.T) {
 		return w
 	}
 	w := watchFrom(p.ResourceVersion)
-	s.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
+	s.Create(&corev1.Node{Name: "edge"})
 	require.Equal(t, watch.Bookmark, (<-w.ResultChan()).Type, "a change to another kind produces a bookmark")
 	s.DeleteNow(p)
 	e := <-w.ResultChan()
@@ -176,7 +176,7 @@ func TestUpdate(t *testing.T) {
 func TestFaults(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-node-lease", Name: "edge"}}
+	lease := &coordinationv1.Lease{Namespace: "kube-node-lease", Name: "edge"}
 	create := func(ctx context.Context) error {
 		return c.Coordination.Post().Namespace(lease.Namespace).Resource("leases").Body(lease).Do(ctx).Error()
 	}

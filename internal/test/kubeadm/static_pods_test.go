@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
@@ -19,8 +18,8 @@ const (
 // idlePod returns a pod that runs a command and then waits to be stopped.
 func idlePod(name, command string) *corev1.Pod {
 	return &corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		APIVersion: "v1", Kind: "Pod",
+		Name: name,
 		Spec: corev1.PodSpec{TerminationGracePeriodSeconds: new(int64(1)), Containers: []corev1.Container{{
 			Name: "main", Image: testenv.BusyboxImage, Command: []string{"sh", "-c", command + "; trap exit TERM; sleep 3600 & wait"},
 		}}},
@@ -72,7 +71,7 @@ func (s *testCluster) withClusterClass(p *corev1.Pod, priority int32) *corev1.Po
 // staticChecksum reloads a file of the host by an edit of an annotation, as Kubespray does for its API proxy.
 func (s *testCluster) staticChecksum() {
 	p := idlePod("proxy", "cat /conf/upstreams")
-	p.Spec.Volumes = []corev1.Volume{{Name: "conf", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/mnt/proxy"}}}}
+	p.Spec.Volumes = []corev1.Volume{{Name: "conf", HostPath: &corev1.HostPathVolumeSource{Path: "/mnt/proxy"}}}
 	p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "conf", MountPath: "/conf"}}
 	for _, version := range []string{"old", "new"} {
 		require.NoError(s, s.Worker.WriteFile(s.ctx, "/mnt/proxy/upstreams", version+"\n"))

@@ -4,9 +4,6 @@
 package modules
 
 import (
-	// The real tests build this program.
-	_ "k8s.io/kubernetes/test/images/sample-device-plugin"
-
 	// k8s.io/kubernetes requires these modules at v0.0.0, which does not exist. No build needs them, but `go list -m all` and editors
 	// do, here and in every module that imports this one. Each import is a package with few dependencies.
 	_ "k8s.io/cli-runtime"
@@ -22,6 +19,8 @@ import (
 	_ "k8s.io/kube-controller-manager"
 	_ "k8s.io/kube-proxy"
 	_ "k8s.io/kube-scheduler"
+	// The real tests build this program.
+	_ "k8s.io/kubernetes/test/images/sample-device-plugin"
 	_ "k8s.io/mount-utils"
 	_ "k8s.io/sample-apiserver/pkg/apis/wardle"
 )

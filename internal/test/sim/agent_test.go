@@ -104,7 +104,7 @@ func (w *simulation) startAgent() {
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
-	a.handle(podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
+	a.handle(podmanager.ConfigChanged{Allocatable: allocatable, MaxPods: 1000})
 	w.commands.agentStarts()
 	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sidecarSets))
 	w.after(w.releases.delaySource(a)+w.between(time.Millisecond, time.Second), a.sendManifests)

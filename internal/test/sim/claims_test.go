@@ -153,7 +153,7 @@ func (s *storage) deliverManifests(set *objects.Set) (changed []objects.Ref) {
 			set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: m, Spec: corev1.PodSpec{
 				TerminationGracePeriodSeconds: new(int64(30)),
 				Containers:                    []corev1.Container{{Name: "main", Image: "good-1", Args: []string{"forever~20s"}, VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}}},
-				Volumes:                       []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}}},
+				Volumes:                       []corev1.Volume{{Name: "v", PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}},
 			}})
 		}
 	}

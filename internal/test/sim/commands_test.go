@@ -117,7 +117,7 @@ func (c *commands) deliverManifests(set *objects.Set) {
 	}
 	mesh := &kruise.SidecarSet{ObjectMeta: fileMeta("mesh")}
 	mesh.Namespace, mesh.Spec.Selector = "", &metav1.LabelSelector{MatchLabels: web.Spec.Template.Labels}
-	mesh.Spec.Containers = []kruise.Container{{Container: corev1.Container{Name: "mesh", Image: "good-mesh", Args: []string{"forever~1s"}}}}
+	mesh.Spec.Containers = []kruise.Container{{Name: "mesh", Image: "good-mesh", Args: []string{"forever~1s"}}}
 	set.SidecarSets = []*kruise.SidecarSet{kruise.WithDefaults(mesh)}
 	c.w.disk.sidecarSets = set.SidecarSets
 }

@@ -163,7 +163,7 @@ func (n *csiNode) tearDown(s *callScope, uid types.UID, done func(error)) {
 func (n *csiNode) setUp(s *callScope, uid types.UID, done func(error)) {
 	v, u := n.publicationOf(uid)
 	if handle := handleOf(uid); v == nil {
-		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.timestamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
+		v = &csiVolume{Handle: handle, Boot: n.w.timestamp().BootID, Staging: lifecycle.Mount{Path: handle}}
 		n.volumes[handle] = v
 	}
 	if u == nil {

@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/pod"
@@ -82,7 +81,7 @@ func runScripted(t *testing.T, seed uint64, script func(*scriptedScenario)) {
 }
 
 func (w *simulation) runScript(script func(*scriptedScenario)) {
-	d := &scriptedScenario{w, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
+	d := &scriptedScenario{w, &corev1.Pod{Namespace: "default", Name: "alpha"}}
 	for _, name := range []string{"first", "second", "third"} {
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
 	}
@@ -166,7 +165,7 @@ func (d *scriptedScenario) unlistedContainer() {
 	d.start("first")
 	d.dropEvents()
 	d.manifest.Spec.EphemeralContainers = []corev1.EphemeralContainer{
-		{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "good-a"}},
+		{Name: "debug", Image: "good-a"},
 	}
 	c := d.start("debug")
 	d.node.exit(c, 1, "")
@@ -416,7 +415,7 @@ func (d *scriptedScenario) sidecarSetState() {
 // Readiness is published once it is on disk.
 func (d *scriptedScenario) readiness() {
 	d.manifest.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
-		ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check"}}},
+		Exec: &corev1.ExecAction{Command: []string{"check"}},
 	}
 	d.start("first")
 	d.await("INV-22", "the container is ready", time.Minute, func() bool { return d.ready(d.worker(), "first") })

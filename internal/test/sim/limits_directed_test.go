@@ -16,7 +16,7 @@ import (
 // A pod is deleted during a batch whose inspection times out. Meanwhile a readiness probe fails and passes again.
 func (d *scriptedScenario) recoveryBeforeStop() {
 	d.manifest.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}},
+		TCPSocket:     &corev1.TCPSocketAction{Port: intstr.FromInt32(80)},
 		PeriodSeconds: 1, FailureThreshold: 1,
 	}
 	c := d.start("first")

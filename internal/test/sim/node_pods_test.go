@@ -308,10 +308,11 @@ func (m *nodeModel) startExternalContainer(sb *sandbox, spec *corev1.Container, 
 	if m.reservedNames[name] != "" {
 		return
 	}
-	duplicate := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), createdExternally: true, Container: pod.Container{
+	duplicate := &container{
+		uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), createdExternally: true,
 		ID: m.id("c"), SandboxID: sb.ID, Name: spec.Name, Kind: pod.KindNormal, Attempt: attempt, State: pod.StateCreated,
 		Image: spec.Image, ImageID: imageIDPrefix + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
-	}}
+	}
 	duplicate.Inputs.ImageID = duplicate.ImageID
 	duplicate.initResources()
 	m.reservedNames[name] = duplicate.ID

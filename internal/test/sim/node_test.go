@@ -112,10 +112,11 @@ func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, 
 		latency:   m.w.between(50*time.Millisecond, 2*time.Second),
 		effect: func(_ *call, finish func(error)) {
 			initialResources := pod.ResourcesOfPod(p).Encode()
-			created := &sandbox{name: name, Sandbox: pod.Sandbox{
-				ID: m.id("s"), Attempt: attempt, Ready: true, Made: initialResources, HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
-				Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: specHash, GraceSeconds: pod.GracePeriod(p), Source: "file"},
-			}}
+			created := &sandbox{
+				name: name,
+				ID:   m.id("s"), Attempt: attempt, Ready: true, Made: initialResources, HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
+				UID: p.UID, Key: pod.KeyOf(p), Spec: specHash, GraceSeconds: pod.GracePeriod(p), Source: "file",
+			}
 			if pod.FromCluster(p) {
 				created.Source = pod.ClusterSource
 			}
@@ -156,10 +157,11 @@ func (m *nodeModel) createContainer(s *callScope, req runtime.ContainerRequest, 
 				finish(callError(pod.ClassUnknown, "create container "+name+": its sandbox has stopped"))
 				return
 			}
-			created := &container{uid: p.UID, name: name, spec: spec, key: key, value: in.value, Container: pod.Container{
+			created := &container{
+				uid: p.UID, name: name, spec: spec, key: key, value: in.value,
 				ID: m.id("c"), SandboxID: sandboxID, Name: spec.Name, Kind: kind, Attempt: attempt, State: pod.StateCreated,
 				Image: spec.Image, ImageID: in.ImageID, Inputs: in.Inputs, Uses: in.configHash, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
-			}}
+			}
 			if h := pod.HookOf(spec, pod.PreStop); h != nil {
 				created.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
 			}

@@ -117,12 +117,12 @@ func (a application) container(name, image string) corev1.Container {
 
 func (a application) volumes() (list []corev1.Volume) {
 	if a.mounted {
-		source := &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: settingsName}}
-		list = append(list, corev1.Volume{Name: settingsName, VolumeSource: corev1.VolumeSource{ConfigMap: source}})
+		source := &corev1.ConfigMapVolumeSource{Name: settingsName}
+		list = append(list, corev1.Volume{Name: settingsName, ConfigMap: source})
 	}
 	if a.kind == claimDeployment || a.sidecarHasData {
 		source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: dataVolume}
-		list = append(list, corev1.Volume{Name: dataVolume, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source}})
+		list = append(list, corev1.Volume{Name: dataVolume, PersistentVolumeClaim: source})
 	}
 	return list
 }
@@ -162,7 +162,7 @@ func (a application) workload(v release) apps.Object {
 	case statefulSet:
 		return &appsv1.StatefulSet{ObjectMeta: meta, Spec: appsv1.StatefulSetSpec{
 			Replicas: replicas, Template: t, Selector: &metav1.LabelSelector{},
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: dataVolume}}},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: dataVolume}},
 		}}
 	case daemonSet:
 		return &appsv1.DaemonSet{ObjectMeta: meta, Spec: appsv1.DaemonSetSpec{Template: t}}

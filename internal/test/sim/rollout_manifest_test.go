@@ -37,7 +37,7 @@ type desiredSidecar struct {
 }
 
 func (s *desiredSet) manifest() *kruise.SidecarSet {
-	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.annotations)}}
+	set := &kruise.SidecarSet{Name: s.name, Annotations: maps.Clone(s.annotations)}
 	set.Annotations[pod.SourceAnnotation] = objects.FileSource
 	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
 	set.Spec.UpdateStrategy = s.strategy

@@ -111,9 +111,9 @@ func (r *rollouts) nativeSidecar(name string) desiredSidecar {
 }
 
 func (r *rollouts) coldUpgradeSidecar(name string) desiredSidecar {
-	c := desiredSidecar{Container: corev1.Container{
+	c := desiredSidecar{
 		Name: name, Image: "good-1", Args: oneOf(r, []string{"forever"}, []string{"forever~2s=0"}, []string{"forever!"}, []string{"90s:1", "forever"}),
-	}}
+	}
 	if r.chance(0.3) {
 		c.ReadinessProbe = r.probe()
 	}
@@ -131,7 +131,7 @@ func (r *rollouts) coldUpgradeSidecar(name string) desiredSidecar {
 
 func (r *rollouts) probe() *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:   corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}},
+		TCPSocket:      &corev1.TCPSocketAction{Port: intstr.FromInt32(80)},
 		TimeoutSeconds: 1, PeriodSeconds: 1 + r.rng.Int32N(3), SuccessThreshold: 1, FailureThreshold: 1 + r.rng.Int32N(3),
 	}
 }

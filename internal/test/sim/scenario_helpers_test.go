@@ -21,7 +21,7 @@ func defaultKey(name string) types.NamespacedName {
 
 func plainPod(name string) *corev1.Pod {
 	p := &corev1.Pod{ObjectMeta: fileMeta(name), Spec: plainTemplate("good-"+name, 1).Spec}
-	p.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+	p.Spec.Volumes = []corev1.Volume{{Name: "scratch", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 	return p
 }
 

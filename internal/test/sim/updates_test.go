@@ -341,7 +341,7 @@ func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object)
 	if s.stateful {
 		return &appsv1.StatefulSet{ObjectMeta: fileMeta(s.name), Spec: appsv1.StatefulSetSpec{
 			Replicas: replicas, Template: t, MinReadySeconds: minReady, Selector: &metav1.LabelSelector{},
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: v.claim}}},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: v.claim}},
 		}}, data
 	}
 	if v.claim != "missing" {

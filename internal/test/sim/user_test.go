@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -99,9 +98,7 @@ func (u *user) edit(key types.NamespacedName) {
 		}
 	case 4:
 		p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, corev1.EphemeralContainer{
-			EphemeralContainerCommon: corev1.EphemeralContainerCommon{
-				Name: fmt.Sprintf("debug%d", len(p.Spec.EphemeralContainers)), Image: u.image(), Args: []string{pick(w, []string{"5s:0", "forever", "9s:3"})},
-			},
+			Name: fmt.Sprintf("debug%d", len(p.Spec.EphemeralContainers)), Image: u.image(), Args: []string{pick(w, []string{"5s:0", "forever", "9s:3"})},
 		})
 	default:
 		c := &p.Spec.Containers[0]
@@ -184,7 +181,7 @@ func (u *user) randomPod(name string) *corev1.Pod {
 	w := u.w
 	grace := pick(w, []int64{1, 5, 30})
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
+		Namespace: "default", Name: name,
 		Spec: corev1.PodSpec{
 			RestartPolicy: pick(w, []corev1.RestartPolicy{
 				corev1.RestartPolicyAlways, corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever,
@@ -264,7 +261,7 @@ func rule(action corev1.ContainerRestartRuleAction, code int32) corev1.Container
 func (u *user) probes(c *corev1.Container) {
 	probe := func() *corev1.Probe {
 		p := &corev1.Probe{
-			ProbeHandler:   corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}},
+			TCPSocket:      &corev1.TCPSocketAction{Port: intstr.FromInt32(80)},
 			TimeoutSeconds: 1, PeriodSeconds: 1 + u.w.rng.Int32N(10), SuccessThreshold: 1, FailureThreshold: 1 + u.w.rng.Int32N(3),
 			InitialDelaySeconds: u.w.rng.Int32N(5),
 		}

@@ -78,7 +78,7 @@ func newWorkloads(w *simulation, seed uint64) *workloads {
 	u.web.Spec.ProgressDeadlineSeconds = new(int32(60))
 	u.web.Spec.Template.Spec.HostNetwork = u.rng.IntN(3) == 0 // no surge pod
 	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
-		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
+		TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}, FailureThreshold: 2,
 	}
 	u.oneOffJob = &batchv1.Job{ObjectMeta: fileMeta("export")}
 	u.nightly = &batchv1.CronJob{ObjectMeta: fileMeta("nightly"), Spec: batchv1.CronJobSpec{

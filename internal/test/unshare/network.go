@@ -10,7 +10,7 @@ import (
 
 // SetUpNetwork gives an empty network namespace the address 192.0.2.1 and an unresponsive default gateway.
 func SetUpNetwork() error {
-	lan := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "lan0"}, PeerName: "router"}
+	lan := &netlink.Veth{Name: "lan0", PeerName: "router"}
 	address := &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 1), Mask: net.CIDRMask(24, 32)}}
 	err := errors.Join(
 		netlink.LinkAdd(lan), netlink.AddrAdd(lan, address), setUp("lo"), setUp("router"), setUp("lan0"),
@@ -23,5 +23,5 @@ func SetUpNetwork() error {
 }
 
 func setUp(name string) error {
-	return netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}})
+	return netlink.LinkSetUp(&netlink.Device{Name: name})
 }

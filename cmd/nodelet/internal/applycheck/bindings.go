@@ -2,7 +2,6 @@ package applycheck
 
 import (
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -27,6 +26,6 @@ func (c *Checker) predictDirectories(all []objects.Object) claims.Directories {
 // machine returns the directories and the Node on which the agent's bindings depend.
 func (c *Checker) machine() (volumes.Options, *corev1.Node) {
 	info, _ := node.ReadInfo(c.config.NodeName) // only the name is needed, and an error leaves it set
-	self := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: info.Name, Labels: node.Labels(c.config.NodeLabels, info.Name)}}
+	self := &corev1.Node{Name: info.Name, Labels: node.Labels(c.config.NodeLabels, info.Name)}
 	return volumes.Options{Root: c.config.RootDirectory, ClaimsDir: c.config.ClaimsDirectory}, self
 }

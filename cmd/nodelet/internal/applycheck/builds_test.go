@@ -40,7 +40,7 @@ func TestOnlyBuildsThatRestartWouldReplaceAreChecked(t *testing.T) {
 		"terminating":                {running: func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			installed := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "dev"}}
+			installed := &appsv1.StatefulSet{Namespace: "shop", Name: "dev"}
 			installed.Spec.Replicas = new(int32(2))
 			installed.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main", Image: "notes:dev"}}
 			if c.installed != nil {

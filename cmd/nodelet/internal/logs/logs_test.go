@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -19,7 +18,7 @@ import (
 
 // newPod returns a pod whose container runs as id, or waits if id is empty.
 func newPod(name, uid, id string) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(uid)}}
+	p := &corev1.Pod{Namespace: "ns", Name: name, UID: types.UID(uid)}
 	p.Spec.Containers = []corev1.Container{{Name: "app"}}
 	if id != "" {
 		p.Status.ContainerStatuses = []corev1.ContainerStatus{

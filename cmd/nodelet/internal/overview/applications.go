@@ -109,7 +109,7 @@ func (a *Agent) addState(all []Application) []Application {
 
 // ofURL describes the application of the agent's URL by its workloads and pods, because the command cannot read its manifest.
 func ofURL(h *apps.History, c contents) Application {
-	app := Application{Application: manifests.Application{Name: h.Name, Path: h.Origin, Updated: h.Releases[len(h.Releases)-1].Time}}
+	app := Application{Name: h.Name, Path: h.Origin, Updated: h.Releases[len(h.Releases)-1].Time}
 	namespaces, images := sets.New[string](), sets.New[string]()
 	for _, w := range c.workloads {
 		app.Refs = append(app.Refs, manifests.NewRef(w.Kind, w.Namespace, w.Name))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/streaming/pkg/httpstream"
@@ -83,7 +82,7 @@ func TestForwardEndsOnlyWithTheSandbox(t *testing.T) {
 	f := Forwarder{Agent: agent, Addresses: []string{"127.0.0.1"}, Ports: []Port{anyPort}, Stdout: stdout, Stderr: stderr}
 	ended := make(chan error, 1)
 	go func() {
-		ended <- f.Run(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, nil)
+		ended <- f.Run(ctx, &corev1.Pod{Name: "web"}, nil)
 		_ = stdout.Close()
 	}()
 

@@ -40,7 +40,7 @@ func (t *Target) coversNamespace(namespace string) bool {
 func (t *Target) matchesApplication(o corev1.ObjectReference) bool {
 	hadItsName := o.Kind == apis.KindPod && o.Name == t.Name && (t.Namespace == "" || o.Namespace == t.Namespace)
 	return hadItsName || slices.ContainsFunc(t.Workloads, func(w agentapi.WorkloadState) bool {
-		workload := Target{Query: Query{Kind: w.Kind, Namespace: w.Namespace, Name: w.Name}, allPods: t.allPods}
+		workload := Target{Kind: w.Kind, Namespace: w.Namespace, Name: w.Name, allPods: t.allPods}
 		return workload.MatchesEventObject(o)
 	})
 }

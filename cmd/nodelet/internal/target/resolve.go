@@ -187,14 +187,14 @@ func filter[T any](all []T, keep func(*T) bool) []T {
 
 // KeyOf returns the key of a workload.
 func KeyOf(w *agentapi.WorkloadState) apps.Key {
-	return apps.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
+	return apps.Key{Kind: w.Kind, Namespace: w.Namespace, Name: w.Name}
 }
 
 // Owners returns the workloads of a pod, top-level owner first. For a pod from the API server, they are inferred from
 // its metadata.
 func Owners(p *corev1.Pod) (owners []apps.Key) {
 	add := func(kind, name string) {
-		key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}
+		key := apps.Key{Kind: kind, Namespace: p.Namespace, Name: name}
 		if apis.WorkloadKind(kind) != "" && !slices.Contains(owners, key) {
 			owners = append(owners, key)
 		}

@@ -15,9 +15,9 @@ import (
 
 // newPod returns a pod with the label app. Its owner, if any, is KIND/NAME.
 func newPod(namespace, name, app, owner string) corev1.Pod {
-	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+	p := corev1.Pod{
 		Namespace: namespace, Name: name, UID: types.UID(name), Labels: map[string]string{"app": app},
-	}}
+	}
 	if owner != "" {
 		p.Annotations = map[string]string{apps.Annotation: owner}
 	}
@@ -140,7 +140,7 @@ func TestBestPodIsReadyAndNotTerminating(t *testing.T) {
 	ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
 	worstFirst := []*corev1.Pod{
 		{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}},
-		{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &metav1.Time{}}, Status: ready},
+		{DeletionTimestamp: &metav1.Time{}, Status: ready},
 		{Status: corev1.PodStatus{Phase: corev1.PodPending}},
 		{Status: corev1.PodStatus{Phase: corev1.PodRunning}},
 		{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}}},

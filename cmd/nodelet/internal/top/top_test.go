@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
@@ -26,7 +25,7 @@ func TestPodRows(t *testing.T) {
 	web := &summary.Pods[0]
 	used := func(mebibytes uint64) *statsapi.FsStats { return &statsapi.FsStats{UsedBytes: new(mebibytes << 20)} }
 	web.EphemeralStorage, web.Containers[0].Rootfs, web.Containers[0].Logs = used(50), used(3), used(4)
-	selected := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "web"}}, {ObjectMeta: metav1.ObjectMeta{UID: "db"}}}
+	selected := []corev1.Pod{{UID: "web"}, {UID: "db"}}
 	require.Equal(t, []string{"ns\tweb\t251m\t30Mi\t50Mi", "ns\tdb\t2m\t100Mi\t-", "\ttotal\t253m\t130Mi\t50Mi"},
 		PodRows(Pods(summary, selected, ByCPU), false, true)[1:])
 	require.Equal(t, []string{

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -17,7 +16,7 @@ import (
 const gpu = corev1.ResourceName("example.com/gpu")
 
 func podOf(name string, containers ...corev1.Container) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name)}, Spec: corev1.PodSpec{Containers: containers}}
+	return &corev1.Pod{Namespace: "shop", Name: name, UID: types.UID(name), Spec: corev1.PodSpec{Containers: containers}}
 }
 
 func containerOf(name string, gpus int64) corev1.Container {

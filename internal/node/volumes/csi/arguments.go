@@ -11,7 +11,6 @@ import (
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
@@ -112,7 +111,7 @@ func (o *operation) stagingPath() string {
 func (o *operation) pod() *corev1.Pod {
 	s := &o.publication.Spec
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.PodName, UID: o.publication.Pod},
+		Namespace: s.Namespace, Name: s.PodName, UID: o.publication.Pod,
 		Spec: corev1.PodSpec{
 			ServiceAccountName: s.ServiceAccount,
 			SecurityContext:    &corev1.PodSecurityContext{FSGroup: s.FSGroup, FSGroupChangePolicy: s.FSGroupChange},

@@ -23,7 +23,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/kubernetes/test/e2e/storage/drivers/csi-test/mock/service"
 
@@ -210,8 +209,8 @@ func (n *node) eventText() string { return fmt.Sprint(n.events.List()) }
 
 func claimRequest(uid types.UID, claim string) Request {
 	return Request{Name: claim, Pod: &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pod-" + string(uid), UID: uid},
-		Spec:       corev1.PodSpec{ServiceAccountName: "robot", SecurityContext: &corev1.PodSecurityContext{FSGroup: new(int64(7))}},
+		Namespace: "shop", Name: "pod-" + string(uid), UID: uid,
+		Spec: corev1.PodSpec{ServiceAccountName: "robot", SecurityContext: &corev1.PodSecurityContext{FSGroup: new(int64(7))}},
 	}}
 }
 

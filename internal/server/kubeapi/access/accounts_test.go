@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -34,7 +33,7 @@ func withAccount(t *testing.T, name string, test func(*accountFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := &accountFixture{t: t, db: newFixture(t).store, stop: func() {}, pod: &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}, Spec: corev1.PodSpec{ServiceAccountName: name},
+			Namespace: "shop", Name: "web", UID: "1", Spec: corev1.PodSpec{ServiceAccountName: name},
 		}}
 		f.restart(false)
 		defer func() { f.stop() }()
@@ -67,8 +66,8 @@ func (f *accountFixture) declare(declared bool) {
 	var list []objects.Object
 	if declared {
 		list = append(list, &apis.StoredOnlyObject{
-			TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: apis.KindServiceAccount},
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: f.pod.Spec.ServiceAccountName},
+			APIVersion: "v1", Kind: apis.KindServiceAccount,
+			Namespace: "shop", Name: f.pod.Spec.ServiceAccountName,
 		})
 	}
 	f.srv.objects.Replace("file", list...)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -21,7 +20,7 @@ import (
 
 func TestTokenIsRejectedAfterPodTerminates(t *testing.T) {
 	m, pods := newFixture(t), cache.New()
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
+	p := &corev1.Pod{Namespace: "shop", Name: "web", UID: "1"}
 	tokenOf := func(m *fixture) string { return string(NewPodServer(m.store, pods, nil).keys.token(podUser(p))) }
 	token := tokenOf(m)
 	require.NoError(t, m.open().Disable())

@@ -104,10 +104,11 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 	}
 	session := f.session(cmd)
 	d := debugContainer{agent: cli.ClientFor(cmd), pod: p, target: f.target, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
-	spec := corev1.EphemeralContainer{TargetContainerName: f.target, EphemeralContainerCommon: corev1.EphemeralContainerCommon{
-		Name: d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
+	spec := corev1.EphemeralContainer{
+		TargetContainerName: f.target,
+		Name:                d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
 		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: f.securityContext(p),
-	}}
+	}
 	for _, name := range slices.Sorted(maps.Keys(f.env)) {
 		spec.Env = append(spec.Env, corev1.EnvVar{Name: name, Value: f.env[name]})
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -25,7 +24,7 @@ func TestTerminalCountsSeveralUnchangedObjects(t *testing.T) {
 func TestPublishedAddresses(t *testing.T) {
 	const tcp, udp = corev1.ProtocolTCP, corev1.ProtocolUDP
 	pods := []corev1.Pod{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "dns"}, Status: corev1.PodStatus{HostIP: "192.0.2.7"},
+		Namespace: "default", Name: "dns", Status: corev1.PodStatus{HostIP: "192.0.2.7"},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Ports: []corev1.ContainerPort{
 			{HostPort: 53, Protocol: udp}, {HostPort: 81, HostIP: "127.0.0.1", Protocol: tcp}, {ContainerPort: 82, Protocol: tcp},
 		}}}},

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
@@ -116,7 +115,7 @@ func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	job := apps.Key{Kind: "Job", NamespacedName: types.NamespacedName{Namespace: from.Namespace, Name: created.Name}}
+	job := apps.Key{Kind: "Job", Namespace: from.Namespace, Name: created.Name}
 	if len(created.Omitted) > 0 {
 		cli.PrintNotes(cmd, "the Job omits the other containers: "+strings.Join(created.Omitted, ", "))
 	}

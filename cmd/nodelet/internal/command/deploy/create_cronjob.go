@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
@@ -37,7 +36,7 @@ func runCronJobAndWait(cmd *cobra.Command, cronJob apps.Key, name string) error 
 	if err != nil {
 		return err
 	}
-	w.job = apps.Key{Kind: "Job", NamespacedName: types.NamespacedName{Namespace: cronJob.Namespace, Name: name}}
+	w.job = apps.Key{Kind: "Job", Namespace: cronJob.Namespace, Name: name}
 	fmt.Fprintln(cmd.OutOrStdout(), w.job, "created")
 	err = cli.WaitFor(ctx, 0, func(ctx context.Context) (bool, error) {
 		done, err := w.poll(ctx)

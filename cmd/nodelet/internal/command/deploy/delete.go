@@ -52,7 +52,7 @@ If an application has a claim, --name leaves its Secrets with helm.sh/resource-p
 			return err
 		}
 		if cmd.Flags().Changed("selector") {
-			args, err = podsByLabel(cmd, args, cli.TargetFlags{Options: target.Options{Namespace: f.namespace, Selector: selector}})
+			args, err = podsByLabel(cmd, args, cli.TargetFlags{Namespace: f.namespace, Selector: selector})
 			if target.IsNotFound(err) {
 				fmt.Fprintln(cmd.ErrOrStderr(), err) // not a failure, as with kubectl
 				return nil

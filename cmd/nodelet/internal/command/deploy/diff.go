@@ -14,7 +14,7 @@ import (
 const exitDiffFailed = 2
 
 func diffCommand() *cobra.Command {
-	f := applyFlags{manifestFlags: manifestFlags{dryRun: true}, prune: true, isDiff: true}
+	f := applyFlags{dryRun: true, prune: true, isDiff: true}
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE | DIR | URL | -",
 		Short: "Show what apply would change",

@@ -68,9 +68,9 @@ func TestPrintStatus(t *testing.T) {
 func statusPods(now time.Time) []corev1.Pod {
 	newPod := func(name string, age time.Duration, st corev1.PodStatus) corev1.Pod {
 		return corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age))},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
-			Status:     st,
+			Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age)),
+			Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
+			Status: st,
 		}
 	}
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}

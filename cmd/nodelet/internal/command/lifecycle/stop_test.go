@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/test/clitest"
 )
@@ -25,8 +24,8 @@ func runOnPods(t *testing.T, verb string, names ...string) (stdout, stderr strin
 	var pods corev1.PodList
 	for _, name := range names {
 		pods.Items = append(pods.Items, corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, Labels: map[string]string{"app": "shop"}},
-			Status:     corev1.PodStatus{Phase: corev1.PodRunning},
+			Namespace: "default", Name: name, Labels: map[string]string{"app": "shop"},
+			Status: corev1.PodStatus{Phase: corev1.PodRunning},
 		})
 	}
 	dir := t.TempDir()
