@@ -242,10 +242,6 @@ RACE_AGENT_PREFIXES = agent api cluster node rollout pod_probes problems_kinds s
 agent-test-files = $(or $(wildcard internal/agent/$(1)_*test.go),$(error no test file of internal/agent has the prefix $(1)))
 agent-tests      = $(or $(shell grep -hoP '^func \KTest\w+' $(call agent-test-files,$(1))),$(error no test of internal/agent has the prefix $(1)))
 RACE_AGENT_TESTS = $(or $(foreach prefix,$(RACE_AGENT_PREFIXES),$(call agent-tests,$(prefix))),$(error RACE_AGENT_PREFIXES is empty))
-# Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
-# crashes the race detector (compare golang/go#78156). These packages get -race on one core.
-if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
-SYNCTEST    = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
 
 # By default the detector sleeps for a second at each exit, and the command scripts run hundreds of programs.
 test-race: export GORACE = atexit_sleep_ms=50
@@ -254,9 +250,8 @@ test-race: export TEST_LONG = 1
 test-race: TIMEOUT = $(if $(SHORT),40m,2h)
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 test-race: ## run the race detector on the concurrent packages and a fixed part of the agent's tests
-	$(GO_TEST) -race $(SHORT) -cpu 1 $(filter $(SYNCTEST),$(RACE))
-	$(GO_TEST) -race $(SHORT) $(filter-out $(SYNCTEST),$(RACE))
-	$(if $(SHORT),@$(GO_TEST) -race -short -cpu 1 ./internal/agent -run '^($(subst $() ,|,$(RACE_AGENT_TESTS)))$$')
+	$(GO_TEST) -race $(SHORT) $(RACE)
+	$(if $(SHORT),@$(GO_TEST) -race -short ./internal/agent -run '^($(subst $() ,|,$(RACE_AGENT_TESTS)))$$')
 	$(if $(SHORT),,$(GO_TEST) -race ./internal/test/sim -sim.n=4)
 
 # Linking the other packages' tests would take minutes.

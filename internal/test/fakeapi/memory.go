@@ -6,6 +6,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"google.golang.org/grpc/test/bufconn"
 )
 
 // InMemory is New for a testing/synctest bubble, where goroutines must not block on sockets. Only clients created from
@@ -22,13 +24,13 @@ func InMemory(tb testing.TB) *Server {
 // memoryNetwork is an in-memory network with one server.
 type memoryNetwork struct {
 	mu       sync.Mutex
-	listener *listener // nil before the first Start
+	listener *bufconn.Listener // nil before the first Start
 }
 
 func (m *memoryNetwork) listen() net.Listener {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.listener = &listener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+	m.listener = bufconn.Listen(64 << 10)
 	return m.listener
 }
 
@@ -37,37 +39,9 @@ func (m *memoryNetwork) dial(ctx context.Context, _, _ string) (net.Conn, error)
 	m.mu.Lock()
 	l := m.listener
 	m.mu.Unlock()
-	ours, theirs := net.Pipe()
-	select {
-	case l.accepted <- theirs:
-		return ours, nil
-	case <-l.closed:
+	conn, err := l.DialContext(ctx)
+	if err != nil && ctx.Err() == nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
+	return conn, err
 }
-
-// listener implements [net.Listener]. bufconn is avoided because its zero-duration timers sometimes crash Go 1.26's
-// race detector in a bubble.
-type listener struct {
-	accepted chan net.Conn
-	closed   chan struct{}
-	once     sync.Once
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.accepted:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *listener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
-func (*listener) Addr() net.Addr { return &net.TCPAddr{} }
