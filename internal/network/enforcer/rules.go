@@ -61,8 +61,14 @@ func (r *ruleset) forwardRules() []string {
 	if len(r.Egress.Isolated)+len(r.Ingress.Isolated) == 0 {
 		return nil
 	}
-	rules := []string{"ct state established,related accept", "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"}
+	// The first packet of a TCP connection is always checked, because any other packet on a bridge can create a conntrack entry.
+	rules := []string{
+		"ct state established tcp flags & (syn | ack) != syn accept", "ct state established meta l4proto != tcp accept",
+		"ct state related accept", "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept",
+	}
 	for _, bridge := range r.bridges {
+		// conntrack has not seen the connections from before the bridge was filtered, and would take a server for a client.
+		rules = append(rules, fmt.Sprintf("iifname %q oifname %[1]q tcp flags & syn == 0 accept", bridge))
 		// Each pod has a link-local address, which the runtime does not report. So those of all pods are closed.
 		rules = append(rules,
 			fmt.Sprintf("iifname %q ip6 saddr fe80::/10 drop", bridge), fmt.Sprintf("iifname %q ip6 daddr fe80::/10 drop", bridge))

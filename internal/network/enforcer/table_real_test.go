@@ -2,6 +2,7 @@ package enforcer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/host"
@@ -157,6 +159,52 @@ func TestRealOpenConnectionSurvivesAChange(t *testing.T) {
 		require.Eventually(t, func() bool { return echo.Passes(conn) }, time.Minute, time.Millisecond)
 	})
 	m.expect("", "web>10.9.0.2:80")
+}
+
+// connect opens a connection from web's port 4000 to db's port 82.
+func (m *machine) connect() (client, server *net.TCPConn, err error) {
+	var listener net.Listener
+	unshare.InNetwork(m, m.spaces["db"], func() { listener, err = net.Listen("tcp", ":82") })
+	require.NoError(m, err)
+	defer func() { _ = listener.Close() }()
+	var conn net.Conn
+	unshare.InNetwork(m, m.spaces["web"], func() {
+		conn, err = (&net.Dialer{LocalAddr: &net.TCPAddr{Port: 4000}, Timeout: 2 * time.Second}).Dial("tcp", "10.9.0.2:82")
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	accepted, err := listener.Accept()
+	require.NoError(m, err)
+	m.Cleanup(func() { _, _ = conn.Close(), accepted.Close() })
+	return conn.(*net.TCPConn), accepted.(*net.TCPConn), nil
+}
+
+func TestRealFirstPolicyLetsAServerKeepSending(t *testing.T) {
+	m := newMachine(t)
+	client, server, err := m.connect()
+	require.NoError(t, err)
+	require.NoError(t, m.apply("podSelector: {matchLabels: {app: web}}"))
+	_, err = server.Write([]byte{1})
+	require.NoError(t, errors.Join(err, client.SetDeadline(time.Now().Add(10*time.Second))))
+	_, err = client.Read([]byte{0})
+	require.NoError(t, err)
+}
+
+func TestRealConntrackEntryOpensNoConnection(t *testing.T) {
+	m := newMachine(t)
+	require.NoError(t, m.apply("ingress: [{}]"))
+	client, server, err := m.connect()
+	require.NoError(t, err)
+	for _, conn := range []*net.TCPConn{client, server} { // in repair mode, a socket closes without a packet
+		raw, err := conn.SyscallConn()
+		require.NoError(t, err)
+		require.NoError(t, raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) }))
+		require.NoError(t, errors.Join(err, conn.Close()))
+	}
+	require.NoError(t, m.apply(""))
+	_, _, err = m.connect()
+	require.ErrorContains(t, err, "timeout")
 }
 
 func TestRealFlushedRulesAreRepaired(t *testing.T) {
