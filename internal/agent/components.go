@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
@@ -174,6 +175,9 @@ func (c *components) tableName() string {
 func (c *components) newEnforcer(overrides hostOverrides) *enforcer.Enforcer {
 	o := enforcer.Options{
 		Config: c.Current, Pods: c.Pods, Filter: overrides.policyFilter, DNSAddress: c.Services.DNSAddress, DNSChanged: c.Services.DNSChanged,
+		WithConfiguredLabels: func(declared map[string]map[string]string) map[string]map[string]string {
+			return injection.MergeNamespaces(declared, c.Current.Load().NamespaceLabels)
+		},
 		PodsBypassHost: func(ctx context.Context) (bool, error) {
 			status, err := c.Client.Status(ctx)
 			return status.PodsBypassHost, err

@@ -15,7 +15,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/network/dns"
 	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -49,6 +48,8 @@ type Options struct {
 	// DNSAddress returns the address to which pods send their queries, or the zero value. DNSChanged signals its next change.
 	DNSAddress func() netip.Addr
 	DNSChanged func() <-chan struct{}
+	// WithConfiguredLabels adds the setting namespaceLabels to the labels of the Namespace manifests.
+	WithConfiguredLabels func(map[string]map[string]string) map[string]map[string]string
 	// PodsBypassHost asks the runtime whether the machine is not the gateway of its pods.
 	PodsBypassHost func(context.Context) (bool, error)
 }
@@ -256,7 +257,7 @@ func (e *Enforcer) apply(ctx context.Context, set policies.Set, endpoints []poli
 		}
 		e.bypassChecked = err == nil && len(endpoints) > 0 // without pods, the network may not be configured yet
 	}
-	set.Namespaces = injection.MergeNamespaces(set.Namespaces, e.Config.Load().NamespaceLabels)
+	set.Namespaces = e.WithConfiguredLabels(set.Namespaces)
 	r := result{endpoints: endpoints, dns: e.DNSAddress()}
 	r.rules = set.Rules(endpoints, r.dns)
 	r.err = e.Filter.Apply(ctx, r.rules, endpoints, r.dns)

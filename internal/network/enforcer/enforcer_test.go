@@ -3,6 +3,7 @@ package enforcer
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -79,7 +80,8 @@ func TestRulesStayUntilAdoptedPodsAreInspected(t *testing.T) {
 		e := New(Options{
 			Config: config.NewCurrent(config.Default()), Pods: pods, Filter: filter,
 			DNSAddress: func() netip.Addr { return netip.Addr{} }, DNSChanged: func() <-chan struct{} { return nil },
-			PodsBypassHost: func(context.Context) (bool, error) { return false, nil },
+			WithConfiguredLabels: maps.Clone[map[string]map[string]string],
+			PodsBypassHost:       func(context.Context) (bool, error) { return false, nil },
 		})
 		e.Set(policies.Set{Policies: []policies.Policy{{Key: types.NamespacedName{Namespace: "other"}}}})
 		go func() { _ = e.Run(t.Context()) }()

@@ -39,7 +39,6 @@ type machine struct {
 
 func newMachine(t *testing.T) *machine {
 	t.Helper()
-	needs.Isolation(t)
 	if _, err := os.Stat(bridgeSettings); err != nil {
 		needs.Missing(t, "the kernel has no module br_netfilter")
 	}
@@ -129,6 +128,7 @@ const onlyWebReachesDB = "podSelector: {matchLabels: {app: db}}, ingress: [{from
 	"{port: 70, endPort: 80}, {port: 80, protocol: UDP}, {port: 80, protocol: SCTP}]}]"
 
 func TestRealOnlyThePodsBridgeIsFiltered(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	const forbidden = "guest>10.9.0.2:80 guest>[fd00::2]:80 guest>[fe80::2%2]:80 web>10.9.0.2:81 web>[fd00::2]:81 vm1>10.9.0.2:80"
 	m.expect(forbidden, "")
@@ -149,6 +149,7 @@ func TestRealOnlyThePodsBridgeIsFiltered(t *testing.T) {
 }
 
 func TestRealOpenConnectionSurvivesAChange(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	require.NoError(t, m.apply(onlyWebReachesDB))
 	unshare.InNetwork(t, m.spaces["web"], func() {
@@ -181,6 +182,7 @@ func (m *machine) connect() (client, server *net.TCPConn, err error) {
 }
 
 func TestRealFirstPolicyLetsAServerKeepSending(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	client, server, err := m.connect()
 	require.NoError(t, err)
@@ -192,6 +194,7 @@ func TestRealFirstPolicyLetsAServerKeepSending(t *testing.T) {
 }
 
 func TestRealConntrackEntryOpensNoConnection(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	require.NoError(t, m.apply("ingress: [{}]"))
 	client, server, err := m.connect()
@@ -208,6 +211,7 @@ func TestRealConntrackEntryOpensNoConnection(t *testing.T) {
 }
 
 func TestRealFlushedRulesAreRepaired(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	require.NoError(t, m.apply(onlyWebReachesDB))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -227,6 +231,7 @@ func TestRealFlushedRulesAreRepaired(t *testing.T) {
 
 // While the agent is down, the rules of Services translate queries to the machine's resolver, which is vm1 here.
 func TestRealDNSRuleCoversTheFallback(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	m.dns = netip.MustParseAddr("10.96.0.10")
 	m.shell("nft 'add table ip services { chain c { type nat hook prerouting priority dstnat; ip daddr 10.96.0.10 dnat to 10.8.0.2; }; }'")
@@ -240,6 +245,7 @@ func TestRealDNSRuleCoversTheFallback(t *testing.T) {
 }
 
 func TestRealOtherPodNetworks(t *testing.T) {
+	needs.Isolation(t)
 	m := newMachine(t)
 	m.attach("routed", "ip address add 10.7.0.1/30 dev routed", "10.7.0.1", "10.7.0.2/30")
 	m.addPod("routed", "10.7.0.2")

@@ -34,8 +34,7 @@ func setupCommand() *cobra.Command {
 		Short: "Prepare this machine to run pods",
 		Long: `Fix what nodelet check reports about the pod network, forwarding, the firewall, containerd's
 configuration and the sandbox image. Each change is shown first, and --undo reverts the changes.
-On a new standalone machine, also set imagePullFallback: Local. If forwarding was off,
-also set blockUplinkRouting, so that the uplink does not reach the machine's other networks.
+A new standalone machine also gets imagePullFallback, and blockUplinkRouting if forwarding was off.
 --tune also saves CPU, memory and disk writes; --tune --undo reverts only that, without a drain.
 --oci-runtime changes only the runtime of new pods, after a trial; see nodelet help performance.`,
 		Example: `  sudo nodelet setup
