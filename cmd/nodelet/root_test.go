@@ -116,6 +116,7 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 	responses := map[string]any{
 		"/events": corev1.EventList{Items: []corev1.Event{{Message: probeOutput}}},
 		"/pods":   corev1.PodList{Items: []corev1.Pod{p}},
+		"/status": struct{}{},
 	}
 	dir := t.TempDir()
 	clitest.ServeFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) {
