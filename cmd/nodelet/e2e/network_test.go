@@ -174,6 +174,7 @@ func TestRealFirewall(t *testing.T) {
 		server := exec.CommandContext(t.Context(), "ip", "netns", "exec", "lan", "busybox", "httpd", "-f", "-p", "81", "-h", site)
 		require.NoError(t, server.Start())
 		t.Cleanup(func() { _ = server.Wait() })
+		n.configure("routedAccess: Pods\n") // so that only the firewall closes the pod's address
 		n.start()
 		n.apply("web", httpPod("web", 8080))
 		n.apply("services", nodePortServices)
