@@ -119,7 +119,7 @@ func TestRealPrepull(t *testing.T) {
 		n.configure("prepullImages: [Bad:1]\n" + collectAll)
 		n.reload()
 		n.eventually("the invalid list is reported", func() bool {
-			return strings.Contains(strings.Join(n.nodeEvents("InvalidConfiguration"), "\n"), `config.yaml:6:17: prepullImages[0]: "Bad:1" is not the name of an image; keeping the previous configuration`)
+			return strings.Contains(strings.Join(n.nodeEvents("InvalidConfiguration"), "\n"), `config.yaml:7:17: prepullImages[0]: "Bad:1" is not the name of an image; keeping the previous configuration`)
 		})
 		n.configure(two + collectAll)
 		n.collectImagesUntil("the new image is pulled and the delisted one is removed", collectAll[len("imageMinimumGCAge: 1s\n"):]+two, func() bool { return row("two") != "" && row("one") == "" })
