@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -75,3 +76,15 @@ func MountOptions(v *corev1.PersistentVolume) ([]string, *field.Path) {
 	}
 	return v.Spec.MountOptions, field.NewPath("spec", "mountOptions")
 }
+
+// Location says where the data of a claim is.
+type Location struct {
+	// Directory is the claim's place among nodelet's own directories. It has the data unless Volume has a path.
+	Directory string `json:"directory"`
+	Volume    Volume `json:"volume,omitzero"`
+	// Declared means that a manifest has the claim.
+	Declared bool `json:"declared"`
+}
+
+// Path returns the path or the NFS export that has the data.
+func (l Location) Path() string { return cmp.Or(l.Volume.Path, l.Directory) }

@@ -25,13 +25,16 @@ import (
 const (
 	// copyingDir is the copy that is being made. It gets its name only when it is whole and on disk. No namespace has this name.
 	copyingDir = ".copying"
-	// cpOutputMax is how many bytes of cp's messages are kept.
-	cpOutputMax = 500
+	// toolOutputMax is how many bytes of the messages of cp and tar are kept.
+	toolOutputMax = 500
 )
 
 // RunTask carries out a task. It may take as long as the disk does. Once ctx is done, the task no longer changes a claim.
 func (s *ClaimStore) RunTask(ctx context.Context, task claims.Task) (result claims.Result) {
-	var err error
+	err := s.awaitUnlocked(ctx, task.Claim, copyKey(task))
+	if err != nil {
+		return claims.Result{Failure: err.Error()}
+	}
 	switch task.Kind {
 	case claims.Check:
 		result.IsEmpty = s.isEmpty(task.Claim)
@@ -173,6 +176,9 @@ func (s *ClaimStore) removeCopy(key types.NamespacedName) error {
 	if !exists(s.dir(key)) {
 		return nil
 	}
+	if err := s.checkUnlocked(key, true); err != nil {
+		return err
+	}
 	if err := s.discard(s.dir(key)); err != nil {
 		return &quotingError{"it cannot be removed", err}
 	}
@@ -217,21 +223,29 @@ func dirIdentity(dir string) (string, error) {
 	return fmt.Sprintf("%d/%d.%d", stx.Ino, stx.Btime.Sec, stx.Btime.Nsec), nil
 }
 
-// copyTree copies a directory and flushes the copy. One syncfs costs much less than a flush of each file.
+// copyTree copies a directory and flushes the copy.
 func copyTree(ctx context.Context, from, to string) error {
-	// The kernel sends Pdeathsig when the starting thread ends. Without that signal, cp would outlive a killed agent, and write into
-	// the next agent's copy.
-	goruntime.LockOSThread()
-	defer goruntime.UnlockOSThread()
 	// The directory has no mount in it, and -x would skip the content of a btrfs subvolume.
 	cmd := exec.CommandContext(ctx, "cp", "-aT", "--preserve=xattr", "--reflink=auto", "--", from, to)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	output := readlimit.Buffer{Limit: cpOutputMax}
-	cmd.Stderr = &output
-	if err := cmd.Run(); err != nil {
-		return &quotingError{"cp has failed", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(output.Bytes())))}
+	if messages, err := runTool(cmd); err != nil {
+		return &quotingError{"cp has failed", fmt.Errorf("%w: %s", err, messages)}
 	}
-	dir, err := openRootDir(to)
+	return syncFileSystem(to)
+}
+
+// runTool runs a program that must not outlive this one, because it would write into the directory of the next attempt.
+func runTool(cmd *exec.Cmd) (messages string, err error) {
+	goruntime.LockOSThread() // the kernel sends Pdeathsig when the starting thread ends
+	defer goruntime.UnlockOSThread()
+	output := readlimit.Buffer{Limit: toolOutputMax}
+	cmd.Stderr, cmd.SysProcAttr = &output, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	err = cmd.Run()
+	return strings.TrimSpace(string(output.Bytes())), err
+}
+
+// syncFileSystem costs much less than a flush of each file.
+func syncFileSystem(path string) error {
+	dir, err := openRootDir(path)
 	if err != nil {
 		return err
 	}

@@ -25,9 +25,13 @@ func (s *ClaimStore) dir(key types.NamespacedName) string {
 	return filepath.Join(s.root, key.Namespace, key.Name)
 }
 
+func isClaimKey(key types.NamespacedName) bool {
+	return len(validation.IsDNS1123Label(key.Namespace))+len(validation.IsDNS1123Subdomain(key.Name)) == 0
+}
+
 // hasDir reports whether a claim has a directory, or a symbolic link in its place. Other files are not claims.
 func (s *ClaimStore) hasDir(key types.NamespacedName) bool {
-	if len(validation.IsDNS1123Label(key.Namespace))+len(validation.IsDNS1123Subdomain(key.Name)) > 0 {
+	if !isClaimKey(key) {
 		return false
 	}
 	if s.jobs.awaitAnswer(s.dir(key)) != nil {

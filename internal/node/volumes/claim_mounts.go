@@ -17,6 +17,10 @@ import (
 // checkUnmounted returns an error if a directory contains a mount point, or if any process has it, or a part of it,
 // mounted. A mount of a parent directory, such as a hostPath volume of /, does not count.
 func checkUnmounted(dir string) error {
+	return checkUnmountedExcept(dir, func(string) bool { return false })
+}
+
+func checkUnmountedExcept(dir string, isHarmless func(mountPoint string) bool) error {
 	points, err := mountsBelow(dir)
 	if err != nil {
 		return err
@@ -38,7 +42,7 @@ func checkUnmounted(dir string) error {
 		if known && checked[view] {
 			continue
 		}
-		mounts, err := tree.mountsOf(p.PID)
+		mounts, err := tree.mountsOf(p.PID, isHarmless)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ESRCH), errors.Is(err, unix.EINVAL): // it has exited
 		case err != nil:
@@ -99,9 +103,9 @@ func mountID(dir string) (int, error) {
 }
 
 // mountsOf returns the first mount of a process whose source is in the subtree, if there is one.
-func (s subtree) mountsOf(pid int) ([]*mountinfo.Info, error) {
+func (s subtree) mountsOf(pid int, isHarmless func(mountPoint string) bool) ([]*mountinfo.Info, error) {
 	return mountsOfProcess(pid, func(m *mountinfo.Info) (skip, stop bool) {
-		inside := m.Major == s.major && m.Minor == s.minor && strings.HasPrefix(m.Root+"/", s.root+"/")
+		inside := m.Major == s.major && m.Minor == s.minor && strings.HasPrefix(m.Root+"/", s.root+"/") && !isHarmless(m.Mountpoint)
 		return !inside, inside
 	})
 }

@@ -42,6 +42,7 @@ type ClaimStore struct {
 	EvictionThreshold func(context.Context, hostos.FileSystem) Usage
 
 	root        string
+	runDir      string // has the locks of commands, unless it is ""
 	state       atomic.Pointer[claimState]
 	jobs        backgroundJobs
 	records     pathRecords
@@ -229,6 +230,9 @@ func (c *claimState) changedSince(before *claimState) (keys []types.NamespacedNa
 // Delete discards the claim's dynamically provisioned directory, or unbinds its PersistentVolume, whose files it never
 // touches. The caller ensures that no pod uses the claim, and that [ClaimStore.CheckDelete] has passed.
 func (s *ClaimStore) Delete(c Claim) error {
+	if err := s.checkUnlocked(c.Key, true); err != nil {
+		return err
+	}
 	if c.Volume.Path != "" {
 		return s.unbind(c.Key)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -34,6 +35,11 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	volume, problem := cp.resolveClaim(p, name, firstSetUp)
 	if problem != "" {
 		return source{}, claimError(p, v, name, problem)
+	}
+	if key := pod.RefKey(p, name); !key.Cluster {
+		if err := cp.Claims.checkUnlocked(key.NamespacedName, len(pod.ImagesWritingTo(&p.Spec, name)) > 0); err != nil {
+			return source{}, claimError(p, v, name, fmt.Sprintf("PersistentVolumeClaim %s must wait: %v", key, err))
+		}
 	}
 	if _, err := volume.GroupID(); err != nil && firstSetUp {
 		return source{}, setUpError(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
@@ -101,6 +107,9 @@ func (cp claimPlugin) setUpDirectory(
 		applyGroup = created || firstSetUp && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
 	} else if err := checkVolume(v.Name, volume); err != nil {
 		return "", err
+	}
+	if err := checkNoInterruptedRestore(path); err != nil {
+		return "", claimError(p, v, name, fmt.Sprintf("PersistentVolumeClaim %s must wait: %v", pod.RefKey(p, name), err))
 	}
 	if volume.Type == claims.TypeLocal {
 		applyGroup = firstSetUp && !cp.usedByOthers(p, path)

@@ -34,6 +34,8 @@ type Options struct {
 	Root string
 	// ClaimsDir holds the data of standalone claims; empty means Root/claims.
 	ClaimsDir string
+	// RunDir is the agent's run directory, in which commands lock claims.
+	RunDir string
 	// MemoryBytes is the memory that pods may use; it bounds a tmpfs. Zero leaves
 	// that to the kernel.
 	MemoryBytes int64
@@ -92,6 +94,7 @@ func New(o Options) *Manager {
 		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.WithSandboxName, csi: o.CSI,
 		events: cmp.Or(o.Events, events.NewLog("", "")), standalone: o.Standalone,
 	}
+	h.Claims.runDir = o.RunDir
 	if o.Standalone {
 		h.records = pathRecords{filepath.Join(o.Root, pathRecordsDir)}
 		h.Claims.records = h.records

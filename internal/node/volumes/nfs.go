@@ -27,6 +27,8 @@ const (
 	nfsOutputBytes = 1024
 )
 
+var errNothingMounted = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")
+
 // nfsPlugin mounts NFS exports with mount(8), whose helper resolves the server and negotiates the protocol version.
 // It never accesses a mounted export: that blocks while the server is unreachable.
 type nfsPlugin struct{ *host }
@@ -62,7 +64,7 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 		return "", volumeError(pod.ClassCancelled, volume, ctx.Err())
 	}
 	if err == nil {
-		err = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")
+		err = errNothingMounted
 	}
 	return "", setUpError(volume, "cannot mount NFS export %.300q: %w", export.Path, err)
 }

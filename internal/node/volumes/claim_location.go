@@ -1,0 +1,82 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	goruntime "runtime"
+
+	"golang.org/x/sys/unix"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
+)
+
+// Locate returns where the data of a claim is, or where it would be. It fails if a pod would have to wait for that storage.
+func (s *ClaimStore) Locate(key types.NamespacedName) (claims.Location, error) {
+	c, _ := s.lookUp(key)
+	l := claims.Location{Directory: s.dir(key), Volume: c.Volume, Declared: c.Declared}
+	switch {
+	case !isClaimKey(key):
+		return l, errors.New("that is not a valid name for a claim")
+	case c.Pending != "":
+		return l, errors.New("it is pending: " + c.Pending)
+	case c.Volume.Type == claims.TypeNFS:
+		return l, claims.CheckExport(c.Path)
+	}
+	err := s.jobs.awaitAnswer(c.Path)
+	if err == nil {
+		err = s.records.check(c.Path)
+	}
+	if err == nil && c.Volume.Path != "" {
+		err = checkVolume(c.Volume.Name, c.Volume)
+	}
+	return l, err
+}
+
+// withDirectory calls use with the real path of a claim's data. Only nodelet's own directory may be missing.
+func withDirectory(ctx context.Context, l claims.Location, use func(dir string) error) error {
+	switch {
+	case l.Volume.Type == claims.TypeNFS:
+		return withNFSExport(ctx, l.Volume, use)
+	case l.Volume.Path == "" && !exists(l.Directory):
+		return use(followLinks(l.Directory))
+	}
+	dir, err := filepath.EvalSymlinks(l.Path())
+	if err != nil {
+		return fmt.Errorf("%w; is its disk mounted?", err)
+	}
+	return use(dir)
+}
+
+// withNFSExport mounts an export in the mount namespace of one thread, so that no mount outlasts a killed command.
+func withNFSExport(ctx context.Context, export claims.Volume, use func(dir string) error) error {
+	dir, err := os.MkdirTemp("", "nodelet-nfs-")
+	if err != nil {
+		return err
+	}
+	done := make(chan error)
+	go func() {
+		goruntime.LockOSThread() // never unlocked, so the thread ends with the goroutine
+		err := os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNS))
+		if err == nil {
+			err = os.NewSyscallError("mount", unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""))
+		}
+		if err == nil {
+			err = mountNFS(ctx, export, dir)
+		}
+		if mounted, _ := isMounted(dir); err == nil && !mounted {
+			err = errNothingMounted
+		}
+		if err != nil {
+			done <- fmt.Errorf("cannot mount NFS export %.300q: %w", export.Path, err)
+			return
+		}
+		done <- use(dir)
+	}()
+	err = <-done
+	_ = unix.Rmdir(dir) // an empty temporary directory does no harm
+	return err
+}
