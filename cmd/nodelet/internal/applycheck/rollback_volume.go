@@ -132,7 +132,7 @@ func riskFrom(other objects.Object, p *corev1.Pod, claim string) string {
 	case *batchv1.CronJob:
 		if len(pod.ImagesWritingTo(&apis.TemplateOf(other).Spec, claim)) > 0 {
 			return fmt.Sprintf("CronJob %s can write to claim %s, so a run during a release prevents the restore, and a run after a restore "+
-				"still has the release's image; if it only reads, give its mount readOnly: true", other.Name, claim)
+				"still has the release's image; avoid releases at its hour", other.Name, claim)
 		}
 	}
 	return ""
