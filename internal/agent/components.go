@@ -207,7 +207,8 @@ func (c *components) hashContainerConfig(p *corev1.Pod, container, previousHash 
 func newVolumes(d commonDeps) *volumes.Manager {
 	c, nodeInfo := d.StartupConfig, d.NodeInfo
 	return volumes.New(volumes.Options{
-		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: nodeInfo.Allocatable.Memory().Value(), Objects: d.Objects,
+		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, RunDir: c.RunDirectory,
+		MemoryBytes: nodeInfo.Allocatable.Memory().Value(), Objects: d.Objects,
 		CSI: d.CSI.manager, Events: d.Events, WithSandboxName: d.Names.WithInContainerName, Standalone: !c.JoinsCluster(),
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: nodeInfo.Allocatable})

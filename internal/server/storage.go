@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
 // deleteKeptBytesMax limits a request to delete kept objects, which is enough for 20,000 objects.
@@ -20,6 +21,8 @@ type Storage interface {
 	Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error)
 	// DeleteClaim erases the directory of a claim that no pod uses, or unbinds its PersistentVolume.
 	DeleteClaim(ctx context.Context, key types.NamespacedName) error
+	// PrepareClaimTransfer returns where a command finds a claim that it has locked for an export or a restore, unless it is in use.
+	PrepareClaimTransfer(ctx context.Context, key types.NamespacedName, isRestore bool) (claims.Location, error)
 	// ForgetWorkload drops the result of a Job or the revisions of another workload, unless a source declares it.
 	ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.ForgottenWorkload, error)
 	// DeleteKept deletes objects that an upgrade keeps as Helm hooks or by their resource policy.
@@ -40,6 +43,9 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	}))
 	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		return emptyResponse{}, s.DeleteClaim(r.Context(), key(r))
+	}))
+	mux.HandleFunc("POST /claims/{namespace}/{name}/transfer", jsonHandler(func(r *http.Request) (claims.Location, error) {
+		return s.PrepareClaimTransfer(r.Context(), key(r), r.URL.Query().Get("restore") == "true")
 	}))
 	mux.HandleFunc("POST /delete/kept", jsonHandler(func(r *http.Request) (none agentapi.DeletedKept, _ error) {
 		var request agentapi.DeleteKeptRequest

@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -80,6 +81,11 @@ func (c *Client) RunCronJob(ctx context.Context, cronJob types.NamespacedName, j
 // RunCommand starts a Job that runs one command in a copy of a workload's container.
 func (c *Client) RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRequest) (agentapi.CreatedJob, error) {
 	return postJSON[agentapi.CreatedJob](ctx, c, "create the Job", "/workloads/"+from.Kind+"/"+pathOf(from.NamespacedName)+"/run", r)
+}
+
+// PrepareClaimTransfer returns where a locked claim is, unless pods or a copy rule out its export or its restore.
+func (c *Client) PrepareClaimTransfer(ctx context.Context, key types.NamespacedName, isRestore bool) (claims.Location, error) {
+	return post[claims.Location](ctx, c, "", "/claims/"+pathOf(key)+"/transfer?restore="+strconv.FormatBool(isRestore))
 }
 
 // DeleteClaim erases the data of a claim, or unbinds its PersistentVolume.

@@ -24,11 +24,11 @@ func claimsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "claims",
 		Aliases: []string{"claim", "pvc"},
-		Short:   "List PersistentVolumeClaims, or erase their data",
+		Short:   "List PersistentVolumeClaims, or export, restore or erase their data",
 		Long: `Show the PersistentVolumeClaims with their state, size, pods and path. A Released claim
 has no manifest; its data stays until you run nodelet claims delete. A Copy has a claim's
-data from before a release, and Displaced has the data of a release that was rolled back;
-see nodelet help rollback-data.`,
+data from before a release, and Displaced has the data that a rollback or a restore has
+replaced; see nodelet help rollback-data.`,
 		Example: `  nodelet claims
   nodelet claims -n shop -o yaml`,
 		Args: cli.NoArgs,
@@ -48,7 +48,7 @@ see nodelet help rollback-data.`,
 		}
 		return printClaims(cmd.OutOrStdout(), list)
 	}
-	cmd.AddCommand(claimsDeleteCommand())
+	cmd.AddCommand(claimsDeleteCommand(), claimsExportCommand(), claimsRestoreCommand())
 	return cmd
 }
 
@@ -146,17 +146,29 @@ func survivingSecretNotes(secrets []apps.Key, selected []*agentapi.ClaimState) (
 	return notes
 }
 
+// parseClaim parses [NAMESPACE/]NAME. namespace is the value of the flag.
+func parseClaim(arg, namespace string) (types.NamespacedName, error) {
+	claimNamespace, name, qualified := strings.Cut(arg, "/")
+	switch {
+	case !qualified:
+		return types.NamespacedName{Namespace: cmp.Or(namespace, metav1.NamespaceDefault), Name: arg}, nil
+	case namespace != "" && namespace != claimNamespace:
+		conflict := fmt.Errorf("the namespace of %s conflicts with --namespace %s", arg, namespace)
+		return types.NamespacedName{}, cli.WithExitCode(cli.ExitUsage, conflict)
+	}
+	return types.NamespacedName{Namespace: claimNamespace, Name: name}, nil
+}
+
 // selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.
 func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace string) (selected []*agentapi.ClaimState, err error) {
 	for _, arg := range args {
-		claimNamespace, name, qualified := strings.Cut(arg, "/")
-		if !qualified {
-			claimNamespace, name = cmp.Or(namespace, metav1.NamespaceDefault), arg
+		key, err := parseClaim(arg, namespace)
+		if err != nil {
+			return nil, err
 		}
+		claimNamespace, name := key.Namespace, key.Name
 		i := slices.IndexFunc(all, func(c agentapi.ClaimState) bool { return c.Namespace == claimNamespace && c.Name == name })
 		switch {
-		case namespace != "" && namespace != claimNamespace:
-			return nil, cli.WithExitCode(cli.ExitUsage, fmt.Errorf("the namespace of %s conflicts with --namespace %s", arg, namespace))
 		case i < 0:
 			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, claimNamespace)
 		case len(all[i].Users) > 0:

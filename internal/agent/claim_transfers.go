@@ -1,0 +1,52 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/controller"
+)
+
+// PrepareClaimTransfer implements server.Storage. The command's lock holds back the pods and tasks that begin afterwards.
+func (a api) PrepareClaimTransfer(ctx context.Context, key types.NamespacedName, isRestore bool) (claims.Location, error) {
+	l := a.loop
+	location, refusal := l.claims.Locate(key)
+	return location, l.call(ctx, func() error {
+		if refusal == nil {
+			refusal = l.checkClaimIsIdle(key, isRestore)
+		}
+		if refusal != nil {
+			return agentapi.NewStatusError(http.StatusConflict, "%v", refusal)
+		}
+		if isRestore {
+			l.Handle(controller.ClaimRestoreBegan{Key: key})
+		}
+		return nil
+	})
+}
+
+func (l *syncLoop) checkClaimIsIdle(key types.NamespacedName, isRestore bool) error {
+	references, use := l.controllers.InUse(), l.controllers.UseOfClaim(key, isRestore)
+	switch {
+	case !references.PodsKnown():
+		return errors.New("it may be in use: the agent has not identified all running pods; see nodelet status")
+	case unsyncedSourceReason(references) != "":
+		return errors.New("it may be in use: " + unsyncedSourceReason(references))
+	case use.CopiedBy != apps.Key{}:
+		return fmt.Errorf("a release of %s is copying or restoring it; try again afterwards", use.CopiedBy)
+	case len(use.Running) > 0:
+		return fmt.Errorf("it is in use by pod %s; first run nodelet stop -n %s %s",
+			strings.Join(use.Running, ", "), key.Namespace, strings.Join(use.Running, " "))
+	case len(use.Stopping) > 0:
+		return fmt.Errorf("pod %s has not stopped yet; try again afterwards", strings.Join(use.Stopping, ", "))
+	}
+	return nil
+}

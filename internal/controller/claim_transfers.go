@@ -1,0 +1,71 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// This file answers the commands that export or restore a claim.
+
+// ClaimUse is what keeps a command from a claim.
+type ClaimUse struct {
+	// Running are the pods that are not stopped, even if they have no container at the moment. Stopping are those that will be.
+	Running, Stopping []string
+	// CopiedBy is the workload whose release is copying or restoring the claim, or zero.
+	CopiedBy apps.Key
+}
+
+// UseOfClaim returns who may write to a claim. With readers, it includes the pods that only read.
+func (m *Manager) UseOfClaim(claim types.NamespacedName, withReaders bool) (use ClaimUse) {
+	w := m.workloads
+	mounts := func(p *corev1.Pod) bool {
+		return canWrite(p, claim.Name) || withReaders && pod.MountsClaim(&p.Spec, claim.Name)
+	}
+	// A suspended pod keeps its instance, and an instance has the sidecars that the desired pod lacks.
+	mayHaveContainers := func(i *podmanager.Instance) bool { return i != nil && mounts(i.Pod) && !i.Terminated() && !i.IsStopped() }
+	for _, key := range slices.SortedFunc(maps.Keys(w.pods.Entries), pod.ObjectKey.Compare) {
+		e := w.pods.Entries[key]
+		willRun := e.Desired != nil && !w.isHeldByUser(e.Desired) && (e.Active == nil || !e.Active.Terminated())
+		switch {
+		case key.Cluster || key.Namespace != claim.Namespace:
+		case willRun && (mounts(e.Desired) || e.Active != nil && mounts(e.Active.Pod)):
+			use.Running = append(use.Running, key.Name)
+		case mayHaveContainers(e.Active), slices.ContainsFunc(e.Terminating, mayHaveContainers):
+			use.Stopping = append(use.Stopping, key.Name)
+		}
+	}
+	for _, key := range w.watchedKeys() {
+		if c := w.copyOf(key); key.Namespace == claim.Namespace && c.IsBusy() && (c.Claim == claim.Name || c.Name == claim.Name) {
+			use.CopiedBy = key
+		}
+	}
+	return use
+}
+
+// isHeldByUser reports whether only a command starts a pod again.
+func (w *workloads) isHeldByUser(desired *corev1.Pod) bool {
+	why := w.manager.SuspensionOf(desired)
+	return why != nil && (why.Reason == podmanager.ReasonStopped || why.Reason == podmanager.ReasonDrained)
+}
+
+// ClaimRestoreBegan reports that a command replaces the data of a claim, which no rollback may undo.
+type ClaimRestoreBegan struct {
+	podmanager.ControllerEvent
+	Key types.NamespacedName
+}
+
+func (e ClaimRestoreBegan) handle(m *Manager) {
+	w := m.workloads
+	for _, key := range w.watchedKeys() {
+		if c := w.copyOf(key); key.Namespace == e.Key.Namespace && c.Claim == e.Key.Name && c.IsActive() {
+			w.setReleaseState(key, w.releaseState(key).AbandonCopy("nodelet claims restore was run"))
+		}
+	}
+}
