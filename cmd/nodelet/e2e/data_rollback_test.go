@@ -186,7 +186,7 @@ func (d *migratingDatabase) goBackByHand() {
 	steps := fencedBlocks(guideSection(d.t, editedFile(d.t, "../../../docs/rollback-data.md"), "Go back to a copy by hand"), "sh")
 	require.Len(d.t, steps, 1)
 	d.reader.mustRun(strings.NewReplacer(
-		"/var/lib/nodelet/claims", d.claims, ".copy-20270103-120000", strings.TrimPrefix(copyName, "notes"), "deployment/notes", "deployment/db",
+		"notes.copy-20270103-120000", copyName, "deployment/notes", "deployment/db",
 	).Replace(steps[0]))
 	d.requireAllRows("the steps of the guide")
 	require.Len(d.t, d.displaced(), displaced+1)

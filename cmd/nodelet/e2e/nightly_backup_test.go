@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -73,6 +74,9 @@ func TestRealNightlyBackup(t *testing.T) {
 	require.True(t, found)
 	claimCopy := n.dir + "/root/claims/default/data.copy-20270103-120000"
 	require.NoError(t, os.Mkdir(claimCopy, 0o700))
+	sparse := n.dir + "/root/claims/default/data/sparse"
+	n.mustRun("truncate -s 1G " + sparse)
+	require.NoError(t, unix.Setxattr(sparse, "trusted.tag", []byte("x"), 0))
 	n.followWithSystemctl(onOld)
 
 	n.mustRun("nodelet drain")
@@ -87,6 +91,9 @@ func TestRealNightlyBackup(t *testing.T) {
 
 	values := n.mustRun(`nodelet exec deployment/web -- sh -c 'echo $KEY $RELEASE $(cat /data/key) $PASSWORD'`)
 	require.Equal(t, "first second first kept\n", values)
+	require.Equal(t, "0\n", n.mustRun("stat -c %b "+sparse), "holes must stay holes")
+	_, err := unix.Getxattr(sparse, "trusted.tag", nil)
+	require.NoError(t, err)
 	require.NoDirExists(t, claimCopy, "the backup must lack the copies of claims")
 	require.Contains(t, n.mustRun("nodelet events"), "Restored 2 objects", "the backup must lack state.db")
 }

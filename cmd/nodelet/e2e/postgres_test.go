@@ -113,7 +113,7 @@ func (d *database) guideSnippet(section, language string) string {
 	require.NotEmpty(d.t, blocks, section)
 	return strings.NewReplacer(
 		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir, "-U postgres", "-h /out -U app",
-		`"/default/`, `"/`+filepath.Base(d.dir)+"/root/claims/default/", // a parallel test has a claim of the same name
+		"data-db-0.failed-20270103-120000", "$(cd "+d.claims+"/default; echo data-db-0.failed-*)",
 	).Replace(blocks[0])
 }
 
@@ -257,12 +257,12 @@ func (d *database) backUpAndRestore() {
 	d.rows = saved
 	d.requireAllRows("a restore")
 	d.runGuideSnippet("Delete")
-	require.NoDirExists(d.t, filepath.Join(d.claims, "default", "data-db-0.old"))
+	require.NotContains(d.t, d.output("claims"), "Displaced")
 
 	d.remove("db")
 	d.awaitGone("db-0")
 	require.NoError(d.t, os.RemoveAll(d.claims))
-	d.runGuideSnippet("Restore a claim before its application")
+	require.Contains(d.t, d.output("claims", "restore", "data-db-0", "--from", filepath.Join(d.dir, "db.tgz")), "claim default/data-db-0 restored")
 	archive := filepath.Join(d.claims, "default", "db.tgz")
 	require.NoError(d.t, os.Rename(filepath.Join(d.dir, "db.tgz"), archive))
 	d.awaitReleased()
@@ -288,6 +288,12 @@ func (d *database) moveToVolume() {
 	require.NoDirExists(d.t, disk)
 	require.NoError(d.t, os.Rename(unmounted, disk))
 	d.requireAllRows("the disk was mounted late")
+	saved := d.rows
+	d.runGuideSnippet("Back up a claim")
+	d.requireAllRows("a backup of the volume")
+	d.runGuideSnippet("Restore a claim")
+	d.rows = saved
+	d.requireAllRows("a restore of the volume")
 
 	d.remove("db")
 	d.awaitGone("db-0")

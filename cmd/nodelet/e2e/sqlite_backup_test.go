@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -58,7 +59,7 @@ func TestRealSQLiteBackup(t *testing.T) {
 	importProgram(t, c, "restic/restic:0.18.1", "restic")
 	n := startReader(t, newNode(t, binary(t), c.Endpoint()))
 	claims, repository := filepath.Join(n.dir, "root", "claims"), t.TempDir()
-	page := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", claims, "/srv/restic", repository)
+	page := editedFile(t, "../../../docs/backup.md", "/var/backups", t.TempDir(), "/srv/restic", repository)
 	backup, restore, found := strings.Cut(guideSection(t, page, "Back up SQLite every night"), "\n### Restore SQLite\n")
 	require.True(t, found)
 	query := func(sql string) string {
@@ -74,6 +75,10 @@ func TestRealSQLiteBackup(t *testing.T) {
 	n.mustRun("nodelet apply -f notes.yaml --wait")
 	before := rows()
 	require.Positive(t, before)
+	// Only the application knows its own collation. The shell cannot define one, so it renames another.
+	const renameCollation = "pragma writable_schema = on; update sqlite_master set sql = replace(sql, '%s', '%s')"
+	query("create table names (x text collate nocase unique); insert into names values ('a'), ('b'); " +
+		fmt.Sprintf(renameCollation, "nocase", "swedish"))
 	n.writeManifests(backup)
 	n.followAll(backup)
 	n.mustRun("nodelet create job --from cronjob/notes-backup --wait")
@@ -87,6 +92,7 @@ func TestRealSQLiteBackup(t *testing.T) {
 	n.mustRun("nodelet exec deployment/notes -- sh -c 'echo damaged > upload'")
 	n.mustRun(restic + fencedBlocks(restore, "sh")[0])
 	n.mustRun("nodelet rollout status deployment/notes")
+	query(fmt.Sprintf(renameCollation, "swedish", "nocase"))
 	require.Equal(t, "ok", query("pragma integrity_check"))
 	require.Equal(t, "wal", query("pragma journal_mode"))
 	require.Equal(t, "1000 600\n", n.mustRun("stat -c '%u %a' "+claims+"/default/notes/app.db"))
@@ -95,5 +101,5 @@ func TestRealSQLiteBackup(t *testing.T) {
 	restored := rows()
 	require.GreaterOrEqual(t, restored, before)
 	n.eventually("the application can write to the restored database", func() bool { return rows() > restored })
-	require.Equal(t, "damaged\n", n.mustRun("cat "+claims+"/default/notes.old-*/upload"), "the replaced data stays")
+	require.Equal(t, "damaged\n", n.mustRun("cat "+claims+"/default/notes.failed-*/upload"), "the replaced data stays")
 }
