@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
@@ -15,7 +13,6 @@ import (
 	"github.com/containerd/containerd/v2/core/images/archive"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/errdefs"
-	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -114,90 +111,16 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 	if err != nil {
 		return nil, err
 	}
-	// Set the GC labels, so that a named image keeps all its blobs.
-	handler := images.FilterPlatforms(images.ChildrenHandler(store), c.platform)
-	handler = images.SetChildrenLabels(store, handler)
+	// Set the GC labels, so that a named image keeps its blobs. Like a pull, follow only the best platform: an index may also list
+	// others that this machine can run, such as linux/386, without their blobs.
+	handler := images.SetChildrenLabels(store, images.ChildrenHandler(store))
+	handler = images.LimitManifests(images.FilterPlatforms(handler, c.platform), c.platform, 1)
 	for i := range named {
 		if err := images.WalkNotEmpty(ctx, handler, named[i].Target); err != nil {
 			return nil, importFailed(fmt.Errorf("%s: %w", named[i].Name, err), from)
 		}
 	}
 	return named, nil
-}
-
-// selectImages returns the images that match this platform, with their names.
-func (c *Client) selectImages(ctx context.Context, manifests []ocispec.Descriptor, base string) ([]images.Image, error) {
-	store := c.client.ContentStore()
-	var out []images.Image
-	var otherPlatforms []string
-	for _, m := range manifests {
-		if m.Annotations[annotationAttestation] != "" {
-			continue // an attestation
-		}
-		imagePlatforms, err := images.Platforms(ctx, store, m)
-		if err != nil {
-			return nil, importFailed(fmt.Errorf("image %s: %w", m.Digest, err), &trackedReader{})
-		}
-		if !slices.ContainsFunc(imagePlatforms, c.platform.Match) && len(imagePlatforms) > 0 {
-			for _, p := range imagePlatforms {
-				otherPlatforms = append(otherPlatforms, platforms.Format(p))
-			}
-			continue
-		}
-		name, err := nameOf(m, base)
-		if err != nil {
-			return nil, err
-		}
-		// For a repeated name, the first entry has the preferred platform.
-		if !slices.ContainsFunc(out, func(i images.Image) bool { return i.Name == name }) {
-			m.Annotations = nil
-			out = append(out, images.Image{Name: name, Target: m})
-		}
-	}
-	if len(out) == 0 && len(otherPlatforms) == 0 {
-		return nil, badArchive("cannot import: there is no image in the archive")
-	}
-	if len(out) == 0 {
-		slices.Sort(otherPlatforms)
-		return nil, badArchive("cannot import: this machine is %s, and the archive has only images for %s",
-			platforms.Format(platforms.DefaultSpec()), strings.Join(slices.Compact(otherPlatforms), ", "))
-	}
-	return out, nil
-}
-
-// nameOf returns the normalized name of an image. Depending on the tool, an OCI layout has a full name, a tag or
-// neither.
-func nameOf(m ocispec.Descriptor, base string) (string, error) {
-	name := m.Annotations[images.AnnotationImageName]
-	if name == "" {
-		name = m.Annotations[ocispec.AnnotationRefName]
-	}
-	if strings.ContainsAny(name, "/:@") {
-		full, err := reference.ParseDockerRef(name)
-		if err != nil {
-			return "", badArchive("cannot import: the archive names an image %q: %w", name, err)
-		}
-		return full.String(), nil
-	}
-	if base == "" {
-		what := fmt.Sprintf("image %s of the archive has no name", m.Digest)
-		if name != "" {
-			what = fmt.Sprintf("image %s of the archive has a tag, %q, and no repository", m.Digest, name)
-		}
-		return "", badArchive("cannot import: %s; name it with --name REPOSITORY:TAG, or write the archive with its name", what)
-	}
-	named, err := reference.ParseNormalizedNamed(base)
-	if err != nil {
-		return "", fmt.Errorf("cannot import under the name %q: %w", base, err)
-	}
-	if reference.IsNameOnly(named) && name != "" {
-		tagged, err := reference.WithTag(named, name)
-		if err != nil {
-			return "", badArchive("cannot import: the archive has a tag %q: %w", name, err)
-		}
-		return tagged.String(), nil
-	}
-	return reference.TagNameOnly(named).String(), nil
 }
 
 // unpack unpacks the image for CRI's snapshotter, which also verifies its layers.
