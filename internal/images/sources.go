@@ -86,7 +86,7 @@ func registryFiles(c *config.Configuration) []string {
 func CredentialsFile(c *config.Configuration) string { return registryFiles(c)[0] }
 
 func (h *PullHooks) newArchives(dir string) *local.Directory {
-	return local.NewDirectory(dir,
+	return local.NewDirectory(dir, h.Store,
 		func(ctx context.Context) (local.Store, error) { return h.connect(ctx) },
 		func(archive string, imported []local.Imported) {
 			var names []string

@@ -13,9 +13,15 @@ import (
 
 // Archive is one version of an archive file.
 type Archive struct {
-	Name    string // within its directory
-	Size    int64
-	ModTime time.Time
+	Name    string    `json:"name"` // within its directory
+	Size    int64     `json:"size"`
+	ModTime time.Time `json:"modTime"`
+}
+
+// isCopyOf reports whether a is the same version as an earlier file. tar drops the fraction of a second when it restores a backup.
+func (a Archive) isCopyOf(earlier Archive) bool {
+	isSameTime := a.ModTime.Equal(earlier.ModTime) || a.ModTime.Equal(earlier.ModTime.Truncate(time.Second))
+	return a.Name == earlier.Name && a.Size == earlier.Size && isSameTime
 }
 
 // label returns the key of the image label that records the archive's version and image count. Unlike a separate

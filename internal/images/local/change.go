@@ -31,8 +31,7 @@ func (c *Client) Pin(ctx context.Context, nameOrID string) (Changed, error) {
 	}
 	changed := Changed{Image: *image}
 	for _, r := range image.records {
-		// Do not pin the ID record: it would keep the old content forever after the tag moves.
-		if named := r.Name != image.ID || len(image.records) == 1; named && (name == "" || r.Name == name) {
+		if r.Name == name || name == "" && !image.isAlias(r) {
 			if err := c.label(ctx, r, valuePinned); err != nil {
 				return changed, fmt.Errorf("cannot pin image %s: %w", r.Name, err)
 			}
@@ -40,6 +39,15 @@ func (c *Client) Pin(ctx context.Context, nameOrID string) (Changed, error) {
 		}
 	}
 	return changed, nil
+}
+
+// isAlias reports whether a record only accompanies another name: the ID, or the digest name of an imported tag. A pin on it would
+// keep the old content forever after the tag moves.
+func (i *Image) isAlias(r images.Image) bool {
+	if r.Name == i.ID {
+		return len(i.records) > 1
+	}
+	return len(i.Names) > 0 && isImported(r) && r.Name == digestName(r)
 }
 
 // Unpin removes the pins from all names of an image.
@@ -141,7 +149,7 @@ func (i *Image) removable(nameOrID string) error {
 }
 
 // recordsToDelete returns the records to delete for a name, in order, and whether none remains. The digest and ID records that
-// pulls create are deleted with the last tag.
+// pulls and imports create are deleted with the last tag.
 func (i *Image) recordsToDelete(name string) (toDelete []string, gone bool) {
 	var rest []string
 	for _, r := range i.records {

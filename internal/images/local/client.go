@@ -28,6 +28,7 @@ const (
 	labelImported         = "nodelet.dev/imported" // the value is the digest, since a pull may keep labels
 	labelKeepPin          = "nodelet.dev/keep-pin" // the pin is not, or not only, that of an archive
 	labelArchive          = "nodelet.dev/archive." // followed by a hash of the archive's name
+	labelRestored         = "nodelet.dev/restored" // the name was missing; the value is the time of the archive that has set it
 	labelSandbox          = `labels."io.cri-containerd.kind"==sandbox`
 	annotationAttestation = "vnd.docker.reference.type"
 	snapshotterID         = "io.containerd.snapshotter.v1."

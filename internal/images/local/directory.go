@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/backoff"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 const (
@@ -36,25 +36,28 @@ const unsupportedRuntimeKey = ""
 // Store is the subset of Client that a Directory uses.
 type Store interface {
 	Archives(ctx context.Context) (map[string]int, error)
-	Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error)
+	ImportBatch(ctx context.Context, fill func(AddFunc) error) ([]Imported, error)
+	AddDigestNames(ctx context.Context) error
 	ReleaseArchives(ctx context.Context, holds func(name, value string) bool) error
 	Close() error
 }
 
-// Directory imports the archives in a directory in name order, and pins their images. An archive is imported again if
-// it changes or its images are removed. Its pins end when it is removed, or when its next version is imported. Run owns the
-// fields that mu does not guard.
+// Directory imports the archives in a directory, oldest first, and pins their images. A new or changed archive moves its tags. An
+// unchanged archive is imported again if one of its names is missing or has lost its label, and then only restores missing names.
+// Its pins end when it is removed, or when its next version is imported. Run owns the fields that mu does not guard.
 type Directory struct {
 	path    string
 	connect func(context.Context) (Store, error)
 	done    func(archive string, imported []Imported)
 	failed  func(archive string, err error)
 
+	history  history
 	attempts map[string]attempt // by archive name
+	migrated bool               // the images of an earlier nodelet have their digest names
 	noPins   bool               // the directory is empty, and the pins of its last archives have ended
 
 	mu         sync.Mutex
-	progressed chan struct{} // closed after each import and each scan
+	progressed chan struct{} // closed after each scan
 	busy       bool          // an import may be pending
 }
 
@@ -69,15 +72,15 @@ type attempt struct {
 // NewDirectory returns a Directory whose Run creates path if needed. connect is called for each scan that finds
 // archives. done and failed report each archive and must not block.
 func NewDirectory(
-	path string, connect func(context.Context) (Store, error), done func(string, []Imported), failed func(string, error),
+	path string, db *store.Store, connect func(context.Context) (Store, error), done func(string, []Imported), failed func(string, error),
 ) *Directory {
 	return &Directory{
-		path: path, connect: connect, done: done, failed: failed,
+		path: path, connect: connect, done: done, failed: failed, history: loadHistory(db),
 		attempts: map[string]attempt{}, progressed: make(chan struct{}), busy: true,
 	}
 }
 
-// Await waits for the next import or scan, after which a missing image may be present. It returns false if none is
+// Await waits for the next scan, after which a missing image may be present. It returns false if none is
 // pending.
 func (d *Directory) Await(ctx context.Context) bool {
 	d.mu.Lock()
@@ -132,8 +135,8 @@ func (d *Directory) Run(ctx context.Context) error {
 			d.setBusy(next <= settleTime) // a recently modified file will be imported shortly
 			d.notifyWaiters()
 			// This comes last, because pulls wait for a scan. The next one tries again.
-			if err := d.endPins(ctx); err != nil {
-				klog.V(2).InfoS("Cannot end the pins of removed image archives", "dir", d.path, "err", err)
+			if err := errors.Join(d.migrate(ctx), d.endPins(ctx)); err != nil {
+				klog.V(2).InfoS("Cannot update the names and pins of imported images", "dir", d.path, "err", err)
 			}
 		}
 		select {
@@ -157,7 +160,7 @@ func (d *Directory) scan(ctx context.Context) (time.Duration, error) {
 	if len(archives) == 0 {
 		return next, nil
 	}
-	store, err := d.connect(ctx)
+	client, err := d.connect(ctx)
 	if err != nil && !isUnavailable(err) {
 		d.fail(Archive{Name: unsupportedRuntimeKey}, err, time.Now())
 		return next, nil
@@ -166,14 +169,16 @@ func (d *Directory) scan(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	delete(d.attempts, unsupportedRuntimeKey)
-	defer func() { _ = store.Close() }()
-	counts, err := store.Archives(ctx)
+	defer func() { _ = client.Close() }()
+	counts, err := client.Archives(ctx)
 	if err != nil {
 		return 0, err
 	}
+	var pending []Archive
 	for _, a := range archives {
 		now := time.Now()
 		if a.isImported(counts) {
+			d.history.add(a) // an earlier nodelet kept no history
 			delete(d.attempts, a.Name)
 			continue
 		}
@@ -186,11 +191,9 @@ func (d *Directory) scan(ctx context.Context) (time.Duration, error) {
 				continue
 			}
 		}
-		if err := d.load(ctx, store, a); err != nil {
-			return 0, err
-		}
+		pending = append(pending, a)
 	}
-	return max(next, time.Millisecond), nil
+	return max(next, time.Millisecond), d.load(ctx, client, pending)
 }
 
 // endPins ends the pins of the archives that are gone or replaced. In doubt a pin stays, as while the next version cannot be read.
@@ -199,20 +202,19 @@ func (d *Directory) endPins(ctx context.Context) error {
 	if err != nil || len(archives) == 0 && d.noPins {
 		return err
 	}
-	store, err := d.connect(ctx)
+	client, err := d.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = store.Close() }()
-	counts, err := store.Archives(ctx)
+	defer func() { _ = client.Close() }()
+	counts, err := client.Archives(ctx)
 	if err != nil {
 		return err
 	}
-	err = store.ReleaseArchives(ctx, func(name, value string) bool {
+	err = client.ReleaseArchives(ctx, func(name, value string) bool {
 		at := slices.IndexFunc(archives, func(a Archive) bool { return a.Name == name })
 		if at < 0 {
-			_, err := os.Lstat(filepath.Join(d.path, name))
-			return !errors.Is(err, fs.ErrNotExist)
+			return d.mayExist(name)
 		}
 		_, same := archives[at].countIn(value)
 		return same || !archives[at].isImported(counts)
@@ -221,7 +223,27 @@ func (d *Directory) endPins(ctx context.Context) error {
 	return err
 }
 
-// list returns the sorted archives, and drops the recorded failures that no longer apply.
+func (d *Directory) mayExist(name string) bool {
+	_, err := os.Lstat(filepath.Join(d.path, name))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// migrate adds digest names until that has succeeded once.
+func (d *Directory) migrate(ctx context.Context) error {
+	if d.migrated {
+		return nil
+	}
+	client, err := d.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = client.Close() }()
+	err = client.AddDigestNames(ctx)
+	d.migrated = err == nil
+	return err
+}
+
+// list returns the archives, oldest first and then by name. It drops the recorded imports and failures of removed files.
 func (d *Directory) list() ([]Archive, error) {
 	entries, err := os.ReadDir(d.path) // sorted
 	if err != nil {
@@ -245,6 +267,8 @@ func (d *Directory) list() ([]Archive, error) {
 			delete(d.attempts, name)
 		}
 	}
+	d.history.prune(func(name string) bool { return present[name] || d.mayExist(name) })
+	slices.SortStableFunc(archives, func(a, b Archive) int { return a.ModTime.Compare(b.ModTime) })
 	return archives, nil
 }
 
@@ -260,28 +284,50 @@ func isArchive(name string) bool {
 	return false
 }
 
-// load imports one archive. It returns an error only if containerd is unavailable or ctx is done.
-func (d *Directory) load(ctx context.Context, store Store, a Archive) error {
+// load imports archives as one batch. It returns an error only if containerd is unavailable or ctx is done.
+func (d *Directory) load(ctx context.Context, client Store, pending []Archive) error {
+	if len(pending) == 0 {
+		return nil
+	}
+	failures := map[string]error{} // by archive name
+	imported, batchErr := client.ImportBatch(ctx, func(add AddFunc) error {
+		for _, a := range pending {
+			err := d.add(add, a)
+			if ctx.Err() != nil || isUnavailable(err) {
+				return cmp.Or(ctx.Err(), err)
+			}
+			if failures[a.Name] = err; err != nil {
+				d.fail(a, err, time.Now())
+			}
+		}
+		return nil
+	})
+	if ctx.Err() != nil || isUnavailable(batchErr) {
+		return cmp.Or(ctx.Err(), batchErr)
+	}
+	for _, a := range pending {
+		switch {
+		case failures[a.Name] != nil:
+		case batchErr != nil:
+			d.fail(a, batchErr, time.Now())
+		default:
+			delete(d.attempts, a.Name)
+			d.history.add(a)
+			if own := slices.DeleteFunc(slices.Clone(imported), func(i Imported) bool { return i.Archive != a.Name }); len(own) > 0 {
+				d.done(a.Name, own)
+			}
+		}
+	}
+	return nil
+}
+
+func (d *Directory) add(add AddFunc, a Archive) error {
 	file, err := os.Open(filepath.Join(d.path, a.Name))
 	if err != nil {
-		d.fail(a, fmt.Errorf("cannot read the archive: %w", err), time.Now())
-		return nil
+		return fmt.Errorf("cannot read the archive: %w", err)
 	}
 	defer func() { _ = file.Close() }()
-	imported, err := store.Import(ctx, file, ImportOptions{Pin: true, Archive: &a})
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case isUnavailable(err):
-		return err
-	case err != nil:
-		d.fail(a, err, time.Now())
-		return nil
-	}
-	delete(d.attempts, a.Name)
-	d.done(a.Name, imported)
-	d.notifyWaiters()
-	return nil
+	return add(file, ImportOptions{Pin: true, Archive: &a, Repeated: d.history.has(a)})
 }
 
 // fail records a failure, and reports it once per version of an archive.

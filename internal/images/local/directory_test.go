@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/store"
 )
 
 const testTimeout = 30 * time.Second
@@ -24,6 +27,8 @@ type fakeStore struct {
 	mu          sync.Mutex
 	unavailable bool
 	connectErr  error             // simulates a runtime that cannot import
+	namingErr   error             // fails a batch after its archives were read
+	repeated    bool              // of the last import
 	labels      map[string]string // of images, by name
 	imported    []string          // names of archives, in order
 	tries       map[string]int
@@ -63,7 +68,18 @@ func (s *fakeStore) ReleaseArchives(_ context.Context, holds func(name, value st
 	return nil
 }
 
-func (s *fakeStore) Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error) {
+func (*fakeStore) AddDigestNames(context.Context) error { return nil }
+
+func (s *fakeStore) ImportBatch(ctx context.Context, fill func(AddFunc) error) (all []Imported, err error) {
+	err = fill(func(r io.Reader, o ImportOptions) error {
+		imported, err := s.add(ctx, r, o)
+		all = append(all, imported...)
+		return err
+	})
+	return all, cmp.Or(err, s.namingErr)
+}
+
+func (s *fakeStore) add(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error) {
 	if s.gate != nil {
 		select {
 		case <-s.gate:
@@ -78,6 +94,7 @@ func (s *fakeStore) Import(ctx context.Context, r io.Reader, o ImportOptions) ([
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tries[o.Archive.Name]++
+	s.repeated = o.Repeated
 	switch {
 	case strings.HasPrefix(string(text), "bad"):
 		return nil, badArchive("cannot import: it is bad")
@@ -88,7 +105,7 @@ func (s *fakeStore) Import(ctx context.Context, r io.Reader, o ImportOptions) ([
 	var out []Imported
 	for _, n := range names {
 		s.labels[n] = o.Archive.value(len(names))
-		out = append(out, Imported{Name: n, Pinned: o.Pin})
+		out = append(out, Imported{Name: n, Pinned: o.Pin, Archive: o.Archive.Name})
 	}
 	s.imported = append(s.imported, o.Archive.Name)
 	return out, nil
@@ -113,7 +130,10 @@ type testDirectory struct {
 func newTestDirectory(t *testing.T) *testDirectory {
 	t.Helper()
 	d := &testDirectory{t: t, store: &fakeStore{labels: map[string]string{}, tries: map[string]int{}}}
-	d.Directory = NewDirectory(filepath.Join(t.TempDir(), "images"), d.store.connect,
+	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	d.Directory = NewDirectory(filepath.Join(t.TempDir(), "images"), db, d.store.connect,
 		func(archive string, list []Imported) {
 			for _, i := range list {
 				d.record(fmt.Sprintf("%s: %s pinned=%v", archive, i.Name, i.Pinned))
@@ -161,21 +181,24 @@ func (d *testDirectory) await(what string, condition func() bool) {
 	require.Eventually(d.t, condition, testTimeout, 5*time.Millisecond, what)
 }
 
-// TestDirectoryOrder checks that archives are imported in name order, and other files ignored.
+// TestDirectoryOrder checks that archives are imported oldest first and then by name, and other files ignored.
 func TestDirectoryOrder(t *testing.T) {
 	d := newTestDirectory(t)
 	d.put("20.tar", "b:1")
 	d.put("10.tar.gz", "a:1 a:2")
 	d.put("30.tar.zst", "c:1")
 	d.put("40.tgz", "d:1")
+	for name, year := range map[string]int{"30.tar.zst": 2020, "20.tar": 2021, "10.tar.gz": 2021} {
+		require.NoError(t, os.Chtimes(filepath.Join(d.path, name), time.Time{}, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)))
+	}
 	d.put("readme.txt", "no:1")
 	d.put(".hidden.tar", "no:2")
 	require.NoError(t, os.Mkdir(filepath.Join(d.path, "dir.tar"), 0o755))
 	stop := d.run()
 	defer stop()
-	d.await("all four archives are imported", func() bool { return len(d.store.order()) == 4 })
-	require.Equal(t, []string{"10.tar.gz", "20.tar", "30.tar.zst", "40.tgz"}, d.store.order())
-	require.Equal(t, []string{"10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "30.tar.zst: c:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.recorded())
+	d.await("all four archives are imported", func() bool { return len(d.recorded()) == 5 })
+	require.Equal(t, []string{"30.tar.zst", "10.tar.gz", "20.tar", "40.tgz"}, d.store.order())
+	require.Equal(t, []string{"30.tar.zst: c:1 pinned=true", "10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.recorded())
 }
 
 // TestDirectorySkipsImportedArchives checks that only new or changed archives and removed images cause an import, even after a
@@ -220,7 +243,7 @@ func TestDirectoryFailures(t *testing.T) {
 		d.put("again.txt", "") // triggers a scan
 	}
 	d.put("4.tar", "d:1")
-	d.await("4.tar is imported", func() bool { return len(d.store.order()) == 2 })
+	d.await("4.tar is imported", func() bool { return len(d.recorded()) == 4 })
 	require.Equal(t, []string{"1.tar: cannot import: it is bad", "2.tar: cannot import: the disk is full", "3.tar: c:1 pinned=true", "4.tar: d:1 pinned=true"}, d.recorded())
 	d.store.mu.Lock()
 	require.Equal(t, map[string]int{"1.tar": 1, "2.tar": 1, "3.tar": 1, "4.tar": 1}, d.store.tries)
@@ -299,33 +322,68 @@ func TestDirectoryWithOtherRuntime(t *testing.T) {
 	require.Len(t, d.recorded(), 1)
 }
 
-// TestDirectoryAwait checks that Await returns after each import, and at once if none is pending.
+// TestDirectoryAwait checks that Await returns once all pending archives are imported, and at once if none is pending.
 func TestDirectoryAwait(t *testing.T) {
 	d := newTestDirectory(t)
 	d.store.gate = make(chan struct{})
 	d.put("1.tar", "a:1")
 	d.put("2.tar", "b:1")
-	stop := d.run()
-	defer stop()
-	waited, woke, done := 0, make(chan struct{}, 1), make(chan struct{})
+	defer d.run()()
+	importedAtWake := make(chan int)
 	go func() {
-		defer close(done)
-		for d.Await(t.Context()) {
-			if waited++; waited == 1 {
-				woke <- struct{}{}
-			}
-		}
+		d.Await(t.Context())
+		importedAtWake <- len(d.store.order())
 	}()
 	d.store.gate <- struct{}{}
-	select {
-	case <-woke:
-	case <-time.After(2 * time.Second): // it missed the first import and waits for the second
-	}
 	d.store.gate <- struct{}{}
-	<-done
-	require.Positive(t, waited)
-	require.Len(t, d.store.order(), 2)
+	require.Equal(t, 2, <-importedAtWake)
 	require.False(t, d.Await(t.Context()))
+}
+
+func TestOnlyAnUnchangedArchiveIsRepeated(t *testing.T) {
+	written := time.Unix(1e9, 5e8)
+	write := func(d *testDirectory, text string, at time.Time) {
+		d.put("a.tar", text)
+		require.NoError(t, os.Chtimes(filepath.Join(d.path, "a.tar"), at, at))
+	}
+	scan := func(d *testDirectory) {
+		_, err := d.scan(t.Context())
+		require.NoError(t, err)
+	}
+	for name, c := range map[string]struct {
+		change   func(d *testDirectory)
+		repeated bool
+	}{
+		"unchanged":                {func(*testDirectory) {}, true},
+		"restored by tar":          {func(d *testDirectory) { write(d, "a:1", written.Truncate(time.Second)) }, true},
+		"unreadable for a while":   {func(d *testDirectory) { require.NoError(t, os.RemoveAll(d.path)); scan(d); write(d, "a:1", written) }, true},
+		"other size":               {func(d *testDirectory) { write(d, "a:12", written) }, false},
+		"other time in its second": {func(d *testDirectory) { write(d, "a:1", written.Add(time.Millisecond)) }, false},
+		"removed and added again": {func(d *testDirectory) {
+			require.NoError(t, os.Remove(filepath.Join(d.path, "a.tar")))
+			scan(d)
+			write(d, "a:1", written)
+		}, false},
+		"never named": {func(d *testDirectory) {
+			d.store.namingErr = errors.New("full")
+			write(d, "a:12", written)
+			scan(d)
+			d.store.namingErr = nil
+			clear(d.attempts)
+		}, false},
+	} {
+		d := newTestDirectory(t)
+		write(d, "a:1", written)
+		scan(d)
+		require.False(t, d.store.repeated, name)
+		c.change(d)
+		clear(d.store.labels)
+		d.history = loadHistory(d.history.db)
+		tries := d.store.tries["a.tar"]
+		scan(d)
+		require.Equal(t, tries+1, d.store.tries["a.tar"], name)
+		require.Equal(t, c.repeated, d.store.repeated, name)
+	}
 }
 
 // TestDirectoryStopsInImport checks that cancellation interrupts an import without reporting a failure.

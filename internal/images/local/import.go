@@ -12,7 +12,6 @@ import (
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/images/archive"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
-	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -28,6 +27,8 @@ type ImportOptions struct {
 	Pin bool
 	// Archive, if set, is recorded in the images' labels.
 	Archive *Archive
+	// Repeated means that this version of Archive has been imported before, so the import only restores missing names.
+	Repeated bool
 }
 
 // Imported is an image that was imported.
@@ -36,16 +37,22 @@ type Imported struct {
 	Digest    string `json:"digest"`
 	SizeBytes int64  `json:"sizeBytes"`
 	Pinned    bool   `json:"pinned"`
+	// Archive is the name of [ImportOptions.Archive].
+	Archive string `json:"-"`
 }
 
 // Import imports an OCI layout or a docker save archive (tar, optionally with gzip or zstd), unpacks the images for
 // this platform, and waits until CRI lists them. An invalid archive yields an *ArchiveError and changes nothing.
-func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (imported []Imported, err error) {
-	if o.Name != "" {
-		if _, err := reference.ParseNormalizedNamed(o.Name); err != nil {
-			return nil, fmt.Errorf("cannot import under the name %q: %w", o.Name, err)
-		}
-	}
+func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error) {
+	return c.ImportBatch(ctx, func(add AddFunc) error { return add(r, o) })
+}
+
+// AddFunc verifies and unpacks one archive of a batch. After an error, the batch does not contain that archive.
+type AddFunc func(r io.Reader, o ImportOptions) error
+
+// ImportBatch is [Client.Import] for the archives that fill adds, oldest first. It names the images only after fill has succeeded,
+// so that no pod starts from a build that a later archive replaces. It returns the names that it has set.
+func (c *Client) ImportBatch(ctx context.Context, fill func(AddFunc) error) (imported []Imported, err error) {
 	ctx, release, err := c.client.WithLease(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot import: no lease from containerd: %w", err)
@@ -56,27 +63,43 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (impo
 			err = fmt.Errorf("cannot release the import's lease: %w", failure)
 		}
 	}()
+	var batch []candidate
+	err = fill(func(r io.Reader, o ImportOptions) error {
+		unpacked, err := c.unpackArchive(ctx, r, o)
+		batch = append(batch, unpacked...)
+		return err
+	})
+	if err != nil || len(batch) == 0 {
+		return nil, err
+	}
+	if err := c.flush(); err != nil { // before a name lets a pod use the images
+		return nil, err
+	}
+	if imported, err = c.register(ctx, batch); err != nil {
+		return imported, err
+	}
+	return imported, c.waitForCRI(ctx, batch)
+}
+
+func (c *Client) unpackArchive(ctx context.Context, r io.Reader, o ImportOptions) (unpacked []candidate, err error) {
+	if o.Name != "" {
+		if _, err := reference.ParseNormalizedNamed(o.Name); err != nil {
+			return nil, fmt.Errorf("cannot import under the name %q: %w", o.Name, err)
+		}
+	}
 	from := &trackedReader{reader: r}
 	named, err := c.load(ctx, from, o.Name)
 	if err != nil {
 		return nil, err
 	}
 	for i := range named {
-		if err := c.unpack(ctx, named[i]); err != nil {
+		size, err := c.unpack(ctx, named[i])
+		if err != nil {
 			return nil, importFailed(fmt.Errorf("%s: %w", named[i].Name, err), from)
 		}
+		unpacked = append(unpacked, candidate{image: named[i], options: o, size: size, count: len(named)})
 	}
-	if err := c.flush(); err != nil { // before a name lets a pod use the images
-		return nil, err
-	}
-	for i := range named {
-		done, err := c.register(ctx, named[i], o, len(named))
-		if err != nil {
-			return imported, err
-		}
-		imported = append(imported, done)
-	}
-	return imported, c.waitForCRI(ctx, named)
+	return unpacked, nil
 }
 
 // load writes an archive to the content store and returns its images. Only the lease references the content so far.
@@ -124,51 +147,21 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 }
 
 // unpack unpacks the image for CRI's snapshotter, which also verifies its layers.
-func (c *Client) unpack(ctx context.Context, i images.Image) error {
-	return containerd.NewImageWithPlatform(c.client, i, c.platform).Unpack(ctx, c.snapshotter)
+func (c *Client) unpack(ctx context.Context, i images.Image) (size int64, err error) {
+	image := containerd.NewImageWithPlatform(c.client, i, c.platform)
+	if err := image.Unpack(ctx, c.snapshotter); err != nil {
+		return 0, err
+	}
+	return image.Size(ctx)
 }
 
-// register creates or updates the image record, keeping existing labels such as a pin. It must not set CRI's own label,
-// because CRI registers only images that lack it.
-func (c *Client) register(ctx context.Context, i images.Image, o ImportOptions, count int) (Imported, error) {
-	fields := []string{"target"}
-	i.Labels = map[string]string{labelImported: i.Target.Digest.String()}
-	if o.Pin {
-		i.Labels[labelPinned] = valuePinned
-	}
-	if o.Archive != nil {
-		i.Labels[o.Archive.label()] = o.Archive.value(count)
-	}
-	store := c.client.ImageService()
-	before, _ := store.Get(ctx, i.Name) // a missing image has no labels
-	pinnedBefore := before.Labels[labelPinned] == valuePinned && len(archiveNames(before.Labels)) == 0
-	if pinnedBefore || o.Pin && o.Archive == nil {
-		i.Labels[labelKeepPin] = valuePinned
-	}
-	for key := range i.Labels {
-		fields = append(fields, "labels."+key)
-	}
-	stored, err := store.Update(ctx, i, fields...)
-	if errdefs.IsNotFound(err) {
-		stored, err = store.Create(ctx, i)
-	}
-	if err != nil {
-		return Imported{}, fmt.Errorf("cannot name the imported image %s: %w", i.Name, err)
-	}
-	size, err := containerd.NewImageWithPlatform(c.client, stored, c.platform).Size(ctx)
-	if err != nil {
-		return Imported{}, fmt.Errorf("cannot get the size of the imported image %s: %w", i.Name, err)
-	}
-	return Imported{Name: i.Name, Digest: i.Target.Digest.String(), SizeBytes: size, Pinned: stored.Labels[labelPinned] == valuePinned}, nil
-}
-
-// waitForCRI waits until CRI, which learns of images through events, lists them.
-func (c *Client) waitForCRI(ctx context.Context, named []images.Image) error {
-	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
-	defer cancel()
-	for i := range named {
-		if err := c.waitForCRIName(ctx, named[i].Name, ""); err != nil {
-			return err
+// waitForCRI waits until CRI, which learns of images through events, lists them under both names.
+func (c *Client) waitForCRI(ctx context.Context, batch []candidate) error {
+	for i := range batch {
+		for _, name := range []string{digestName(batch[i].image), batch[i].image.Name} {
+			if err := c.waitForCRIName(ctx, name, ""); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -176,6 +169,8 @@ func (c *Client) waitForCRI(ctx context.Context, named []images.Image) error {
 
 // waitForCRIName waits until CRI resolves a name to the image with an ID, or to any image if the ID is "".
 func (c *Client) waitForCRIName(ctx context.Context, name, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
+	defer cancel()
 	for {
 		status, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
 		if image := status.GetImage(); image != nil && (id == "" || image.GetId() == id) {

@@ -29,5 +29,5 @@ func (c *Client) ProtectedImages(ctx context.Context) (pinned, sandboxes []strin
 // under it since.
 func (c *Client) WasImported(ctx context.Context, name string) (bool, error) {
 	image, found, err := c.lookup(ctx, name)
-	return found && image.Labels[labelImported] == image.Target.Digest.String(), err
+	return found && isImported(image), err
 }

@@ -87,7 +87,7 @@ func TestRealRemove(t *testing.T) {
 
 		changed, err := r.Remove(ctx, "site.local/a:1", false)
 		require.NoError(t, err)
-		require.Equal(t, []string{"site.local/a:1"}, changed.Names)
+		require.Equal(t, []string{"site.local/a:1", "site.local/a@" + changed.Image.Digest}, changed.Names)
 		require.False(t, changed.Gone)
 		r.awaitGone("site.local/a:1")
 		require.NoError(t, r.checkUsable("site.local/b:1"))

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
@@ -86,27 +87,22 @@ type Tagged struct {
 	Digest string `json:"digest"`
 	// Pulled means that the image came from a registry, and not from an archive.
 	Pulled bool `json:"pulled,omitempty"`
+	// RestoredFrom is set if the tag was missing, and the images directory has supplied it. It is the archive's modification time.
+	RestoredFrom time.Time `json:"-"`
 }
 
-// NameByDigest returns a tag's image. It gives the image a name with its digest, which one from an archive lacks.
+// NameByDigest returns a tag's image. It gives the image a name with its digest, which one that ctr has imported lacks.
 func (c *Client) NameByDigest(ctx context.Context, tag string) (Tagged, error) {
 	record, found, err := c.lookup(ctx, tag)
 	if !found {
 		return Tagged{}, err
 	}
-	out := Tagged{Digest: record.Target.Digest.String(), Pulled: c.wasPulled(ctx, record)}
+	out := Tagged{Digest: record.Target.Digest.String(), Pulled: c.wasPulled(ctx, record), RestoredFrom: restoredFrom(record)}
 	if out.ID, _, err = c.idAndSize(ctx, record); err != nil {
 		return Tagged{}, fmt.Errorf("cannot read image %s: %w", record.Name, err)
 	}
-	named := images.Image{Name: repository(record.Name) + "@" + out.Digest, Target: record.Target, Labels: map[string]string{}}
-	if imported := record.Labels[labelImported]; imported != "" {
-		named.Labels[labelImported] = imported
-	}
-	if _, err := c.client.ImageService().Get(ctx, named.Name); err == nil {
-		return out, nil
-	}
-	if _, err := c.client.ImageService().Create(ctx, named); err != nil && !errdefs.IsAlreadyExists(err) {
-		return Tagged{}, fmt.Errorf("cannot name image %s by its digest: %w", record.Name, err)
+	if err := c.addDigestName(ctx, record, isImported(record)); err != nil {
+		return Tagged{}, err
 	}
 	return out, nil
 }
@@ -115,7 +111,7 @@ func (c *Client) NameByDigest(ctx context.Context, tag string) (Tagged, error) {
 func (c *Client) wasPulled(ctx context.Context, record images.Image) bool {
 	info, _ := c.client.ContentStore().Info(ctx, record.Target.Digest) // a missing blob has no labels
 	hasSource := slices.ContainsFunc(slices.Collect(maps.Keys(info.Labels)), func(l string) bool { return strings.HasPrefix(l, labelSource) })
-	return hasSource && record.Labels[labelImported] != record.Target.Digest.String()
+	return hasSource && !isImported(record)
 }
 
 // MoveTag points a tag to the image with an ID, and waits until CRI shows that. It reports false if the tag or the image is not on
@@ -136,8 +132,6 @@ func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err e
 	if err != nil {
 		return false, fmt.Errorf("cannot move the tag %s: %w", tag, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
-	defer cancel()
 	return true, c.waitForCRIName(ctx, record.Name, id)
 }
 
@@ -145,7 +139,7 @@ func (c *Client) MoveTag(ctx context.Context, tag, id string) (moved bool, err e
 // container runs. running is the image ID or the name by digest that CRI reports for the container.
 func (c *Client) HasImportedSuccessor(ctx context.Context, tag, running string) (bool, error) {
 	record, found, err := c.lookup(ctx, tag)
-	if !found || record.Labels[labelImported] != record.Target.Digest.String() {
+	if !found || !isImported(record) {
 		return false, err
 	}
 	imported, _, err := c.idAndSize(ctx, record)

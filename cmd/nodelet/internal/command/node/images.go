@@ -29,7 +29,8 @@ func imagesCommand() *cobra.Command {
 containerd directly: they need root, but no running agent.
 
 The agent also imports and pins the archives (*.tar, *.tar.gz, *.tgz, *.tar.zst) in the images
-subdirectory of its root directory, in name order, at startup and whenever one appears.`,
+subdirectory of its root directory, oldest first, at startup and whenever one appears. An
+archive that it has imported before only restores missing names.`,
 		Example: `  nodelet images import --pin web.tar
   nodelet images ls -o wide
   nodelet images rm busybox:1.36`,
@@ -104,7 +105,8 @@ func imagesImportCommand() *cobra.Command {
 		Short: "Import images from archives",
 		Long: `Import images from tar archives in OCI layout or docker save format,
 plain or compressed with gzip or zstd. Use - for standard input. The images are unpacked
-for this machine and can be used immediately. A damaged archive changes nothing.
+for this machine and can be used immediately. Their tags move to them, even from a newer
+build. A damaged archive changes nothing.
 The command prints the name, digest and size of each image.`,
 		Example: `  nodelet images import --pin web.tar
   docker save web:1 | nodelet images import -
