@@ -48,6 +48,9 @@ func (r record) afterReading(image local.Tagged) record {
 	case image.ID == "", image.ID == r.NodeID:
 	case image.Pulled:
 		return r.afterPulling(image)
+	case r.Newest.Pulled && !image.RestoredFrom.IsZero() && image.RestoredFrom.Before(r.LastCheck):
+		// An old archive has only filled a gap, as on a new machine. As a new build, it would stay until the registry's tag moves.
+		r.NodeID = image.ID
 	default:
 		r.Newest, r.NodeID = image, image.ID
 	}

@@ -24,6 +24,7 @@ const records store.Collection[record] = "FollowedTags"
 // Images is the part of the image manager that checks use.
 type Images interface {
 	PullTag(ctx context.Context, tag string, need pod.PrePullOptions) error
+	AwaitImport(ctx context.Context) bool
 	ReadTag(ctx context.Context, tag string) (local.Tagged, error)
 	MoveTag(ctx context.Context, tag, id string) (moved bool, err error)
 	PartialBytes(ctx context.Context, tag string) (int64, error)
@@ -57,10 +58,10 @@ func (w *Watcher) save(t *followedTag, r record) {
 }
 
 // read notices what else has moved the tag, before nodelet overwrites it.
-func (w *Watcher) read(ctx context.Context, t *followedTag) error {
+func (w *Watcher) read(ctx context.Context, t *followedTag) (found bool, err error) {
 	image, err := w.Images.ReadTag(ctx, t.name)
 	w.save(t, t.record.Load().afterReading(image))
-	return err
+	return image.ID != "", err
 }
 
 // tagResult is the result of the check of one tag.
@@ -70,10 +71,21 @@ type tagResult struct {
 	incomplete, advanced bool
 }
 
+// awaitImports lets the archives set a missing tag before a pull does. Otherwise they would move the tag, and count as a new build.
+func (w *Watcher) awaitImports(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	for w.Images.AwaitImport(ctx) {
+		continue
+	}
+}
+
 func (w *Watcher) checkTag(ctx context.Context, t *followedTag, f controller.Follower) tagResult {
+	w.awaitImports(ctx)
 	t.busy.Lock()
 	defer t.busy.Unlock()
-	began, err := time.Now(), w.read(ctx, t)
+	began := time.Now()
+	_, err := w.read(ctx, t)
 	r := *t.record.Load()
 	r.RegistryID = cmp.Or(r.RegistryID, f.Good[t.name].ID) // an archive may have come before the first answer
 	t.settledFor = nil
@@ -109,13 +121,17 @@ func (w *Watcher) pull(ctx context.Context, tag string, r record, need pod.PrePu
 	return r.afterPulling(image), nil
 }
 
-// settle points the tag on the node to its proven build, whenever that may have changed. It waits for a check to end.
+// settle points the tag on the node to its proven build, whenever that may have changed. It waits for a check to end, and
+// for the tag and the build to be on the node: on a new machine, both arrive later.
 func (w *Watcher) settle(ctx context.Context, t *followedTag, v verdicts) {
 	if !t.busy.TryLock() {
 		return
 	}
 	defer t.busy.Unlock()
-	if reflect.DeepEqual(t.settledFor, v) || w.read(ctx, t) != nil {
+	if reflect.DeepEqual(t.settledFor, v) {
+		return
+	}
+	if found, err := w.read(ctx, t); !found || err != nil {
 		return
 	}
 	t.settledFor = v
@@ -125,6 +141,8 @@ func (w *Watcher) settle(ctx context.Context, t *followedTag, v verdicts) {
 		if moved {
 			r.NodeID = id
 			w.save(t, r)
+		} else if err == nil {
+			t.settledFor = nil
 		}
 		if err != nil && ctx.Err() == nil {
 			klog.ErrorS(err, "Cannot move a followed tag to its last good build", "image", t.name)

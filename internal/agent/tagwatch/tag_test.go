@@ -20,6 +20,9 @@ import (
 type fakeNode struct {
 	registry, onNode string
 	imported         map[string]bool
+	restoredFrom     time.Time       // of an imported build
+	absent           map[string]bool // builds that are not on the node
+	pendingImport    func()
 }
 
 func (n *fakeNode) PullTag(context.Context, string, pod.PrePullOptions) error {
@@ -27,14 +30,27 @@ func (n *fakeNode) PullTag(context.Context, string, pod.PrePullOptions) error {
 		return errors.New("unreachable")
 	}
 	n.onNode = n.registry
+	delete(n.absent, n.onNode)
 	return nil
 }
 
+func (n *fakeNode) AwaitImport(context.Context) bool {
+	if n.pendingImport == nil {
+		return false
+	}
+	n.pendingImport()
+	n.pendingImport = nil
+	return true
+}
+
 func (n *fakeNode) ReadTag(context.Context, string) (local.Tagged, error) {
-	return local.Tagged{ID: n.onNode, Digest: n.onNode, Pulled: !n.imported[n.onNode]}, nil
+	return local.Tagged{ID: n.onNode, Digest: n.onNode, Pulled: !n.imported[n.onNode], RestoredFrom: n.restoredFrom}, nil
 }
 
 func (n *fakeNode) MoveTag(_ context.Context, _, id string) (bool, error) {
+	if n.absent[id] {
+		return false, nil
+	}
 	n.onNode = id
 	return true, nil
 }
@@ -83,7 +99,7 @@ func (s *site) check() string {
 func (s *site) restartAgent() {
 	stored, err := records.Load(s.watcher.Store)
 	require.NoError(s.t, err)
-	s.watcher = &Watcher{Images: s.fakeNode, Store: s.watcher.Store, stored: stored}
+	s.watcher = &Watcher{Images: s.fakeNode, Store: s.watcher.Store, Warn: s.watcher.Warn, stored: stored}
 	s.settle()
 }
 
@@ -118,6 +134,65 @@ func TestSourceThatHasChangedLastCounts(t *testing.T) {
 	s.judge("v3")
 	s.onNode = "withdrawn" // another pod has pulled it
 	require.Equal(t, "v3", s.check())
+}
+
+// movedSite has followed the registry from its install archive to v2, and has then moved to a machine without images.
+func movedSite(t *testing.T) *site {
+	t.Helper()
+	s := newSite(t)
+	s.archive("v1")
+	s.registry = "v2"
+	require.Equal(t, "v2", s.check())
+	s.judge("v2")
+	s.onNode, s.absent = "", map[string]bool{"v2": true}
+	s.restartAgent()
+	return s
+}
+
+// restore imports an archive as the images directory does: a new machine knows nothing of it.
+func (s *site) restore(id string, age time.Duration) {
+	if s.onNode == "" {
+		s.restoredFrom = time.Now().Add(-age)
+	}
+	s.archive(id)
+}
+
+func TestInstallArchiveIsNoNewBuildAfterMove(t *testing.T) {
+	for _, registry := range []string{"v2", ""} {
+		s := movedSite(t)
+		s.registry = registry
+		s.restore("v1", time.Hour)
+		require.Equal(t, "v2", s.check(), "registry %q", registry)
+	}
+
+	s := movedSite(t)
+	s.pendingImport = func() { s.restore("v1", time.Hour) }
+	require.Equal(t, "v2", s.check())
+	s.AwaitImport(t.Context())
+	require.Equal(t, "v2", s.check(), "the first check began during the import")
+}
+
+func TestRestoredTagReturnsToProvenBuildWithoutCheck(t *testing.T) {
+	s := movedSite(t)
+	s.restore("v1", time.Hour)
+	s.settle()
+	require.Equal(t, "v1", s.onNode)
+	clear(s.absent) // the follower has pulled its build by digest
+	s.settle()
+	require.Equal(t, "v2", s.onNode)
+}
+
+func TestNewArchiveCountsAfterMove(t *testing.T) {
+	s := movedSite(t)
+	s.restore("v3", -time.Second)
+	require.Equal(t, "v3", s.check(), "no check has seen this archive")
+
+	s = movedSite(t)
+	s.archive("v1")
+	require.Equal(t, "v1", s.check(), "an import by command may go back")
+	s.onNode = ""
+	s.restore("v4", time.Hour)
+	require.Equal(t, "v4", s.check(), "no registry can supply the newest build")
 }
 
 func TestFailedChecksWarnOnceAndPersistFromTheSecond(t *testing.T) {

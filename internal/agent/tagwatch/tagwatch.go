@@ -28,6 +28,8 @@ const (
 	minInterval = time.Minute
 	// refreshPeriod is how often the tags on the node, the running digests and the clock are read, while any object follows its tags.
 	refreshPeriod = 5 * time.Second
+	// importTimeout limits how long a check waits for the archives of the images directory.
+	importTimeout = 10 * time.Minute
 )
 
 // Watcher runs the checks. All exported fields are required. Run owns the others, except the atomic ones.
@@ -263,7 +265,7 @@ func (w *Watcher) stateOf(f controller.Follower, e *entry, tag string) agentapi.
 		state.Progress = w.Images.ProgressMessage(tag)
 	}
 	for _, ref := range f.Running[tag] {
-		if ref == r.Newest.ID { // the runtime reports no digest for an image from an archive
+		if ref == r.Newest.ID { // the runtime reports no digest for an image that ctr has imported
 			ref = r.Newest.Digest
 		}
 		state.Running = append(state.Running, ref[strings.LastIndex(ref, "@")+1:])
