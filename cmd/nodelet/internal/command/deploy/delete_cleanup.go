@@ -34,8 +34,12 @@ const forgetTimeout = 30 * time.Second
 // pruned keeps its revisions, because an undo may bring it back.
 func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
-		if kind := apis.KindOf(o); kind == "Job" || cmd.Name() == "delete" && apis.TemplateOf(o) != nil && kind != "CronJob" {
-			if _, err := forgetWorkload(cmd, apps.KeyOf(o)); err != nil {
+		key := objects.RefOf(o)
+		if key.Kind == apis.KindPod && apis.IsHook(o.GetAnnotations()) { // it has run as a Job
+			key.Kind = "Job"
+		}
+		if key.Kind == "Job" || cmd.Name() == "delete" && apis.TemplateOf(o) != nil && key.Kind != "CronJob" {
+			if _, err := forgetWorkload(cmd, key); err != nil {
 				return err
 			}
 		}
