@@ -153,7 +153,7 @@ func requireAccepted(t *testing.T, s *problems.State, args []string) {
 	require.NoError(t, err, args)
 	for i := range s.Workloads {
 		if w := &s.Workloads[i]; w.Key == (apps.Key{Kind: q.Kind, NamespacedName: q.Key()}) {
-			require.True(t, cmd.Name() != "restart" || workload.CannotRestart(w.Object) == "" || w.IsFailedHook(), args)
+			require.True(t, cmd.Name() != "restart" || workload.CannotRestart(w.Object) == "" || w.CanRunAgain(), args)
 			return
 		}
 	}

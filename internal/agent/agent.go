@@ -131,7 +131,6 @@ func (a *Agent) start(loaded func()) {
 	if !a.noPlugins { // it stops with the cluster client, so that a shutdown removes no driver from the CSINode
 		backends.run("plugins", a.components.watchPlugins)
 	}
-	backends.run("kept objects", loop.keptFile.run)
 	backends.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
 	loop.updateNetwork()
 	loop.Handle(podmanager.ConfigChanged{Config: loop.config()})
@@ -140,6 +139,8 @@ func (a *Agent) start(loaded func()) {
 	stored := executor.Recover(a.store, a.storedPods, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
 	loop.Handle(stored)
+	loop.updateKeptFile()
+	backends.run("kept objects", loop.keptFile.run)
 	loop.publishSources() // stored objects apply until every source has sent its first update
 	loaded()
 	if loop.shutdown.Watcher != nil {

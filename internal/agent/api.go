@@ -201,8 +201,8 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 		if o == nil {
 			return nil, agentapi.NewStatusError(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
 		}
-		isFailedHook := slices.ContainsFunc(a.Snapshot().Workloads, func(w workload.Progress) bool { return w.Key == key && w.IsFailedHook() })
-		if why := workload.CannotRestart(o); why != "" && !isFailedHook {
+		canRunAgain := slices.ContainsFunc(a.Snapshot().Workloads, func(w workload.Progress) bool { return w.Key == key && w.CanRunAgain() })
+		if why := workload.CannotRestart(o); why != "" && !canRunAgain {
 			return nil, agentapi.NewStatusError(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
 		}
 		return controller.RestartWorkload{Key: key, Token: token}, nil

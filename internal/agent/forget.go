@@ -31,6 +31,9 @@ func (a api) ForgetWorkload(ctx context.Context, key apps.Key) (agentapi.Forgott
 	if err != nil {
 		return agentapi.ForgottenWorkload{}, err
 	}
+	if out.Forgotten {
+		a.loop.keptFile.flush(ctx)
+	}
 	return out, nil
 }
 
@@ -41,11 +44,19 @@ func ForgetStoredWorkload(rootDir string, owner apps.Key) (forgotten bool, err e
 	if err != nil {
 		return false, err
 	}
+	defer func() { err = errors.Join(err, db.Close()) }()
 	states, err := db.LoadEntries(executor.WorkloadCollection)
-	if _, forgotten = states[key]; forgotten {
-		err = db.SaveEntries(executor.WorkloadCollection, nil, []string{key})
+	if _, forgotten = states[key]; !forgotten {
+		return false, err
 	}
-	return forgotten, errors.Join(err, db.Close())
+	if err := db.SaveEntries(executor.WorkloadCollection, nil, []string{key}); err != nil || owner.Kind != "Job" {
+		return true, err
+	}
+	stage, err := storedStage(db)
+	if err != nil {
+		return true, err
+	}
+	return true, updateStoredKeptFile(rootDir, db, stage)
 }
 
 // DeleteKept implements server.Storage.
@@ -77,14 +88,9 @@ func DeleteStoredKept(rootDir string, r agentapi.DeleteKeptRequest) (out agentap
 		return out, err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	stored := storedObjects(db)
-	applications, err := storedApplications.Load(db)
-	unowned, unownedErr := storedUnowned.Load(db)
-	unowned = release.SeparateUnowned(unowned, stored)
-	stage := release.NewStage(nil, applications, stored) // it needs no workloads until a source delivers
-	stage.LoadUnowned(unowned)
+	stage, err := storedStage(db)
 	out = agentapi.DeletedKept{Kept: stage.Keeps(r.Deletions), Survivors: stage.Survivors(r.Deletions)}
-	if err = errors.Join(err, unownedErr); r.DryRun {
+	if r.DryRun {
 		return out, err
 	}
 	stage.Delete(r.Deletions, time.Time{})
@@ -97,7 +103,18 @@ func DeleteStoredKept(rootDir string, r agentapi.DeleteKeptRequest) (out agentap
 	if err != nil {
 		return out, err
 	}
-	return out, updateStoredKeptFile(rootDir, db, stage.Backup())
+	return out, updateStoredKeptFile(rootDir, db, stage)
+}
+
+// storedStage returns the release stage of an agent that is not running. With an error, it has the readable part of the state.
+func storedStage(db *store.Store) (*release.Stage, error) {
+	stored := storedObjects(db)
+	applications, err := storedApplications.Load(db)
+	unowned, unownedErr := storedUnowned.Load(db)
+	unowned = release.SeparateUnowned(unowned, stored)
+	stage := release.NewStage(nil, applications, stored) // it needs no workloads until a source delivers
+	stage.LoadUnowned(unowned)
+	return stage, errors.Join(err, unownedErr)
 }
 
 // storedObjects returns the objects in the state file by source and origin, for code that runs before or without the sync loop.

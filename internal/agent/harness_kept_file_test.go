@@ -32,14 +32,23 @@ func (s *testAgent) secretValue(name string) string {
 
 func (s *testAgent) keptPath() string { return filepath.Join(s.cfg.RootDirectory, keptFileName) }
 
-func (s *testAgent) keptNames() (names []string) {
+func (s *testAgent) keptContent() []byte {
 	s.Helper()
 	data, err := os.ReadFile(s.keptPath())
 	require.NoError(s, err)
-	b, err := checkpoint.DecodeBackup(data)
+	return data
+}
+
+// keptNames returns the objects of the file, and then its Jobs.
+func (s *testAgent) keptNames() (names []string) {
+	s.Helper()
+	b, err := checkpoint.DecodeBackup(s.keptContent())
 	require.NoError(s, err)
 	for _, o := range b.All() {
 		names = append(names, objects.RefOf(o).String())
+	}
+	for _, job := range b.Jobs {
+		names = append(names, job.String())
 	}
 	return names
 }

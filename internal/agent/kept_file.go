@@ -17,8 +17,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/problems"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/release"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
@@ -105,14 +107,18 @@ func (f *keptFile) open(db *store.Store) (restored objects.Backup) {
 }
 
 // restore reads the file when the agent starts, and adds the objects of a restored file to the state. It fails only if the state
-// cannot take them, because their applications must not start with other keys.
+// cannot take them, because their applications must not start with other keys, or run their install hooks again.
 func (f *keptFile) restore(db *store.Store, record func(kind, reason, message string)) error {
 	f.record = record
 	backup := f.open(db)
-	if len(backup.All()) == 0 {
+	if backup.IsEmpty() {
 		return nil
 	}
-	backup, conflicts := withoutKnown(backup, storedObjects(db))
+	stored := storedObjects(db)
+	if err := restoreJobs(db, backup.Jobs, stored); err != nil { // before the hash, so that an interrupted restore is repeated
+		return fmt.Errorf("cannot restore the Jobs of %s: %w", f.path, err)
+	}
+	backup, conflicts := withoutKnown(backup, stored)
 	if len(conflicts) > 0 { // the file must not count as this state's own until it has been moved aside
 		f.unusable = fmt.Errorf("%s already has the application of %s, with other objects", stateFile, objects.RefOf(conflicts[0]))
 	} else {
@@ -127,9 +133,15 @@ func (f *keptFile) restore(db *store.Store, record func(kind, reason, message st
 	return nil
 }
 
-// withoutKnown removes from a backup the objects that the state has, and those of the manifests that the state has installed. The
-// conflicts are the removed objects of which the state has no equal copy.
-func withoutKnown(b objects.Backup, stored map[string]map[string][]objects.Object) (rest objects.Backup, conflicts []objects.Object) {
+// restoreJobs stores a successful run for the Jobs of a backup.
+func restoreJobs(db *store.Store, jobs []objects.SucceededJob, stored map[string]map[string][]objects.Object) error {
+	known := byRef(stored)
+	states, _ := db.LoadEntries(executor.WorkloadCollection) // it returns the readable states, and the agent reports the others
+	restored := controller.RestoredStates(jobs, states, func(job objects.Ref) bool { return known[job] != nil })
+	return db.SaveEntries(executor.WorkloadCollection, restored, nil)
+}
+
+func byRef(stored map[string]map[string][]objects.Object) map[objects.Ref]objects.Object {
 	known := map[objects.Ref]objects.Object{}
 	for _, byOrigin := range stored {
 		for _, list := range byOrigin {
@@ -138,6 +150,13 @@ func withoutKnown(b objects.Backup, stored map[string]map[string][]objects.Objec
 			}
 		}
 	}
+	return known
+}
+
+// withoutKnown removes from a backup the objects that the state has, and those of the manifests that the state has installed. The
+// conflicts are the removed objects of which the state has no equal copy.
+func withoutKnown(b objects.Backup, stored map[string]map[string][]objects.Object) (rest objects.Backup, conflicts []objects.Object) {
+	known := byRef(stored)
 	isKnown := func(o objects.Object) bool {
 		own := known[objects.RefOf(o)]
 		if own == nil && len(stored[o.GetAnnotations()[pod.SourceAnnotation]][pod.Origin(o)]) == 0 {
@@ -233,10 +252,10 @@ func (f *keptFile) wasTouched() bool {
 	return !os.SameFile(info, f.info) || !info.ModTime().Equal(f.info.ModTime())
 }
 
-// write replaces the file unless it has these objects. A machine without such objects has no file.
+// write replaces the file unless it has these objects. A machine without such objects and Jobs has no file.
 func (f *keptFile) write(b objects.Backup) (err error) {
 	var data []byte
-	if len(b.All()) > 0 {
+	if !b.IsEmpty() {
 		if data, err = checkpoint.EncodeBackup(b); err != nil {
 			return err
 		}
@@ -317,12 +336,16 @@ func (f *keptFile) filesNamed(pattern string) []string {
 }
 
 // updateStoredKeptFile writes the file for an agent that is not running. It leaves a file that the agent has yet to read.
-func updateStoredKeptFile(rootDir string, db *store.Store, b objects.Backup) error {
+func updateStoredKeptFile(rootDir string, db *store.Store, stage *release.Stage) error {
 	f := newKeptFile(rootDir)
-	if awaitsAgent := len(f.open(db).All()) > 0 || f.unusable != nil; awaitsAgent {
+	if awaitsAgent := !f.open(db).IsEmpty() || f.unusable != nil; awaitsAgent {
 		return nil
 	}
-	if err := f.write(b); err != nil {
+	states, err := db.LoadEntries(executor.WorkloadCollection)
+	if err == nil {
+		err = f.write(stage.Backup(controller.StoredSucceededJobs(states)))
+	}
+	if err != nil {
 		return fmt.Errorf("cannot update %s: %w", f.path, err)
 	}
 	return nil

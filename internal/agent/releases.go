@@ -39,7 +39,6 @@ func (l *syncLoop) loadReleases(lastGood map[string]map[string][]objects.Object,
 	}
 	l.releases = release.NewStage(l.controllers, applications, lastGood)
 	l.releases.LoadUnowned(unowned)
-	l.keptFile.update(l.releases.Backup())
 	l.view.SetRemovedOrigins(l.releases.RemovedOrigins())
 }
 
@@ -108,10 +107,22 @@ func (l *syncLoop) applyReleases(sets ...objects.Set) {
 		}
 	}
 	if len(sets)+len(unsaved) > 0 || unownedChanged {
-		l.keptFile.update(l.releases.Backup())
+		l.updateKeptFile()
 	}
 	for _, set := range sets {
 		l.applySet(set)
+	}
+}
+
+// updateKeptFile must not be called before the controllers have recovered their state, or the file would lose its Jobs.
+func (l *syncLoop) updateKeptFile() {
+	l.keptFile.update(l.releases.Backup(l.controllers.SucceededJobs()))
+}
+
+// recordSucceededJobs updates the kept file if a Job has succeeded, has begun another run or has been forgotten.
+func (l *syncLoop) recordSucceededJobs() {
+	if l.controllers.TakeSucceededChanged() {
+		l.updateKeptFile()
 	}
 }
 

@@ -87,6 +87,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 		}
 		l.health.RecordHeartbeat()
 		l.pollBusyChannels()
+		l.recordSucceededJobs()
 	}
 }
 
@@ -277,6 +278,7 @@ func (l *syncLoop) Do(ctx context.Context, f func(*podmanager.Manager) (podmanag
 			return err
 		}
 		l.Handle(e)
+		l.recordSucceededJobs() // the caller may wait for the file
 		return nil
 	})
 }

@@ -25,6 +25,9 @@ type workloads struct {
 	editedStates sets.Set[apps.Key]          // the states that editState has changed since the last plan
 	stored       *storedCollection           // the encoded states, by Key.String
 
+	succeeded        map[apps.Key]objects.SucceededJob // see workloads_succeeded.go
+	succeededChanged bool
+
 	copies     map[apps.Key]*copyWatch // see claim_copies.go
 	claimTasks []claims.Task           // as last requested
 
@@ -61,6 +64,7 @@ func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {
 		states:       map[apps.Key]workload.State{},
 		editedStates: sets.New[apps.Key](),
 		stored:       newStoredCollection(),
+		succeeded:    map[apps.Key]objects.SucceededJob{},
 		copies:       map[apps.Key]*copyWatch{},
 		plans:        map[apps.Key]*workloadPlan{},
 		ownedPods:    map[apps.Key]map[string]workload.OwnedPod{},
@@ -79,6 +83,7 @@ func (w *workloads) recover(saved map[string][]byte) error {
 		w.stored.load(name, raw)
 		key := apps.ParseKey(name)
 		w.states[key] = state
+		w.trackSuccess(key)
 		w.watchCopy(key, state.Rollout.ReleaseState.Copy)
 	}
 	return errors.Join(errs...)
@@ -101,6 +106,7 @@ func (w *workloads) clockJumped(now pod.Timestamp) bool {
 func (w *workloads) storeState(key apps.Key, state workload.State) {
 	before := w.copyOf(key)
 	w.states[key] = state
+	w.trackSuccess(key)
 	w.watchCopy(key, *before)
 	if !sameStage(before, w.copyOf(key)) {
 		w.copyChanged(key, before.Stage)
@@ -146,6 +152,7 @@ func (w *workloads) forget(key apps.Key) {
 		w.changes.schedule(stepPlan)
 	}
 	delete(w.states, key)
+	w.trackSuccess(key)
 	w.stored.drop(key.String())
 }
 

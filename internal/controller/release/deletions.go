@@ -100,8 +100,10 @@ func (a *Application) keeps(object apps.Key) bool {
 	return !a.isRemoved() && slices.ContainsFunc(a.Kept, func(kept objects.Ref) bool { return isNameOf(object, kept) })
 }
 
-func (a *Application) isDeleted(o objects.Object) bool {
-	return a.Uninstalled || slices.ContainsFunc(a.Deleted, func(given apps.Key) bool { return isNameOf(given, objects.RefOf(o)) })
+func (a *Application) isDeleted(o objects.Object) bool { return a.isDeletedRef(objects.RefOf(o)) }
+
+func (a *Application) isDeletedRef(ref objects.Ref) bool {
+	return a.Uninstalled || slices.ContainsFunc(a.Deleted, func(given apps.Key) bool { return isNameOf(given, ref) })
 }
 
 func (a *Application) withoutDeleted(list []objects.Object) []objects.Object {

@@ -43,8 +43,8 @@
 //
 // A kept object stays until a command deletes it, its file is removed, or its application keeps too many hooks (excess_hooks.go).
 // Some Secrets even survive their file. They are then unowned: in force, but part of no release (unowned.go). A manifest of any source
-// may take them over (handover.go). No manifest can bring kept and unowned objects back, so a backup needs them (restore.go).
-// history.go reports all this for nodelet rollout history.
+// may take them over (handover.go). No manifest can bring kept and unowned objects back, so a backup needs them, and the Jobs
+// that have succeeded (restore.go). history.go reports all this for nodelet rollout history.
 //
 // An object can also outlast its manifest outside this package. A source delivers the earlier objects of a file that it has rejected
 // (internal/source/invalid.go), and a removed object stays while a good revision needs it ("Removed objects" in docs/rollback-rules.md).

@@ -225,7 +225,7 @@ func TestRestoredHookKeepsItsValueInAnotherSource(t *testing.T) {
 	old.send(fromFile, shop(preInstall, "a")+secret("other", preInstall, "x"))
 	n := newTwoSources(t)
 	n.restart()
-	n.LoadUnowned(Restored(old.Backup()))
+	n.LoadUnowned(Restored(old.Backup(nil)))
 	n.send(fromURL, shop(preInstall, "b"))
 	n.send(fromFile, "")
 	require.Equal(t, []string{"file=x", "http=a"}, n.values())

@@ -13,6 +13,8 @@ import (
 type Amendment struct {
 	// Kept has the objects that stay in force although the manifest no longer has them, sorted.
 	Kept []objects.Ref `json:"kept,omitempty"`
+	// InstallTasks has the Jobs and Pods of the manifest that are install hooks, sorted, including those that the rules ignore.
+	InstallTasks []objects.Ref `json:"installTasks,omitempty"`
 	// PartlyInstalled means that the first install has left out objects, so that its correction may add install hooks. Up to
 	// nodelet 0.5.0, any invalid object of a new file was left out.
 	PartlyInstalled bool `json:"partlyInstalled,omitempty"`
@@ -79,7 +81,8 @@ func (s *Stage) amend(d *delivery, origin string, installed []objects.Object) []
 	app.ignored = refsOf(slices.Concat(repeated, upgraded.Ignored))
 	s.takeOver(app, amended)
 	isPartlyInstalled := isInstalling && d.omitsInvalid(origin)
-	if app.recordAmendment(refsOf(kept), isPartlyInstalled) {
+	installTasks := slices.DeleteFunc(slices.Clone(manifest), func(o objects.Object) bool { return !isInstallTask(o) })
+	if app.recordAmendment(refsOf(kept), refsOf(installTasks), isPartlyInstalled) {
 		s.unsaved.Insert(origin)
 	}
 	return amended
@@ -99,9 +102,10 @@ func (s *Stage) members(list []objects.Object, origin string, unused []objects.R
 
 // recordAmendment stores the result of an upgrade, and clears the deletions, which the upgrade has carried out. It reports whether
 // the application has changed.
-func (a *Application) recordAmendment(kept []objects.Ref, isPartlyInstalled bool) (changed bool) {
-	changed = a.hasDeletions() || !slices.Equal(a.Kept, kept) || a.PartlyInstalled != isPartlyInstalled
-	a.Kept, a.PartlyInstalled = kept, isPartlyInstalled
+func (a *Application) recordAmendment(kept, installTasks []objects.Ref, isPartlyInstalled bool) (changed bool) {
+	changed = a.hasDeletions() || !slices.Equal(a.Kept, kept) || !slices.Equal(a.InstallTasks, installTasks) ||
+		a.PartlyInstalled != isPartlyInstalled
+	a.Kept, a.InstallTasks, a.PartlyInstalled = kept, installTasks, isPartlyInstalled
 	a.Deleted, a.Uninstalled = nil, false
 	return changed
 }

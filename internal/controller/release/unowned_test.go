@@ -81,7 +81,7 @@ func TestReinstallKeepsTheValueOfAnInstallHook(t *testing.T) {
 	for _, value := range []string{"b", "c"} {
 		n.deliver(map[string]string{"/m": manifest(value)})
 		require.Equal(t, "/m:key=a", n.secrets())
-		require.Equal(t, []string{"secret/key"}, namesOf(refsOf(n.Backup().Installed)))
+		require.Equal(t, []string{"secret/key"}, namesOf(refsOf(n.Backup(nil).Installed)))
 		n.restart()
 	}
 }
@@ -95,7 +95,7 @@ func TestSurvivorIsDeletedByName(t *testing.T) {
 		require.Equal(t, []apps.Key{deletion.Object}, n.Keeps([]apps.Deletion{deletion, {Object: secretKey("plain")}}))
 		n.delete(deletion)
 		require.Empty(t, n.Keeps([]apps.Deletion{deletion}))
-		require.Empty(t, n.Backup().All())
+		require.Empty(t, n.Backup(nil).All())
 		n.restart()
 		n.deliver(map[string]string{"/m": web("b")})
 		require.Empty(t, n.secrets())
@@ -119,7 +119,7 @@ func TestSecretSurvivesADeletionWithoutTheAgent(t *testing.T) {
 	deletions := []apps.Deletion{{Origin: "/m", Object: secretKey("named")}, {Origin: "/m"}}
 	n.delete(deletions...)
 	require.Equal(t, []apps.Key{secretKey("db")}, n.Survivors(deletions))
-	require.Equal(t, []string{"secret/db"}, namesOf(refsOf(n.Backup().All())))
+	require.Equal(t, []string{"secret/db"}, namesOf(refsOf(n.Backup(nil).All())))
 	n.restart()
 	require.Equal(t, "secret/key@0 job/seed-b@0", n.deliver(map[string]string{"/m": seeded("b")}))
 	require.Equal(t, "/m:db=a /m:key=b", n.secrets())
@@ -132,14 +132,16 @@ func TestRestoredObjectsKeepTheirVersionsThroughTheInstall(t *testing.T) {
 	old := newNode()
 	old.deliver(map[string]string{"/m": manifest("a") + secret("db", keep, "a")})
 	old.deliver(map[string]string{"/m": manifest("b")})
-	backup := old.Backup()
+	backup := old.Backup(nil)
 	require.Equal(t, []string{"secret/db", "secret/key"}, namesOf(refsOf(backup.All())))
+	require.Equal(t, []objects.SucceededJob{{Kind: "Job", Namespace: "default", Name: "seed-b"}}, backup.Jobs, "the upgrade has ignored it")
+	backup.Jobs = nil // they are restored to the workloads
 
 	for _, origin := range []string{"/m", "/renamed"} {
 		n := newNode()
 		n.LoadUnowned(Restored(backup))
 		n.deliver(nil)
-		require.True(t, backup.Equal(n.Backup()), "the objects wait for their manifest")
+		require.True(t, backup.Equal(n.Backup(nil)), "the objects wait for their manifest")
 		n.failing = true // nothing has read the key here, so it would count as a value that the next release may correct
 		for _, version := range []string{"c", "d"} {
 			n.restart()
@@ -147,6 +149,6 @@ func TestRestoredObjectsKeepTheirVersionsThroughTheInstall(t *testing.T) {
 			require.Equal(t, strings.ReplaceAll("@:db=a @:declared="+version+" @:key=a", "@", origin), n.secrets())
 		}
 		require.Empty(t, n.unowned)
-		require.Len(t, n.Backup().Installed, 2)
+		require.Len(t, n.Backup(nil).Installed, 2)
 	}
 }

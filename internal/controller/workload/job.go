@@ -30,7 +30,8 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	run, started := in.State.Runs[object.Name]
 	// A hook that still runs for an earlier release may finish, because a migration must not be cut short.
 	isActive := run.Result == nil && run.hasTemplate(&object.Spec.Template)
-	continues := started && (isActive || run.isFor(object)) && !in.Hooks.retries(&run, object)
+	isRequested := run.IsRestored && in.State.Restart != "" // a restored state begins without a token
+	continues := started && (isActive || run.isFor(object)) && !in.Hooks.retries(&run, object) && !isRequested
 	switch waits := out.awaitsHook(&in, continues); {
 	case waits && !started:
 		out.Status = newJob(&in, &out, object, run).status()
@@ -44,6 +45,8 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		for _, owned := range in.OwnedPods {
 			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(owned.Pod)+1)
 		}
+	default:
+		out.adoptRestored(&in, object, &run)
 	}
 	if wasSuspended := isTrue(run.Spec.Suspend); wasSuspended {
 		run.Started = run.Started.AdvanceTo(in.Now) // the deadline counts from the resumption

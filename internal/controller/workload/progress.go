@@ -29,9 +29,15 @@ func (p *Progress) IsFailedJob() bool {
 	return p.Key.Kind == "Job" && p.Status.Reason != apps.ReasonHookFailed && apps.RolloutPhase(p.Key.Kind, &p.Status) == apps.RolloutFailed
 }
 
-// IsFailedHook reports whether the workload is a Helm hook whose own run has failed. A restart request runs such a hook again.
+// IsFailedHook reports whether the workload is a Helm hook whose own run has failed.
 func (p *Progress) IsFailedHook() bool {
 	return p.IsFailedJob() && apis.IsHook(p.Object.GetAnnotations())
+}
+
+// CanRunAgain reports whether a restart request starts a new run of a Job. It does so for a failed hook, and for a Job whose success
+// is known only from a backup.
+func (p *Progress) CanRunAgain() bool {
+	return p.IsFailedHook() || p.State.Runs[p.Key.Name].IsRestored && !apps.IsSkippedHook(p.Object)
 }
 
 // Replicas returns the pod counts that the Kubernetes API reports. The counts include the surge pod and omit terminating pods.

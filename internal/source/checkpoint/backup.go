@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -30,6 +31,15 @@ type backupFile struct {
 	// SHA256 is the hash of Objects without white space. A damaged password would otherwise look valid.
 	SHA256  string          `json:"sha256"`
 	Objects json.RawMessage `json:"objects"`
+	// Jobs has its own hash, because nodelet 0.5.0 compares SHA256 with Objects alone. A file without Jobs has neither field.
+	JobsSHA256 string          `json:"jobsSHA256,omitempty"`
+	Jobs       json.RawMessage `json:"jobs,omitempty"`
+}
+
+type jobEntry struct {
+	Namespace string                  `json:"namespace"`
+	Name      string                  `json:"name"`
+	Template  *corev1.PodTemplateSpec `json:"template,omitempty"`
 }
 
 type backupEntry struct {
@@ -41,7 +51,7 @@ type backupEntry struct {
 
 // EncodeBackup returns the content of a backup file. Equal objects give equal bytes.
 func EncodeBackup(b objects.Backup) ([]byte, error) {
-	var entries []backupEntry
+	entries := []backupEntry{}
 	for i, o := range b.All() {
 		raw, err := json.Marshal(o)
 		if err != nil {
@@ -54,7 +64,18 @@ func EncodeBackup(b objects.Backup) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := json.Marshal(backupFile{Format: backupFormat, SHA256: checksum(list), Objects: list})
+	file := backupFile{Format: backupFormat, SHA256: checksum(list), Objects: list}
+	if len(b.Jobs) > 0 {
+		var jobs []jobEntry
+		for _, job := range b.Jobs {
+			jobs = append(jobs, jobEntry{Namespace: job.Namespace, Name: job.Name, Template: job.Template})
+		}
+		if file.Jobs, err = json.Marshal(jobs); err != nil {
+			return nil, err
+		}
+		file.JobsSHA256 = checksum(file.Jobs)
+	}
+	data, err := json.Marshal(file)
 	if len(data) > BackupBytesMax {
 		return nil, &readlimit.TooLargeError{Limit: BackupBytesMax}
 	}
@@ -70,13 +91,18 @@ func DecodeBackup(data []byte) (b objects.Backup, err error) {
 	if file.Format > backupFormat {
 		return b, fmt.Errorf("it has format %d, which needs a newer nodelet", file.Format)
 	}
-	var compact bytes.Buffer
-	if json.Compact(&compact, file.Objects) != nil || checksum(compact.Bytes()) != file.SHA256 {
-		return b, errors.New("it is damaged: its checksum does not match its objects")
+	entries, err := decodeList[backupEntry]("objects", file.Objects, file.SHA256)
+	if err != nil {
+		return b, err
 	}
-	var entries []backupEntry
-	if err := json.Unmarshal(compact.Bytes(), &entries); err != nil {
-		return b, fmt.Errorf("it is damaged: %w", err)
+	if file.Jobs != nil || file.JobsSHA256 != "" {
+		jobs, err := decodeList[jobEntry]("Jobs", file.Jobs, file.JobsSHA256)
+		if err != nil {
+			return b, err
+		}
+		for _, job := range jobs {
+			b.Jobs = append(b.Jobs, objects.SucceededJob{Kind: "Job", Namespace: job.Namespace, Name: job.Name, Template: job.Template})
+		}
 	}
 	for i, e := range entries {
 		switch o, err := e.decode(); {
@@ -89,6 +115,18 @@ func DecodeBackup(data []byte) (b objects.Backup, err error) {
 		}
 	}
 	return b, nil
+}
+
+// decodeList decodes a list of a backup file, if it has the given hash.
+func decodeList[T any](name string, raw json.RawMessage, hash string) (list []T, err error) {
+	var compact bytes.Buffer
+	if json.Compact(&compact, raw) != nil || checksum(compact.Bytes()) != hash {
+		return nil, fmt.Errorf("it is damaged: its checksum does not match its %s", name)
+	}
+	if err := json.Unmarshal(compact.Bytes(), &list); err != nil {
+		return nil, fmt.Errorf("it is damaged: %w", err)
+	}
+	return list, nil
 }
 
 func checksum(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }

@@ -40,7 +40,8 @@ a native sidecar and an init container that writes to an emptyDir, that sidecar 
 sandbox: the restart of the pod stays in place, and the restart of its workload replaces the pod,
 which loses its emptyDirs. The pods of Jobs always restart in place.
 The restart of a pod never applies a pending template, as of an OnDelete workload.
-For a Helm hook that has failed, job/NAME runs the hook again.`,
+For a Helm hook that has failed, or a Job that a restored backup records as done,
+job/NAME runs it again.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web
