@@ -364,6 +364,12 @@ func TestOnlyAnUnchangedArchiveIsRepeated(t *testing.T) {
 			scan(d)
 			write(d, "a:1", written)
 		}, false},
+		"link to a missing disk": {func(d *testDirectory) {
+			path := filepath.Join(d.path, "a.tar")
+			require.NoError(t, errors.Join(os.Remove(path), os.Symlink("missing", path)))
+			scan(d)
+			write(d, "a:1", written)
+		}, true},
 		"never named": {func(d *testDirectory) {
 			d.store.namingErr = errors.New("full")
 			write(d, "a:12", written)

@@ -105,7 +105,7 @@ func decideName(before images.Image, candidates []candidate) (winner *candidate,
 			labels[a.label()] = a.value(c.count)
 		}
 		switch {
-		case a != nil && before.Name == "", c.isRepeatedFor(before) && winner == nil && wasRestoredBefore(before, a.ModTime):
+		case a != nil && before.Name == "", c.isRepeatedFor(before) && wasRestoredBefore(before, a.ModTime):
 			winner, restored = c, strconv.FormatInt(a.ModTime.UnixNano(), 10)
 		case !c.isRepeatedFor(before):
 			winner, restored = c, ""

@@ -128,15 +128,18 @@ func TestRealOldArchiveLeavesTheTag(t *testing.T) {
 			"move with two archives":         func(m *machine) { addRelease(m); m.startAgent(); m.move() },
 			"move without the state file":    func(m *machine) { addRelease(m); m.startAgent(); m.move(); m.loseState() },
 			"import before the agent starts": func(m *machine) { m.move(); m.load(release) },
-			"newer archive is read later": func(m *machine) {
+			"newer archives are read later": func(m *machine) {
+				m.put("between.tar", 2*time.Minute, map[string]v1.Image{appTag: between})
 				addRelease(m)
 				m.startAgent()
 				m.move()
-				path, away := filepath.Join(m.dir, "a-release.tar"), filepath.Join(t.TempDir(), "disk")
-				require.NoError(t, os.Rename(path, away))
-				require.NoError(t, os.Symlink(away+".mounted", path))
+				disk, mountPoint := t.TempDir(), filepath.Join(t.TempDir(), "disk")
+				for _, file := range []string{"between.tar", "a-release.tar"} {
+					require.NoError(t, os.Rename(filepath.Join(m.dir, file), filepath.Join(disk, file)))
+					require.NoError(t, os.Symlink(filepath.Join(mountPoint, file), filepath.Join(m.dir, file)))
+				}
 				m.startAgent()
-				require.NoError(t, os.Rename(away, away+".mounted"))
+				require.NoError(t, os.Symlink(disk, mountPoint))
 			},
 		} {
 			m := &machine{fixture: r, dir: t.TempDir()}
