@@ -106,7 +106,7 @@ func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service
 		}
 		specs[i] = fmt.Sprintf("%d:%d", local, remote)
 	}
-	u, err := newUpgrader(f.Agent)
+	u, err := newUpgrader(f.Agent, true)
 	if err != nil {
 		return err
 	}

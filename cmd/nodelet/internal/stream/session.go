@@ -24,20 +24,13 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// ErrLost means that a session ended without a final status.
-var ErrLost = errors.New("lost the connection to the container: the agent or the container runtime has stopped")
+// ErrLost means that a session ended without a final status. The client cannot tell why.
+var ErrLost = errors.New("lost the connection to the container before the exit code arrived, so the output may be incomplete")
 
-var (
-	errUnreadInput = errors.New("the command stopped reading its input, and the container runtime reports no exit code")
-	errInputCutOff = errors.New("the command did not get all of its input; see nodelet help pods")
-)
+var errUnreadInput = errors.New("the command stopped reading its input, and the container runtime reports no exit code")
 
-const (
-	// pipeBytes is how much input the runtime can always write to a process that does not read.
-	pipeBytes = 64 << 10
-	// statusTimeout limits the wait for the final status after the output closes, if the input exceeded pipeBytes.
-	statusTimeout = 5 * time.Second
-)
+// statusTimeout limits the wait for the final status after the output closes, if the input exceeded pipeBytes.
+const statusTimeout = 5 * time.Second
 
 // Session connects local streams to a process in a container.
 type Session struct {
@@ -89,16 +82,22 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	// client-go would log that input remains when the process exits.
 	ctx, cancel := context.WithCancelCause(klog.NewContext(ctx, klog.Logger{}))
 	defer cancel(nil)
-	options := remotecommand.StreamOptions{Stdout: checkedWriter{s.Stdout, cancel}}
+	u, err := newUpgrader(s.Agent, s.Terminal != nil)
+	if err != nil {
+		return err
+	}
+	wait := &outputWait{since: time.Now()}
+	options := remotecommand.StreamOptions{Stdout: checkedWriter{wait.pausedBy(s.Stdout), cancel}}
 	query.Set(corev1.ExecStdoutParam, "1")
-	input := &trackedInput{r: s.Stdin}
+	input := &trackedInput{r: s.Stdin, outputClosed: &u.outputClosed}
 	if s.Stdin != nil {
-		options.Stdin = input
+		options.Stdin = input.start()
 		query.Set(corev1.ExecStdinParam, "1")
 	}
 	if s.Terminal == nil {
 		query.Set(corev1.ExecStderrParam, "1")
-		options.Stderr = checkedWriter{s.Stderr, cancel}
+		options.Stderr = checkedWriter{wait.pausedBy(s.Stderr), cancel}
+		go wait.pingWhileIdle(ctx, u.ping)
 	} else {
 		query.Set(corev1.ExecTTYParam, "1")
 		fd := int(s.Terminal.Fd())
@@ -113,10 +112,6 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 		defer signal.Stop(sizes.changed)
 		options.Tty, options.TerminalSizeQueue = true, sizes
 	}
-	u, err := newUpgrader(s.Agent)
-	if err != nil {
-		return err
-	}
 	executor, err := remotecommand.NewSPDYExecutorForTransports(u, spdy.NewUpgraderForStreaming(u), http.MethodPost,
 		endpoint(kind, p, container, query))
 	if err != nil {
@@ -128,29 +123,12 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 		return context.Cause(ctx)
 	case err == nil && u.finalStatus.Load() == nil: // client-go treats a closed connection as success
 		return ErrLost
-	case err == nil && s.Terminal == nil && input.exceedsPipeBuffer() && !input.ended.Load(): // containerd closes the input with the output
-		return errInputCutOff
+	case err == nil && input.wasCutOff():
+		return ErrInputCutOff
 	default:
 		return err
 	}
 }
-
-// trackedInput records how much of an input was read.
-type trackedInput struct {
-	r     io.Reader
-	bytes atomic.Int64
-	ended atomic.Bool
-}
-
-// Read implements io.Reader.
-func (t *trackedInput) Read(p []byte) (int, error) {
-	n, err := t.r.Read(p)
-	t.bytes.Add(int64(n))
-	t.ended.Store(errors.Is(err, io.EOF))
-	return n, err
-}
-
-func (t *trackedInput) exceedsPipeBuffer() bool { return t.bytes.Load() > pipeBytes }
 
 // failIfStalled aborts a session that would hang. Before containerd reports an exit code, it waits for its write to the
 // process's input, which blocks forever if the process has exited and the pipe is full.

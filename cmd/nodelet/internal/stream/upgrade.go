@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/streaming/pkg/httpstream"
@@ -21,9 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
-
-// pingPeriod keeps the runtime from closing an idle connection.
-const pingPeriod = 5 * time.Second
 
 // messageMax limits an error message of the agent or the runtime.
 const messageMax = 4096
@@ -34,25 +30,39 @@ type upgrader struct {
 	*spdy.SpdyRoundTripper
 
 	socket net.Conn
-	// outputs counts the open output streams. outputEnded is closed with the last one.
-	outputs     atomic.Int32
-	outputEnded chan struct{}
+	// outputs counts the open output streams. outputClosed is set with the end of the first, and outputEnded is closed with the last.
+	outputs      atomic.Int32
+	outputClosed atomic.Bool
+	outputEnded  chan struct{}
+	// status is the error stream of exec or attach, once it exists.
+	status atomic.Pointer[errorStream]
 	// finalStatus is the final status of exec or attach, which the runtime sends on the error stream even after success.
 	finalStatus atomic.Pointer[string]
 	// onForwardError, if set, receives the error streams of port forwarding in place of client-go.
 	onForwardError func(conn httpstream.Connection, port, message string)
 }
 
-func newUpgrader(agent *http.Transport) (u *upgrader, err error) {
+// newUpgrader returns an upgrader whose connection pings every pingPeriod, or only when ping is called.
+func newUpgrader(agent *http.Transport, pingsPeriodically bool) (u *upgrader, err error) {
 	u = &upgrader{outputEnded: make(chan struct{})}
 	dial := func(ctx context.Context, network, address string) (_ net.Conn, err error) {
 		u.socket, err = agent.DialContext(ctx, network, address)
 		return u.socket, err
 	}
-	u.SpdyRoundTripper, err = spdy.NewRoundTripperWithConfig(spdy.RoundTripperConfig{
-		UpgradeTransport: &http.Transport{DialContext: dial}, PingPeriod: pingPeriod,
-	})
+	config := spdy.RoundTripperConfig{UpgradeTransport: &http.Transport{DialContext: dial}}
+	if pingsPeriodically {
+		config.PingPeriod = pingPeriod
+	}
+	u.SpdyRoundTripper, err = spdy.NewRoundTripperWithConfig(config)
 	return u, err
+}
+
+// ping sends an empty data frame, because the connection has no method for a single ping. The runtime counts that frame as activity,
+// and discards it.
+func (u *upgrader) ping() {
+	if s := u.status.Load(); s != nil {
+		_, _ = s.Write(nil) // the readers report a lost connection
+	}
 }
 
 // NewConnection implements httpstream.UpgradeRoundTripper.
@@ -85,10 +95,13 @@ func (c connection) CreateStream(headers http.Header) (httpstream.Stream, error)
 		if handle, port := c.upgrader.onForwardError, headers.Get(corev1.PortHeader); handle != nil {
 			return divertedStream{s, func(message string) { handle(c, port, message) }}, nil
 		}
-		return &errorStream{Stream: s, upgrader: c.upgrader}, nil
+		status := &errorStream{Stream: s, upgrader: c.upgrader}
+		c.upgrader.status.Store(status)
+		return status, nil
 	case corev1.StreamTypeStdout, corev1.StreamTypeStderr:
 		c.upgrader.outputs.Add(1) // client-go creates all streams before it reads any
 		return outputStream{s, sync.OnceFunc(func() {
+			c.upgrader.outputClosed.Store(true)
 			if c.upgrader.outputs.Add(-1) == 0 {
 				close(c.upgrader.outputEnded)
 			}

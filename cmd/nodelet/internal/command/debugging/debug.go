@@ -193,9 +193,12 @@ func (d *debugContainer) attach(ctx context.Context, s stream.Session, running b
 		return d.await(ctx, debugExitTimeout, "exit", func(s corev1.ContainerState) bool { return s.Terminated != nil })
 	}
 	var received bool
+	var cutOff error // as with exec, an exit code other than 0 takes precedence
 	if s.Stdin != nil && running {
 		var err error
-		if received, err = s.Attach(ctx, d.pod, d.name); err != nil {
+		if received, err = s.Attach(ctx, d.pod, d.name); errors.Is(err, stream.ErrInputCutOff) {
+			cutOff = err
+		} else if err != nil {
 			if received || errors.Is(err, stream.ErrLost) {
 				return err
 			}
@@ -211,7 +214,7 @@ func (d *debugContainer) attach(ctx context.Context, s stream.Session, running b
 	}
 	state, err := awaitExit()
 	if err != nil || state.Terminated.ExitCode == 0 {
-		return err
+		return cmp.Or(err, cutOff)
 	}
 	end := state.Terminated
 	text := fmt.Sprintf("container %s exited with code %d", d.name, end.ExitCode)
