@@ -28,10 +28,7 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	}
 	out := Decision{State: in.State}
 	run, started := in.State.Runs[object.Name]
-	// A hook that still runs for an earlier release may finish, because a migration must not be cut short.
-	isActive := run.Result == nil && run.hasTemplate(&object.Spec.Template)
-	isRequested := run.IsRestored && in.State.Restart != "" // a restored state begins without a token
-	continues := started && (isActive || run.isFor(object)) && !in.Hooks.retries(&run, object) && !isRequested
+	continues := started && in.continues(&run, object)
 	switch waits := out.awaitsHook(&in, continues); {
 	case waits && !started:
 		out.Status = newJob(&in, &out, object, run).status()
@@ -64,6 +61,14 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 		j.describeHookRun()
 	}
 	return out
+}
+
+// continues reports whether the last run of a Job stays its current run, so that no new run starts.
+func (in *Input) continues(run *Run, object *batchv1.Job) bool {
+	// A hook that still runs for an earlier release may finish, because a migration must not be cut short.
+	isActive := run.Result == nil && run.hasTemplate(&object.Spec.Template)
+	isRestarted := run.IsRestored && in.State.Restart != "" // a restored state begins without a token
+	return (isActive || run.isFor(object)) && !in.Hooks.retries(run, object) && !isRestarted
 }
 
 // jobOfRun returns a Job with the spec of one of its runs.
