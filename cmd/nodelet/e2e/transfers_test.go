@@ -19,19 +19,15 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// dumpBytes is more than the buffers of the client hold, so that the end of a dump waits in the runtime's socket.
-const dumpBytes = 8_000_000
+// dumpBytes is more than all buffers between a container and a reader hold.
+const dumpBytes = 12_000_000
 
-// slowCount reads to the end at a rate that keeps the last megabytes waiting for several periods of pings.
-func slowCount(r io.Reader) (total int64) {
-	const bytesPerSecond = 400_000
-	for {
-		n, err := io.CopyN(io.Discard, r, bytesPerSecond/10)
-		if total += n; err != nil {
-			return total
-		}
-		time.Sleep(time.Second / 10)
-	}
+// countWithPause reads to the end, but pauses for longer than the period of pings while some bytes are left.
+func countWithPause(r io.Reader, left int64) int64 {
+	first, _ := io.CopyN(io.Discard, r, dumpBytes-left)
+	time.Sleep(7 * time.Second)
+	rest, _ := io.Copy(io.Discard, r)
+	return first + rest
 }
 
 // TestRealTransfersArriveWholeOrFail moves data through exec and port-forward.
@@ -44,21 +40,27 @@ func TestRealTransfersArriveWholeOrFail(t *testing.T) {
 		n.apply("site", strings.Replace(siteDeployment, "echo, served", fmt.Sprintf(`head, -c, "%d", /dev/zero`, dumpBytes), 1))
 		n.awaitReady("site-0")
 
-		// Slow readers get all output.
-		address := n.onTerminal("port-forward", "site-0", ":http").await(`Forwarding from (127\S+) -> 8080`)[1]
-		download, err := net.Dial("tcp", address)
-		require.NoError(t, err)
-		defer func() { _ = download.Close() }()
-		dump := n.cli("exec", "site-0", "--", "head", "-c", strconv.Itoa(dumpBytes), "/dev/zero")
-		output, err := dump.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, dump.Start())
+		// Slow readers get all output. How much must be left for the end to wait in the runtime's socket depends on the kernel.
 		var readers sync.WaitGroup
-		for name, r := range map[string]io.Reader{"exec": output, "port-forward": download} {
-			readers.Go(func() { assert.EqualValues(t, dumpBytes, slowCount(r), name) })
+		for left := int64(2_000_000); left <= 8_000_000; left += 1_000_000 {
+			// Each download has its own command, because a stalled connection holds up the others.
+			address := n.onTerminal("port-forward", "site-0", ":http").await(`Forwarding from (127\S+) -> 8080`)[1]
+			readers.Go(func() {
+				dump := n.cli("exec", "site-0", "--", "head", "-c", strconv.Itoa(dumpBytes), "/dev/zero")
+				output, err := dump.StdoutPipe()
+				if assert.NoError(t, err) && assert.NoError(t, dump.Start()) {
+					assert.EqualValues(t, dumpBytes, countWithPause(output, left), "exec with %d bytes left", left)
+					assert.NoError(t, dump.Wait())
+				}
+			})
+			readers.Go(func() {
+				if download, err := net.Dial("tcp", address); assert.NoError(t, err) {
+					assert.EqualValues(t, dumpBytes, countWithPause(download, left), "port-forward with %d bytes left", left)
+					_ = download.Close()
+				}
+			})
 		}
 		readers.Wait()
-		require.NoError(t, dump.Wait())
 
 		// An upload that containerd cuts off fails, and the form that the message names works.
 		input, producer, err := os.Pipe()
