@@ -199,7 +199,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Se
 	a.evictor = a.newEvictor(overrides.statsSource, disk, host)
 	a.tags = a.newTagWatcher()
 	a.tags.Load()
-	view.FollowedTags, r.Images.Followed = a.tags.States, a.tags.Followed
+	view.FollowedTags, r.Images.Followed, r.Images.ProvenDigest = a.tags.States, a.tags.Followed, a.tags.ProvenDigest
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, policies: r.Policies, nodeStats: statsSource, logs: r.Logs}
 	a.monitor = newMonitor(view, r, overrides)
 	a.reloader = &reloader{

@@ -39,6 +39,8 @@ type Manager struct {
 	Needed func(context.Context) (objects.InUse, error)
 	// Followed returns the tags that only a scheduled check may pull. It must be set before a pod starts.
 	Followed func() []string
+	// ProvenDigest returns the build to use instead of the image that a followed tag has on the node, or "". It is set with Followed.
+	ProvenDigest func(tag string, onNode local.Tagged) string
 
 	runtime   *runtime.Client
 	pods      *cache.Cache
@@ -151,6 +153,13 @@ func (m *Manager) pinnedImage(ctx context.Context, p *corev1.Pod, c *corev1.Cont
 // build that neither the node nor the registry has any more.
 func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	auths, tag := m.podAuths(p, c.Image), pod.TagOf(c.Image)
+	if digest := m.provenDigest(ctx, p, c.Image); digest != "" {
+		if image, err := m.pullWith(ctx, p, withImage(c, tag+"@"+digest), auths, pulling); err == nil || ctx.Err() != nil {
+			return image, err
+		}
+		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",
+			fmt.Sprintf("Cannot get %s, the last good build of image %q; using the build from an archive instead", digest, c.Image))
+	}
 	image, err := m.pullWith(ctx, p, c, auths, pulling)
 	if pod.ClassOf(err) == pod.ClassNotFound && tag != c.Image && slices.Contains(pod.DirectivesOf(p).Followed, tag) {
 		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PinnedImageMissing",

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -44,6 +46,25 @@ func (m *Manager) HoldTag(ctx context.Context, p *corev1.Pod, container string) 
 }
 
 func (m *Manager) isFollowed(image string) bool { return newRefSet(m.Followed())[fullName(image)] }
+
+// restoreTimeout limits how long a container waits for an archive to restore its followed tag.
+const restoreTimeout = time.Minute
+
+// provenDigest returns the last good build of a followed tag, if an old archive has restored that tag. Otherwise it returns "".
+func (m *Manager) provenDigest(ctx context.Context, p *corev1.Pod, image string) string {
+	followed := m.Followed()
+	at := slices.IndexFunc(followed, func(tag string) bool { return fullName(tag) == fullName(image) })
+	if at < 0 || pod.FromCluster(p) {
+		return ""
+	}
+	wait, cancel := context.WithTimeout(ctx, restoreTimeout)
+	defer cancel()
+	for pending := true; ; pending = m.AwaitImport(wait) {
+		if onNode, err := m.ReadTag(ctx, image); err != nil || onNode.ID != "" || !pending {
+			return m.ProvenDigest(followed[at], onNode) // the pull reports an error
+		}
+	}
+}
 
 // MoveTag is [local.Client.MoveTag] for a followed tag. It waits for the callers of [Manager.HoldTag].
 func (m *Manager) MoveTag(ctx context.Context, tag, id string) (moved bool, err error) {

@@ -48,13 +48,18 @@ func (r record) afterReading(image local.Tagged) record {
 	case image.ID == "", image.ID == r.NodeID:
 	case image.Pulled:
 		return r.afterPulling(image)
-	case r.Newest.Pulled && !image.RestoredFrom.IsZero() && image.RestoredFrom.Before(r.LastCheck):
-		// An old archive has only filled a gap, as on a new machine. As a new build, it would stay until the registry's tag moves.
-		r.NodeID = image.ID
+	case r.isStale(image):
+		r.NodeID = image.ID // as a new build, it would stay until the registry's tag moves
 	default:
 		r.Newest, r.NodeID = image, image.ID
 	}
 	return r
+}
+
+// isStale reports whether an old archive has only filled a missing tag, as on a new machine, while the registry has the newest build.
+func (r record) isStale(image local.Tagged) bool {
+	isOld := !image.RestoredFrom.IsZero() && image.RestoredFrom.Before(r.LastCheck)
+	return isOld && r.Newest.Pulled && image.ID != r.Newest.ID
 }
 
 // afterPulling returns the record after the registry has answered.

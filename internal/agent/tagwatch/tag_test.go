@@ -182,6 +182,30 @@ func TestRestoredTagReturnsToProvenBuildWithoutCheck(t *testing.T) {
 	require.Equal(t, "v2", s.onNode)
 }
 
+func TestPodsGetProvenBuildInsteadOfRestoredTag(t *testing.T) {
+	s := movedSite(t)
+	restored := local.Tagged{ID: "v1", RestoredFrom: time.Now().Add(-time.Hour)}
+	digestFor := func(onNode local.Tagged) string {
+		s.watcher.publishFollowed([]controller.Follower{s.follower}, true)
+		return s.watcher.ProvenDigest("web", onNode)
+	}
+	beforeFollowers := func() string {
+		w := &Watcher{Store: s.watcher.Store}
+		w.Load()
+		return w.ProvenDigest("web", restored)
+	}
+	require.Equal(t, "v2", digestFor(restored))
+	require.Equal(t, "v2", beforeFollowers())
+	require.Empty(t, digestFor(local.Tagged{ID: "v1"}), "an import has moved the tag")
+	require.Empty(t, digestFor(local.Tagged{ID: "v2", RestoredFrom: restored.RestoredFrom}), "the archive has the proven build")
+
+	clear(s.absent)
+	s.registry = "bad"
+	require.Equal(t, "bad", s.check())
+	require.Empty(t, digestFor(restored), "the newest build is on trial")
+	require.Empty(t, beforeFollowers())
+}
+
 func TestNewArchiveCountsAfterMove(t *testing.T) {
 	s := movedSite(t)
 	s.restore("v3", -time.Second)

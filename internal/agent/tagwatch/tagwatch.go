@@ -52,6 +52,7 @@ type Watcher struct {
 	stored   map[string]record // those of the previous run that no follower has needed yet
 	states   atomic.Pointer[[]agentapi.FollowedTag]
 	followed atomic.Pointer[[]string]
+	proven   atomic.Pointer[map[string]record] // those whose newest build is proven
 }
 
 // entry is the timing of one object.
@@ -87,14 +88,33 @@ func (w *Watcher) Load() {
 // Followed returns the tags that have had a good build in a follower. The node keeps them at a proven build.
 func (w *Watcher) Followed() []string { return *w.followed.Load() }
 
+// ProvenDigest returns the build that a pod must use instead of a tag that an old archive has restored, or "".
+func (w *Watcher) ProvenDigest(tag string, onNode local.Tagged) string {
+	if r := (*w.proven.Load())[tag]; r.isStale(onNode) {
+		return r.Newest.Digest
+	}
+	return ""
+}
+
 // publishFollowed includes the stored tags until all followers are known, because other pods start before that.
 func (w *Watcher) publishFollowed(followers []controller.Follower, synced bool) {
 	var names []string
-	for name := range w.tags {
-		if !synced || len(verdictsOn(name, followers)) > 0 {
-			names = append(names, name)
+	proven := map[string]record{}
+	for name, r := range w.stored {
+		if r.NodeID == r.Newest.ID {
+			proven[name] = r
 		}
 	}
+	for name, t := range w.tags {
+		v := verdictsOn(name, followers)
+		if !synced || len(v) > 0 {
+			names = append(names, name)
+		}
+		if r := *t.record.Load(); r.provenID(v) == r.Newest.ID {
+			proven[name] = r
+		}
+	}
+	w.proven.Store(&proven)
 	if !synced {
 		names = slices.AppendSeq(names, maps.Keys(w.stored))
 	}
