@@ -26,16 +26,15 @@ type ClaimUse struct {
 func (m *Manager) UseOfClaim(claim types.NamespacedName, withReaders bool) (use ClaimUse) {
 	w := m.workloads
 	mounts := func(p *corev1.Pod) bool {
-		return canWrite(p, claim.Name) || withReaders && pod.MountsClaim(&p.Spec, claim.Name)
+		isInScope := !pod.FromCluster(p) && p.Namespace == claim.Namespace
+		return isInScope && (canWrite(p, claim.Name) || withReaders && pod.MountsClaim(&p.Spec, claim.Name))
 	}
-	// A suspended pod keeps its instance, and an instance has the sidecars that the desired pod lacks.
-	mayHaveContainers := func(i *podmanager.Instance) bool { return i != nil && mounts(i.Pod) && !i.Terminated() && !i.IsStopped() }
+	mayHaveContainers := func(i *podmanager.Instance) bool {
+		return i != nil && mounts(i.Pod) && !i.Terminated() && !i.IsStopped()
+	}
 	for _, key := range slices.SortedFunc(maps.Keys(w.pods.Entries), pod.ObjectKey.Compare) {
-		e := w.pods.Entries[key]
-		willRun := e.Desired != nil && !w.isHeldByUser(e.Desired) && (e.Active == nil || !e.Active.Terminated())
-		switch {
-		case key.Cluster || key.Namespace != claim.Namespace:
-		case willRun && (mounts(e.Desired) || e.Active != nil && mounts(e.Active.Pod)):
+		switch e := w.pods.Entries[key]; {
+		case slices.ContainsFunc(w.versionsThatWillRun(e), mounts):
 			use.Running = append(use.Running, key.Name)
 		case mayHaveContainers(e.Active), slices.ContainsFunc(e.Terminating, mayHaveContainers):
 			use.Stopping = append(use.Stopping, key.Name)
@@ -49,10 +48,21 @@ func (m *Manager) UseOfClaim(claim types.NamespacedName, withReaders bool) (use 
 	return use
 }
 
-// isHeldByUser reports whether only a command starts a pod again.
-func (w *workloads) isHeldByUser(desired *corev1.Pod) bool {
-	why := w.manager.SuspensionOf(desired)
-	return why != nil && (why.Reason == podmanager.ReasonStopped || why.Reason == podmanager.ReasonDrained)
+// versionsThatWillRun returns the desired and the admitted version of a pod, unless it has ended or only a command starts it again.
+// Only the admitted version has the sidecars.
+func (w *workloads) versionsThatWillRun(e *podmanager.Entry) []*corev1.Pod {
+	if e.Desired == nil {
+		return nil
+	}
+	switch why := w.manager.SuspensionOf(e.Desired); {
+	case why != nil && (why.Reason == podmanager.ReasonStopped || why.Reason == podmanager.ReasonDrained):
+		return nil
+	case e.Active == nil:
+		return []*corev1.Pod{e.Desired}
+	case e.Active.Terminated():
+		return nil
+	}
+	return []*corev1.Pod{e.Desired, e.Active.Pod}
 }
 
 // ClaimRestoreBegan reports that a command replaces the data of a claim, which no rollback may undo.

@@ -80,9 +80,9 @@ func writeArchive(ctx context.Context, dir, file string) error {
 // removeUnfinished removes what killed exports to the same file have left. A concurrent export to that file fails at its rename.
 func removeUnfinished(dir, suffix string) {
 	entries, _ := os.ReadDir(dir) // the export reports the error
-	unfinished := regexp.MustCompile(`^` + regexp.QuoteMeta(unfinishedPrefix) + `\d+` + regexp.QuoteMeta(strings.ToValidUTF8(suffix, "")) + `$`)
 	for _, e := range entries {
-		if unfinished.MatchString(e.Name()) {
+		rest, isUnfinished := strings.CutPrefix(e.Name(), unfinishedPrefix)
+		if isUnfinished && strings.TrimLeft(rest, "0123456789") == suffix {
 			_ = os.Remove(filepath.Join(dir, e.Name())) // it only takes space
 		}
 	}
@@ -123,7 +123,7 @@ func checkArchiveEnd(path string) error {
 	const magic, magicOffset = "ustar", 257
 	found, end := make([]byte, len(magic)), make([]byte, 2*tarBlockSize)
 	if _, err := file.ReadAt(found, magicOffset); err != nil || string(found) != magic {
-		return nil //nolint:nilerr // tar reports a file that is too short, and the decompressor a cut
+		return nil // tar reports a file that is too short, and the decompressor a cut
 	}
 	if _, err = file.Seek(-int64(len(end)), io.SeekEnd); err == nil {
 		_, err = io.ReadFull(file, end)

@@ -88,13 +88,13 @@ func describeTree(t *testing.T, root string) map[string]string {
 		require.NoError(t, syscall.Lstat(path, &s))
 		require.Less(t, s.Blocks, int64(1000), path)
 		link, _ := os.Readlink(path)
-		text := fmt.Sprint(s.Mode, s.Uid, s.Gid, s.Nlink, s.Mtim, s.Rdev, s.Size, link)
+		text := fmt.Append(nil, s.Mode, s.Uid, s.Gid, s.Nlink, s.Mtim, s.Rdev, s.Size, link)
 		for _, name := range []string{"user.tag", "trusted.tag", "security.capability", "system.posix_acl_access", "system.posix_acl_default"} {
 			value := make([]byte, 100)
 			size, _ := unix.Lgetxattr(path, name, value)
-			text += fmt.Sprintf(" %s=%x", name, value[:max(size, 0)])
+			text = fmt.Appendf(text, " %s=%x", name, value[:max(size, 0)])
 		}
-		out[path[len(root):]] = text
+		out[path[len(root):]] = string(text)
 		return err
 	}))
 	return out
@@ -108,9 +108,13 @@ func TestRestoreKeepsAllThatACopyKeeps(t *testing.T) {
 		truncate -s 1G version; chown 999:998 . version; chmod 2750 . version`)
 	const acl = "02000000" + "01000700ffffffff" + "02000500e7030000" + "04000500ffffffff" + "10000500ffffffff" + "20000000ffffffff"
 	for _, x := range [][3]string{
-		{"version", "user.tag", "00ff"}, {"version", "trusted.tag", "01"}, {"version", "system.posix_acl_access", acl},
+		{"version", "user.tag", "00ff"},
+		{"version", "trusted.tag", "01"},
+		{"version", "system.posix_acl_access", acl},
 		{"version", "security.capability", "0100000200040000000000000000000000000000"},
-		{"dir", "system.posix_acl_default", acl}, {".", "system.posix_acl_default", acl}, {"..", "system.posix_acl_default", acl},
+		{"dir", "system.posix_acl_default", acl},
+		{".", "system.posix_acl_default", acl},
+		{"..", "system.posix_acl_default", acl},
 	} {
 		value, _ := hex.DecodeString(x[2])
 		require.NoError(t, unix.Setxattr(filepath.Join(f.claim, x[0]), x[1], value, 0), x)
