@@ -86,7 +86,7 @@ func TestNoCommandDropsAnArgument(t *testing.T) {
 		if !cmd.HasSubCommands() && !strings.Contains(cmd.Use, "...") {
 			allowed := 0
 			switch {
-			case cmd.Name() == "logs" || cmd.Name() == "top":
+			case cmd.Name() == "logs" || cmd.Name() == "top" || cmd.CommandPath() == "nodelet claims export":
 				allowed = 2
 			case cmd.Use != cmd.Name() && !strings.Contains(cmd.Use, " -f "):
 				allowed = 1

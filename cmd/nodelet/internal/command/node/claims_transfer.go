@@ -29,13 +29,13 @@ the earlier one. Stop the pods that can write to the claim first; see nodelet he
 		Example: `  sudo nodelet stop db-0
   sudo nodelet claims export data-db-0 /var/backups/db.tgz
   sudo nodelet start db-0`,
-		Args:              cobra.ArbitraryArgs,
+		Args:              cli.MaxArgs(2),
 		ValidArgsFunction: completeClaimThenFile,
 	}
 	cli.AddRunDir(cmd)
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the claim")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 2 || args[1] == "-" {
+		if len(args) < 2 || args[1] == "-" {
 			return cli.UsageError(cmd, "name one claim, and the archive's file")
 		}
 		key, err := parseClaim(args[0], namespace)
@@ -78,14 +78,14 @@ yet. After an interruption, repeat the command. See nodelet help backup.`,
 		Example: `  sudo nodelet stop db-0
   sudo nodelet claims restore data-db-0 --from /var/backups/db.tgz
   sudo nodelet start db-0`,
-		Args:              cobra.ArbitraryArgs,
+		Args:              cli.MaxArgs(1),
 		ValidArgsFunction: completeClaims,
 	}
 	cli.AddRunDir(cmd)
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the claim")
 	cmd.Flags().StringVar(&source, "from", "", "archive, directory, or name of a Copy or of Displaced data in nodelet claims")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || source == "" || source == "-" {
+		if len(args) == 0 || source == "" || source == "-" {
 			return cli.UsageError(cmd, "name one claim, and its source with --from")
 		}
 		key, err := parseClaim(args[0], namespace)
