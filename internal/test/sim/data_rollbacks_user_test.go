@@ -2,8 +2,10 @@ package sim
 
 import (
 	"fmt"
+	"reflect"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -81,6 +83,7 @@ func (d *dataRollbacks) repair() {
 	}
 	d.retry(func() bool {
 		isStopped := w.disk.entries[podmanager.ReasonStopped][key.String()] != nil // a lost state file resumes the pod
+		d.askToRestore()
 		if isStopped && d.claim.mountedBy() != nil {
 			return false
 		}
@@ -90,6 +93,25 @@ func (d *dataRollbacks) repair() {
 		d.retry(resume)
 		return true
 	})
+}
+
+// askToRestore models the request of `nodelet claims restore`, which the agent must refuse while a container mounts the claim.
+func (d *dataRollbacks) askToRestore() {
+	if d.w.agent == nil {
+		return
+	}
+	key := defaultKey(dataVolume)
+	if d.r.app.kind == statefulSet {
+		key.Name = apps.ReplicaClaimName(dataVolume, dataPod)
+	}
+	references, use := d.w.agent.controllers.InUse(), d.w.agent.controllers.UseOfClaim(key, true)
+	if !references.PodsKnown() || references.UnsyncedLocalSource() != "" || !reflect.ValueOf(use).IsZero() {
+		return
+	}
+	if c := d.claim.mountedBy(); c != nil {
+		d.w.violate("INV-31", "a command may restore the claim, which %s of %s mounts", c.ID, c.key.Name)
+	}
+	d.w.send(controller.ClaimRestoreBegan{Key: key})
 }
 
 // retry calls attempt every few seconds until it succeeds.
