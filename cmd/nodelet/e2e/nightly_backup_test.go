@@ -77,7 +77,10 @@ func TestRealNightlyBackup(t *testing.T) {
 	sparse := n.dir + "/root/claims/default/data/sparse"
 	n.mustRun("truncate -s 1G " + sparse)
 	require.NoError(t, unix.Setxattr(sparse, "trusted.tag", []byte("x"), 0))
-	n.followWithSystemctl(onOld)
+	nightly := fencedBlocks(onOld, "sh")[0]
+	n.mustRun(`ls -d $(cat paths) > present; cp present paths`) // below the node's directory, all paths count as the user's own
+	n.mustRun(nightly)
+	n.mustRun("echo " + n.dir + "/unmounted > paths; ! {\n" + nightly + "\n}") // the restore needs the first archive
 
 	n.mustRun("nodelet drain")
 	n.stop()
