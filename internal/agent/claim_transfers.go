@@ -43,8 +43,8 @@ func (l *syncLoop) checkClaimIsIdle(key types.NamespacedName, isRestore bool) er
 	case use.CopiedBy != apps.Key{}:
 		return fmt.Errorf("a release of %s is copying or restoring it; try again afterwards", use.CopiedBy)
 	case len(use.Running) > 0:
-		return fmt.Errorf("it is in use by pod %s; first run nodelet stop -n %s %s",
-			strings.Join(use.Running, ", "), key.Namespace, strings.Join(use.Running, " "))
+		return fmt.Errorf("it is in use by pod %s; let Jobs end, and stop each other pod, as with nodelet stop %s/%s",
+			strings.Join(use.Running, ", "), key.Namespace, use.Running[0])
 	case len(use.Stopping) > 0:
 		return fmt.Errorf("pod %s has not stopped yet; try again afterwards", strings.Join(use.Stopping, ", "))
 	}

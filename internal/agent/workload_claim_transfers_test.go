@@ -3,6 +3,7 @@ package agent
 import (
 	"io"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,7 +49,7 @@ func (d *dataFixture) startDatabase() {
 
 func TestTransferIsRefusedUntilTheUsersAreStopped(t *testing.T) {
 	withData(t, func(d *dataFixture) {
-		const inUse = "it is in use by pod web-0; first run nodelet stop -n shop web-0"
+		const inUse = "it is in use by pod web-0; let Jobs end, and stop each other pod, as with nodelet stop shop/web-0"
 		require.Equal(d, [2]string{inUse, inUse}, d.refusals())
 		d.beginOutage()
 		d.advance(5 * time.Minute)
@@ -60,7 +61,7 @@ func TestTransferIsRefusedUntilTheUsersAreStopped(t *testing.T) {
 
 		d.addJob("tool:1", "60", true, nil)
 		d.applyFor(10 * time.Second)
-		require.Equal(d, [2]string{"", "it is in use by pod job-0; first run nodelet stop -n shop job-0"}, d.refusals(), "a reader")
+		require.Equal(d, [2]string{"", strings.ReplaceAll(inUse, "web-0", "job-0")}, d.refusals(), "a reader")
 		d.advance(time.Minute)
 		require.Zero(d, d.refusals(), "the Job has completed")
 	})

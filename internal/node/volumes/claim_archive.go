@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -51,10 +50,18 @@ func ExportClaim(ctx context.Context, l claims.Location, file string) (isEmpty b
 		if err := checkNoInterruptedRestore(dir); err != nil {
 			return err
 		}
-		isEmpty = !mayHaveData(dir)
+		if isEmpty = !hasOwnEntries(dir); isEmpty && archiveHasFiles(ctx, file) {
+			return fmt.Errorf("it has no files in %s, and %s has some; remove that archive first, or name another", l.Path(), file)
+		}
 		return writeArchive(ctx, dir, file)
 	})
 	return isEmpty, err
+}
+
+// archiveHasFiles reports whether a file is an archive with more than an empty claim.
+func archiveHasFiles(ctx context.Context, file string) bool {
+	members, err := runTar(ctx, "--list", "--exclude", lostAndFound, "--file", file)
+	return err == nil && strings.Count(members, "\n") > 1
 }
 
 func writeArchive(ctx context.Context, dir, file string) error {
@@ -138,7 +145,7 @@ func checkArchiveEnd(path string) error {
 // ACLs are kept as the extended attributes that they are, in which users stay numbers.
 func runTar(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "tar", append([]string{"--numeric-owner", "--xattrs", "--xattrs-include=*"}, args...)...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "TAR_OPTIONS=") })
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // TAR_OPTIONS, GZIP and the locale would change the result
 	output := readlimit.Buffer{Limit: memberNameMax}
 	cmd.Stdout = &output
 	switch messages, err := runTool(cmd); {

@@ -49,7 +49,7 @@ func checkUnmountedExcept(dir string, isHarmless func(mountPoint string) bool) e
 			return fmt.Errorf("cannot check whether process %d has %s mounted: %w", p.PID, dir, err)
 		case len(mounts) > 0:
 			name, _ := p.Comm() // it only improves the message
-			return fmt.Errorf("%s is mounted at %q for process %d (%q); restart the pod that uses it, or unmount it",
+			return fmt.Errorf("%s is mounted at %q for process %d (%q); stop or restart the pod that uses it, or unmount it",
 				dir, mounts[0].Mountpoint, p.PID, name)
 		default:
 			checked[view] = true

@@ -27,6 +27,8 @@ const (
 	// treeName is the complete data in a work directory, and sourceName the file that says where it comes from.
 	treeName   = "tree"
 	sourceName = "source"
+	// lostAndFound is in every new file system of some types.
+	lostAndFound = "lost+found"
 )
 
 // Displaced is the data that a restore has replaced.
@@ -88,7 +90,7 @@ func (r restorer) restoreBeside(ctx context.Context) (Displaced, error) {
 		return Displaced{}, err
 	case !mayHaveData(r.dir): // rename replaces only an empty directory
 		return Displaced{}, renameDurably(ctx, tree, r.dir, 0)
-	case !mayHaveData(tree):
+	case !hasOwnEntries(tree):
 		return Displaced{}, fmt.Errorf("%s has no files, and the claim has some", r.source)
 	}
 	if err := r.checkUnused(); err != nil { // the lock does not hold back a hostPath volume
@@ -158,8 +160,8 @@ func (r restorer) restoreInside(ctx context.Context) error {
 	if err := os.MkdirAll(r.dir, dirMode); err != nil {
 		return err
 	}
-	if err := r.checkEmpty(); err != nil {
-		return err
+	if hasOwnEntries(r.dir) {
+		return fmt.Errorf("%s is a mount point, or its file system cannot exchange directories; move its files elsewhere first", r.Path())
 	}
 	if err := createWorkDir(ctx, work); err != nil {
 		return err
@@ -178,15 +180,12 @@ func (r restorer) restoreInside(ctx context.Context) error {
 	return r.moveUp(ctx, work)
 }
 
-func (r restorer) checkEmpty() error {
-	entries, err := os.ReadDir(r.dir)
-	isData := func(e os.DirEntry) bool {
-		return e.Name() != workInsideName && (e.Name() != "lost+found" || mayHaveData(filepath.Join(r.dir, e.Name())))
-	}
-	if slices.ContainsFunc(entries, isData) {
-		return fmt.Errorf("%s is a mount point, or its file system cannot exchange directories; move its files elsewhere first", r.Path())
-	}
-	return err
+// hasOwnEntries reports whether the directory of a claim may have more than its file system and a restore have put there.
+func hasOwnEntries(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		return e.Name() != workInsideName && (e.Name() != lostAndFound || mayHaveData(filepath.Join(dir, e.Name())))
+	})
 }
 
 // moveUp moves the complete tree of a work directory into the claim. It can be repeated.

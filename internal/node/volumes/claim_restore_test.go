@@ -123,6 +123,7 @@ func TestRestoreKeepsAllThatACopyKeeps(t *testing.T) {
 	want := describeTree(t, f.claim)
 
 	t.Setenv("TAR_OPTIONS", "--exclude=version")
+	t.Setenv("GZIP", "-9")
 	plain := filepath.Join(t.TempDir(), "with: colon.tar")
 	require.NoError(t, f.export(f.archive))
 	require.NoError(t, f.export(plain))
@@ -260,6 +261,14 @@ func TestFailedExportLeavesTheLastArchive(t *testing.T) {
 	require.Equal(t, []string{"data.tgz", "lost+found"}, entriesOf(t, backups))
 	require.NoError(t, f.restoreFrom(file))
 	require.Equal(t, []string{"version"}, entriesOf(t, f.claim))
+}
+
+func TestEmptyClaimReplacesNoArchiveWithFiles(t *testing.T) {
+	f := newTransferFixture(t)
+	f.shell("rm $CLAIM/version; mkdir $CLAIM/lost+found")
+	require.ErrorContains(t, f.export(f.archive), "it has no files")
+	require.NoError(t, f.export(f.archive+".tar"))
+	require.NoError(t, f.export(f.archive+".tar"), "a claim that is always empty")
 }
 
 func TestLostAttributeFailsARestore(t *testing.T) {

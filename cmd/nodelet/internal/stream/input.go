@@ -17,7 +17,7 @@ import (
 // only after the process has started, and acknowledges none of it. So even an input that was sent at once can be lost unnoticed.
 
 // ErrInputCutOff means that a process has closed an output, or has exited, while its input was still arriving.
-var ErrInputCutOff = errors.New("the command exited or redirected its output before its input ended, so it did not get all input; " +
+var ErrInputCutOff = errors.New("the command exited or redirected its output before its input ended, so it may have missed some; " +
 	"to upload a file, use nodelet exec -i POD -- tee FILE <FILE >/dev/null")
 
 // pipeBytes is how much input the runtime can always write to a process that does not read.

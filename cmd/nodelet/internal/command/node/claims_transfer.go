@@ -1,13 +1,16 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
@@ -56,7 +59,9 @@ func exportClaim(cmd *cobra.Command, key types.NamespacedName, file string) erro
 		return err
 	}
 	defer release(lock)
-	isEmpty, err := volumes.ExportClaim(cmd.Context(), location, file)
+	ctx, stop := endingAtHangup(cmd.Context())
+	defer stop()
+	isEmpty, err := volumes.ExportClaim(ctx, location, file)
 	if err != nil {
 		return err
 	}
@@ -121,7 +126,10 @@ func restoreClaim(cmd *cobra.Command, key types.NamespacedName, source string) e
 	if original, _ := claims.ParseBeside(key.Name); original != "" && !location.Declared {
 		return fmt.Errorf("it is data from claim %s; name that claim first, and its source with --from", original)
 	}
-	displaced, err := volumes.RestoreClaim(cmd.Context(), location, path)
+	ctx, stop := endingAtHangup(cmd.Context())
+	defer stop()
+	accessBefore := describeAccess(location.Path())
+	displaced, err := volumes.RestoreClaim(ctx, location, path)
 	if displaced.Path != "" {
 		defer cli.PrintNotes(cmd, describeDisplaced(key.Namespace, displaced))
 	}
@@ -131,9 +139,35 @@ func restoreClaim(cmd *cobra.Command, key types.NamespacedName, source string) e
 	fmt.Fprintf(cmd.OutOrStdout(), "claim %s restored from %s\n", key, printable.Line(source))
 	if !location.Declared && location.Volume.Path == "" {
 		cli.PrintNotes(cmd, "no manifest declares the claim yet, so it will keep the directory "+location.Directory+
-			", and a PersistentVolume would not get the data")
+			", and a PersistentVolume would not get the data",
+			"the application's install hooks and Jobs will run on the restored data; if they erase it, restore again after the install")
+	}
+	if access := describeAccess(location.Path()); accessBefore != "" && access != accessBefore {
+		cli.PrintNotes(cmd, fmt.Sprintf("the claim's directory has changed from %s to %s, as in the source; check that its pods can write to %s",
+			accessBefore, access, location.Path()))
 	}
 	return nil
+}
+
+// endingAtHangup lets a command remove its unfinished files when its SSH session is lost. With nohup, it continues.
+func endingAtHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
+// describeAccess returns the mode and the owner of a directory, or "" if it is not on this machine.
+func describeAccess(dir string) string {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return ""
+	}
+	text := info.Mode().String()
+	if stat, is := info.Sys().(*syscall.Stat_t); is {
+		text += fmt.Sprintf(" %d:%d", stat.Uid, stat.Gid)
+	}
+	return text
 }
 
 func describeDisplaced(namespace string, d volumes.Displaced) string {
