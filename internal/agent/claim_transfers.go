@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -34,12 +33,10 @@ func (a api) PrepareClaimTransfer(ctx context.Context, key types.NamespacedName,
 }
 
 func (l *syncLoop) checkClaimIsIdle(key types.NamespacedName, isRestore bool) error {
-	references, use := l.controllers.InUse(), l.controllers.UseOfClaim(key, isRestore)
-	switch {
-	case !references.PodsKnown():
-		return errors.New("it may be in use: the agent has not identified all running pods; see nodelet status")
-	case unsyncedSourceReason(references) != "":
-		return errors.New("it may be in use: " + unsyncedSourceReason(references))
+	if err := checkUsersAreKnown(l.controllers.InUse()); err != nil {
+		return err
+	}
+	switch use := l.controllers.UseOfClaim(key, isRestore); {
 	case use.CopiedBy != apps.Key{}:
 		return fmt.Errorf("a release of %s is copying or restoring it; try again afterwards", use.CopiedBy)
 	case len(use.Running) > 0:

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -199,6 +200,17 @@ func unsyncedSourceReason(references objects.InUse) string {
 	return ""
 }
 
+// checkUsersAreKnown refuses a command on any claim while the agent may not know all pods.
+func checkUsersAreKnown(references objects.InUse) error {
+	if !references.PodsKnown() {
+		return errors.New("it may be in use: the agent has not identified all running pods; see nodelet status")
+	}
+	if why := unsyncedSourceReason(references); why != "" {
+		return errors.New("it may be in use: " + why)
+	}
+	return nil
+}
+
 // DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
 func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
@@ -211,6 +223,7 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 			return agentapi.NewStatusError(http.StatusConflict,
 				"a rollback of %s may still restore this copy; wait until the release is ready, or stop the workload to give up the copy", owner)
 		}
+		unknownUsers := checkUsersAreKnown(references)
 		switch pods, owners := references.ClaimUsers(key); {
 		case !found:
 			return agentapi.NewStatusError(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
@@ -219,11 +232,8 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		case len(owners) > 0:
 			return agentapi.NewStatusError(http.StatusConflict, "it is in use by %s, in its manifest or in a revision that may be restored",
 				strings.Join(owners, ", "))
-		case !references.PodsKnown():
-			return agentapi.NewStatusError(http.StatusConflict,
-				"it may be in use: the agent has not identified all running pods; see nodelet status")
-		case unsyncedSourceReason(references) != "":
-			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", unsyncedSourceReason(references))
+		case unknownUsers != nil:
+			return agentapi.NewStatusError(http.StatusConflict, "%v", unknownUsers)
 		case refusal != nil:
 			return agentapi.NewStatusError(http.StatusConflict, "%v", refusal)
 		}
