@@ -127,6 +127,7 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	}
 	count.Times, count.Uncounted = appendLatest(count.Times, crash.At), nil
 	count.Reason, count.Brief, count.Short = crash.Reason, crash.Reason, crash.ShortReason
+	j.CrashedAfterServing = j.CrashedAfterServing || j.Candidate != nil
 	if crash.Quote != "" {
 		count.Reason += ": " + crash.Quote
 	}

@@ -17,6 +17,8 @@ type Result struct {
 	Evidence Evidence
 	// Resumed means that a rollout begins after a failure: a retry, another trial, or a new release.
 	Resumed bool
+	// Unsteady names the pods that must stay ready for longer before the rollout is complete, because the release has crashed.
+	Unsteady []string
 }
 
 // judge holds the state of one call of Judge.
@@ -48,7 +50,10 @@ func Judge(rs ReleaseState, in Input, requeue *minready.Requeue) Result {
 	j.Repair = j.findRepair()
 	leftGoodRevision := rs.StartsFromGood() && !j.StartsFromGood()
 	resumed := rs.Failure != nil && (j.Since != rs.Since || leftGoodRevision)
-	return Result{ReleaseState: j.ReleaseState, Failed: j.cause != nil && j.Failure != nil, Evidence: j.evidence, Resumed: resumed}
+	unsteady := j.trackSteadiness()
+	return Result{
+		ReleaseState: j.ReleaseState, Failed: j.cause != nil && j.Failure != nil, Evidence: j.evidence, Resumed: resumed, Unsteady: unsteady,
+	}
 }
 
 func (j *judge) run() {
@@ -126,7 +131,7 @@ func (j *judge) do(s step, ended observation) {
 		j.dropFailedCandidate(ended.Unreported)
 		j.promoteCandidate()
 		j.forgetOldCopy()
-		j.Since, j.Failure, j.Release, j.Outdated = j.in.Now, nil, release{}, nil
+		j.Since, j.Failure, j.Release, j.Outdated, j.CrashedAfterServing = j.in.Now, nil, release{}, nil, false
 	case recordCandidate:
 		j.recordCandidate()
 		j.endFailure()

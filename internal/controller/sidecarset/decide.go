@@ -117,6 +117,8 @@ type decider struct {
 	hashes    map[*kruise.SidecarSet]string // the cache of the method hash
 	// notAvailableYet means that some pod is ready with a new revision, but has not been ready for long enough to be available.
 	notAvailableYet bool
+	// isUnsteady means that the latest revision has crashed, and that some pod has not been ready for long enough since.
+	isUnsteady bool
 	// awaitsFailedRelease means that some pod gets the latest revision only when its workload has been corrected.
 	awaitsFailedRelease bool
 	// workloadFailure is the failure of a workload that has been rolled back to running without the set, or nil.

@@ -113,6 +113,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 	}
 	result := revision.Judge(h, in, &d.out.Requeue)
 	for _, p := range in.Pods {
+		d.isUnsteady = d.isUnsteady || !p.Down && slices.Contains(result.Unsteady, p.Key.Name)
 		if d.notAvailableYet || p.Down {
 			continue
 		}

@@ -64,6 +64,9 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 	if slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == StateNotInjected }) {
 		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
+	if d.isUnsteady {
+		return Progress{State: StateUpdating, Message: message + "; " + revision.SteadinessNote}
+	}
 	// The rollout is not complete until a pod is available. If the user applied the next revision now, that revision could not be
 	// rolled back to this revision.
 	if d.notAvailableYet {

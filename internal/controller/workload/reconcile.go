@@ -23,6 +23,8 @@ type reconciler struct {
 	awaitsHook bool
 	// awaitsListeners means that a pod without a readiness probe must listen before it can be available; see listeners.go.
 	awaitsListeners bool
+	// isUnsteady means that the release has crashed, and that some pod has not been ready for long enough since.
+	isUnsteady bool
 	// regular holds the replicas by ordinal, without the surge pod.
 	regular []*replica
 	surge   *replica

@@ -130,7 +130,7 @@ func (r *reconciler) trackCompletion() {
 
 	// A pod that fails later does not reopen a complete rollout, but scaling does.
 	if stillComplete := rollout.Complete && rollout.Replicas == r.replicas; !stillComplete {
-		rollout.Complete = rolledOut && r.stabilized()
+		rollout.Complete = rolledOut && !r.isUnsteady && r.stabilized()
 	}
 
 	if r.paused {

@@ -7,6 +7,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
@@ -30,8 +31,11 @@ func (r *reconciler) status() apps.Status {
 		r.describeWait(&status, progress)
 	case status.Updated == status.Replicas:
 		status.Reason = apps.ReasonAvailable
-		if status.Stabilizing = !r.rollout.Complete; status.Stabilizing {
+		if status.Stabilizing = !r.rollout.Complete || r.isUnsteady; status.Stabilizing {
 			status.Progress = apps.Progress{Done: status.Available, Total: status.Replicas}
+		}
+		if r.isUnsteady {
+			status.Message, status.Progress.Obstacle = revision.SteadinessNote, revision.SteadinessNote
 		}
 
 	// In the remaining cases all pods are available, and the strategy keeps some at an old revision.
