@@ -9,10 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/term"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/test/clitest"
 )
 
 const (
@@ -20,6 +23,8 @@ const (
 	readingTime = 2 * time.Second
 	// commandLimit only decides how long a stuck command takes to fail.
 	commandLimit = 3 * time.Minute
+	// defaultWidth is the width of the output if it goes to a file or a pipe.
+	defaultWidth = 120
 )
 
 // terminal shows and runs the tour's commands, and checks their results. After the first failure, it does nothing.
@@ -27,15 +32,16 @@ type terminal struct {
 	demo
 
 	out   io.Writer
+	width uint16
 	pause time.Duration
 	setup string // the commands that have changed the shell's state so far
 	err   error  // the first failure
 }
 
 func (d demo) newTerminal() *terminal {
-	t := &terminal{demo: d, out: os.Stdout}
-	if term.IsTerminal(int(os.Stdout.Fd())) {
-		t.pause = readingTime
+	t := &terminal{demo: d, out: os.Stdout, width: defaultWidth}
+	if width, _, err := term.GetSize(int(os.Stdout.Fd())); err == nil {
+		t.pause, t.width = readingTime, uint16(width)
 	}
 	return t
 }
@@ -71,9 +77,10 @@ func (t *terminal) runWithExitCode(ctx context.Context, line string, want int) s
 	defer cancel()
 	var output strings.Builder
 	cmd := exec.CommandContext(ctx, "sh", "-ec", t.setup+line)
-	cmd.Stdout, cmd.WaitDelay = io.MultiWriter(t.out, &output), time.Second
-	cmd.Stderr = cmd.Stdout
-	switch err := cmd.Run(); {
+	if t.pause == 0 { // nobody is watching
+		cmd.Env = append(os.Environ(), "NO_COLOR=1")
+	}
+	switch err := runOnTerminal(cmd, t.width, io.MultiWriter(t.out, &output)); {
 	case ctx.Err() != nil:
 		t.err = fmt.Errorf("%q did not finish within %s", line, commandLimit)
 	case cmd.ProcessState == nil:
@@ -82,6 +89,25 @@ func (t *terminal) runWithExitCode(ctx context.Context, line string, want int) s
 		t.err = fmt.Errorf("%q ended with %s, want exit status %d", line, cmd.ProcessState, want)
 	}
 	return output.String()
+}
+
+// runOnTerminal runs a command on a pseudo-terminal, because nodelet lays its output out differently for a pipe.
+func runOnTerminal(cmd *exec.Cmd, width uint16, out io.Writer) error {
+	screen, device, err := clitest.OpenTerminal(width)
+	if err != nil {
+		return err
+	}
+	defer screen.Close() //nolint:errcheck // it was only read from
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = device, device, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // a child would keep the terminal open
+	if _, err = term.MakeRaw(int(device.Fd())); err == nil { // so that lines keep their plain ends
+		err = cmd.Start()
+	}
+	if err = errors.Join(err, device.Close()); err != nil {
+		return err
+	}
+	_, _ = io.Copy(out, screen) // a closed terminal reports EIO instead of EOF
+	return cmd.Wait()
 }
 
 // check prints a claim that holds, or fails the tour.

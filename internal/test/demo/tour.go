@@ -87,7 +87,8 @@ func (t *terminal) rollBack(ctx context.Context) {
 	before := t.pods(ctx)
 	t.run(ctx, "sed -i s/web:2/web:3/ web.yaml")
 	output := t.runWithExitCode(ctx, "nodelet apply -f web.yaml --wait", 1)
-	t.check(strings.Contains(output, "failed: RolledBack"), "apply has reported the rollback, and exited with 1")
+	t.check(strings.Contains(output, "failed: RolledBack") && strings.Contains(output, "\n  serving  "),
+		"apply has reported the rollback and what serves, and exited with 1")
 	after := t.pods(ctx)
 	t.run(ctx, "nodelet status deployment/web")
 	t.check(after.run("server", "demo.local/web:2"), "all three pods are ready with the previous image")

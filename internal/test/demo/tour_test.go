@@ -72,7 +72,7 @@ func (a *account) useDemo(requireRestored func()) string {
 	output := a.run(a.makeLine("demo"))
 	t.Logf("make demo took %s:\n%s", time.Since(began).Round(time.Second), output)
 	require.Contains(t, output, "==> stopping nodelet", "a second tour starts afresh")
-	require.Contains(t, output, "failed: RolledBack")
+	require.Regexp(t, `failed: RolledBack\n  serving  .*\n  failed   `, output)
 	require.Contains(t, output, "The tour has passed")
 	a.useExportLine(regexp.MustCompile(`(?m)^export .*`).FindString(output))
 
