@@ -61,7 +61,7 @@ func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
 				f.release("bad", 4*time.Minute)
 				require.Contains(f, f.cause(apps.ProblemReleaseFailed), tt.want)
 				require.Contains(f, f.rollout("web").Message, tt.want)
-				require.Equal(f, tt.want == serving, f.rollout("web").Serving)
+				require.Equal(f, tt.want == serving, f.rollout("web").Serving.Previous)
 			})
 		})
 	}

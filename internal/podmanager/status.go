@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
@@ -54,6 +55,8 @@ type PodProgress struct {
 	Ready, Stopped bool
 	// Outdated means that the pod terminated before its image was changed. It does not run again.
 	Outdated bool
+	// InvalidImage is [apis.InvalidImage] for the newest version.
+	InvalidImage string
 
 	removed bool // only in a result of TakeStatus
 }
@@ -95,7 +98,7 @@ func (m *Manager) ProgressOf(key pod.ObjectKey) (progress PodProgress, bare bool
 
 // progress returns the published state of a bare pod.
 func (e *Entry) progress(configHash pod.ConfigHashFunc) PodProgress {
-	out := PodProgress{Origin: pod.Origin(e.Desired), Stopped: pod.Stopped(e.Desired)}
+	out := PodProgress{Origin: pod.Origin(e.Desired), Stopped: pod.Stopped(e.Desired), InvalidImage: apis.InvalidImage(&e.Desired.Spec)}
 	instance := e.Active
 	hasNewestVersion := instance != nil && !instance.Deleting && !instance.IsPostponed()
 	if !hasNewestVersion || instance.Report.Status == nil {

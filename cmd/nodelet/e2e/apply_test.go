@@ -242,6 +242,8 @@ func TestApplyRefusesAFragmentAfterAHangUp(t *testing.T) {
 	defer func() { _ = stderr.Close() }()
 	apply := exec.CommandContext(t.Context(), binary(t), "apply", "--name", "shop", "-f", "-", "--static-pod-path", dir)
 	apply.Stdin, apply.Stderr = strings.NewReader("{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}\n"), stderr
-	require.Error(t, apply.Run())
+	stdout, err := apply.Output()
+	require.Error(t, err)
+	require.Regexp(t, "^nodelet: nothing was changed: .*it may be incomplete", string(stdout))
 	require.NoFileExists(t, filepath.Join(dir, "shop.app.yaml"))
 }

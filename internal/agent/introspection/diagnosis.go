@@ -103,6 +103,7 @@ func (v *View) diagnose(r *podsync.Report, name string) (out status.Diagnosis, l
 		return out, latest.LogPath
 	}
 	exit := r.Record.Container(name).Exit
+	out.IsSuperseded = exit != nil && latest.State != pod.StateRunning && isSuperseded(r.Pod, name, exit)
 	if exit == nil || !hasFailed(r.Pod, name, exit) {
 		return out, ""
 	}
@@ -115,6 +116,12 @@ func (v *View) diagnose(r *podsync.Report, name string) (out status.Diagnosis, l
 		logPath = exited.LogPath
 	}
 	return out, logPath
+}
+
+func isSuperseded(p *corev1.Pod, name string, exit *pod.Exit) bool {
+	spec, _ := pod.Find(&p.Spec, name)
+	hasOtherSpec := spec != nil && exit.Hash != "" && !pod.SameHash(exit.Hash, pod.ContainerSpecHash(p, spec))
+	return hasOtherSpec || exit.Replaced
 }
 
 // hasFailed is false for an instance that nodelet has stopped for another reason, that a reboot has ended, or that has done its work.

@@ -56,9 +56,12 @@ func TestWorkGrowsNoFasterThanTheNode(t *testing.T) {
 		},
 		"each serves": func(t *testing.T, s *State) {
 			t.Helper()
-			isServing := Serving(s)
+			describe := Unfinished(s)
 			for i := range s.Workloads {
-				require.True(t, isServing(s.Workloads[i].Key))
+				key := s.Workloads[i].Key
+				r := agentapi.Rollout{Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
+				describe(&r)
+				require.Contains(t, r.Serving.Effect, "is serving")
 			}
 		},
 		"each has recovered": func(t *testing.T, s *State) {

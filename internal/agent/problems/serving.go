@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
@@ -147,10 +148,27 @@ func (in *inventory) readinessOfObject(key apps.Key) readiness {
 	return in.readinessOf(pods, len(slices.DeleteFunc(slices.Clone(pods), pod.IsSurge)))
 }
 
-// Serving returns a function that reports whether the application of a workload, a hook, a SidecarSet or a Pod serves.
-func Serving(s *State) func(apps.Key) bool {
+// Unfinished returns a function that adds the release and what serves to a rollout that is not complete.
+func Unfinished(s *State) func(*agentapi.Rollout) {
 	in := newInventory(s)
-	return func(key apps.Key) bool { return in.readinessOfObject(key).isServing() }
+	return func(r *agentapi.Rollout) {
+		key := apps.Key{Kind: r.Kind, Namespace: r.Namespace, Name: r.Name}
+		measured, phrase := in.readinessOfObject(key), applicationIsServing
+		r.Release = in.releaseAt(r.Origin, in.Now).Number
+		switch w := in.workloadsByKey()[key]; {
+		case r.IsRejected:
+			r.Release, phrase = 0, previousIsServing
+		case w == nil:
+		case key.Kind == "Job":
+			r.Release, measured = cmp.Or(in.releaseOf(w), r.Release), in.readinessOfHook(w)
+		default:
+			r.Release = cmp.Or(in.releaseOf(w), r.Release)
+			if !slices.ContainsFunc(readyPods(in.podsOf[key]), w.HasRelease) {
+				phrase = previousIsServing
+			}
+		}
+		r.Serving = measured.serving(phrase)
+	}
 }
 
 // describe returns the beginning of a problem's description, or "" if no pod is desired. It uses the phrase in serving only if the

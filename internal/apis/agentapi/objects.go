@@ -130,9 +130,21 @@ type Rollout struct {
 	Inputs []RolloutInput `json:"inputs,omitempty"`
 	// Unproven means that a workload has a good revision, but that its declared one has not worked yet or has crashed soon after.
 	Unproven bool `json:"unproven,omitempty"`
-	// Serving means that the application serves although the rollout is not complete. It does not say which version serves.
-	Serving bool `json:"serving,omitempty"`
-	// DeadlineSeconds is the progress deadline of a Deployment whose rollout is not complete.
+	// IsRejected means that the agent has not accepted the manifest of the object.
+	IsRejected bool `json:"isRejected,omitempty"`
+	// LastStart is when a container of a complete rollout last started. It is zero if no container runs, and for a SidecarSet.
+	LastStart time.Time `json:"lastStart,omitzero"`
+
+	// The remaining fields are for a rollout that is not complete. A client needs them if there is no Verdict.
+
+	// Release is the number of the release, or 0.
+	Release int          `json:"release,omitempty"`
+	Serving apps.Serving `json:"application,omitzero"`
+	// Hook is the Helm hook that the rollout waits for, if any.
+	Hook apps.Key `json:"hook,omitzero"`
+	// Awaited is the image or the object without which the release cannot start.
+	Awaited pod.Awaited `json:"awaited,omitzero"`
+	// DeadlineSeconds is the progress deadline of a Deployment.
 	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
 }
 
@@ -158,6 +170,8 @@ type RolloutPod struct {
 	Container string `json:"container,omitempty"`
 	// LastExit is the exit code and reason of Container, if it has failed and is not running.
 	LastExit string `json:"lastExit,omitempty"`
+	// Restarts is the restart count of Container, if LastExit is set.
+	Restarts int32 `json:"restarts,omitempty"`
 	// ImageNotFound means that the pod waits for an image, and the registry has answered that the image does not exist.
 	ImageNotFound bool `json:"imageNotFound,omitempty"`
 }

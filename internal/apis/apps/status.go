@@ -37,7 +37,9 @@ type Status struct {
 	Message string `json:"message,omitempty"`
 	// Pod is the pod that a rollout waits for, or that caused its failure.
 	Pod string `json:"pod,omitempty"`
-	// Stabilizing means that all pods are available, but none for long enough to rule out a crash at startup.
+	// Hook is the Helm hook that the workload waits for, if any.
+	Hook Key `json:"-"`
+	// Stabilizing means that all pods are available, but not for long enough to rule out a crash at startup, or another crash.
 	Stabilizing bool `json:"-"`
 	// Failure is set while the revision that the manifests declare has failed.
 	Failure *RevisionFailure `json:"failure,omitempty"`
@@ -180,6 +182,8 @@ const (
 	ReasonWaitingForRollout = "WaitingForRollout"
 	// ReasonSuperseded: a later release has replaced a release that was rolling out, or a return to earlier versions skips a hook.
 	ReasonSuperseded = "Superseded"
+	// ReasonInvalidImage: the release has an image name that can never be pulled. Only a wait ends with this reason.
+	ReasonInvalidImage = "InvalidImageName"
 	// ReasonInterrupted: a Job with backoffLimit 0 has failed, because a drain or a shutdown stopped its pod.
 	ReasonInterrupted = "Interrupted"
 )

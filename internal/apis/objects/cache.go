@@ -42,6 +42,17 @@ func ReferencesOf(p *corev1.Pod) (refs []Ref) {
 	return refs
 }
 
+// ReferencesOfObject is [ReferencesOf] for a Pod or for the template of a workload. It returns nil for any other object.
+func ReferencesOfObject(o Object) []Ref {
+	if template := apis.TemplateOf(o); template != nil {
+		return ReferencesOf(&corev1.Pod{Namespace: o.GetNamespace(), Spec: template.Spec})
+	}
+	if p, isPod := o.(*corev1.Pod); isPod {
+		return ReferencesOf(p)
+	}
+	return nil
+}
+
 // Cache indexes the current objects of all sources by kind and key. If two sources have the same object, the first
 // source by name wins. It is safe for concurrent use. Callers must not modify the objects.
 type Cache struct {

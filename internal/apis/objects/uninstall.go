@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 )
@@ -35,9 +34,5 @@ func UsesClaims(o Object) bool {
 	if set, is := o.(*appsv1.StatefulSet); is && len(set.Spec.VolumeClaimTemplates) > 0 {
 		return true
 	}
-	p, _ := o.(*corev1.Pod)
-	if template := apis.TemplateOf(o); template != nil {
-		p = &corev1.Pod{Spec: template.Spec}
-	}
-	return p != nil && slices.ContainsFunc(ReferencesOf(p), func(r Ref) bool { return r.Kind == Claim })
+	return slices.ContainsFunc(ReferencesOfObject(o), func(r Ref) bool { return r.Kind == Claim })
 }

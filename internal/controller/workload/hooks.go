@@ -83,7 +83,7 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 // describeHook replaces the reason and the message in the status of a workload that waits for a hook, or of a hook that waits for
 // a rollout.
 func (d *Decision) describeHook(hooks Hooks) {
-	d.Status.Stabilizing, d.Status.Progress = false, apps.Progress{}
+	d.Status.Stabilizing, d.Status.Progress, d.Status.Hook = false, apps.Progress{}, hooks.Pending
 	d.Status.Reason, d.Status.Message = apps.ReasonWaitingForHook, "waiting for the Helm hook "+hooks.Pending.String()
 	if hooks.Rollout != (apps.Key{}) {
 		d.Status.Reason, d.Status.Message = apps.ReasonWaitingForRollout, "this Helm hook starts when "+hooks.Rollout.String()+" has rolled out"

@@ -3,6 +3,7 @@ package workload
 import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -38,6 +39,19 @@ func (p *Progress) IsFailedHook() bool {
 // is known only from a backup.
 func (p *Progress) CanRunAgain() bool {
 	return p.IsFailedHook() || p.State.Runs[p.Key.Name].IsRestored && !apps.IsSkippedHook(p.Object)
+}
+
+// HasRelease reports whether a pod, as its worker has reported it, has the version that the manifest declares. Whatever any other pod
+// does says nothing about this release.
+func (p *Progress) HasRelease(reported *corev1.Pod) bool {
+	if p.Status.Hook != (apps.Key{}) || p.Status.Reason == apps.ReasonWaitingForRollout {
+		return false
+	}
+	if job, isJob := p.Object.(*batchv1.Job); isJob {
+		run := p.State.Runs[job.Name]
+		return ordinalOf(reported) >= run.FirstOrdinal && !p.State.IsFinishingHook(job)
+	}
+	return hashLabel(p.Key.Kind, reported.Labels) == p.Status.Revision && !p.OwnedPods[reported.Name].Stopping
 }
 
 // Replicas returns the pod counts that the Kubernetes API reports. The counts include the surge pod and omit terminating pods.

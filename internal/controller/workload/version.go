@@ -94,11 +94,16 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 
 // version adds the revision ID and the hash to a template that templateFrom has returned.
 func (in *Input) version(spec *corev1.PodTemplateSpec) version {
-	t := template{owner: in.Workload, spec: spec, suffix: in.PodNameSuffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
-	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
-		t.hash = spec.Labels[appsv1.ControllerRevisionHashLabelKey]
-	}
+	t := template{owner: in.Workload, spec: spec, suffix: in.PodNameSuffix, hash: hashLabel(apps.KindOf(in.Workload), spec.Labels)}
 	return version{template: t, id: apps.RevisionOf(t.pod(0))}
+}
+
+// hashLabel returns the template hash in the labels of a pod whose workload has the given kind.
+func hashLabel(kind string, labels map[string]string) string {
+	if kind == "StatefulSet" || kind == "DaemonSet" {
+		return labels[appsv1.ControllerRevisionHashLabelKey]
+	}
+	return labels[appsv1.DefaultDeploymentUniqueLabelKey]
 }
 
 // withRefreshedAnnotations updates the annotations that say where a pod's manifest is, and adds ConfigHashAnnotation to a pod

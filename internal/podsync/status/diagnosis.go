@@ -22,6 +22,8 @@ type Diagnosis struct {
 	StoppedBy  pod.ProbeKind `json:"stoppedBy,omitempty"`
 	// FailedLately means that the last instance has failed, not long ago.
 	FailedLately bool `json:"failedLately,omitempty"`
+	// IsSuperseded means that the last instance has ended, and that the container has been changed since that instance started.
+	IsSuperseded bool `json:"isSuperseded,omitempty"`
 	// LastLine ends the log of an instance that has failed, or of an init container that is running.
 	LastLine string `json:"lastLine,omitempty"`
 	// ProbeFailure is why the probe that decides about readiness last failed. ProbeError is about any probe that cannot run.

@@ -10,11 +10,9 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
-	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // rollbackWait limits how long a verdict waits for the good revision. Without the wait, a working rollback would end with an outage.
@@ -71,68 +69,64 @@ func (r *watchedRollout) isSameRelease(s agentapi.Rollout) bool {
 	return s.Revision == r.state.Revision && keepsVerdict
 }
 
-// crashesOfUnfinished returns an error with the log of each rollout that has crashed, but has not failed. Such a crash may be the cause
-// of another rollout's failure.
-func (w *Waiter) crashesOfUnfinished() (all error) {
+// errorsOfUnfinished returns an error for each rollout that is in progress. With onlyCrashed, it is only for those that have crashed,
+// because such a crash may be the cause of another rollout's failure.
+func (w *Waiter) errorsOfUnfinished(ctx context.Context, onlyCrashed bool) (all error) {
 	for _, r := range w.rollouts {
-		if r.state.Phase == apps.RolloutProgressing && r.latest.pod.LastExit != "" {
-			all = errors.Join(all, r.failure("is not finished"))
+		if r.state.Phase == apps.RolloutProgressing && (!onlyCrashed || r.latest.pod.LastExit != "") {
+			all = errors.Join(all, w.errorOf(ctx, r, unfinished))
 		}
 	}
 	return all
 }
 
-// verdicts returns an error for each rollout that has failed.
-func (w *Waiter) verdicts(ctx context.Context) (all error) {
+// errorsOfFailed returns an error for each rollout that has failed. Rollouts with the same cause, such as a hook and the workloads that
+// wait for it, share one block.
+func (w *Waiter) errorsOfFailed(ctx context.Context) (all error) {
 	lastMessage, hookHasBlock := "", map[apps.Key]bool{}
 	for _, r := range w.rollouts {
 		if !r.hasFailed() {
 			continue
 		}
-		message := r.state.Message
-		if message != "" && message == lastMessage { // as for a hook and the workloads that wait for it
+		message, hook := r.state.Message, r.verdict().Hook
+		isRepeated := message != "" && message == lastMessage
+		if lastMessage = message; isRepeated && (r.state.Verdict != nil || r.state.IsRejected) {
 			r.state.Message = "see above"
 		}
-		lastMessage = message
-		err := r.failure("failed")
-		switch block := blockFor(w.errOut, r.state); {
-		case block == nil:
-		case block.Hook == apps.Key{}:
-			err = &blockError{err, block}
-		case hookHasBlock[block.Hook]:
-			err = &blockError{err, nil}
-		default:
-			block.log, hookHasBlock[block.Hook] = ReadHookLog(ctx, w.client, block.Verdict), true
-			err = &blockError{err, block}
+		err := w.errorOf(ctx, r, failed)
+		if blocked, hasBlock := errors.AsType[*blockError](err); hasBlock && (hookHasBlock[hook] || isRepeated && r.state.IsRejected) {
+			blocked.block = nil
 		}
+		hookHasBlock[hook] = hook != apps.Key{}
 		all = errors.Join(all, err)
 	}
 	return all
 }
 
-// RestartError returns the error of a restart that has ended with a status. A failed release gets its verdict, as after apply.
-func (w *Waiter) RestartError(ctx context.Context, q target.Query, s apps.Status, began time.Time, timeout time.Duration) error {
-	state := agentapi.Rollout{Reason: s.Reason, Message: s.Message}
-	if apps.RolloutPhase(q.Kind, &s) == apps.RolloutFailed {
-		w.watch(manifests.NewRef(q.Kind, q.Namespace, q.Name))
-		if _, err := w.poll(ctx); err == nil && w.hasFailure() { // otherwise the status is all that is known
-			w.awaitRollbacks(ctx, began, timeout)
-			state = w.rollouts[0].state
-		}
-	}
-	err := fmt.Errorf("cannot finish the restart of %s: %s%s", q, cli.WithDetail(state.Reason, state.Message), StoredExcerpt(state.Failure))
-	if block := blockFor(w.errOut, state); block != nil {
-		block.log = append(block.log, ReadHookLog(ctx, w.client, block.Verdict)...)
-		return &blockError{err, block}
-	}
-	return err
+// errorOf returns the error of a rollout that has not succeeded.
+func (w *Waiter) errorOf(ctx context.Context, r *watchedRollout, o outcome) error {
+	return w.withBlock(ctx, fmt.Errorf("%s %s: %s", r.ref, o, r.describe()), r, o)
 }
 
-// HeldError returns an error with the given outcome for the first rollout that the wait has left held, or nil.
-func (w *Waiter) HeldError(outcome string) error {
+// withBlock gives an error the block of a rollout, if the error is printed on a terminal.
+func (w *Waiter) withBlock(ctx context.Context, err error, r *watchedRollout, o outcome) error {
+	if cli.WidthOf(w.errOut) == 0 {
+		return err
+	}
+	block := &verdictBlock{Verdict: r.verdict(), object: r.ref, outcome: o, reason: r.state.Reason, log: r.latest.log}
+	if f := r.state.Failure; f != nil {
+		block.log = f.Log
+	} else if block.Hook != (apps.Key{}) {
+		block.log = ReadHookLog(ctx, w.client, block.Verdict)
+	}
+	return &blockError{err, block}
+}
+
+// HeldError returns an error for the first rollout that the wait for a restart has left held, or nil.
+func (w *Waiter) HeldError(ctx context.Context) error {
 	for _, r := range w.rollouts {
 		if r.state.Phase == apps.RolloutPaused {
-			return r.failure(outcome)
+			return w.errorOf(ctx, r, notRestarted)
 		}
 	}
 	return nil

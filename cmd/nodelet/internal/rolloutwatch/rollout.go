@@ -3,7 +3,6 @@ package rolloutwatch
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -25,6 +24,9 @@ const (
 	causePeriod = 15 * time.Second
 )
 
+// crashLoop is the number of crashes after which the wait prints the cause and the log, although the release has not failed.
+const crashLoop = 3
+
 // watchedRollout is the state of one rollout, with the diagnostics of the pod that it waits for.
 type watchedRollout struct {
 	ref    manifests.Ref
@@ -33,6 +35,9 @@ type watchedRollout struct {
 	readAt time.Time
 	// reportedCrashes has the containers whose crash was printed.
 	reportedCrashes map[string]bool
+	// earlierCrashes has, by pod and container, the crashes that belong to earlier releases. A swap in place continues their count.
+	earlierCrashes    map[string]int32
+	reportedCrashLoop bool
 	// statusSince is when the pod got its present status. reportedCause is the last result of newCause.
 	statusSince, reportedAt time.Time
 	reportedCause           string
@@ -50,12 +55,17 @@ type diagnostics struct {
 	log       []string
 }
 
+func newWatchedRollout(ref manifests.Ref) *watchedRollout {
+	return &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}, earlierCrashes: map[string]int32{}}
+}
+
 func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
 	before := r.state
 	r.state = state
 	if state.Pod.Name != before.Pod.Name || state.Pod.Status != before.Pod.Status {
 		r.statusSince = time.Now()
 	}
+	r.noteFirstCrash(before.Phase == "")
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
 		r.latest = diagnostics{container: r.latest.container, log: r.latest.log}
 		r.completeFailure()
@@ -73,6 +83,18 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 	}
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
 		r.refreshLog(ctx, c)
+	}
+}
+
+// noteFirstCrash fills earlierCrashes. A container that is crashing at the first poll has begun before the wait, so all its crashes count.
+func (r *watchedRollout) noteFirstCrash(isFirstPoll bool) {
+	p := r.state.Pod
+	key := p.Name + "/" + p.Container
+	if _, isKnown := r.earlierCrashes[key]; isKnown || p.LastExit == "" {
+		return
+	}
+	if r.earlierCrashes[key] = p.Restarts; isFirstPoll {
+		r.earlierCrashes[key] = 0
 	}
 }
 
@@ -103,6 +125,20 @@ func (r *watchedRollout) newCrash(isTerminal bool) string {
 	return fmt.Sprintf("%s: %s; see nodelet logs %s --history\n", podRef, printable.Line(text), logOf)
 }
 
+// newCrashLoop explains once why the wait continues although a container keeps crashing. It is for the releases that their crashes do
+// not fail, such as a first install. A release that can be rolled back gets its verdict instead.
+func (r *watchedRollout) newCrashLoop(timeout time.Duration) string {
+	p := r.state.Pod
+	crashes := p.Restarts - r.earlierCrashes[p.Name+"/"+p.Container] + 1
+	if p.LastExit == "" || crashes < crashLoop || r.state.Unproven || r.state.Kind == kruise.Kind || r.reportedCrashLoop {
+		return ""
+	}
+	r.reportedCrashLoop = true
+	return fmt.Sprintf("%s keeps crashing.\n%s\nIt may only need something that is still starting, such as a database, so this command waits %s.\n"+
+		"You can interrupt it with Ctrl-C; the agent keeps trying. If the release is wrong, correct it and apply again.\n",
+		r.ref, r.latest, r.describeLimit(timeout))
+}
+
 // newCause returns a line with the reason why the pod is not ready, unless that was printed or may pass by itself. newCrash
 // reports exits.
 func (r *watchedRollout) newCause(now time.Time) string {
@@ -115,18 +151,27 @@ func (r *watchedRollout) newCause(now time.Time) string {
 	return fmt.Sprintf("%s: %s\n", manifests.NewRef("Pod", p.Namespace, p.Name), printable.Line(cli.WithDetail(p.Status, p.Why)))
 }
 
-// newMissingImage explains once why the wait continues although the registry lacks an image. A timeout of 0 means no limit.
+// newMissingImage explains once why the wait continues although the registry lacks an image.
 func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
-	if !r.state.Pod.ImageNotFound || r.state.Phase != apps.RolloutProgressing || r.reportedMissingImage {
+	if !r.state.Pod.ImageNotFound || r.reportedMissingImage {
 		return ""
 	}
 	r.reportedMissingImage = true
-	serving, limit := "", "without a timeout"
-	if r.state.Serving && r.state.Reason == apps.ReasonUpdating {
+	serving := ""
+	if s := r.state.Serving; s.Previous {
 		serving = " The previous version is serving."
-	} else if r.state.Serving { // the pod replaces no other, so the version is unknown
+	} else if s.Ready > 0 && !s.Down { // the pod replaces no other, so the version is unknown
 		serving = " The application is serving."
 	}
+	return fmt.Sprintf("%s: the registry did not have the image at the last attempt.%s\n"+
+		"A build may still be pushing it, so this command waits %s.\n"+
+		"You can interrupt it with Ctrl-C; the agent keeps trying. If the tag is wrong, correct it and apply again.\n",
+		r.ref, serving, r.describeLimit(timeout))
+}
+
+// describeLimit says how long the wait lasts at most. A timeout of 0 means no limit.
+func (r *watchedRollout) describeLimit(timeout time.Duration) string {
+	limit := "without a timeout"
 	if timeout > 0 {
 		limit = "for up to " + duration.HumanDuration(timeout)
 	}
@@ -135,9 +180,7 @@ func (r *watchedRollout) newMissingImage(timeout time.Duration) string {
 	} else if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
 		limit += ", or until the progress deadline (10m by default)"
 	}
-	return fmt.Sprintf("%s: the registry did not have the image at the last attempt.%s\n"+
-		"A build may still be pushing it, so this command waits %s.\n"+
-		"You can interrupt it with Ctrl-C; the agent keeps trying. If the tag is wrong, correct it and apply again.\n", r.ref, serving, limit)
+	return limit
 }
 
 // String returns the status of the pod, the exit reason and the log excerpt.
@@ -150,18 +193,6 @@ func (d diagnostics) String() string {
 	return text + formatExcerpt(d.container, d.log)
 }
 
-// failure explains why the rollout has not succeeded.
-func (r *watchedRollout) failure(outcome string) error {
-	text := describeOutcome(r.state, outcome)
-	if r.state.Pod.ImageNotFound && r.state.Serving {
-		text += "; the application is serving"
-	}
-	if r.latest.pod.Name != "" {
-		text += "\n" + r.latest.String()
-	}
-	return errors.New(text)
-}
-
 // completeFailure adds the log that this command has read, because the agent stores the log a moment after it has published the failure.
 func (r *watchedRollout) completeFailure() {
 	if f := r.state.Failure; f != nil && len(f.Log) == 0 && f.Container == r.latest.container {
@@ -170,10 +201,14 @@ func (r *watchedRollout) completeFailure() {
 }
 
 // describeOutcome returns the outcome of a rollout with its full reason and the stored log lines.
-func describeOutcome(s agentapi.Rollout, outcome string) string {
+func describeOutcome(s agentapi.Rollout, o outcome) string {
+	return fmt.Sprintf("%s %s: %s", manifests.NewRef(s.Kind, s.Namespace, s.Name), o, describeReason(s))
+}
+
+func describeReason(s agentapi.Rollout) string {
 	cause := cli.WithDetail(s.Reason, s.Message)
-	if s.Reason == string(corev1.PodFailed) { // outcome says that already
+	if s.Reason == string(corev1.PodFailed) { // the outcome says that already
 		cause = cmp.Or(s.Message, s.Reason)
 	}
-	return fmt.Sprintf("%s %s: %s%s", manifests.NewRef(s.Kind, s.Namespace, s.Name), outcome, printable.Line(cause), StoredExcerpt(s.Failure))
+	return printable.Line(cause) + StoredExcerpt(s.Failure)
 }

@@ -40,5 +40,5 @@ func TestProgressOfSidecarSetNamesThePodAndNotItsReadiness(t *testing.T) {
 func TestFailureHasALogBeforeTheAgentHasStoredIt(t *testing.T) {
 	r := watchedRollout{latest: diagnostics{container: "main", log: []string{"broken"}}}
 	r.observe(t.Context(), nil, agentapi.Rollout{Kind: "Deployment", Name: "web", Failure: &apps.RevisionFailure{Container: "main"}})
-	require.ErrorContains(t, r.failure("failed"), "Last log lines of container main:\n  broken")
+	require.Contains(t, r.describe(), "Last log lines of container main:\n  broken")
 }

@@ -156,7 +156,7 @@ func TestVerdictNamesOtherCrashes(t *testing.T) {
 	api.Pod = agentapi.RolloutPod{Name: "api-0", Container: "api", Status: "CrashLoopBackOff", LastExit: "exit code 1"}
 	crashing := waitScript{polls: [][]agentapi.Rollout{{rolledBack(false), api}}}
 	for _, screen := range []string{crashing.inPipe(t), crashing.onTerminal(t)} {
-		require.Regexp(t, `(?s)deployment/web failed.*deployment/api is not finished.*terminated with exit code 1`, screen)
+		require.Regexp(t, `(?s)deployment/web failed.*deployment/api is not finished.*exit code 1`, screen)
 	}
 }
 
@@ -188,11 +188,4 @@ func TestOnlyTheVerdictHasColor(t *testing.T) {
 	require.NotContains(t, s.inPipe(t), "\x1b")
 	t.Setenv("NO_COLOR", "1")
 	require.Equal(t, "nodelet: deployment/web failed: RolledBack"+block, s.onTerminal(t))
-}
-
-func TestRejectedManifestIsOneSentence(t *testing.T) {
-	rejected := agentapi.Rollout{Kind: "Deployment", Name: "web", Phase: apps.RolloutFailed, Reason: "Invalid", Message: "it has no image"}
-	s := waitScript{polls: [][]agentapi.Rollout{{rejected}}}
-	require.Equal(t, s.inPipe(t), s.onTerminal(t))
-	require.Equal(t, "nodelet: deployment/web failed: Invalid: it has no image\n", s.onTerminal(t))
 }

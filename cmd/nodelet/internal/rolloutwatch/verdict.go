@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-// This file lays out the verdict on a failed release for a terminal. A pipe gets [apps.Verdict.Line].
+// This file lays out the verdict on a release for a terminal. A pipe gets [apps.Verdict.Line].
 
 // blockChanges limits the changes that a block names. The status in JSON has all changes.
 const blockChanges = 3
@@ -25,12 +25,30 @@ const blockChanges = 3
 // blockIndent is the column at which the text after a label begins.
 const blockIndent = "           "
 
-// verdictBlock is a failed release with the last log lines of its container.
+// verdictBlock is a release that has not succeeded, with the last log lines of its container.
 type verdictBlock struct {
 	*apps.Verdict
-	object manifests.Ref
-	reason string
-	log    []string
+	object  manifests.Ref
+	outcome outcome
+	reason  string
+	log     []string
+}
+
+// outcome is how a wait has ended for a rollout, as the words that follow its name.
+type outcome string
+
+const (
+	failed       outcome = "failed"
+	unfinished   outcome = "is not finished"
+	notRestarted outcome = "was not restarted in all pods"
+)
+
+// label returns the label of the cause in a block.
+func (o outcome) label() string {
+	if o == failed {
+		return "failed"
+	}
+	return "waiting"
 }
 
 // ShowsVerdict reports whether a rollout has a failed release, and w is a terminal that shows it as a block.
@@ -43,7 +61,7 @@ func blockFor(w io.Writer, r agentapi.Rollout) *verdictBlock {
 	if !ShowsVerdict(w, r) {
 		return nil
 	}
-	b := &verdictBlock{Verdict: r.Verdict, object: manifests.NewRef(r.Kind, r.Namespace, r.Name), reason: r.Reason}
+	b := &verdictBlock{Verdict: r.Verdict, object: manifests.NewRef(r.Kind, r.Namespace, r.Name), outcome: failed, reason: r.Reason}
 	if r.Failure != nil {
 		b.log = r.Failure.Log
 	}
@@ -61,14 +79,14 @@ func PrintVerdictOf(w io.Writer, r agentapi.Rollout, hookLog []string) {
 
 // print writes the block. Its first line begins with prefix.
 func (b *verdictBlock) print(w io.Writer, prefix string) {
-	heading := printable.Line(fmt.Sprintf("%s failed: %s", b.object, b.reason))
+	heading := printable.Line(fmt.Sprintf("%s %s: %s", b.object, b.outcome, b.reason))
 	if raw := logging.Unwrap(w); cli.UseColor(raw) {
 		fmt.Fprintln(raw, prefix+"\x1b[31m"+heading+"\x1b[0m")
 	} else {
 		fmt.Fprintln(w, prefix+heading)
 	}
 	printParts(w, "serving", joinIfShort(cli.WidthOf(w), b.serving()))
-	printParts(w, "failed", []string{b.release(", %s") + ": " + b.ShortCause})
+	printParts(w, b.outcome.label(), []string{b.release(", %s") + ": " + b.ShortCause})
 	printParts(w, "log", boundLog(b.log))
 	printParts(w, "next", joinIfShort(cli.WidthOf(w), b.next()))
 }
@@ -135,7 +153,7 @@ func (b *verdictBlock) next() []string {
 	return slices.Concat(notes[:first], b.Remedies, notes[first:])
 }
 
-// blockError is a failed release whose text a terminal shows as a block.
+// blockError is an unsuccessful release whose text a terminal shows as a block.
 type blockError struct {
 	error
 	// block is nil if an earlier error has the block, as for the workloads that wait for one hook.
@@ -158,6 +176,6 @@ func PrintFailure(w io.Writer, s agentapi.Rollout) {
 	if block := blockFor(w, s); block != nil {
 		block.print(w, "")
 	} else {
-		fmt.Fprintln(w, describeOutcome(s, "failed"))
+		fmt.Fprintln(w, describeOutcome(s, failed))
 	}
 }

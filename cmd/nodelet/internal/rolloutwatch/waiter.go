@@ -27,10 +27,13 @@ type Waiter struct {
 	// out gets the progress. errOut is where the caller prints the error of the wait.
 	out, errOut io.Writer
 	Once        bool // print the current state and return
-	// AppliedDir is the directory that apply has just changed, empty for other commands.
+	// AppliedDir is the directory that apply has just changed, and AppliedAt is when. Both are zero for other commands.
 	AppliedDir string
+	AppliedAt  time.Time
 
-	rollouts       []*watchedRollout
+	rollouts []*watchedRollout
+	// latest has all rollouts of the last poll, whether they are watched or not.
+	latest         map[manifests.Ref]agentapi.Rollout
 	timeout        time.Duration
 	agentResponded bool
 	synced         bool   // the agent has read the manifests since the wait began
@@ -56,7 +59,7 @@ func (w *Waiter) Wait(ctx context.Context, refs []manifests.Ref, timeout time.Du
 		if errors.Is(err, cli.ErrTimeout) {
 			err = nil
 		}
-		return errors.Join(w.verdicts(ctx), w.crashesOfUnfinished(), err)
+		return errors.Join(w.errorsOfFailed(ctx), w.errorsOfUnfinished(ctx, true), err)
 	}
 	if !errors.Is(err, cli.ErrTimeout) {
 		return err
@@ -64,17 +67,11 @@ func (w *Waiter) Wait(ctx context.Context, refs []manifests.Ref, timeout time.Du
 	if w.pendingReason != "" || !w.synced {
 		return fmt.Errorf("%w after %s: %s", err, timeout, cmp.Or(w.pendingReason, "the agent has not responded"))
 	}
-	err = fmt.Errorf("%w after %s; the rollout continues", err, timeout)
-	for _, r := range w.rollouts {
-		if r.state.Phase == apps.RolloutProgressing {
-			err = errors.Join(err, r.failure("is not finished"))
-		}
-	}
-	return err
+	return errors.Join(fmt.Errorf("%w after %s; the rollout continues", err, timeout), w.errorsOfUnfinished(ctx, false))
 }
 
 func (w *Waiter) watch(ref manifests.Ref) {
-	w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}})
+	w.rollouts = append(w.rollouts, newWatchedRollout(ref))
 }
 
 func (w *Waiter) watches(ref manifests.Ref) bool {
@@ -102,7 +99,7 @@ func (w *Waiter) poll(ctx context.Context) (done bool, err error) {
 		return false, w.reportPending(list.Pending)
 	}
 	states := client.RolloutsByRef(list.Items)
-	if !w.synced {
+	if w.latest = states; !w.synced {
 		w.watchDependents(list.Items) // a rollout that starts later has another cause
 		w.skipComplete(states)
 	}
@@ -190,6 +187,7 @@ func (w *Waiter) update(ctx context.Context, r *watchedRollout, state agentapi.R
 		return nil
 	case w.AppliedDir != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)
+	case isTerminal && w.isUndisturbed(state): // a note says so instead
 	case isTerminal && !w.Once:
 		if news := r.progress.next(state, time.Now()); news != "" {
 			w.print(r.ref.String() + printable.Line(news))
@@ -200,11 +198,16 @@ func (w *Waiter) update(ctx context.Context, r *watchedRollout, state agentapi.R
 	if state.Warning != "" && state.Warning != before.Warning {
 		cli.PrintLabeled(w.out, "Warning:", r.ref.String()+": "+printable.Line(state.Warning))
 	}
-	w.print(r.newCause(time.Now()) + r.newCrash(isTerminal))
-	if !w.Once {
-		w.print(r.newMissingImage(w.timeout))
-	}
+	w.printFaults(r)
 	return nil
+}
+
+// printFaults prints what is new about the pod that a rollout waits for.
+func (w *Waiter) printFaults(r *watchedRollout) {
+	w.print(r.newCause(time.Now()) + r.newCrash(cli.WidthOf(w.out) > 0))
+	if !w.Once && r.state.Phase == apps.RolloutProgressing {
+		w.print(r.newMissingImage(w.timeout) + r.newCrashLoop(w.timeout))
+	}
 }
 
 // HiddenVolumes returns a warning for each watched object whose data does not reach its volume. Such a rollout succeeds, and the

@@ -22,13 +22,13 @@ import (
 
 // agentStep is one response of a scripted agent, and the log that it serves until the next.
 type agentStep struct {
-	phase, reason, revision, log string
-	warning                      string
-	disconnects, deleted         bool
-	serving                      bool
-	pod                          agentapi.RolloutPod
-	failure                      *apps.RevisionFailure
-	inputs                       []agentapi.RolloutInput
+	phase, reason, revision, log   string
+	warning                        string
+	disconnects, deleted, unproven bool
+	serving                        apps.Serving
+	pod                            agentapi.RolloutPod
+	failure                        *apps.RevisionFailure
+	inputs                         []agentapi.RolloutInput
 }
 
 func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
@@ -58,7 +58,7 @@ func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ..
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
-				Serving: step.serving, Warning: step.warning,
+				Serving: step.serving, Unproven: step.unproven, Warning: step.warning,
 				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
@@ -73,6 +73,31 @@ func TestWaitPrintsAWarningOnce(t *testing.T) {
 	require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"),
 		agentStep{phase: apps.RolloutProgressing, warning: warning}, agentStep{phase: apps.RolloutComplete, warning: warning}))
 	require.Equal(t, 1, strings.Count(out.String(), "Warning: deployment/web: "+warning))
+}
+
+func TestWaitExplainsACrashLoopThatFailsNothing(t *testing.T) {
+	starting := agentStep{phase: apps.RolloutProgressing, pod: agentapi.RolloutPod{Name: "web-0"}}
+	crash := func(restarts int32) agentStep {
+		p := agentapi.RolloutPod{Name: "web-0", Status: "Error", Container: "main", LastExit: "exit code 1", Restarts: restarts}
+		return agentStep{phase: apps.RolloutProgressing, pod: p, log: "no database\n"}
+	}
+	output := func(steps ...agentStep) string {
+		var out strings.Builder
+		steps = append(steps, agentStep{phase: apps.RolloutComplete})
+		require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"), steps...))
+		return out.String()
+	}
+	const explanation = "deployment/web keeps crashing."
+	got := output(starting, crash(0), crash(1), crash(2), crash(3))
+	require.Equal(t, 1, strings.Count(got, explanation))
+	require.Regexp(t, `terminated with exit code 1\nLast log lines of container main:\n  no database\n.* waits for up to 5m, or until`, got)
+	require.NotContains(t, output(starting, crash(0), crash(1)), explanation)
+	require.NotContains(t, output(starting, crash(7), crash(8)), explanation, "the earlier restarts belong to another release")
+	require.Contains(t, output(crash(7)), explanation, "the loop has begun before the wait")
+
+	onTrial := crash(7)
+	onTrial.unproven = true
+	require.NotContains(t, output(onTrial), explanation, "its verdict has the log")
 }
 
 func TestWaitShowsStoredLogOfRolledBackContainer(t *testing.T) {
@@ -107,31 +132,32 @@ func TestWaitReportsTheCrashedContainer(t *testing.T) {
 		agentStep{phase: apps.RolloutProgressing, pod: pod("Init:0/1", "init", ""), log: "healthy\n"},
 		agentStep{phase: apps.RolloutProgressing, pod: pod("Error", "main", "exit code 1")},
 		agentStep{phase: apps.RolloutFailed, pod: creating, reason: "Late"})
-	require.EqualError(t, err, "deployment/web failed: Late\npod/web-0: Error\nContainer main terminated with exit code 1")
+	require.EqualError(t, err, "deployment/web failed: Late; the agent keeps trying; correct the release, or what it depends on\n"+
+		"pod/web-0: Error\nContainer main terminated with exit code 1")
 }
 
 func TestWaitFollowsRolloutsOfAppliedConfigMap(t *testing.T) {
 	conf := manifests.NewRef("ConfigMap", "", "conf")
 	started := agentStep{phase: apps.RolloutProgressing, inputs: []agentapi.RolloutInput{{Kind: "ConfigMap", Namespace: "default", Name: "conf"}}}
 	failed := agentStep{phase: apps.RolloutFailed, reason: "RolledBack"}
-	require.EqualError(t, waitForApplied(t, conf, agentStep{disconnects: true}, started, failed), "deployment/web failed: RolledBack")
+	require.ErrorContains(t, waitForApplied(t, conf, agentStep{disconnects: true}, started, failed), "deployment/web failed: RolledBack")
 	require.NoError(t, waitForApplied(t, conf, started, agentStep{phase: apps.RolloutComplete}))
 	require.NoError(t, waitForApplied(t, manifests.NewRef("ConfigMap", "other", "conf"), started, failed))
 }
 
 func TestWaitExplainsMissingImageAndContinues(t *testing.T) {
-	output := func(reason string, serving, notFound bool) string {
+	output := func(serving apps.Serving, notFound bool) string {
 		var out strings.Builder
 		pod := agentapi.RolloutPod{Name: "web-0", State: agentapi.PodCannotStart, Why: "not found", ImageNotFound: notFound}
-		step := agentStep{phase: apps.RolloutProgressing, reason: reason, serving: serving, pod: pod}
+		step := agentStep{phase: apps.RolloutProgressing, serving: serving, pod: pod}
 		pushed := agentStep{phase: apps.RolloutComplete}
 		require.NoError(t, waitWithOutput(t, &out, manifests.NewRef("Deployment", "", "web"), step, step, pushed))
 		return out.String()
 	}
-	got := output(apps.ReasonUpdating, true, true)
+	got := output(apps.Serving{Previous: true, Ready: 1}, true)
 	require.Regexp(t, `at the last attempt. The previous version is serving.\n.*for up to \d+[ms], or until the progress deadline`, got)
 	require.Equal(t, 1, strings.Count(got, "Ctrl-C"))
-	require.Contains(t, output(apps.ReasonUpdating, false, true), "at the last attempt.\n")
-	require.Contains(t, output(apps.ReasonStarting, true, true), "attempt. The application is serving.\n")
-	require.NotContains(t, output(apps.ReasonUpdating, true, false), "registry")
+	require.Contains(t, output(apps.Serving{Down: true}, true), "at the last attempt.\n")
+	require.Contains(t, output(apps.Serving{Ready: 1}, true), "attempt. The application is serving.\n")
+	require.NotContains(t, output(apps.Serving{Ready: 1}, false), "registry")
 }

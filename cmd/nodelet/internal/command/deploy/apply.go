@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/rolloutwatch"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -75,7 +77,11 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	}
 	inputs, err := f.load(cmd, load)
 	if err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
+		err = fmt.Errorf("nothing was changed: %w", err)
+		if errors.Is(err, errBrokenUpload) { // standard error is closed
+			cli.PrintError(cmd.OutOrStdout(), err)
+		}
+		return err
 	}
 	return f.withDir(cmd, func(dir *manifests.Dir) error {
 		l, err := cli.LoadConfig(cmd)
@@ -175,10 +181,12 @@ func (f *manifestFlags) warnIfAgentNotWatching(cmd *cobra.Command, _ []string) {
 
 // applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.
 func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) error {
-	var applied, created []manifests.Ref
+	var applied, created, readers []manifests.Ref
 	var unsupported error
+	w := rolloutwatch.NewWaiter(cmd)
 	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
-		applied, created, unsupported = plan.Applied(), createdBy(plan), plan.Unsupported
+		applied, created, readers, unsupported = plan.Applied(), createdBy(plan), readersOfEdits(plan), plan.Unsupported
+		w.AppliedAt = time.Now()
 		return f.commit(cmd, plan)
 	})
 	if err != nil || len(applied) == 0 && unsupported != nil {
@@ -188,11 +196,30 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	if err != nil {
 		return err
 	}
-	w := rolloutwatch.NewWaiter(cmd)
 	w.AppliedDir = l.Config.StaticPodPath
 	if err = w.Wait(cmd.Context(), applied, timeout); err == nil {
+		cli.PrintNotes(cmd, w.NotRestartedNotes(readers)...)
 		printPublished(cmd, created)
 	}
 	cli.PrintWarnings(cmd, w.HiddenVolumes(cmd.Context())...)
 	return errors.Join(err, unsupported)
+}
+
+// readersOfEdits returns the workloads and Pods, in any file, that read a ConfigMap or a Secret which the plan changes.
+func readersOfEdits(plan *manifests.Plan) (readers []manifests.Ref) {
+	isEdited := map[objects.Ref]bool{}
+	for _, c := range plan.Changes {
+		if (c.Object.Kind == objects.ConfigMap || c.Object.Kind == objects.Secret) && c.Result != manifests.Unchanged {
+			isEdited[objects.Ref(c.Object)] = true
+		}
+	}
+	if len(isEdited) == 0 {
+		return nil
+	}
+	for _, o := range slices.Concat(plan.Inputs, plan.Kept) {
+		if slices.ContainsFunc(objects.ReferencesOfObject(o), func(ref objects.Ref) bool { return isEdited[ref] }) {
+			readers = append(readers, manifests.Ref(objects.RefOf(o)))
+		}
+	}
+	return readers
 }

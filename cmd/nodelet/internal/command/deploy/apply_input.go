@@ -100,12 +100,14 @@ func (r *inputReader) readPath(path string) error {
 	})
 }
 
+var errBrokenUpload = errors.New("it may be incomplete, because standard error was closed together with it, as when an SSH connection breaks")
+
 // readStream reads an input that may be a pipe, and refuses it if it may have been cut off.
 func (r *inputReader) readStream(in io.Reader) ([]byte, error) {
 	data, err := readlimit.All(in, source.BytesMax)
 	input, _ := in.(*os.File)
 	if err == nil && uploadHasBroken(input, r.stderr) {
-		return nil, errors.New("it may be incomplete, because standard error was closed together with it, as when an SSH connection breaks")
+		return nil, errBrokenUpload
 	}
 	return data, err
 }

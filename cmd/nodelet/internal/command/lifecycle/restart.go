@@ -149,35 +149,15 @@ func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) erro
 		}
 		return nil
 	}
-	began := time.Now()
-	switch s, err := awaitWorkloadRestart(cmd, q, token, f.timeout); {
-	case err != nil:
-		return err
-	case apps.RolloutPhase(q.Kind, &s) == apps.RolloutComplete:
+	switch s, err := rolloutwatch.NewWaiter(cmd).AwaitRestart(cmd.Context(), q, token, f.timeout); {
+	case err == nil:
 		fmt.Fprintf(out, "%s restarted\n", q)
 	case s.Reason == apps.ReasonStopped && awaitsStart(cmd, q):
 		fmt.Fprintln(out, stoppedNote)
 	default:
-		return rolloutwatch.NewWaiter(cmd).RestartError(cmd.Context(), q, s, began, f.timeout)
+		return err
 	}
 	return nil
-}
-
-// awaitWorkloadRestart returns the status of a workload once the restart with the given token makes no further progress.
-func awaitWorkloadRestart(cmd *cobra.Command, q target.Query, token string, timeout time.Duration) (s apps.Status, err error) {
-	err = cli.AwaitRequest(cmd.Context(), timeout, "the restart of "+q.String(), func(ctx context.Context) (bool, string, error) {
-		st, err := cli.ClientFor(cmd).Status(ctx)
-		if err != nil {
-			return false, "", err
-		}
-		t, err := q.Resolve(target.Objects{Workloads: st.Workloads})
-		if err != nil {
-			return false, "", err
-		}
-		s = t.Workloads[0].Status
-		return s.Restart == token && apps.RolloutPhase(q.Kind, &s) != apps.RolloutProgressing, s.Message, nil
-	})
-	return s, err
 }
 
 // awaitsStart reports whether a workload is known to have a pod that nodelet stop has stopped. A drain and the annotation also stop
@@ -204,7 +184,7 @@ func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) er
 	if err := w.Wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
 		return err
 	}
-	if err := w.HeldError("was not restarted in all pods"); err != nil {
+	if err := w.HeldError(cmd.Context()); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "%s restarted\n", q)

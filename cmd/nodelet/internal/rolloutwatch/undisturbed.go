@@ -1,0 +1,53 @@
+package rolloutwatch
+
+import (
+	"fmt"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// undisturbedNamesMax is how many objects the note names.
+const undisturbedNamesMax = 3
+
+// isUndisturbed reports whether a rollout is complete, and runs only containers from before the apply.
+func (w *Waiter) isUndisturbed(s agentapi.Rollout) bool {
+	return keepsRunning(s) && s.LastStart.Before(w.AppliedAt)
+}
+
+func keepsRunning(s agentapi.Rollout) bool {
+	return !s.LastStart.IsZero() && !apps.RunsToCompletion(s.Kind)
+}
+
+// NotRestartedNotes returns a note if a successful wait would suggest that containers have started with a change, although they have
+// not. That concerns the given readers of an edited ConfigMap or Secret, and all applied objects if none of them has restarted, as
+// after a tag was pushed again.
+func (w *Waiter) NotRestartedNotes(readers []manifests.Ref) []string {
+	var applied []manifests.Ref
+	for _, r := range w.rollouts {
+		if keepsRunning(r.state) {
+			applied = append(applied, r.ref)
+		}
+	}
+	if slices.ContainsFunc(applied, func(ref manifests.Ref) bool { return !w.isUndisturbed(w.latest[ref]) }) {
+		applied = nil
+	}
+	var names []string
+	for _, ref := range slices.Concat(readers, applied) {
+		if w.isUndisturbed(w.latest[ref]) && !slices.Contains(names, ref.String()) {
+			names = append(names, ref.String())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	command := "nodelet restart " + names[0]
+	if len(names) > 1 {
+		command += ", and so on"
+	}
+	return []string{fmt.Sprintf("nothing was restarted in %s; if a program must read edited values or get a new build of its tag, run %s",
+		printable.List(names, ", ", undisturbedNamesMax), command)}
+}

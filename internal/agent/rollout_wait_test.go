@@ -1,0 +1,164 @@
+package agent
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	batchv1 "k8s.io/api/batch/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// watchRollout passes the rollout to check once a second, as a wait would see it.
+func (r *rolloutFixture) watchRollout(name string, period time.Duration, check func(agentapi.Rollout)) {
+	r.Helper()
+	for range period / time.Second {
+		check(r.rollout(name))
+		r.advance(time.Second)
+	}
+}
+
+// crashesIn returns a program that crashes in one pod after it has served for a while, at most the given number of times.
+func crashesIn(podName string, after time.Duration, times int32) fakecri.Program {
+	var crashes atomic.Int32
+	return func(ctx context.Context, p *fakecri.Process) int {
+		if p.Pod == podName && crashes.Add(1) <= times {
+			return crashAfter(after, 1)(ctx, p)
+		}
+		return serveIf(func(*fakecri.Process) bool { return true })(ctx, p)
+	}
+}
+
+func TestCrashAfterServingDelaysCompletionByAMinute(t *testing.T) {
+	withRolloutsOf(t, 3, map[string]fakecri.Program{"app:once": crashesIn("web-2", 6*time.Second, 1), "task:1": crashAfter(0, 0)},
+		func(r *rolloutFixture) {
+			c := chartFixture{r}
+			c.setHook("post", "post-upgrade", 0, "post")
+			r.apply()
+			r.mainContainer().Image = "app:once"
+			r.applyFor(time.Minute)
+			r.stop()
+			r.start()
+			r.applyFor(time.Second)
+			web := r.rollout("web")
+			require.Equal(r, []string{apps.RolloutProgressing, revision.SteadinessNote}, []string{web.Phase, web.Message})
+			require.Equal(r, apps.ReasonWaitingForRollout, r.rollout("post").Reason)
+
+			r.advance(time.Minute)
+			require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+			require.Equal(r, apps.ReasonCompleted, r.rollout("post").Reason)
+
+			r.mainContainer().Image = "app:2"
+			r.applyFor(40 * time.Second)
+			require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase, "the next release has not crashed")
+		})
+}
+
+// The other pods are available, so the trial passes.
+func TestRolloutIsNeverCompleteWhileOnePodKeepsCrashing(t *testing.T) {
+	needs.Long(t)
+	withRolloutsOf(t, 3, map[string]fakecri.Program{"app:flaky": crashesIn("web-2", 20*time.Second, 1000)}, func(r *rolloutFixture) {
+		r.apply()
+		r.mainContainer().Image = "app:flaky"
+		r.applyFor(time.Minute)
+		r.watchRollout("web", 20*time.Minute, func(web agentapi.Rollout) { require.NotEqual(r, apps.RolloutComplete, web.Phase) })
+	})
+}
+
+func TestCrashOfASidecarDelaysItsRollout(t *testing.T) {
+	programs := map[string]fakecri.Program{"log:1": crashesIn("", 0, 0), "log:2": crashesIn("web-0", 20*time.Second, 1)}
+	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+		r.setSidecarSet("logs", selectsWeb+"containers: [{name: log, image: 'log:1'}]")
+		r.apply()
+		r.setSidecarSet("logs", selectsWeb+"containers: [{name: log, image: 'log:2'}]")
+		r.applyFor(time.Minute)
+		require.Contains(r, r.rollout("logs").Message, revision.SteadinessNote)
+		r.advance(time.Minute)
+		require.Equal(r, apps.RolloutComplete, r.rollout("logs").Phase)
+	})
+}
+
+func TestCorrectionNeverShowsTheEarlierFault(t *testing.T) {
+	needs.Long(t)
+	for name, tt := range map[string]struct {
+		watched          string
+		mistake, correct func(chartFixture)
+	}{
+		"image":   {"web", func(c chartFixture) { c.mainContainer().Image = "app:bad" }, func(c chartFixture) { c.mainContainer().Image = "app:2" }},
+		"no pull": {"web", func(c chartFixture) { c.mainContainer().Image = "app:" }, func(c chartFixture) { c.mainContainer().Image = "app:2" }},
+		"value":   {"web", func(c chartFixture) { c.setValue("bad") }, func(c chartFixture) { c.setValue("good") }},
+		"behind a hook": {"web", func(c chartFixture) { c.mainContainer().Image = "app:bad" }, func(c chartFixture) {
+			c.setHook("migrate", "pre-install,pre-upgrade", 0, "migrate")
+			c.mainContainer().Image = "app:2"
+		}},
+		"hook behind a hook": {"migrate", func(c chartFixture) { c.setHook("migrate", "pre-install,pre-upgrade", 0, "bad") }, func(c chartFixture) {
+			c.setHook("backup", "pre-install,pre-upgrade", -1, "backup")
+			c.setHook("migrate", "pre-install,pre-upgrade", 0, "migrate")
+		}},
+		"Job": {
+			"task",
+			func(c chartFixture) { c.put(&batchv1.Job{ObjectMeta: metaOf("task"), Spec: c.taskSpec("bad")}) },
+			func(c chartFixture) { c.put(&batchv1.Job{ObjectMeta: metaOf("task"), Spec: c.taskSpec("good")}) },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withChart(t, func(c chartFixture) {
+				tt.mistake(c)
+				c.applyFor(2 * time.Minute)
+				before := c.rollout(tt.watched)
+				require.True(c, before.Pod.LastExit != "" || before.Phase == apps.RolloutFailed, "%+v", before)
+				tt.correct(c)
+				c.applyFor(0)
+				c.watchRollout(tt.watched, 3*time.Minute, func(r agentapi.Rollout) {
+					require.NotEqual(c, apps.RolloutFailed, r.Phase)
+					require.Empty(c, r.Pod.LastExit)
+					require.NotEqual(c, agentapi.PodCannotStart, r.Pod.State)
+				})
+				require.Equal(c, apps.RolloutComplete, c.rollout(tt.watched).Phase)
+			})
+		})
+	}
+}
+
+func TestInvalidImageNameFailsTheWaitAtOnce(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.apply()
+		c.mainContainer().Image = "app:"
+		c.applyFor(0)
+		web := c.rollout("web")
+		require.Equal(c, []string{apps.RolloutFailed, `the image name "app:" is not valid`}, []string{web.Phase, web.Message})
+		require.True(c, web.Serving.Previous)
+
+		hook := &batchv1.Job{ObjectMeta: metaOf("migrate"), Spec: c.taskSpec("migrate")}
+		hook.Annotations["helm.sh/hook"], hook.Spec.Template.Spec.Containers[0].Image = "pre-install,pre-upgrade", "task:"
+		c.put(hook)
+		c.mainContainer().Image = "app:2"
+		c.applyFor(0)
+		require.Equal(c, apps.RolloutFailed, c.rollout("migrate").Phase)
+		require.Equal(c, `in the Helm hook shop/job/migrate, the image name "task:" is not valid`, c.rollout("web").Message)
+	})
+}
+
+func TestRolloutSaysWhatItLacksAndWhenItLastStarted(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		began := time.Now()
+		r.apply()
+		require.WithinRange(r, r.rollout("web").LastStart, began, began.Add(10*time.Second))
+
+		r.setEnvFrom("absent")
+		r.apply()
+		web := r.rollout("web")
+		require.Equal(r, pod.Awaited{Kind: "ConfigMap", Name: "shop/absent"}, web.Awaited)
+		require.Equal(r, 2, web.Release)
+		require.True(r, web.Serving.Previous)
+	})
+}
