@@ -2,7 +2,6 @@ package apis
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -42,7 +41,11 @@ func Decode(data []byte) iter.Seq2[Document, *Error] {
 			d.fail(Error{Line: 1, Reason: ReasonForeign, Detail: advice})
 			return
 		}
-		for c := range split(data) {
+		chunks, err := surveyedChunks(data)
+		if err != nil {
+			d.fail(*err)
+		}
+		for _, c := range chunks {
 			if d.chunk(c); d.done {
 				return
 			}
@@ -69,7 +72,7 @@ type decoder struct {
 	tree        tree
 	index       int
 	bytes       int   // size of the file with the aliases expanded so far
-	sizes       sizer // of the current document
+	sizes       sizer // of the current chunk
 }
 
 func (d *decoder) fail(e Error) {
@@ -79,8 +82,7 @@ func (d *decoder) fail(e Error) {
 
 // chunk decodes the documents of a chunk, each of which is an object or a list of them.
 func (d *decoder) chunk(c chunk) {
-	roots, syntaxErr := c.roots()
-	d.tree.firstLine, d.tree.merged = c.line, nil
+	roots, err := d.roots(c)
 	for _, root := range roots {
 		if d.done {
 			return
@@ -89,8 +91,8 @@ func (d *decoder) chunk(c chunk) {
 			d.document(root, d.header(root))
 		}
 	}
-	if syntaxErr != nil && !d.done {
-		d.fail(*syntaxErr)
+	if err != nil && !d.done {
+		d.fail(*err)
 		d.index++
 	}
 }
@@ -253,8 +255,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		return
 	}
 	if d.sizes.size(n) > objectBytesMax {
-		d.report(h, []Error{{Line: d.tree.line(n), Reason: "TooLarge", Detail: fmt.Sprintf(
-			"the object is larger than %d MiB, counting aliases (*) and %d bytes for each key and value", objectBytesMax>>20, nodeBytes)}})
+		d.report(h, []Error{objectTooLarge(d.tree.line(n))})
 		return
 	}
 	object := New(h.kind)

@@ -10,6 +10,8 @@ import (
 const (
 	// ReasonEmpty marks a file without any document.
 	ReasonEmpty = "Empty"
+	// ReasonTooManyDocuments marks a file that is not decoded at all.
+	ReasonTooManyDocuments = "TooManyDocuments"
 	// ReasonForeign marks a file of another tool, such as Compose. The detail says how to convert it.
 	ReasonForeign = "NotKubernetes"
 	// ReasonWithoutEffect marks an object that has no effect on a single node.
@@ -35,6 +37,8 @@ type Error struct {
 	Field     string // field path; empty for the whole object
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
 	Detail    string // human-readable description
+	// HidesOthers means that other objects, such as the rest of a List, may not have been decoded because of this one.
+	HidesOthers bool
 	// StoredOnly is the object, if nodelet stores and serves it without reconciling it.
 	StoredOnly *StoredOnlyObject
 	// NetworkingErrors are set for an invalid Ingress, IngressClass or NetworkPolicy, which earlier nodelet versions accepted. Their Kind
@@ -49,6 +53,9 @@ func (e *Error) Skipped() bool {
 
 // Error names the object, the line, the field and the reason.
 func (e *Error) Error() string {
+	if e.Reason == ReasonTooManyDocuments {
+		return "cannot decode the file: " + e.Detail
+	}
 	var b strings.Builder
 	if !e.Skipped() {
 		b.WriteString("cannot decode ")

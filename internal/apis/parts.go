@@ -25,7 +25,7 @@ type RawDocument struct {
 	Group, Namespace, Name string
 
 	text  []byte         // as written; nil for an item of a list
-	value map[string]any // nil if the object has no JSON form
+	value map[string]any // nil if the object has no JSON form, or is too large to parse
 }
 
 // RawDocuments splits a manifest into its objects. If a document cannot be identified, it returns the others and an error.
@@ -34,9 +34,12 @@ func RawDocuments(data []byte) (parts []RawDocument, err error) {
 		err = cmp.Or(err, error(e))
 		return true
 	}}
-	for c := range split(data) {
-		roots, syntaxErr := c.roots()
-		d.tree.firstLine, d.tree.merged = c.line, nil
+	chunks, tooMany := surveyedChunks(data)
+	if tooMany != nil {
+		return nil, tooMany
+	}
+	for _, c := range chunks {
+		roots, chunkErr := d.roots(c)
 		text := c.text
 		if len(roots) > 1 {
 			text = nil
@@ -46,8 +49,8 @@ func RawDocuments(data []byte) (parts []RawDocument, err error) {
 				parts = append(parts, d.parts(root, header{}, text)...)
 			}
 		}
-		if syntaxErr != nil {
-			d.fail(*syntaxErr)
+		if chunkErr != nil {
+			d.fail(*chunkErr)
 		} else if len(roots) == 0 {
 			parts = append(parts, RawDocument{text: text})
 		}
@@ -78,6 +81,9 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Ra
 	_, reason, _ := checkKind(h)
 	p := RawDocument{
 		Kind: h.distinctKind(reason), Group: groupOf(h.apiVersion), Namespace: h.namespace, Name: cmp.Or(h.name, h.generateName), text: text,
+	}
+	if d.sizes[n] > BytesMax { // a stub, whose value must never replace the text
+		return []RawDocument{p}
 	}
 	var raw bytes.Buffer
 	var value map[string]any

@@ -54,7 +54,6 @@ func (s sizer) aliasBytes(n *yaml3.Node) int {
 
 // countAliasBytes adds the aliases of a document to the size of the file, or reports that they do not fit.
 func (d *decoder) countAliasBytes(root *yaml3.Node) bool {
-	d.sizes = sizer{}
 	growth := d.sizes.aliasBytes(root)
 	if growth > 0 && d.bytes+growth > BytesMax {
 		d.fail(Error{Line: d.tree.line(root), Reason: "Syntax", Detail: expansionTooLarge()})
@@ -67,4 +66,9 @@ func (d *decoder) countAliasBytes(root *yaml3.Node) bool {
 
 func expansionTooLarge() string {
 	return fmt.Sprintf("with its aliases (*) expanded, the file is larger than %d MiB", BytesMax>>20)
+}
+
+func objectTooLarge(line int) Error {
+	return Error{Line: line, Reason: "TooLarge", Detail: fmt.Sprintf(
+		"the object is larger than %d MiB, counting aliases (*) and %d bytes for each key and value", objectBytesMax>>20, nodeBytes)}
 }

@@ -29,15 +29,6 @@ type tree struct {
 
 func (t *tree) line(n *yaml3.Node) int { return t.firstLine + n.Line - 1 }
 
-// roots returns the non-empty documents of a chunk up to the first syntax error.
-func (c chunk) roots() ([]*yaml3.Node, *Error) {
-	roots, err := yamldoc.Parse(c.text)
-	if err != nil {
-		return roots, &Error{Line: c.line + err.Line - 1, Reason: "Syntax", Detail: err.Detail}
-	}
-	return roots, nil
-}
-
 // mappingField is one field of a mapping.
 type mappingField struct {
 	name       string
