@@ -19,6 +19,9 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
+// indexBytesMax limits an archive's index.json, which is read into memory. A small compressed archive can hold gigabytes of it.
+const indexBytesMax = 10 << 20
+
 // ImportOptions configures Import.
 type ImportOptions struct {
 	// Name is the repository, with an optional tag, for an image that has no name or only a tag in the archive.
@@ -122,15 +125,11 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 	if err != nil {
 		return nil, importFailed(err, from)
 	}
-	text, err := content.ReadBlob(ctx, store, index)
+	manifests, err := readIndex(ctx, store, index)
 	if err != nil {
-		return nil, importFailed(err, from)
+		return nil, err
 	}
-	var list ocispec.Index
-	if err := json.Unmarshal(text, &list); err != nil {
-		return nil, badArchive("cannot import: the archive's index.json is not valid: %w", err)
-	}
-	named, err := c.selectImages(ctx, list.Manifests, name)
+	named, err := c.selectImages(ctx, manifests, name)
 	if err != nil {
 		return nil, err
 	}
@@ -144,6 +143,22 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 		}
 	}
 	return named, nil
+}
+
+// readIndex returns the entries of an archive's index.json.
+func readIndex(ctx context.Context, store content.Provider, index ocispec.Descriptor) ([]ocispec.Descriptor, error) {
+	if index.Size > indexBytesMax {
+		return nil, badArchive("cannot import: the archive's index.json is larger than %d MiB", indexBytesMax>>20)
+	}
+	text, err := content.ReadBlob(ctx, store, index)
+	if err != nil {
+		return nil, importFailed(err, &trackedReader{})
+	}
+	var list ocispec.Index
+	if err := json.Unmarshal(text, &list); err != nil {
+		return nil, badArchive("cannot import: the archive's index.json is not valid: %w", err)
+	}
+	return list.Manifests, nil
 }
 
 // unpack unpacks the image for CRI's snapshotter, which also verifies its layers.
