@@ -11,17 +11,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A Hazard is a value that promises to protect or keep data, and does not do so here. nodelet apply refuses a new hazard. The agent
-// only reports it, so that a restored machine starts.
+// A Hazard is a value that promises to protect or keep data, and does not do so here, or an image name that can never be pulled.
+// nodelet apply refuses a new hazard. The agent only reports it, so that a restored machine starts.
 type Hazard struct {
 	Object objects.Ref
 	// Message names the origin, the object, the field, the harm and the way forward.
@@ -49,11 +47,12 @@ func Hazards(all []objects.Object) (hazards []Hazard) {
 	users := sync.OnceValue(func() usersByClaim { return claimUsersOf(podGroups(all)) })
 	for _, o := range all {
 		hazards = append(hazards, hazardsOf(o, users)...)
+		hazards = append(hazards, invalidImageNames(o)...) // the agent reports these in the status of the pods
 	}
 	return hazards
 }
 
-// hazardsOf returns the hazards of one object. It calls users only if the result depends on other objects' pods.
+// hazardsOf returns one object's hazards to data. It calls users only if the result depends on other objects' pods.
 func hazardsOf(o objects.Object, users func() usersByClaim) []Hazard {
 	switch o := o.(type) {
 	case *corev1.PersistentVolume:
@@ -111,28 +110,12 @@ var podmanOptions = regexp.MustCompile(`:` + podmanOption + `([,:]` + podmanOpti
 
 // optionsInMountPaths finds mount paths that end in an option. Kubernetes takes the option for a part of the directory's name too.
 func optionsInMountPaths(o objects.Object) (hazards []Hazard) {
-	check := func(list *field.Path, i int, c *corev1.Container) {
-		for j, m := range c.VolumeMounts {
+	for container, c := range containersOf(o) {
+		for i, m := range c.VolumeMounts {
 			if at := podmanOptions.FindStringIndex(m.MountPath); at != nil {
-				path := list.Index(i).Child("volumeMounts").Index(j).Child("mountPath")
+				path := container.Child("volumeMounts").Index(i).Child("mountPath")
 				hazards = append(hazards, newHazard(o, path, m.MountPath, describeOptions(m.MountPath[:at[0]], m.MountPath[at[0]:])))
 			}
-		}
-	}
-	if set, ok := o.(*kruise.SidecarSet); ok {
-		for i := range set.Spec.InitContainers {
-			check(field.NewPath("spec", "initContainers"), i, &set.Spec.InitContainers[i].Container)
-		}
-		for i := range set.Spec.Containers {
-			check(field.NewPath("spec", "containers"), i, &set.Spec.Containers[i].Container)
-		}
-	} else if template := podGroupOf(o).template; template != nil {
-		path := apis.PodSpecPath(o)
-		for i := range template.Spec.InitContainers {
-			check(path.Child("initContainers"), i, &template.Spec.InitContainers[i])
-		}
-		for i := range template.Spec.Containers {
-			check(path.Child("containers"), i, &template.Spec.Containers[i])
 		}
 	}
 	return hazards
