@@ -10,6 +10,8 @@ type cursor struct {
 	text           []byte
 	pos, lineStart int
 	hasStopped     bool // at a syntax error
+	// blanked, if set, is a copy of the text. In it, skip overwrites each comment that follows another one with spaces.
+	blanked []byte
 }
 
 // stop moves to the end of the text, which ends every loop.
@@ -88,8 +90,19 @@ func (c *cursor) skipLine() {
 
 // skip moves to the next token.
 func (c *cursor) skip() {
+	if c.skipBlanks(); c.at(0) != '#' {
+		return
+	}
+	c.skipLine()
+	rest := *c
 	for c.skipBlanks(); c.at(0) == '#'; c.skipBlanks() {
 		c.skipLine()
+		for c.blanked != nil && rest.pos < c.pos { // including tabs, which the library allows only between comments
+			if !rest.skipBreak() {
+				c.blanked[rest.pos] = ' '
+				rest.pos++
+			}
+		}
 	}
 }
 

@@ -35,7 +35,28 @@ type Span struct {
 // Walk visits each root, item and value of a text, after its descendants. It may stop at a syntax error.
 func Walk(text []byte, visit func(Span)) {
 	w := walker{text: text, visit: visit}
-	if bytes.HasPrefix(text, []byte("\ufeff")) {
+	w.documents()
+}
+
+// withoutRepeatedComments keeps only the first of consecutive comments, which may end a scalar. Lines keep their numbers.
+func withoutRepeatedComments(text []byte) []byte {
+	w := walker{text: text, blanked: bytes.Clone(text), visit: func(Span) {}}
+	w.documents()
+	return w.blanked
+}
+
+// walker is a recursive descent parser. Its methods that read a node return the text of a scalar, or nil. Their argument indent is the
+// column of the enclosing block collection, or -1.
+type walker struct {
+	cursor
+
+	visit func(Span)
+	path  []Step
+	nodes int
+}
+
+func (w *walker) documents() {
+	if bytes.HasPrefix(w.text, []byte("\ufeff")) {
 		w.pos, w.lineStart = len("\ufeff"), len("\ufeff")
 	}
 	for w.skip(); !w.atEnd(); w.skip() {
@@ -57,16 +78,6 @@ func Walk(text []byte, visit func(Span)) {
 			})
 		}
 	}
-}
-
-// walker is a recursive descent parser. Its methods that read a node return the text of a scalar, or nil. Their argument indent is the
-// column of the enclosing block collection, or -1.
-type walker struct {
-	cursor
-
-	visit func(Span)
-	path  []Step
-	nodes int
 }
 
 // node reads a node, and visits it.
