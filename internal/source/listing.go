@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -178,8 +179,13 @@ func read(path string, want host.FileStamp) ([]byte, error) {
 
 var errModified = errors.New("the file is being changed")
 
-// manifestField matches the fields by which a text is meant to be a manifest, however broken.
-var manifestField = regexp.MustCompile(`apiVersion|(?m)(^[\s-]*|[{,"']\s*)kind["']?\s*:`)
+var kindField = regexp.MustCompile(`(?m)(^[\s-]*|[{,"']\s*)kind["']?\s*:`)
+
+// hasManifestField reports whether a text is meant to be a manifest, however broken. It searches for the words first, because kindField
+// takes seconds for a large data file.
+func hasManifestField(data []byte) bool {
+	return bytes.Contains(data, []byte("apiVersion")) || bytes.Contains(data, []byte("kind")) && kindField.Match(data)
+}
 
 // isIgnorable reports whether a file gets a note instead of errors, provided that it has never held an object. An empty manifest
 // is probably being written.

@@ -107,7 +107,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 	out.addHookCopies(origin, hooks, seen)
 	slices.SortStableFunc(out.items, func(a, b item) int { return cmp.Compare(a.line, b.line) })
 	delete(present, id{})
-	out.notManifest, out.isEmpty = len(present) == 0 && !manifestField.Match(data), len(data) == 0
+	out.notManifest, out.isEmpty = len(present) == 0 && !hasManifestField(data), len(data) == 0
 	if out.incomplete {
 		out.guessedNames = guessNames(data)
 	}

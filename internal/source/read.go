@@ -49,7 +49,7 @@ func ParseListed(path string, data []byte) Manifest {
 
 // IsIgnorable reports whether ParseListed returns only a note.
 func IsIgnorable(path string, data []byte) bool {
-	return !manifestField.Match(data) && ParseListed(path, data).Data == nil
+	return !hasManifestField(data) && ParseListed(path, data).Data == nil
 }
 
 func manifestOf(in parsedManifest, data []byte) Manifest {
