@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The YAML library builds the whole tree of a document, which takes several hundred bytes for each node, and it has neither a limit
+// The YAML library builds the whole tree of a document, which takes about 200 bytes for each node, and it has neither a limit
 // nor a streaming interface. Walk finds the same nodes without building them, so that a caller can refuse a text before Parse.
 // It follows the rules of that library, but does not validate: only Parse decides whether a text is YAML.
 

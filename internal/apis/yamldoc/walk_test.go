@@ -67,6 +67,7 @@ func describeWithLibrary(text []byte) (counts []int, nodes []string, err error) 
 }
 
 func requireNodesOfLibrary(t *testing.T, text []byte) {
+	t.Helper()
 	var counts []int
 	Walk(text, func(s Span) {
 		if len(s.Path) == 0 {
