@@ -118,6 +118,9 @@ func (c *cronJob) dueTime() time.Time {
 	}
 	since := pod.Latest(c.out.State.FirstSeen, c.out.State.ScheduleSince.Wall)
 	last := pod.Latest(since, c.out.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
+	if every, is := schedule.(cron.ConstantDelaySchedule); is {
+		schedule = intervalSchedule{start: last, interval: every.Delay}
+	}
 	if behind := last.Sub(now); behind > clockTolerance {
 		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created, edited or last scheduled; "+
 			"set the clock, or if it is right, delete the CronJob and apply it again", last.UTC().Format(time.RFC3339))
@@ -128,6 +131,20 @@ func (c *cronJob) dueTime() time.Time {
 		c.out.wakeAt(c.in.Now.Add(c.next.Sub(now)))
 	}
 	return mostRecentTime(schedule, last, now)
+}
+
+// intervalSchedule is an "@every" schedule that counts from a fixed start, as Kubernetes counts from the last scheduled time. The
+// library's schedule counts from the argument of Next, so each decision would move its times.
+type intervalSchedule struct {
+	start    time.Time
+	interval time.Duration // whole seconds
+}
+
+// Next implements cron.Schedule. It calculates in seconds, because a wrong clock can be further from the start than a Duration holds.
+func (s intervalSchedule) Next(after time.Time) time.Time {
+	start, interval := s.start.Unix(), int64(s.interval/time.Second)
+	passed := max(after.Unix()-start, 0) / interval
+	return time.Unix(start+(passed+1)*interval, 0).In(after.Location())
 }
 
 // startDueRun starts the run that is due. If several were missed, only the most recent one starts.

@@ -188,6 +188,54 @@ func TestCronJobConcurrency(t *testing.T) {
 	}
 }
 
+// The times of "@every" are multiples of its interval, whenever the controller decides and whenever the runs start or end.
+func TestIntervalScheduleCountsFromLastScheduledTime(t *testing.T) {
+	forbid := func(s *batchv1.CronJobSpec) { s.ConcurrencyPolicy = batchv1.ForbidConcurrent }
+	late := func(s *batchv1.CronJobSpec) { s.StartingDeadlineSeconds = new(int64(20)) }
+	for name, c := range map[string]struct {
+		o                     *batchv1.CronJob
+		jobDuration, downtime time.Duration
+		// want has the scheduled time and the start of each run, in seconds since the creation.
+		want [][2]int
+	}{
+		"on time":                {cronJob("@every 90s"), time.Minute, 0, [][2]int{{90, 90}, {180, 180}, {270, 270}, {360, 360}}},
+		"Forbid delays runs":     {cronJob("@every 90s", forbid), 130 * time.Second, 0, [][2]int{{90, 90}, {180, 221}, {270, 352}}},
+		"one run is caught up":   {cronJob("@every 150s"), time.Minute, 1000 * time.Second, [][2]int{{900, 1001}, {1050, 1050}, {1200, 1200}, {1350, 1350}}},
+		"a deadline drops a run": {cronJob("@every 150s", late), time.Minute, 1000 * time.Second, [][2]int{{1050, 1050}, {1200, 1200}, {1350, 1350}}},
+		"a year of downtime":     {cronJob("@every 7h"), time.Minute, 8760 * time.Hour, [][2]int{{8757 * 3600, 8760*3600 + 1}}},
+		"a run after a late run": {cronJob("@every 100s"), time.Minute, 195 * time.Second, [][2]int{{100, 196}, {200, 200}, {300, 300}, {400, 400}, {500, 500}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeNode(t, c.o)
+			w.jobDuration = c.jobDuration
+			w.run(1)
+			w.now += c.downtime
+			var runs [][2]int
+			for range 400 {
+				if now := w.now; strings.Contains(w.run(1), "SuccessfulCreate") {
+					runs = append(runs, [2]int{int(w.status.LastScheduleTime.Sub(epoch).Seconds()), int(now.Seconds())})
+				}
+			}
+			require.Equal(t, c.want, runs)
+		})
+	}
+}
+
+// The agent decides only when it is woken, so the announced time must not depend on the time of the decision.
+func TestIntervalScheduleKeepsItsNextTime(t *testing.T) {
+	o := cronJob("@every 90s")
+	state := workload.Decide(workload.Input{Workload: o, Now: pod.Timestamp{Wall: epoch.Add(time.Second / 2), BootID: "a"}}).State
+	for now, want := range map[time.Time]time.Time{
+		epoch.Add(63 * time.Second):  epoch.Add(90 * time.Second),
+		epoch.Add(100 * time.Second): epoch.Add(180 * time.Second),
+		epoch.Add(-time.Hour):        epoch.Add(90 * time.Second),
+		epoch.AddDate(400, 0, 0):     epoch.AddDate(400, 0, 0).Add(90 * time.Second),
+	} {
+		d := workload.Decide(workload.Input{Workload: o, State: state, Now: pod.Timestamp{Wall: now, BootID: "b"}, RunsAsOrphan: noOrphan})
+		require.Equal(t, want, d.Status.NextScheduleTime, now)
+	}
+}
+
 // A schedule uses the host's time zone unless it names one, including across daylight saving changes.
 func TestCronJobTimeZones(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
