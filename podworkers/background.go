@@ -11,9 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// preStopSlack is added to the timeout of a preStop hook. The planner cancels the hook on time, unless the pod cannot
-// be inspected.
-const preStopSlack = time.Second
+// preStopSlack is how long a preStop hook can outlive its grace period. The hook normally ends a second earlier with its container,
+// unless the pod cannot be inspected or the stop is slow.
+const preStopSlack = plan.MinimumGracePeriod + time.Second
 
 // backgroundState tracks image pulls, hooks, graceful stops and searches. These tasks keep running after the sync that started them.
 type backgroundState struct {
@@ -28,6 +28,7 @@ type runningTask struct {
 	cancel   context.CancelFunc
 	deadline Timestamp // the end of a stop's grace period
 	obsolete bool      // a later sync no longer queued this task
+	overdue  bool      // a preStop hook that is still running when the stop of its container begins
 }
 
 // sameTarget reports whether two tasks apply the same operation to the same container. Such tasks never run concurrently.
@@ -40,11 +41,18 @@ func (t *task) leavesContainersAlone() bool {
 	return t.Op == plan.OpPullImage || t.Op == plan.OpSearchForTrace
 }
 
+// isHookBefore reports whether t is the preStop hook of the container that another task stops.
+func (t *task) isHookBefore(other *task) bool {
+	return t.Op == plan.OpPreStop && other.Op == plan.OpStopContainer && t.ID == other.ID
+}
+
 // syncBackground cancels the tasks that are no longer desired and starts the desired tasks that are not running.
 func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 	w.background.desired = desired
 	for _, t := range w.background.running {
 		switch i := slices.IndexFunc(desired, t.sameTarget); {
+		case slices.ContainsFunc(desired, t.isHookBefore):
+			t.overdue = true // as with the kubelet, the hook continues until its container exits
 		case i < 0, t.leavesContainersAlone() && t.Action != desired[i].Action:
 			t.obsolete = true
 			t.cancel()
@@ -107,7 +115,8 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 		err = b.countStop(t.ID)
 	}
 	interrupted := w.exiting && pod.ClassOf(err) == pod.ClassCancelled
-	if t.obsolete && (interrupted || t.leavesContainersAlone()) {
+	// The planner has already recorded the end of an overdue hook. Its result must not repeat the hook or extend the grace period.
+	if t.overdue || t.obsolete && (interrupted || t.leavesContainersAlone()) {
 		return
 	}
 	if interrupted {

@@ -51,7 +51,7 @@ func TestHookIsOnDiskFirst(t *testing.T) {
 	})
 }
 
-// A preStop hook is canceled when the grace period expires (invariant INV-26).
+// The stop signal follows when the grace period expires, and the preStop hook ends with its container (invariant INV-26).
 func TestHookTimesOut(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p", withHooks("main", pod.PreStop))
@@ -65,7 +65,7 @@ func TestHookTimesOut(t *testing.T) {
 		require.InDelta(b, 5, b.callTimes("stop")[0].Sub(startedAt).Seconds(), 0.1)
 		require.Equal(b, []string{"main 2s"}, b.stopCalls())
 		require.Equal(b, pod.ClassCancelled, pod.ClassOf(b.errs("hook")[0]))
-		require.Contains(b, b.sink.takeEvents(), "Warning FailedPreStopHook main: PreStop hook did not finish within the grace period and was canceled")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedPreStopHook main: PreStop hook did not finish within the grace period")
 	})
 }
 
@@ -183,7 +183,7 @@ func TestHookTimesOutWithoutInspection(t *testing.T) {
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(time.Millisecond)
 		b.locked(func() { b.down = true })
-		time.Sleep(7 * time.Second)
+		time.Sleep(9 * time.Second) // the grace period, the two extra seconds, and one second of slack
 		require.NotEqual(b, pod.ClassNone, pod.ClassOf(b.errs("hook")[0]), "the hook was canceled")
 		b.locked(func() { b.down = false })
 		time.Sleep(time.Minute)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -350,6 +351,40 @@ func TestSidecarTurnComesWithoutAgent(t *testing.T) {
 				})
 				s.restartAgent(s.flushed)
 				require.Equal(s, []string{"main 30s", "proxy 30s", "proxy 2s"}, s.deliveredStops())
+			})
+		})
+	}
+}
+
+// As with the kubelet, a preStop hook that uses up the grace period continues during the two extra seconds of its container.
+func TestOverdueHookEndsWithItsContainer(t *testing.T) {
+	forEachStopKind(t, withHooks("main", pod.PreStop), func(s *stoppablePod, stop func()) {
+		s.setDelay("hook", time.Hour)
+		stop()
+		time.Sleep(31500 * time.Millisecond)
+		require.Equal(s, []string{"main 2s"}, s.stopCalls())
+		require.Equal(s, []error{nil}, s.errs("hook"), "the hook has not been canceled")
+		time.Sleep(time.Second)
+		require.Equal(s, pod.ClassCancelled, pod.ClassOf(s.errs("hook")[0]))
+	})
+}
+
+// Whatever ends an overdue hook, the hook is not repeated or reported again, and the container gets no new grace period.
+func TestResultOfOverdueHookIsIgnored(t *testing.T) {
+	for name, end := range map[string]func(s *stoppablePod){
+		"failure":    func(s *stoppablePod) { s.locked(func() { s.fails["hook"] = []error{errors.New("exit code 137")} }) },
+		"disconnect": func(s *stoppablePod) { s.disconnectNext("hook", 31*time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachStopKind(t, withHooks("main", pod.PreStop), func(s *stoppablePod, stop func()) {
+				s.setDelay("hook", 31*time.Second)
+				end(s)
+				stop()
+				time.Sleep(2 * time.Minute)
+				require.Equal(s, 1, s.callCount("hook"))
+				require.Equal(s, []string{"main 2s"}, s.stopCalls())
+				reports := slices.DeleteFunc(s.sink.takeEvents(), func(e string) bool { return !strings.Contains(e, "FailedPreStopHook") })
+				require.Equal(s, []string{"Warning FailedPreStopHook main: PreStop hook did not finish within the grace period"}, reports)
 			})
 		})
 	}

@@ -94,7 +94,7 @@ func TestRealHooks(t *testing.T) {
 			require.Contains(t, log(), "web-term")
 			require.Greater(t, strings.Index(log(), "side-term"), strings.Index(log(), "web-term"))
 		})
-		t.Run("a hook that exceeds the grace period is canceled", func(t *testing.T) {
+		t.Run("a hook that exceeds the grace period does not prevent the stop", func(t *testing.T) {
 			require.NoError(t, os.Remove(filepath.Join(n.outDir, "log")))
 			require.NoError(t, os.Remove(filepath.Join(n.outDir, "drained")))
 			n.apply("hooked", strings.Replace(hooksPod, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
@@ -103,7 +103,7 @@ func TestRealHooks(t *testing.T) {
 			n.remove("hooked")
 			n.awaitGone("hooked")
 			require.GreaterOrEqual(t, time.Since(began), 3*time.Second)
-			require.Contains(t, n.events(), "PreStop hook did not finish within the grace period and was canceled")
+			require.Contains(t, n.events(), "PreStop hook did not finish within the grace period")
 		})
 		t.Run("an outage of the runtime does not use up the grace period", func(t *testing.T) {
 			require.NoError(t, os.Remove(filepath.Join(n.outDir, "log")))

@@ -89,7 +89,7 @@ func preStopAfterFailedProbe(s *scenarioT, policy corev1.RestartPolicy, probe co
 	require.EqualValues(s, 1, statusOf(&p, "main").LastTerminationState.Terminated.ExitCode)
 }
 
-// preStopHangs: the hook is canceled after the grace period, and the container still gets SIGTERM.
+// preStopHangs: the hook outlasts the grace period, and the container still gets SIGTERM.
 func preStopHangs(s *scenarioT) {
 	// The grace period runs from the deletion. A busy agent can need several seconds of it to start the hook.
 	const graceSeconds = 15
@@ -102,7 +102,7 @@ func preStopHangs(s *scenarioT) {
 	s.awaitGone()
 	require.GreaterOrEqual(s, time.Since(began), graceSeconds*time.Second)
 	require.Equal(s, []string{"main", "main-pre", "main-term"}, s.podOutput())
-	s.awaitEvent("FailedPreStopHook PreStop hook did not finish within the grace period and was canceled")
+	s.awaitEvent("FailedPreStopHook PreStop hook did not finish within the grace period")
 }
 
 // preStopTogether: all hooks start concurrently, including the sidecar's, but the sidecar gets SIGTERM last.

@@ -67,8 +67,8 @@ func (b *builder) tryStartHook(h *pod.HookRun) bool {
 // runPreStop plans the preStop hook of an instance. It returns whether the hook is in progress, the grace period that
 // remains for the stop signal, and the message for the Killing event unless the hook has recorded it.
 //
-// The hook and the signal share one grace period (INV-5), and the hook is cancelled when it expires. resumePreStop has
-// already reset an interrupted hook if it may run again.
+// The hook and the signal share one grace period (INV-5). When it expires, the hook counts as done and the signal follows; see
+// [Plan.Background]. resumePreStop has already reset an interrupted hook if it may run again.
 func (b *builder) runPreStop(c pod.Container, grace time.Duration, message string) (pending bool, remaining time.Duration, event string) {
 	cr := b.rec.Container(c.Name)
 	if cr.PreStop.ContainerID != c.ID && !b.shouldRunPreStop(c, grace) {
@@ -89,7 +89,7 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	case remaining <= 0:
 		h.Stage = pod.HookDone
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
-			"PreStop hook did not finish within the grace period and was canceled")
+			"PreStop hook did not finish within the grace period")
 	default:
 		pending = true
 		b.requeueAt(h.Until)

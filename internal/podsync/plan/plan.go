@@ -205,7 +205,7 @@ type Plan struct {
 	Wave []Action
 	// Background lists all pulls, hooks, stops and searches that should be in flight, at most one of each type per container.
 	// They run outside the batch, so that a slow one blocks nothing else. The worker cancels an in-flight action that
-	// is no longer listed.
+	// is no longer listed, except a preStop hook while the stop of its container is listed.
 	Background []Action
 	// InspectFirst means that the observation is missing or stale. The plan then holds only the unchanged record.
 	InspectFirst bool

@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// minimumGracePeriod is the shortest time that a container gets to stop.
-const minimumGracePeriod = 2 * time.Second
+// MinimumGracePeriod is the shortest time that a container gets to stop.
+const MinimumGracePeriod = 2 * time.Second
 
 // Thresholds for escalating a stop that keeps failing.
 const (
@@ -74,7 +74,7 @@ func (b *builder) stopContainer(c pod.Container, grace time.Duration, message st
 		b.addAction(Action{Op: op, Container: c.Name, ID: c.ID, Message: fmt.Sprintf(format, c.Name)})
 		return
 	}
-	a := Action{Op: op, Container: c.Name, ID: c.ID, GraceSeconds: ceilSeconds(max(grace, minimumGracePeriod)), Message: message}
+	a := Action{Op: op, Container: c.Name, ID: c.ID, GraceSeconds: ceilSeconds(max(grace, MinimumGracePeriod)), Message: message}
 	if !c.KnowsSignal { // the runtime does not have the custom stop signal, so the agent sends it
 		a.Signal = c.Signal
 	}

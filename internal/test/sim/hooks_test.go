@@ -70,7 +70,7 @@ func (r *run) preStopInterrupted(w *simulation) bool {
 	return !r.preStopDoneStored && (r.preStopGeneration != w.agentGeneration || r.hooks[pod.PreStop].aborted)
 }
 
-// checkHookDeadline checks that a run of a preStop hook does not outlive its grace period (INV-26).
+// checkHookDeadline checks that a run of a preStop hook ends with its grace period and the extra seconds of its container (INV-26).
 // The worker's own deadline applies only if it is the earlier one.
 func (t *oracle) checkHookDeadline(k *worker, c *container, hook *call) {
 	grace := time.Duration(pod.GracePeriod(k.pod())) * time.Second
@@ -81,7 +81,7 @@ func (t *oracle) checkHookDeadline(k *worker, c *container, hook *call) {
 		grace = min(grace, until.Until(t.w.timestamp()))
 	}
 	losses := t.stateLosses
-	t.w.after(grace+2*time.Second, func() {
+	t.w.after(grace+plan.MinimumGracePeriod+2*time.Second, func() {
 		if losses != t.stateLosses {
 			return // the deadline was lost with the state file
 		}
@@ -100,8 +100,9 @@ func (t *oracle) checkPreStopRan(k *worker, a plan.Action, c *container) {
 	if c.createdExternally || pod.HookOf(c.spec, pod.PreStop) == nil {
 		return
 	}
-	if c.run.hookRunning(pod.PreStop) {
-		t.w.violate("hooks", "%s: %v while its preStop hook runs", k.uid, a)
+	until := k.rec().Containers[a.Container].PreStop.Until
+	if isOverdue := !until.IsZero() && until.Until(t.w.timestamp()) <= 0; c.run.hookRunning(pod.PreStop) && !isOverdue {
+		t.w.violate("hooks", "%s: %v while its preStop hook runs and has time left", k.uid, a)
 	}
 	known := k.rec().Containers[a.Container].PreStop.ContainerID == c.ID
 	seen, _ := k.input.Observed.ByID(c.ID)
