@@ -69,6 +69,10 @@ func (f *fakeRuntime) cgroupfs() *fakeRuntime {
 func TestContainerdChanges(t *testing.T) {
 	const runc = "runtimes.runc]\n  runtime_type = 'io.containerd.runc.v2'\n"
 	v2, v3 := `[plugins."io.containerd.grpc.v1.cri".`, `[plugins."io.containerd.cri.v1.runtime".`
+	shortName := func(name string) string {
+		return `the file has format version 1 and the short plugin name "` + name + `": in disabled_plugins and required_plugins, ` +
+			"write each name as TYPE.ID from ctr plugins ls, and add version = 2 as the first line"
+	}
 	for name, c := range map[string]struct {
 		config  string
 		runtime *fakeRuntime
@@ -87,8 +91,15 @@ func TestContainerdChanges(t *testing.T) {
 			"version = 2\n# mine\n" + v2 + "cni]\nbin_dir = '/opt/cni/bin' # theirs\n", newRuntime(),
 			"version = 2\n# mine\n" + v2 + "cni]\nbin_dir = '/usr/lib/cni' # theirs\n", "",
 		},
-		"a file of version 1": {"[plugins.cri]\n", newRuntime(), "", "the file has format version 1: convert it to version 2, or remove it to use the defaults"},
-		"a broken file":       {"x", newRuntime(), "", "invalid TOML: toml: expected '=' after key"},
+		"a file of version 1":             {"[plugins.cri]\n", newRuntime(), "", "the file has format version 1: convert it to version 2, or remove it to use the defaults"},
+		"short name of a disabled plugin": {`disabled_plugins = ["io.containerd.internal.v1.opt", "zfs"]`, newRuntime(), "", shortName("zfs")},
+		"short name of a required plugin": {"version = 1\nrequired_plugins = ['cri']\n", newRuntime(), "", shortName("cri")},
+		"incomplete name for 1.6":         {`disabled_plugins = ["io.containerd.zfs"]`, newRuntime().asContainerd16(), "", shortName("io.containerd.zfs")},
+		"full names without a version": {
+			"disabled_plugins = ['io.containerd.snapshotter.v1.zfs']\n", newRuntime(),
+			"version = 3\ndisabled_plugins = ['io.containerd.snapshotter.v1.zfs']\n\n" + v3 + "cni]\n  bin_dirs = ['/usr/lib/cni']\n", "",
+		},
+		"a broken file": {"x", newRuntime(), "", "invalid TOML: toml: expected '=' after key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := freshHost(c.config).machine(t)

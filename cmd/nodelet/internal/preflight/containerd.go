@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pelletier/go-toml/v2"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -22,7 +23,23 @@ const runtimePlugin = "io.containerd.cri.v1.runtime"
 type containerdConfig struct {
 	Version  int            `toml:"version"`
 	Disabled []string       `toml:"disabled_plugins"`
+	Required []string       `toml:"required_plugins"`
 	Plugins  map[string]any `toml:"plugins"`
+}
+
+// checkConvertible returns an error if a file of format version 1 needs more than a new version number. Later versions name each
+// plugin in full, and containerd does not start if they have a short name.
+func (c *containerdConfig) checkConvertible() error {
+	if len(c.Plugins) > 0 {
+		return errors.New("the file has format version 1: convert it to version 2, or remove it to use the defaults")
+	}
+	for _, name := range slices.Concat(c.Disabled, c.Required) {
+		if !strings.HasPrefix(name, "io.containerd.") || strings.Count(name, ".") < 3 { // the rule of containerd 1, which is stricter
+			return fmt.Errorf("the file has format version 1 and the short plugin name %q: in disabled_plugins and required_plugins, "+
+				"write each name as TYPE.ID from ctr plugins ls, and add version = 2 as the first line", name)
+		}
+	}
+	return nil
 }
 
 // setting is a value in the table of a CRI plugin.
@@ -68,8 +85,8 @@ func (r *runtimeInfo) editConfig(edit func(text string, version int) (string, er
 		}
 		var err error
 		if c.Version < 2 {
-			if len(c.Plugins) > 0 {
-				return "", errors.New("the file has format version 1: convert it to version 2, or remove it to use the defaults")
+			if err := c.checkConvertible(); err != nil {
+				return "", err
 			}
 			c.Version = min(max(major, 1)+1, 3) // containerd 1 reads version 2, and containerd 2 version 3
 			if text, err = setTOML(text, c.Version, "version"); err != nil {
