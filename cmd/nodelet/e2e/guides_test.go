@@ -146,10 +146,7 @@ func TestRealOwnApplication(t *testing.T) {
 	n.leaveClaimCopies(daily["up -d"])
 	require.NotContains(t, n.mustRun("nodelet logs db-0 --history"), `role "root" does not exist`, "the probe names a role")
 
-	down, erase, _ := strings.Cut(deletion, "When the pods have stopped")
-	n.followAll(down)
-	n.eventually("no pod is left", func() bool { pods := n.pods(); return pods != nil && len(pods) == 0 })
-	n.followAll(erase)
+	n.followAll(deletion)
 	require.Empty(t, n.claimDirs("*"))
 }
 

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
@@ -17,11 +18,17 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
+// deleteFlags are the flags of delete.
+type deleteFlags struct {
+	manifestFlags
+	selector       string
+	ignoreNotFound bool
+	grace          graceFlags
+	wait           waitFlags
+}
+
 func deleteCommand() *cobra.Command {
-	var f manifestFlags
-	var selection manifests.Selection
-	var selector string
-	var grace graceFlags
+	var f deleteFlags
 	cmd := &cobra.Command{
 		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | POD | --name APP",
 		Short: "Remove objects from the manifest directory",
@@ -30,47 +37,81 @@ within their grace period. A pod of a workload is deleted and then recreated by 
 workload. A Job of a CronJob is ended. If any object is not found, nothing changes.
 If an application has a claim, --name leaves its Secrets with helm.sh/resource-policy: keep.
 --grace-period and --force also shorten a termination that has begun. See nodelet help applying.`,
-		Example: `  sudo nodelet delete -f shop.yaml
+		Example: `  sudo nodelet delete -f shop.yaml --wait
   sudo nodelet delete deployment web -n shop
   sudo nodelet delete pod/web-0
   sudo nodelet delete pod/web-0 --force
   sudo nodelet delete pod -l app=web
   sudo nodelet delete deployment/web shop/configmap/settings`,
-		Args: func(cmd *cobra.Command, args []string) error { return checkSelection(cmd, &f, args) },
+		Args: func(cmd *cobra.Command, args []string) error { return checkSelection(cmd, &f.manifestFlags, args) },
 	}
 	f.add(cmd)
 	f.addDryRun(cmd)
-	grace.add(cmd)
+	f.grace.add(cmd)
+	f.wait.add(cmd)
 	cmd.ValidArgsFunction = completeDeletable
 	cmd.PostRun = f.warnIfAgentNotWatching
-	cli.AddSelector(cmd, &selector)
+	cli.AddSelector(cmd, &f.selector)
 	cmd.Flags().Lookup("name").Usage = "delete the application that was applied with --name `APP`"
-	cmd.Flags().BoolVar(&selection.IgnoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		shortener, err := grace.newShortener(cmd)
+	cmd.Flags().BoolVar(&f.ignoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")
+	cmd.RunE = f.run
+	return cmd
+}
+
+func (f *deleteFlags) run(cmd *cobra.Command, args []string) (err error) {
+	if err := cmp.Or(f.grace.validate(cmd), f.wait.validate(cmd)); err != nil {
+		return err
+	}
+	before := f.podsBefore(cmd)
+	if cmd.Flags().Changed("selector") {
+		args, err = podsByLabel(cmd, args, cli.TargetFlags{Namespace: f.namespace, Selector: f.selector})
+		if target.IsNotFound(err) {
+			fmt.Fprintln(cmd.ErrOrStderr(), err) // not a failure, as with kubectl
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	selection := manifests.Selection{App: f.app, IgnoreNotFound: f.ignoreNotFound, Terminating: terminating(before)}
+	selection.Kept = func(refs []manifests.Ref) []manifests.Ref { return keptObjects(cmd, refs) }
+	if !f.dryRun {
+		selection.ForgetWorkload = func(key apps.Key) (bool, error) { return forgetWorkload(cmd, key) }
+	}
+	if selection.Inputs, err = f.load(cmd, manifests.LoadForDelete); err != nil {
+		return fmt.Errorf("nothing was deleted: %w", err)
+	}
+	var deleted deletion
+	err = f.withDir(cmd, func(dir *manifests.Dir) (err error) {
+		if deleted, err = f.delete(cmd, dir, selection, args); err != nil || f.dryRun {
+			return err
+		}
+		return f.grace.shorten(cmd, &deleted, before)
+	})
+	if err != nil || !f.wait.enabled || f.dryRun || len(deleted.refs) == 0 {
+		return err
+	}
+	// The directory is unlocked by now, so that another delete can shorten the grace period.
+	w := deletionWaiter{client: cli.ClientFor(cmd), deletion: deleted, uids: deleted.podsAmong(before, false)}
+	if deleted.changesManifests {
+		l, err := cli.LoadConfig(cmd)
 		if err != nil {
 			return err
 		}
-		if cmd.Flags().Changed("selector") {
-			args, err = podsByLabel(cmd, args, cli.TargetFlags{Namespace: f.namespace, Selector: selector})
-			if target.IsNotFound(err) {
-				fmt.Fprintln(cmd.ErrOrStderr(), err) // not a failure, as with kubectl
-				return nil
-			} else if err != nil {
-				return err
-			}
-		}
-		selection.App = f.app
-		selection.Kept = func(refs []manifests.Ref) []manifests.Ref { return keptObjects(cmd, refs) }
-		if !f.dryRun {
-			selection.ForgetWorkload = func(key apps.Key) (bool, error) { return forgetWorkload(cmd, key) }
-		}
-		if selection.Inputs, err = f.load(cmd, manifests.LoadForDelete); err != nil {
-			return fmt.Errorf("nothing was deleted: %w", err)
-		}
-		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, args, shortener) })
+		w.dir = l.Config.StaticPodPath
 	}
-	return cmd
+	return w.wait(cmd, f.wait.timeout)
+}
+
+// podsBefore returns the pods before the deletion, if a flag needs them.
+func (f *deleteFlags) podsBefore(cmd *cobra.Command) []corev1.Pod {
+	if !f.grace.shortens() && !f.wait.enabled {
+		return nil
+	}
+	pods, err := localPods(cmd.Context(), cli.ClientFor(cmd))
+	if err != nil && f.grace.shortens() { // deleting manifests needs no agent
+		cli.PrintWarnings(cmd, fmt.Sprintf("the pods keep their own grace period: %v", err))
+	}
+	return pods
 }
 
 // podsByLabel returns the arguments that name the pods of a selector.
@@ -89,26 +130,25 @@ func podsByLabel(cmd *cobra.Command, args []string, f cli.TargetFlags) (names []
 	return names, err
 }
 
-func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string, s *shortener) error {
+func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string) (none deletion, _ error) {
 	objects, err := target.ParseObjects(args, target.Options{Namespace: f.namespace, Dir: dir})
 	if err != nil {
-		return cmp.Or(applicationError(dir, args[0]), cli.UsageError(cmd, "nothing was deleted: %v", err))
+		return none, cmp.Or(applicationError(dir, args[0]), cli.UsageError(cmd, "nothing was deleted: %v", err))
 	}
-	selection.Terminating = s.terminating()
 	var ownedObjects []apps.Key
 	for i, o := range objects {
 		ref := manifests.NewRef(o.Kind, o.Namespace, o.Name)
 		if (o.IsPod() || o.Kind == "Job") && !dir.Has(ref) {
 			key := apps.Key{Kind: o.Kind, NamespacedName: o.Key()}
-			_, terminating := selection.Terminating[ref]
+			_, isTerminating := selection.Terminating[ref]
 			switch owned, err := isOwned(cmd, key); {
 			case err != nil:
-				return fmt.Errorf("nothing was deleted: %w", err)
+				return none, fmt.Errorf("nothing was deleted: %w", err)
 			case owned:
 				ownedObjects = append(ownedObjects, key)
 				continue
-			case o.KindOmitted && !terminating: // more likely a missing or misspelled kind
-				return cmp.Or(applicationError(dir, args[i]),
+			case o.KindOmitted && !isTerminating: // more likely a missing or misspelled kind
+				return none, cmp.Or(applicationError(dir, args[i]),
 					cli.UsageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i]))
 			}
 		}
@@ -116,17 +156,14 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 	}
 	plan, err := dir.Delete(selection)
 	if err != nil {
-		return fmt.Errorf("nothing was deleted: %w", err)
+		return none, fmt.Errorf("nothing was deleted: %w", err)
 	}
 	cli.PrintWarnings(cmd, plan.Warnings...)
 	if err := f.commitDeletion(cmd, plan); err != nil {
-		return err
+		return none, err
 	}
 	printSurvivors(cmd, plan, f.dryRun)
-	if err := deleteOwned(cmd, ownedObjects, f.dryRun); err != nil || f.dryRun {
-		return err
-	}
-	return s.shorten(cmd, plan.Changes, ownedObjects)
+	return newDeletion(plan, ownedObjects), deleteOwned(cmd, ownedObjects, f.dryRun)
 }
 
 // applicationError says how to delete the application that an argument names. It returns nil if there is no such application.

@@ -34,10 +34,7 @@ const forgetTimeout = 30 * time.Second
 // pruned keeps its revisions, because an undo may bring it back.
 func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
-		key := objects.RefOf(o)
-		if key.Kind == apis.KindPod && apis.IsHook(o.GetAnnotations()) { // it has run as a Job
-			key.Kind = "Job"
-		}
+		key := workloadKeyOf(o)
 		if key.Kind == "Job" || cmd.Name() == "delete" && apis.TemplateOf(o) != nil && key.Kind != "CronJob" {
 			if _, err := forgetWorkload(cmd, key); err != nil {
 				return err
@@ -45,6 +42,15 @@ func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 		}
 	}
 	return printRetainedData(cmd, deleted)
+}
+
+// workloadKeyOf returns the key under which the agent runs an object. A Pod that is a hook runs as a Job.
+func workloadKeyOf(o objects.Object) apps.Key {
+	key := objects.RefOf(o)
+	if key.Kind == apis.KindPod && apis.IsHook(o.GetAnnotations()) {
+		key.Kind = "Job"
+	}
+	return key
 }
 
 // printRetainedData prints the paths of the data that deleted objects leave behind.

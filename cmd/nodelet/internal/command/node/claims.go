@@ -172,7 +172,7 @@ func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace stri
 		case i < 0:
 			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, claimNamespace)
 		case len(all[i].Users) > 0:
-			return nil, fmt.Errorf("claim %s/%s is in use by pod %s; delete the pod or its workload, and wait until it has stopped",
+			return nil, fmt.Errorf("claim %s/%s is in use by pod %s; delete the pod or its workload with nodelet delete --wait",
 				claimNamespace, name, strings.Join(all[i].Users, ", "))
 		case all[i].State == agentapi.ClaimPending:
 			return nil, fmt.Errorf("claim %s/%s is pending and has no data; nodelet delete removes its manifest", claimNamespace, name)
