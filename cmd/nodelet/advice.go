@@ -25,6 +25,10 @@ const (
 	adviceOneOff  = "for a one-off command, use nodelet create job --from deployment/NAME --wait -- COMMAND"
 	adviceAll     = "--all --all-namespaces --a --A"
 
+	// adviceGenerated completes a kubectl create, which then needs no cluster.
+	adviceGenerated = " --dry-run=client -o yaml | sudo nodelet apply -f -"
+	adviceSecret    = "use kubectl create secret generic NAME --from-file KEY=FILE" + adviceGenerated + "; see nodelet help secrets"
+
 	adviceCredentials = "/var/lib/nodelet/config.json; for its format, and for imagePullSecrets, see nodelet help container-images"
 )
 
@@ -46,7 +50,7 @@ var adviceTable = []advice{
 	{"", "attach", "use nodelet logs -f POD for the output, or nodelet exec -it POD -- sh for a shell"},
 	{"", "port network", "nodelet services lists addresses and ports; see nodelet help services"},
 	{"", "volume", "nodelet claims lists the persistent volumes; see nodelet help storage"},
-	{"", "secret", "write a Secret manifest and use " + adviceApply},
+	{"", "secret", adviceSecret},
 	{"", "rm remove", "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE"},
 	{"", "kill", "use nodelet stop POD --grace-period 0, or nodelet delete POD --force"},
 	{"", "pause unpause", "use nodelet stop TARGET and nodelet start TARGET"},
@@ -69,7 +73,8 @@ var adviceTable = []advice{
 	{"rollout", "pause", "set spec.paused in the Deployment's manifest and use " + adviceApply},
 	{"rollout", "resume", "remove spec.paused from the Deployment's manifest and use " + adviceApply},
 	{"create", "* --f --filename --k", "write a manifest and use " + adviceApply},
-	{"create job", "--image", "write a Job manifest and use " + adviceApply},
+	{"create", "configmap cm", "use kubectl create configmap NAME --from-file FILE" + adviceGenerated + "; see nodelet help pods"},
+	{"create", "secret", adviceSecret},
 	{"run", "--rm", "nodelet run starts the agent; " + adviceOneOff + "; see nodelet help maintenance"},
 	{ // parsing stops at the first unknown flag, so --rm may follow any of these
 		"run", "* --image --name --d --detach --i --interactive --t --tty --p --publish --port --e --env --env-file --volume --mount " +
