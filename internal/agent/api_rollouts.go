@@ -97,7 +97,7 @@ func (a api) RunCommand(ctx context.Context, from apps.Key, r agentapi.CommandRe
 	if !a.syncSources(ctx) { // the workload may have just been applied
 		return agentapi.CreatedJob{}, notSyncedError()
 	}
-	e := controller.RunCommand{From: from, Job: r.Job, Container: r.Container, Command: r.Command}
+	e := controller.RunCommand{From: from, Job: r.Job, Container: r.Container, Command: r.Command, Overrides: r.CommandOverrides}
 	var omitted []string
 	err := a.loop.Do(ctx, func(*podmanager.Manager) (_ podmanager.Event, err error) {
 		if e.Job == "" {

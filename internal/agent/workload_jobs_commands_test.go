@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -80,6 +81,66 @@ func TestCommandGetsTheRevisionInForce(t *testing.T) {
 		r.apply()
 		r.expect(apps.ReasonAvailable, "web-0=2b", "back-0=1a", "zero-0=1a")
 	})
+}
+
+// A rollback pins the workload's image. The pin must neither replace the image of a command, nor be changed by that command.
+func TestCommandImageReplacesOnlyThePinnedImage(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.setConfig("env", "a")
+		r.setEnvFrom("env")
+		r.apply()
+		r.setConfig("env", "bad")
+		r.applyImage("2")
+		r.advance(time.Minute)
+		r.runCommandWith("other", apps.CommandOverrides{Image: "app:3"})
+		require.NoError(r, r.runCommand("same"))
+		r.expect(apps.ReasonRolledBack, "web-0=1a", "other-0=3a", "same-0=1a")
+	})
+}
+
+func TestCommandImageGetsItsOwnPullPolicy(t *testing.T) {
+	for _, c := range []struct {
+		image       string
+		own, wanted corev1.PullPolicy
+	}{
+		{"app:3", corev1.PullAlways, corev1.PullIfNotPresent},
+		{"app", corev1.PullIfNotPresent, corev1.PullAlways},
+		{"app", corev1.PullNever, corev1.PullNever},
+	} {
+		withRollouts(t, 1, func(r *rolloutFixture) {
+			r.mainContainer().ImagePullPolicy = c.own
+			r.apply()
+			r.runCommandWith("fix", apps.CommandOverrides{Image: c.image})
+			require.Equal(r, c.wanted, r.getPod("fix-0").Spec.Containers[0].ImagePullPolicy, c)
+		})
+	}
+}
+
+func TestCommandUserReplacesTheWorkloadsUser(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		own := corev1.SecurityContext{RunAsUser: new(int64(7)), RunAsGroup: new(int64(8)), ReadOnlyRootFilesystem: new(true)}
+		r.mainContainer().SecurityContext = own.DeepCopy()
+		r.web.Spec.Template.Spec.SecurityContext = &corev1.PodSecurityContext{RunAsNonRoot: new(true)}
+		r.apply()
+		r.runCommandWith("user", apps.CommandOverrides{RunAsUser: new(int64(999))})
+		r.runCommandWith("root", apps.CommandOverrides{RunAsUser: new(int64(0)), RunAsGroup: new(int64(0))})
+		require.NoError(r, r.runCommand("same"))
+		r.expect(apps.ReasonAvailable, "web-0=1", "user-0=1", "root-0=1", "same-0=1")
+
+		user, root := own, own
+		user.RunAsUser = new(int64(999))
+		root.RunAsUser, root.RunAsGroup, root.RunAsNonRoot = new(int64(0)), new(int64(0)), new(false)
+		for name, want := range map[string]corev1.SecurityContext{"web-0": own, "same-0": own, "user-0": user, "root-0": root} {
+			require.Equal(r, &want, r.getPod(name).Spec.Containers[0].SecurityContext, name)
+		}
+	})
+}
+
+func (r *rolloutFixture) runCommandWith(job string, overrides apps.CommandOverrides) {
+	request := agentapi.CommandRequest{Job: job, Command: []string{"repair"}, CommandOverrides: overrides}
+	_, err := r.a.RunCommand(r.Context(), apps.KeyOf(r.web), request)
+	require.NoError(r, err)
+	r.advance(5 * time.Second)
 }
 
 func TestCommandPodIsNoServer(t *testing.T) {

@@ -28,6 +28,7 @@ type RunCommand struct {
 	From           apps.Key
 	Job, Container string
 	Command        []string
+	Overrides      apps.CommandOverrides
 }
 
 func jobKey(namespace, name string) apps.Key {
@@ -55,7 +56,7 @@ func (e RunCommand) newState(m *Manager) (_ workload.State, omitted []string, _ 
 	case from.FirstReplica == nil:
 		return workload.State{}, nil, fmt.Errorf("%s runs only its own command", e.From)
 	default:
-		return from.NewCommand(e.Job, e.Container, e.Command, m.now)
+		return from.NewCommand(e.Job, e.Container, e.Command, e.Overrides, m.now)
 	}
 }
 

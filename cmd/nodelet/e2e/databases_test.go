@@ -134,3 +134,33 @@ func TestRealDatabaseSidecar(t *testing.T) {
 	require.Len(t, n.claimDirs("data-wiki-0.failed-*/uploads"), 1)
 	require.Empty(t, n.claimDirs("data-wiki-0.failed-*/uploads/*"), "the migration has run: it deletes the uploads after the table")
 }
+
+// TestRealPostgresRepair removes the write-ahead log of the shop's database, and follows the guide's repair.
+func TestRealPostgresRepair(t *testing.T) {
+	needs.Isolation(t)
+	t.Parallel()
+	if !inPrivateNetns(t) {
+		return
+	}
+	n := readerNode(t)
+	start, _, _ := strings.Cut(editedFile(t, "../../../docs/application.md"), "\n## Update it\n")
+	n.followAll(start)
+	n.mustRun("nodelet stop statefulset/db")
+	const inClaim = "nodelet create job --from statefulset/db --wait -- "
+	n.mustRun(inClaim + "sh -c 'rm $PGDATA/pg_wal/0*'")
+	out, code := n.runLine(inClaim + "pg_resetwal -f /var/lib/postgresql/data")
+	require.Equal(t, 1, code, out)
+	require.Contains(t, out, `cannot be executed by "root"`)
+	n.mustRun("nodelet start statefulset/db --timeout 10s || true") // the server crashes, so the wait may fail
+	n.eventually("the server refuses the data", func() bool {
+		log, _ := n.runLine("nodelet logs db-0")
+		return strings.Contains(log, "could not locate a valid checkpoint record")
+	})
+
+	n.followAll(databaseSection(t, "Repair a damaged write-ahead log"))
+
+	require.Contains(t, n.mustRun("nodelet create job --from statefulset/db --image nginx:1.27 --user 999:5 --wait -- "+
+		"sh -c 'which nginx && id && cat /var/lib/postgresql/data/PG_VERSION'"), "uid=999 gid=5")
+	n.mustRun("nodelet delete --name shop --wait && nodelet claims delete data-db-0 --yes")
+	require.Empty(t, n.claimDirs("data-db-0"))
+}

@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // StatusError is an error that has an HTTP status.
@@ -102,4 +104,5 @@ type CommandRequest struct {
 	// Container is empty for the default container.
 	Container string   `json:"container,omitempty"`
 	Command   []string `json:"command"`
+	apps.CommandOverrides
 }

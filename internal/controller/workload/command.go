@@ -10,6 +10,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	corev1api "k8s.io/kubernetes/pkg/apis/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
@@ -60,7 +61,9 @@ func (r *reconciler) firstReplica() *corev1.Pod {
 
 // NewCommand returns the state of a command Job for the decided workload. An empty container means the default container. The Job
 // omits all other containers, which could start a second server, run a migration or never end.
-func (d *Decision) NewCommand(job, container string, command []string, now pod.Timestamp) (_ State, omitted []string, _ error) {
+func (d *Decision) NewCommand(
+	job, container string, command []string, overrides apps.CommandOverrides, now pod.Timestamp,
+) (_ State, omitted []string, _ error) {
 	p := d.FirstReplica.DeepCopy()
 	from, _ := apps.OwnerOf(p)
 	container = cmp.Or(container, p.Annotations[pod.DefaultContainerAnnotation], p.Spec.Containers[0].Name)
@@ -73,15 +76,47 @@ func (d *Decision) NewCommand(job, container string, command []string, now pod.T
 	if c == nil {
 		return State{}, nil, fmt.Errorf("container %.80q is not in %s, choose one of: %s", container, from, strings.Join(omitted, ", "))
 	}
+	directives := d.State.Rollout.ActionFor(d.FirstReplica).Directives
+	overrideUser(c, overrides)
+	if overrides.Image != "" {
+		directives.Containers = overrideImage(c, overrides.Image, directives.Containers)
+	}
 	spec := batchv1.JobSpec{
 		Template:    commandTemplate(p, commandContainer(p, *c, command)),
 		Parallelism: new(int32(1)), BackoffLimit: new(int32(0)), TTLSecondsAfterFinished: new(int32(commandTTLSeconds)),
 	}
-	directives := d.State.Rollout.ActionFor(d.FirstReplica).Directives
 	return State{
 		Command: &Command{From: from, Directives: pod.Directives{Containers: directives.Containers, Mounted: directives.Mounted}},
 		Runs:    map[string]Run{job: {Spec: spec, Started: now}},
 	}, omitted, nil
+}
+
+// overrideUser sets the user and the group of a container, as far as the overrides have them.
+func overrideUser(c *corev1.Container, o apps.CommandOverrides) {
+	if o.RunAsUser == nil && o.RunAsGroup == nil {
+		return
+	}
+	sc := cmp.Or(c.SecurityContext, &corev1.SecurityContext{})
+	sc.RunAsUser, sc.RunAsGroup = cmp.Or(o.RunAsUser, sc.RunAsUser), cmp.Or(o.RunAsGroup, sc.RunAsGroup)
+	if o.RunAsUser != nil && *o.RunAsUser == 0 { // the pod's or the container's runAsNonRoot would refuse the start
+		sc.RunAsNonRoot = new(false)
+	}
+	c.SecurityContext = sc
+}
+
+// overrideImage sets the image of a container. It returns the pins without the container's image, which would take precedence.
+func overrideImage(c *corev1.Container, image string, pins map[string]pod.Inputs) map[string]pod.Inputs {
+	c.Image = image
+	if c.ImagePullPolicy != corev1.PullNever { // either other policy may be the default for the previous tag
+		c.ImagePullPolicy = ""
+		corev1api.SetDefaults_Container(c)
+	}
+	pins = maps.Clone(pins)
+	if pin, isPinned := pins[c.Name]; isPinned {
+		pin.ImageID, pin.ImageDigest = "", ""
+		pins[c.Name] = pin
+	}
+	return pins
 }
 
 // commandTemplate reduces a pod to one container. The template has no labels, so that no Service selects its pod.

@@ -28,7 +28,7 @@ func Postgres(ctx context.Context) (image v1.Image, psql string, err error) {
 	home := filepath.Dir(filepath.Dir(servers[0]))
 	var entries []entry
 	binaries := []string{home + "/lib/plpgsql.so", home + "/lib/dict_snowball.so"} // initdb loads these
-	for _, name := range []string{"postgres", "initdb", "psql", "pg_isready", "pg_dump", "pg_dumpall"} {
+	for _, name := range []string{"postgres", "initdb", "psql", "pg_isready", "pg_dump", "pg_dumpall", "pg_resetwal"} {
 		binaries, entries = append(binaries, home+"/bin/"+name), append(entries, link("bin/"+name, home+"/bin/"+name))
 	}
 	files, err := hostFiles(ctx, binaries, "/usr/share/postgresql/"+filepath.Base(home), "/usr/share/zoneinfo/UTC")

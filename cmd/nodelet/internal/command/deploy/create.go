@@ -2,6 +2,8 @@ package deploy
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,6 +31,7 @@ func createCommand() *cobra.Command {
 // jobFlags are the flags of create job.
 type jobFlags struct {
 	from, namespace, container string
+	user, image                string
 	wait                       bool
 	runningTimeout             time.Duration
 }
@@ -47,6 +50,7 @@ With --from cronjob/NAME, start its Job now, even if it is suspended. The schedu
 The concurrencyPolicy and history limits apply as to a scheduled Job. --wait waits through the Job's
 retries, and exits with 0 if the Job completes, and otherwise with 1. See nodelet help workloads.`,
 		Example: `  nodelet create job --from deployment/web --wait -- ./manage.py migrate
+  nodelet create job --from statefulset/db --user 999 --wait -- pg_controldata
   nodelet create job --from cronjob/backup
   nodelet create job before-upgrade --from cronjob/backup -n shop --wait`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -63,6 +67,8 @@ retries, and exits with 0 if the Job completes, and otherwise with 1. See nodele
 	flags.StringVar(&f.from, "from", "", "the workload, as `KIND/NAME`")
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the workload (default: default)")
 	flags.StringVarP(&f.container, "container", "c", "", "container to copy, if the workload has several")
+	flags.StringVar(&f.user, "user", "", "run the command as `UID[:GID]` (default: as the container runs)")
+	flags.StringVar(&f.image, "image", "", "run the command in this `IMAGE` (default: the container's)")
 	flags.BoolVar(&f.wait, "wait", false, "print the command's log, and exit with its exit code; for a CronJob, wait for the result")
 	flags.DurationVar(&f.runningTimeout, "pod-running-timeout", time.Minute, "how long --wait lets the pod take to start")
 	cli.CompleteFlags(cmd)
@@ -72,7 +78,8 @@ retries, and exits with 0 if the Job completes, and otherwise with 1. See nodele
 // workload returns the workload that --from names, and checks that the command and the other flags suit its kind.
 func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, error) {
 	q, err := target.Parse([]string{f.from}, target.Options{Namespace: f.namespace})
-	isForCommand := len(command) > 0 || cmd.Flags().Changed("pod-running-timeout") || f.container != ""
+	isForCommand := len(command) > 0 || f.container != "" ||
+		slices.ContainsFunc([]string{"user", "image", "pod-running-timeout"}, cmd.Flags().Changed)
 	switch {
 	case f.from != "" && err != nil:
 		err = cli.UsageError(cmd, "--from: %v", err)
@@ -82,7 +89,7 @@ func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, err
 		err = cli.UsageError(cmd,
 			"--from must be like deployment/NAME or cronjob/NAME; for any other Job, write a manifest and use nodelet apply -f FILE")
 	case q.Kind == "CronJob" && isForCommand:
-		err = cli.UsageError(cmd, "a CronJob runs as declared, without a command, --container or --pod-running-timeout")
+		err = cli.UsageError(cmd, "a CronJob runs as declared, without a command, --container, --user, --image or --pod-running-timeout")
 	case q.Kind != "CronJob" && len(command) == 0:
 		err = cli.UsageError(cmd, "no command specified: put it after --, as in nodelet create job --from %s --wait -- ls", f.from)
 	case cmd.Flags().Changed("pod-running-timeout") && !f.wait:
@@ -93,6 +100,34 @@ func (f *jobFlags) workload(cmd *cobra.Command, command []string) (apps.Key, err
 	return apps.Key{Kind: q.Kind, NamespacedName: q.Key()}, err
 }
 
+// overrides parses --user and --image. An empty value, as from an unset variable, must not select the container's own setting.
+func (f *jobFlags) overrides(cmd *cobra.Command) (apps.CommandOverrides, error) {
+	o := apps.CommandOverrides{Image: f.image}
+	if cmd.Flags().Changed("image") && f.image == "" {
+		return o, cli.UsageError(cmd, "--image is empty")
+	}
+	if cmd.Flags().Changed("user") {
+		user, group, hasGroup := strings.Cut(f.user, ":")
+		if o.RunAsUser, o.RunAsGroup = parseID(user), parseID(group); o.RunAsUser == nil || hasGroup && o.RunAsGroup == nil {
+			return o, cli.UsageError(cmd, "--user %q must be numeric, as in 999 or 999:999; "+
+				"to print the IDs of a name, run nodelet create job --from %s --wait -- id NAME", f.user, f.from)
+		}
+	}
+	if err := o.Validate(); err != nil {
+		return o, cli.UsageError(cmd, "%v", err)
+	}
+	return o, nil
+}
+
+// parseID returns nil if the text is not a number.
+func parseID(text string) *int64 {
+	id, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return nil
+	}
+	return &id
+}
+
 func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
 	names, command := cli.SplitAtDash(cmd, args)
 	from, err := f.workload(cmd, command)
@@ -100,6 +135,9 @@ func (f *jobFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	request := agentapi.CommandRequest{Container: f.container, Command: command}
+	if request.CommandOverrides, err = f.overrides(cmd); err != nil {
+		return err
+	}
 	if len(names) > 0 {
 		request.Job = names[0]
 	}
