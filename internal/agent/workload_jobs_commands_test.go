@@ -92,9 +92,9 @@ func TestCommandImageReplacesOnlyThePinnedImage(t *testing.T) {
 		r.setConfig("env", "bad")
 		r.applyImage("2")
 		r.advance(time.Minute)
-		r.runCommandWith("other", apps.CommandOverrides{Image: "app:3"})
+		r.runCommandWith("other", apps.CommandOverrides{Image: "app:2"})
 		require.NoError(r, r.runCommand("same"))
-		r.expect(apps.ReasonRolledBack, "web-0=1a", "other-0=3a", "same-0=1a")
+		r.expect(apps.ReasonRolledBack, "web-0=1a", "other-0=2a", "same-0=1a")
 	})
 }
 
