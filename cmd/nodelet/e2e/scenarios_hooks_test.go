@@ -22,6 +22,7 @@ func hookScenarios() []scenario {
 			{"postStart order", postStartOrder},
 			{"postStart of a sidecar", postStartSidecar},
 			{"preStop hangs", preStopHangs},
+			{"preStop continues after the signal", preStopContinues},
 			{"concurrent preStop hooks", preStopTogether},
 			{"preStop fails", preStopFails},
 			{"no preStop for a completed container", preStopOfJob},
@@ -103,6 +104,18 @@ func preStopHangs(s *scenarioT) {
 	require.GreaterOrEqual(s, time.Since(began), graceSeconds*time.Second)
 	require.Equal(s, []string{"main", "main-pre", "main-term"}, s.podOutput())
 	s.awaitEvent("FailedPreStopHook PreStop hook did not finish within the grace period")
+}
+
+// preStopContinues: a sidecar's hook that exceeds the grace period still runs after SIGTERM, as Kubernetes' lifecycle tests expect.
+func preStopContinues(s *scenarioT) {
+	const ignoresTerm = "trap 'touch LOG-term' TERM; echo side >> LOG; while true; do sleep 0.1; done"
+	hook := preStop("while test ! -e LOG-term; do sleep 0.1; done; sleep 0.3; echo side-pre-after-term >> LOG; sleep 1000")
+	s.apply(s.pod(corev1.RestartPolicyAlways, grace(15), sidecar("side", ignoresTerm, hook), regular("main", runUntilTerm("main", 0))))
+	s.awaitReady()
+	s.awaitLine("side", 1)
+	s.remove()
+	s.awaitGone()
+	require.Equal(s, 1, s.count("side-pre-after-term"))
 }
 
 // preStopTogether: all hooks start concurrently, including the sidecar's, but the sidecar gets SIGTERM last.
