@@ -130,7 +130,9 @@ func podsByLabel(cmd *cobra.Command, args []string, f cli.TargetFlags) (names []
 	return names, err
 }
 
-func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string) (none deletion, _ error) {
+func (f *manifestFlags) delete(
+	cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string,
+) (none deletion, _ error) {
 	objects, err := target.ParseObjects(args, target.Options{Namespace: f.namespace, Dir: dir})
 	if err != nil {
 		return none, cmp.Or(applicationError(dir, args[0]), cli.UsageError(cmd, "nothing was deleted: %v", err))
