@@ -100,7 +100,7 @@ func runOnTerminal(cmd *exec.Cmd, width uint16, out io.Writer) error {
 	defer screen.Close() //nolint:errcheck // it was only read from
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = device, device, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // a child would keep the terminal open
-	if _, err = term.MakeRaw(int(device.Fd())); err == nil { // so that lines keep their plain ends
+	if _, err = term.MakeRaw(int(device.Fd())); err == nil {                             // so that lines keep their plain ends
 		err = cmd.Start()
 	}
 	if err = errors.Join(err, device.Close()); err != nil {

@@ -134,7 +134,8 @@ func (r *watchedRollout) newCrashLoop(timeout time.Duration) string {
 		return ""
 	}
 	r.reportedCrashLoop = true
-	return fmt.Sprintf("%s keeps crashing.\n%s\nIt may only need something that is still starting, such as a database, so this command waits %s.\n"+
+	return fmt.Sprintf("%s keeps crashing.\n%s\n"+
+		"It may only need something that is still starting, such as a database, so this command waits %s.\n"+
 		"You can interrupt it with Ctrl-C; the agent keeps trying. If the release is wrong, correct it and apply again.\n",
 		r.ref, r.latest, r.describeLimit(timeout))
 }

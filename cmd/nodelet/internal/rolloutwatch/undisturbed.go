@@ -44,10 +44,10 @@ func (w *Waiter) NotRestartedNotes(readers []manifests.Ref) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	command := "nodelet restart " + names[0]
+	step := "run"
 	if len(names) > 1 {
-		command += ", and so on"
+		step = "restart it, as with"
 	}
-	return []string{fmt.Sprintf("nothing was restarted in %s; if a program must read edited values or get a new build of its tag, run %s",
-		printable.List(names, ", ", undisturbedNamesMax), command)}
+	const note = "nothing was restarted in %s; if a program must read edited values or get a new build of its tag, %s nodelet restart %s"
+	return []string{fmt.Sprintf(note, printable.List(names, ", ", undisturbedNamesMax), step, names[0])}
 }

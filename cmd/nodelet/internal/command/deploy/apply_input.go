@@ -100,7 +100,8 @@ func (r *inputReader) readPath(path string) error {
 	})
 }
 
-var errBrokenUpload = errors.New("it may be incomplete, because standard error was closed together with it, as when an SSH connection breaks")
+var errBrokenUpload = errors.New("it may be incomplete, because standard error was closed together with it, " +
+	"as when an SSH connection breaks")
 
 // readStream reads an input that may be a pipe, and refuses it if it may have been cut off.
 func (r *inputReader) readStream(in io.Reader) ([]byte, error) {
