@@ -17,6 +17,9 @@ func (r *reconciler) trackDeadline() {
 	case rollout.Started.IsZero() || rollout.Started.BootID != r.in.Now.BootID:
 		// A reboot starts the deadline again, because downtime of the node says nothing about the revision.
 		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
+	case rollout.Started.Before(rollout.ReleaseState.Since):
+		// A release of the same template, such as the one that brings a missing Secret, gets a whole deadline too.
+		rollout.Started = rollout.Started.AdvanceTo(r.in.Now)
 	case !rollout.Tried && r.target.id != r.current.id && r.anyRegular(r.updated):
 		// The first update of a regular pod also starts the deadline again, because that update may have waited a long time for an
 		// image or an object.
