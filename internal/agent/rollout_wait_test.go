@@ -8,7 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/revision"
@@ -160,5 +163,54 @@ func TestRolloutSaysWhatItLacksAndWhenItLastStarted(t *testing.T) {
 		require.Equal(r, pod.Awaited{Kind: "ConfigMap", Name: "shop/absent"}, web.Awaited)
 		require.Equal(r, 2, web.Release)
 		require.True(r, web.Serving.Previous)
+	})
+}
+
+func TestWaitDoesNotSucceedBetweenCrashesWithoutATrial(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:flaky": crashesIn("web-0", 20*time.Second, 3)}, func(r *rolloutFixture) {
+		r.mainContainer().Image = "app:flaky"
+		r.applyFor(15 * time.Second)
+		require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+		r.advance(10 * time.Second)
+		var keepsCrashingAfter []time.Duration
+		began := time.Now()
+		r.watchRollout("web", 2*time.Minute, func(web agentapi.Rollout) {
+			require.Equal(r, apps.RolloutProgressing, web.Phase)
+			if web.Pod.KeepsCrashing {
+				keepsCrashingAfter = append(keepsCrashingAfter, time.Since(began))
+			}
+		})
+		require.InDelta(r, 46, keepsCrashingAfter[0].Seconds(), 4, "the third crash")
+		r.advance(20 * time.Second)
+		require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+	})
+}
+
+func TestWaitForABarePodOutlastsACrashAtItsStart(t *testing.T) {
+	withRolloutsOf(t, 0, map[string]fakecri.Program{"app:early": crashAfter(2*time.Second, 1)}, func(r *rolloutFixture) {
+		for name, image := range map[string]string{"good": "app:1", "bad": "app:early"} {
+			p := &corev1.Pod{ObjectMeta: metaOf(name), Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}}}
+			p.UID = types.UID(name)
+			r.set.Pods = append(r.set.Pods, apis.Default(p))
+		}
+		r.applyFor(0)
+		r.watchRollout("bad", time.Minute, func(bad agentapi.Rollout) { require.Equal(r, apps.RolloutProgressing, bad.Phase) })
+		require.Equal(r, apps.RolloutComplete, r.rollout("good").Phase)
+	})
+}
+
+func TestArrivalOfAMissingObjectEndsItsFaultAndTheMissedDeadline(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.web.Spec.ProgressDeadlineSeconds = new(int32(20))
+		r.setEnvFrom("env")
+		r.apply()
+		require.Equal(r, apps.ReasonProgressDeadlineExceeded, r.rollout("web").Reason)
+		r.setConfig("env", "value")
+		r.applyFor(0)
+		r.watchRollout("web", 15*time.Second, func(web agentapi.Rollout) {
+			require.NotEqual(r, apps.RolloutFailed, web.Phase)
+			require.Zero(r, web.Awaited)
+		})
+		require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
 	})
 }

@@ -107,6 +107,9 @@ func (v *View) diagnose(r *podsync.Report, name string) (out status.Diagnosis, l
 	if exit == nil || !hasFailed(r.Pod, name, exit) {
 		return out, ""
 	}
+	if previous := r.Record.Container(name).Previous; previous != nil && latest.State != pod.StateRunning {
+		out.KeepsCrashing = exit.Attempt >= 2 && previous.Hash == exit.Hash && hasFailed(r.Pod, name, previous)
+	}
 	out.FailedLately = exit.At.Age(v.Now()) < recentExitAge
 	if exit.Unhealthy { // the details do not outlast the agent
 		out.StoppedFor = cmp.Or(out.StoppedFor, "a liveness probe, a startup probe or the postStart hook failed")

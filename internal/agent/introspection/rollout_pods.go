@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -18,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -53,9 +52,38 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 	}
 	exited, hasExited := faults.First(status.Exited)
 	exitIsEarlier := hasExited && (exited.IsSuperseded || exited.Exit.FinishedAt.Time.Before(since.Truncate(time.Second)))
-	if hasRelease && !exitIsEarlier {
+	switch {
+	case !hasRelease:
+	case !exitIsEarlier:
 		r.Pod, r.Awaited = describePod(p), faults.Awaited()
+	case !exited.Wait.Until.IsZero():
+		r.Pod = agentapi.RolloutPod{
+			Namespace: p.Namespace, Name: p.Name, Status: "Waiting",
+			Why: "container " + exited.Container + " gets this release when its earlier back-off ends; nodelet restart skips that delay",
+		}
 	}
+}
+
+// dropEndedWait forgets that a rollout's pod lacks a ConfigMap or a Secret that has just arrived. Its worker has yet to try again.
+func dropEndedWait(r *agentapi.Rollout, all values.Objects) {
+	namespace, name, _ := strings.Cut(r.Awaited.Name, "/")
+	key, exists := pod.RefKey(&corev1.Pod{Namespace: namespace}, name), false
+	switch r.Awaited.Kind {
+	case objects.ConfigMap:
+		c, found := all.ConfigMap(key)
+		exists = found && (r.Awaited.Key == "" || hasEntry(c.Data, r.Awaited.Key) || hasEntry(c.BinaryData, r.Awaited.Key))
+	case objects.Secret:
+		s, found := all.Secret(key)
+		exists = found && (r.Awaited.Key == "" || hasEntry(s.Data, r.Awaited.Key))
+	}
+	if exists {
+		r.Pod, r.Awaited = agentapi.RolloutPod{}, pod.Awaited{}
+	}
+}
+
+func hasEntry[V string | []byte](data map[string]V, key string) bool {
+	_, found := data[key]
+	return found
 }
 
 func addWorkloadPod(r *agentapi.Rollout, w *workload.Progress, pods []corev1.Pod) {
@@ -82,20 +110,6 @@ func addSidecarSetPod(r *agentapi.Rollout, set controller.SidecarSetView, pods [
 	addPod(r, newestPod(pods, hasKey(set.Progress.Pod)), !isOld, time.Time{})
 }
 
-// lastStarts returns when a running container last started, for each workload and each bare Pod. The status has only whole seconds.
-func lastStarts(reports []*podsync.Report) map[apps.Key]time.Time {
-	out := map[apps.Key]time.Time{}
-	for _, report := range reports {
-		owner := objects.OwnerOf(report.Pod)
-		for i := range report.Observed.Containers {
-			if c := &report.Observed.Containers[i]; c.State == pod.StateRunning {
-				out[owner] = pod.Latest(out[owner], c.StartedAt)
-			}
-		}
-	}
-	return out
-}
-
 func describePod(p *corev1.Pod) agentapi.RolloutPod {
 	row, faults := status.RowOf(p), status.FaultsOf(p)
 	out := agentapi.RolloutPod{
@@ -114,8 +128,7 @@ func describePod(p *corev1.Pod) agentapi.RolloutPod {
 	switch out.Container = failing.Container; {
 	case failing.Kind == status.Exited:
 		exit := failing.Exit
-		s, _ := podutil.GetContainerStatus(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), failing.Container)
-		out.Restarts = s.RestartCount
+		out.KeepsCrashing = failing.KeepsCrashing
 		out.LastExit = strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, failing.ExitMessage()))
 	case !found && p.Spec.RestartPolicy != corev1.RestartPolicyAlways && len(p.Spec.Containers) > 0:
 		out.Container = p.Spec.Containers[0].Name // a Job that takes too long

@@ -20,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/injection"
@@ -31,15 +32,17 @@ import (
 func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Rollout {
 	failures := v.FailedReleases(snapshot)
 	pods := v.podsWithLogs(ctx, snapshot).Items
-	describeUnfinished, started := problems.Unfinished(v.servingState(snapshot, pods)), lastStarts(snapshot.Pods.Started)
+	state, running := v.servingState(snapshot, pods), runningPodsOf(snapshot.Pods.Started)
+	describeUnfinished := problems.Unfinished(state)
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
 	list := func(id apps.Key, origin string, r agentapi.Rollout) {
 		if !listed[id] {
 			r.Kind, r.Namespace, r.Name, r.Origin = id.Kind, id.Namespace, id.Name, origin
 			if r.Phase == apps.RolloutComplete {
-				r.LastStart = started[id]
+				running.addStarts(&r, id)
 			} else {
+				dropEndedWait(&r, v.Objects)
 				describeUnfinished(&r)
 			}
 			out, listed[id] = append(out, r), true
@@ -63,6 +66,9 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	}
 	for _, w := range snapshot.Workloads {
 		r := workloadRollout(w, pods, failures)
+		if release := &w.State.Rollout.ReleaseState; r.Reason == apps.ReasonAvailable && release.State == revision.Settled {
+			running.confirm(&r, w.Key, release.StateSince, state.Now)
+		}
 		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), r)
 		if w.Object.GetAnnotations()[apps.HookPodAnnotation] != "" { // apply waits for what its input has
 			add(apis.KindPod, w.Key.NamespacedName, pod.Origin(w.Object), r)
@@ -73,7 +79,11 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(snapshot.BarePods), pod.ObjectKey.Compare) {
 		p := snapshot.BarePods[key]
-		add("Pod", key.NamespacedName, p.Origin, podRollout(key.NamespacedName, p, pods))
+		r := podRollout(key.NamespacedName, p, pods)
+		if r.Phase == apps.RolloutComplete {
+			running.confirm(&r, apps.Key{Kind: apis.KindPod, NamespacedName: key.NamespacedName}, time.Time{}, state.Now)
+		}
+		add(apis.KindPod, key.NamespacedName, p.Origin, r)
 	}
 	byName := func(a, b apps.Key) int { return cmp.Compare(a.String(), b.String()) }
 	for _, id := range slices.SortedFunc(maps.Keys(snapshot.HeldBack), byName) {
@@ -122,12 +132,12 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 		r.Warning = c.Describe()
 	}
 	if s.Stabilizing {
-		r.Reason, r.Message = apps.ReasonStarting, cmp.Or(s.Message, "checking that the pods stay ready")
+		r.Reason, r.Message = apps.ReasonStarting, cmp.Or(s.Message, checkingReadiness)
 	}
 	if r.Phase == apps.RolloutComplete {
 		return r
 	}
-	if d, isDeployment := w.Object.(*appsv1.Deployment); isDeployment {
+	if d, isDeployment := w.Object.(*appsv1.Deployment); isDeployment && !w.State.Rollout.Complete {
 		r.DeadlineSeconds = ptr.Deref(d.Spec.ProgressDeadlineSeconds, 0)
 	}
 	spec := &apis.TemplateOf(w.Object).Spec

@@ -160,12 +160,9 @@ func Unfinished(s *State) func(*agentapi.Rollout) {
 			r.Release, phrase = 0, previousIsServing
 		case w == nil:
 		case key.Kind == "Job":
-			r.Release, measured = cmp.Or(in.releaseOf(w), r.Release), in.readinessOfHook(w)
-		default:
-			r.Release = cmp.Or(in.releaseOf(w), r.Release)
-			if !slices.ContainsFunc(readyPods(in.podsOf[key]), w.HasRelease) {
-				phrase = previousIsServing
-			}
+			measured = in.readinessOfHook(w)
+		case !slices.ContainsFunc(readyPods(in.podsOf[key]), w.HasRelease):
+			phrase = previousIsServing
 		}
 		r.Serving = measured.serving(phrase)
 	}

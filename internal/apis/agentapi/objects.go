@@ -132,19 +132,21 @@ type Rollout struct {
 	Unproven bool `json:"unproven,omitempty"`
 	// IsRejected means that the agent has not accepted the manifest of the object.
 	IsRejected bool `json:"isRejected,omitempty"`
-	// LastStart is when a container of a complete rollout last started. It is zero if no container runs, and for a SidecarSet.
-	LastStart time.Time `json:"lastStart,omitzero"`
+	// LastStart is when a container of a complete rollout last started. OldestPodStart is that time for the pod whose containers have
+	// run for the longest time. Both are zero if no container runs, and for a SidecarSet.
+	LastStart      time.Time `json:"lastStart,omitzero"`
+	OldestPodStart time.Time `json:"oldestPodStart,omitzero"`
 
 	// The remaining fields are for a rollout that is not complete. A client needs them if there is no Verdict.
 
-	// Release is the number of the release, or 0.
+	// Release is the number of the application's latest release, or 0.
 	Release int          `json:"release,omitempty"`
 	Serving apps.Serving `json:"application,omitzero"`
 	// Hook is the Helm hook that the rollout waits for, if any.
 	Hook apps.Key `json:"hook,omitzero"`
 	// Awaited is the image or the object without which the release cannot start.
 	Awaited pod.Awaited `json:"awaited,omitzero"`
-	// DeadlineSeconds is the progress deadline of a Deployment.
+	// DeadlineSeconds is the progress deadline of a Deployment, unless its rollout has been complete before.
 	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
 }
 
@@ -170,8 +172,8 @@ type RolloutPod struct {
 	Container string `json:"container,omitempty"`
 	// LastExit is the exit code and reason of Container, if it has failed and is not running.
 	LastExit string `json:"lastExit,omitempty"`
-	// Restarts is the restart count of Container, if LastExit is set.
-	Restarts int32 `json:"restarts,omitempty"`
+	// KeepsCrashing means that Container has crashed three times, or twice since its correction.
+	KeepsCrashing bool `json:"keepsCrashing,omitempty"`
 	// ImageNotFound means that the pod waits for an image, and the registry has answered that the image does not exist.
 	ImageNotFound bool `json:"imageNotFound,omitempty"`
 }

@@ -11,8 +11,8 @@ const (
 	// revision. The crashes of different containers and pods are not added up.
 	maxCrashes  = 3
 	crashWindow = 10 * time.Minute
-	// steadyPeriod is how long all pods must be ready to complete a rollout whose release has crashed after it was available.
-	steadyPeriod = time.Minute
+	// SteadyPeriod is how long all pods must be ready to complete a rollout whose release has crashed after it was available.
+	SteadyPeriod = time.Minute
 	// CreateAttempts is how many attempts to create a container must fail for its revision to fail.
 	CreateAttempts = 3
 	// DefaultDeadline is how long a revision may take to become available if no field sets a deadline. It is a Deployment's default.

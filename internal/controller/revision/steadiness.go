@@ -13,7 +13,7 @@ func (j *judge) trackSteadiness() []string {
 		return nil
 	}
 	unsteady := names(j.pods(func(p *Pod) bool {
-		return p.Reached && !p.Surge && !p.Suspended && (!p.ready() || !j.confirmedAfter(p, p.ReadySince, steadyPeriod))
+		return p.Reached && !p.Surge && !p.Suspended && (!p.ready() || !j.confirmedAfter(p, p.ReadySince, SteadyPeriod))
 	}))
 	j.CrashedAfterServing = j.State != Settled || len(unsteady) > 0
 	return unsteady

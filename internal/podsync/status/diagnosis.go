@@ -24,6 +24,8 @@ type Diagnosis struct {
 	FailedLately bool `json:"failedLately,omitempty"`
 	// IsSuperseded means that the last instance has ended, and that the container has been changed since that instance started.
 	IsSuperseded bool `json:"isSuperseded,omitempty"`
+	// KeepsCrashing means that the container has restarted twice, and that its last two instances had the same spec and have failed.
+	KeepsCrashing bool `json:"keepsCrashing,omitempty"`
 	// LastLine ends the log of an instance that has failed, or of an init container that is running.
 	LastLine string `json:"lastLine,omitempty"`
 	// ProbeFailure is why the probe that decides about readiness last failed. ProbeError is about any probe that cannot run.

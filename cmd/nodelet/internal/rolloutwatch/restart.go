@@ -17,11 +17,14 @@ import (
 // AwaitRestart waits until the restart of a workload with the given token makes no further progress, and returns the workload's status.
 // It prints only faults. Unless the restart is complete, the error has the verdict, as after apply.
 func (w *Waiter) AwaitRestart(ctx context.Context, q target.Query, token string, timeout time.Duration) (s apps.Status, _ error) {
-	w.timeout, w.synced = timeout, true // the request has made the agent read the manifests
+	w.timeout, w.synced, w.agentResponded = timeout, true, true // the request has made the agent read the manifests
 	r, began := newWatchedRollout(manifests.NewRef(q.Kind, q.Namespace, q.Name)), time.Now()
 	w.rollouts = []*watchedRollout{r}
 	err := cli.AwaitRequest(ctx, timeout, "the restart of "+q.String(), func(ctx context.Context) (bool, string, error) {
 		latest, err := w.statusOf(ctx, q)
+		if err != nil && w.isAgentStarting(ctx) {
+			return false, "", nil
+		}
 		if err != nil || latest.Restart != token {
 			return false, "", err
 		}
@@ -47,6 +50,12 @@ func (w *Waiter) AwaitRestart(ctx context.Context, q target.Query, token string,
 		w.awaitRollbacks(ctx, began, timeout)
 	}
 	return s, w.withBlock(ctx, fmt.Errorf("cannot finish the restart of %s: %s", q, r.describe()), r, o)
+}
+
+// isAgentStarting reports whether the agent is down, or has yet to read its sources.
+func (w *Waiter) isAgentStarting(ctx context.Context) bool {
+	list, _ := w.fetch(ctx)
+	return list.Pending != "" || list.Partial
 }
 
 func (w *Waiter) statusOf(ctx context.Context, q target.Query) (apps.Status, error) {

@@ -24,9 +24,6 @@ const (
 	causePeriod = 15 * time.Second
 )
 
-// crashLoop is the number of crashes after which the wait prints the cause and the log, although the release has not failed.
-const crashLoop = 3
-
 // watchedRollout is the state of one rollout, with the diagnostics of the pod that it waits for.
 type watchedRollout struct {
 	ref    manifests.Ref
@@ -34,9 +31,7 @@ type watchedRollout struct {
 	latest diagnostics
 	readAt time.Time
 	// reportedCrashes has the containers whose crash was printed.
-	reportedCrashes map[string]bool
-	// earlierCrashes has, by pod and container, the crashes that belong to earlier releases. A swap in place continues their count.
-	earlierCrashes    map[string]int32
+	reportedCrashes   map[string]bool
 	reportedCrashLoop bool
 	// statusSince is when the pod got its present status. reportedCause is the last result of newCause.
 	statusSince, reportedAt time.Time
@@ -56,7 +51,7 @@ type diagnostics struct {
 }
 
 func newWatchedRollout(ref manifests.Ref) *watchedRollout {
-	return &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}, earlierCrashes: map[string]int32{}}
+	return &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}}
 }
 
 func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state agentapi.Rollout) {
@@ -65,7 +60,6 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 	if state.Pod.Name != before.Pod.Name || state.Pod.Status != before.Pod.Status {
 		r.statusSince = time.Now()
 	}
-	r.noteFirstCrash(before.Phase == "")
 	if state.Failure != nil || state.Reason == apps.ReasonRolledBack { // the pod may run the restored revision
 		r.latest = diagnostics{container: r.latest.container, log: r.latest.log}
 		r.completeFailure()
@@ -83,18 +77,6 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 	}
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
 		r.refreshLog(ctx, c)
-	}
-}
-
-// noteFirstCrash fills earlierCrashes. A container that is crashing at the first poll has begun before the wait, so all its crashes count.
-func (r *watchedRollout) noteFirstCrash(isFirstPoll bool) {
-	p := r.state.Pod
-	key := p.Name + "/" + p.Container
-	if _, isKnown := r.earlierCrashes[key]; isKnown || p.LastExit == "" {
-		return
-	}
-	if r.earlierCrashes[key] = p.Restarts; isFirstPoll {
-		r.earlierCrashes[key] = 0
 	}
 }
 
@@ -128,9 +110,7 @@ func (r *watchedRollout) newCrash(isTerminal bool) string {
 // newCrashLoop explains once why the wait continues although a container keeps crashing. It is for the releases that their crashes do
 // not fail, such as a first install. A release that can be rolled back gets its verdict instead.
 func (r *watchedRollout) newCrashLoop(timeout time.Duration) string {
-	p := r.state.Pod
-	crashes := p.Restarts - r.earlierCrashes[p.Name+"/"+p.Container] + 1
-	if p.LastExit == "" || crashes < crashLoop || r.state.Unproven || r.state.Kind == kruise.Kind || r.reportedCrashLoop {
+	if !r.state.Pod.KeepsCrashing || r.state.Unproven || r.state.Kind == kruise.Kind || r.reportedCrashLoop {
 		return ""
 	}
 	r.reportedCrashLoop = true
@@ -178,7 +158,7 @@ func (r *watchedRollout) describeLimit(timeout time.Duration) string {
 	}
 	if deadline := time.Duration(r.state.DeadlineSeconds) * time.Second; deadline > 0 {
 		limit += ", or until the progress deadline of " + duration.HumanDuration(deadline)
-	} else if r.state.Kind == "Deployment" || r.state.Kind == kruise.Kind {
+	} else if r.state.Kind == kruise.Kind {
 		limit += ", or until the progress deadline (10m by default)"
 	}
 	return limit

@@ -37,17 +37,19 @@ func (w *Waiter) NotRestartedNotes(readers []manifests.Ref) []string {
 	}
 	var names []string
 	for _, ref := range slices.Concat(readers, applied) {
-		if w.isUndisturbed(w.latest[ref]) && !slices.Contains(names, ref.String()) {
+		s := w.latest[ref] // a pod that a scale-up has added does not make the other pods read an edit
+		if keepsRunning(s) && s.OldestPodStart.Before(w.AppliedAt) && !slices.Contains(names, ref.String()) {
 			names = append(names, ref.String())
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	step := "run"
+	const note = "nothing was restarted in %s; to make a program read edited values, run nodelet restart %s; " +
+		"for a tag that was pushed again, run nodelet images pull IMAGE before that"
+	toRestart := names[0]
 	if len(names) > 1 {
-		step = "restart it, as with"
+		toRestart = "KIND/NAME"
 	}
-	const note = "nothing was restarted in %s; if a program must read edited values or get a new build of its tag, %s nodelet restart %s"
-	return []string{fmt.Sprintf(note, printable.List(names, ", ", undisturbedNamesMax), step, names[0])}
+	return []string{fmt.Sprintf(note, printable.List(names, ", ", undisturbedNamesMax), toRestart)}
 }

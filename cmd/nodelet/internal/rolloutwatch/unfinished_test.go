@@ -68,9 +68,12 @@ func TestNoteSaysWhatWasNotRestarted(t *testing.T) {
 		"old": appliedAt.Add(-time.Millisecond), "older": appliedAt.Add(-time.Hour), "new": appliedAt.Add(time.Millisecond), "idle": {},
 	} {
 		r := rolledOut(name)
-		r.LastStart = lastStart
+		r.LastStart, r.OldestPodStart = lastStart, lastStart
 		latest[refOf(name)] = r
 	}
+	scaled := latest[refOf("new")]
+	scaled.OldestPodStart = appliedAt.Add(-time.Hour)
+	latest[refOf("scaled")] = scaled
 	wait := func(out io.Writer, applied ...string) *Waiter {
 		w := &Waiter{out: out, AppliedAt: appliedAt, latest: latest}
 		for i, name := range applied {
@@ -79,8 +82,11 @@ func TestNoteSaysWhatWasNotRestarted(t *testing.T) {
 		}
 		return w
 	}
-	require.Equal(t, []string{"nothing was restarted in deployment/old; if a program must read edited values or get a new build of its tag, " +
-		"run nodelet restart deployment/old"}, wait(io.Discard, "old", "idle").NotRestartedNotes([]manifests.Ref{refOf("old")}))
+	notes := wait(io.Discard, "old", "idle").NotRestartedNotes([]manifests.Ref{refOf("old")})
+	require.Len(t, notes, 1)
+	require.Regexp(t, "^nothing was restarted in deployment/old; .* nodelet restart deployment/old; .* nodelet images pull", notes[0])
+	require.Empty(t, wait(io.Discard, "scaled").NotRestartedNotes(nil))
+	require.Len(t, wait(io.Discard, "scaled").NotRestartedNotes([]manifests.Ref{refOf("scaled")}), 1)
 	require.Contains(t, wait(io.Discard, "old", "older").NotRestartedNotes(nil)[0], "in deployment/old, deployment/older;")
 	require.Empty(t, wait(io.Discard, "old", "new").NotRestartedNotes([]manifests.Ref{refOf("new")}))
 	require.Contains(t, wait(io.Discard, "new").NotRestartedNotes([]manifests.Ref{refOf("older")})[0], "in deployment/older;")

@@ -58,7 +58,7 @@ func waitWithOutput(t *testing.T, out io.Writer, applied manifests.Ref, steps ..
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision, Failure: step.failure, Inputs: step.inputs,
-				Serving: step.serving, Unproven: step.unproven, Warning: step.warning,
+				Serving: step.serving, Unproven: step.unproven, DeadlineSeconds: 600, Warning: step.warning,
 				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
@@ -76,9 +76,8 @@ func TestWaitPrintsAWarningOnce(t *testing.T) {
 }
 
 func TestWaitExplainsACrashLoopThatFailsNothing(t *testing.T) {
-	starting := agentStep{phase: apps.RolloutProgressing, pod: agentapi.RolloutPod{Name: "web-0"}}
-	crash := func(restarts int32) agentStep {
-		p := agentapi.RolloutPod{Name: "web-0", Status: "Error", Container: "main", LastExit: "exit code 1", Restarts: restarts}
+	crash := func(keepsCrashing bool) agentStep {
+		p := agentapi.RolloutPod{Name: "web-0", Status: "Error", Container: "main", LastExit: "exit code 1", KeepsCrashing: keepsCrashing}
 		return agentStep{phase: apps.RolloutProgressing, pod: p, log: "no database\n"}
 	}
 	output := func(steps ...agentStep) string {
@@ -88,14 +87,12 @@ func TestWaitExplainsACrashLoopThatFailsNothing(t *testing.T) {
 		return out.String()
 	}
 	const explanation = "deployment/web keeps crashing."
-	got := output(starting, crash(0), crash(1), crash(2), crash(3))
+	got := output(crash(false), crash(true), crash(true))
 	require.Equal(t, 1, strings.Count(got, explanation))
 	require.Regexp(t, `terminated with exit code 1\nLast log lines of container main:\n  no database\n.* waits for up to 5m, or until`, got)
-	require.NotContains(t, output(starting, crash(0), crash(1)), explanation)
-	require.NotContains(t, output(starting, crash(7), crash(8)), explanation, "the earlier restarts belong to another release")
-	require.Contains(t, output(crash(7)), explanation, "the loop has begun before the wait")
+	require.NotContains(t, output(crash(false)), explanation)
 
-	onTrial := crash(7)
+	onTrial := crash(true)
 	onTrial.unproven = true
 	require.NotContains(t, output(onTrial), explanation, "its verdict has the log")
 }

@@ -1,0 +1,98 @@
+package introspection
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/minready"
+	"nodelet.dev/nodelet/internal/controller/revision"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+)
+
+// This file examines the containers of a rollout that its controller calls complete. Package revision watches for crashes only during
+// a trial. A wait must not succeed between two crashes either if there is no trial, as after a first install or for a bare Pod.
+
+const checkingReadiness = "checking that the pods stay ready"
+
+// runningPods has the pods that are not being deleted, by workload or bare Pod.
+type runningPods map[apps.Key][]*podsync.Report
+
+func runningPodsOf(reports []*podsync.Report) runningPods {
+	out := runningPods{}
+	for _, report := range reports {
+		if owner := objects.OwnerOf(report.Pod); report.Deletion == nil && report.Status != nil {
+			out[owner] = append(out[owner], report)
+		}
+	}
+	return out
+}
+
+// confirm puts a rollout whose pods are ready back in progress while it is in doubt. Only crashes after servingSince count.
+func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, servingSince, now time.Time) {
+	for _, report := range all[key] {
+		doubt := ""
+		switch {
+		case isBetweenCrashes(report, servingSince, now):
+			doubt = revision.SteadinessNote
+		case key.Kind == apis.KindPod && !pod.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)):
+			doubt = checkingReadiness // without a probe, a program that crashes at its start is ready until then
+		default:
+			continue
+		}
+		r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, doubt
+		return
+	}
+}
+
+// isBetweenCrashes reports whether a container has restarted after a crash, and its pod has not been ready for long since.
+func isBetweenCrashes(report *podsync.Report, servingSince, now time.Time) bool {
+	var readySince time.Time
+	if ready := podutil.GetPodReadyCondition(*report.Status); ready != nil && ready.Status == corev1.ConditionTrue {
+		readySince = ready.LastTransitionTime.Time
+	}
+	for c := range pod.Containers(&report.Pod.Spec) {
+		exit := report.Record.Container(c.Name).Exit
+		latest, _ := report.Observed.Latest(c.Name)
+		if exit == nil || latest.State != pod.StateRunning || exit.SandboxID != latest.SandboxID || isSuperseded(report.Pod, c.Name, exit) {
+			continue
+		}
+		isCrash := exit.Unhealthy || exit.ExitCode != 0 && !exit.IsLost() // some programs exit with 0 by design
+		if isCrash && exit.FinishedAt.After(servingSince) && isRecent(pod.Latest(readySince, latest.StartedAt), now, revision.SteadyPeriod) {
+			return true
+		}
+	}
+	return false
+}
+
+// isRecent is false for a time in the future, so that a clock that was set back prolongs no wait.
+func isRecent(t, now time.Time, period time.Duration) bool {
+	return !t.After(now) && now.Sub(t) < period
+}
+
+// addStarts adds when the containers of a rollout have started. The status of a pod has only whole seconds.
+func (all runningPods) addStarts(r *agentapi.Rollout, key apps.Key) {
+	for _, report := range all[key] {
+		start := lastStart(report)
+		r.LastStart = pod.Latest(r.LastStart, start)
+		if !start.IsZero() && (r.OldestPodStart.IsZero() || start.Before(r.OldestPodStart)) {
+			r.OldestPodStart = start
+		}
+	}
+}
+
+// lastStart returns when the newest running container of a pod has started, or zero.
+func lastStart(report *podsync.Report) (last time.Time) {
+	for i := range report.Observed.Containers {
+		if c := &report.Observed.Containers[i]; c.State == pod.StateRunning {
+			last = pod.Latest(last, c.StartedAt)
+		}
+	}
+	return last
+}
