@@ -107,6 +107,18 @@ func TestCorrectionNeverShowsTheEarlierFault(t *testing.T) {
 			c.setHook("backup", "pre-install,pre-upgrade", -1, "backup")
 			c.setHook("migrate", "pre-install,pre-upgrade", 0, "migrate")
 		}},
+		"hook after the rollout": {
+			"post",
+			func(c chartFixture) {
+				c.apply()
+				c.setHook("post", "post-upgrade", 0, "bad")
+				c.mainContainer().Image = "app:2"
+			},
+			func(c chartFixture) {
+				c.setHook("post", "post-upgrade", 0, "post")
+				c.mainContainer().Args = []string{"corrected"}
+			},
+		},
 		"Job": {
 			"task",
 			func(c chartFixture) { c.put(&batchv1.Job{ObjectMeta: metaOf("task"), Spec: c.taskSpec("bad")}) },
@@ -202,6 +214,7 @@ func TestWaitForABarePodOutlastsACrashAtItsStart(t *testing.T) {
 func TestArrivalOfAMissingObjectEndsItsFaultAndTheMissedDeadline(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.ProgressDeadlineSeconds = new(int32(20))
+		r.mainContainer().ReadinessProbe = &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"true"}}, InitialDelaySeconds: 5}
 		r.setEnvFrom("env")
 		r.apply()
 		require.Equal(r, apps.ReasonProgressDeadlineExceeded, r.rollout("web").Reason)

@@ -37,11 +37,11 @@ func runningPodsOf(reports []*podsync.Report) runningPods {
 // confirm puts a rollout whose pods are ready back in progress while it is in doubt. Only crashes after servingSince count.
 func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, servingSince, now time.Time) {
 	for _, report := range all[key] {
-		doubt := ""
+		doubt, isUnprobedPod := "", key.Kind == apis.KindPod && !pod.ServersAreProbed(&report.Pod.Spec)
 		switch {
 		case isBetweenCrashes(report, servingSince, now):
 			doubt = revision.SteadinessNote
-		case key.Kind == apis.KindPod && !pod.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)):
+		case isUnprobedPod && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)):
 			doubt = checkingReadiness // without a probe, a program that crashes at its start is ready until then
 		default:
 			continue

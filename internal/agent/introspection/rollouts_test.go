@@ -13,6 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
@@ -49,5 +51,25 @@ func TestPodState(t *testing.T) {
 		p := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: statuses}}
 		p.Spec.Containers = []corev1.Container{{Name: "c"}}
 		require.Equal(t, want, describePod(p).State, reason)
+	}
+}
+
+// oneSecret has the Secret shop/db with the key user.
+type oneSecret struct{ values.Objects }
+
+func (oneSecret) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+	return &corev1.Secret{Data: map[string][]byte{"user": nil}}, key.Namespace == "shop" && key.Name == "db"
+}
+
+func TestWaitEndsWhenItsSecretExists(t *testing.T) {
+	for awaited, hasEnded := range map[pod.Awaited]bool{
+		{Kind: "Secret", Name: "shop/db"}:                  true,
+		{Kind: "Secret", Name: "shop/db", Key: "user"}:     true,
+		{Kind: "Secret", Name: "shop/db", Key: "password"}: false,
+		{Kind: "Secret", Name: "other/db"}:                 false,
+	} {
+		r := agentapi.Rollout{Awaited: awaited, Pod: agentapi.RolloutPod{Name: "web-0"}}
+		dropEndedWait(&r, oneSecret{})
+		require.Equal(t, hasEnded, r.Pod.Name == "", awaited)
 	}
 }
