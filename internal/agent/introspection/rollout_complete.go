@@ -6,7 +6,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -37,18 +36,24 @@ func runningPodsOf(reports []*podsync.Report) runningPods {
 // confirm puts a rollout whose pods are ready back in progress while it is in doubt. Only crashes after servingSince count.
 func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, servingSince, now time.Time) {
 	for _, report := range all[key] {
-		doubt, isUnprobedPod := "", key.Kind == apis.KindPod && !pod.ServersAreProbed(&report.Pod.Spec)
-		switch {
-		case isBetweenCrashes(report, servingSince, now):
-			doubt = revision.SteadinessNote
-		case isUnprobedPod && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)):
-			doubt = checkingReadiness // without a probe, a program that crashes at its start is ready until then
-		default:
-			continue
+		if doubt := doubtAbout(report, servingSince, now); doubt != "" {
+			r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, doubt
+			return
 		}
-		r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, doubt
-		return
 	}
+}
+
+// doubtAbout says why the readiness of a pod proves nothing yet, or returns "".
+func doubtAbout(report *podsync.Report, servingSince, now time.Time) string {
+	if isBetweenCrashes(report, servingSince, now) {
+		return revision.SteadinessNote
+	}
+	// Without a probe, a program that crashes at its start is ready until then. A workload waits for that by itself.
+	isUnprobed := !pod.FromWorkload(report.Pod) && !pod.ServersAreProbed(&report.Pod.Spec)
+	if isUnprobed && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)) {
+		return checkingReadiness
+	}
+	return ""
 }
 
 // isBetweenCrashes reports whether a container has restarted after a crash, and its pod has not been ready for long since.
