@@ -141,16 +141,14 @@ and objects that it no longer has are deleted. If any input is invalid, nothing 
 // setRunE sets up a command to commit the plan and optionally wait for its rollouts.
 func (f *applyFlags) setRunE(cmd *cobra.Command) {
 	f.addDryRun(cmd)
-	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
-	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")
+	var wait waitFlags
+	wait.add(cmd, "wait until rollouts and Jobs finish and Pods are ready", applyTimeout)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		switch {
-		case *timeout < 0:
-			return cli.UsageError(cmd, "--timeout %s is negative", *timeout)
-		case cmd.Flags().Changed("timeout") && !cmd.Flags().Changed("wait"):
-			return cli.UsageError(cmd, "--timeout requires --wait")
-		case *wait && !f.dryRun:
-			return f.applyAndWait(cmd, *timeout)
+		if err := wait.validate(cmd); err != nil {
+			return err
+		}
+		if wait.enabled && !f.dryRun {
+			return f.applyAndWait(cmd, wait.timeout)
 		}
 		if err := f.withPlan(cmd, f.commit); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -48,7 +49,7 @@ If an application has a claim, --name leaves its Secrets with helm.sh/resource-p
 	f.add(cmd)
 	f.addDryRun(cmd)
 	f.grace.add(cmd)
-	f.wait.add(cmd)
+	f.wait.add(cmd, "wait until the pods are gone, so that nodelet claims delete can follow", 5*time.Minute)
 	cmd.ValidArgsFunction = completeDeletable
 	cmd.PostRun = f.warnIfAgentNotWatching
 	cli.AddSelector(cmd, &f.selector)

@@ -80,27 +80,6 @@ func localPods(ctx context.Context, c *client.Client) ([]corev1.Pod, error) {
 	return slices.DeleteFunc(pods, func(p corev1.Pod) bool { return p.UID == "" || pod.FromCluster(&p) }), err
 }
 
-// waitFlags are the flags of delete --wait.
-type waitFlags struct {
-	enabled bool
-	timeout time.Duration
-}
-
-func (f *waitFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.enabled, "wait", false, "wait until the pods are gone, so that nodelet claims delete can follow")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long --wait waits; 0 means no limit")
-}
-
-func (f *waitFlags) validate(cmd *cobra.Command) error {
-	switch {
-	case f.timeout < 0:
-		return cli.UsageError(cmd, "--timeout %s is negative", f.timeout)
-	case cmd.Flags().Changed("timeout") && !cmd.Flags().Changed("wait"):
-		return cli.UsageError(cmd, "--timeout requires --wait")
-	}
-	return nil
-}
-
 // deletionWaiter implements delete --wait.
 type deletionWaiter struct {
 	client   *client.Client
