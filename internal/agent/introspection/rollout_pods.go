@@ -47,7 +47,7 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 	}
 	faults := status.FaultsOf(p)
 	if update, isPending := faults.First(status.UpdatePending); isPending {
-		r.Pod, r.Awaited = describePod(p), update.Wait.Cause.Awaited
+		r.Pod, r.Awaited = describePod(p, faults), update.Wait.Cause.Awaited
 		return
 	}
 	exited, hasExited := faults.First(status.Exited)
@@ -55,7 +55,7 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 	switch {
 	case !hasRelease:
 	case !exitIsEarlier:
-		r.Pod, r.Awaited = describePod(p), faults.Awaited()
+		r.Pod, r.Awaited = describePod(p, faults), faults.Awaited()
 	case !exited.Wait.Until.IsZero():
 		r.Pod = agentapi.RolloutPod{
 			Namespace: p.Namespace, Name: p.Name, Status: "Waiting",
@@ -110,8 +110,8 @@ func addSidecarSetPod(r *agentapi.Rollout, set controller.SidecarSetView, pods [
 	addPod(r, newestPod(pods, hasKey(set.Progress.Pod)), !isOld, time.Time{})
 }
 
-func describePod(p *corev1.Pod) agentapi.RolloutPod {
-	row, faults := status.RowOf(p), status.FaultsOf(p)
+func describePod(p *corev1.Pod, faults status.Faults) agentapi.RolloutPod {
+	row := status.RowOf(p)
 	out := agentapi.RolloutPod{
 		Namespace: p.Namespace, Name: p.Name, Status: row.Status, Why: row.Why, Expiry: row.Expiry, State: stateOf(p, faults),
 		ImageNotFound: slices.ContainsFunc(faults, func(f status.Fault) bool { return f.Wait.Cause.ImageNotFound }),
