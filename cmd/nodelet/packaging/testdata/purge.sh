@@ -10,6 +10,8 @@ install "$scripts"/{prerm,postrm} package/DEBIAN
 printf '%s\n' 'Package: nodelet' 'Version: 1' 'Architecture: all' 'Maintainer: test' 'Description: test' >package/DEBIAN/control
 dpkg-deb --build package var/nodelet.deb
 cp -a /etc/{passwd,group,alternatives} etc
+# isolate.sh hides an installed nodelet with these mounts. postrm would find them in mountinfo, also when they are covered.
+for dir in /etc/nodelet $root; do if mountpoint -q "$dir"; then umount --lazy "$dir"; fi; done
 for dir in etc run var; do mount --bind $dir /$dir; done
 mount --make-shared /var # as under systemd
 cd /var
