@@ -181,7 +181,9 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		out.OthersOnTrial = s.othersOnTrial(name, instance)
 		out.Describe = func(container string) revision.Container { return s.describeSidecar(instance, container) }
 	}
-	out.Observe(sidecarset.PodView{Report: s.containerReport(instance), ConfigHash: s.node.ConfigHash, Now: now})
+	out.Observe(sidecarset.PodView{
+		Report: s.containerReport(instance), ConfigHash: s.node.ConfigHash, Now: now, ReadySince: instance.ReadySince().Wall,
+	})
 	return out
 }
 

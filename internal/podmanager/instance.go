@@ -45,7 +45,7 @@ type instanceState struct {
 	Report             podsync.Report // the worker's latest report
 	reportCount        int
 	readySince         statusTime    // zero unless the pod is ready
-	endedAt            statusTime    // zero unless the pod has terminated
+	endedAt            pod.Timestamp // zero unless the pod has terminated
 	inspectRequestedAt pod.Timestamp // when a pending status refresh was requested
 }
 

@@ -81,7 +81,7 @@ func (i *Instance) IsReady() bool { return !i.readySince.at.IsZero() }
 func (i *Instance) ReadySince() pod.Timestamp { return i.readySince.at }
 
 // EndedAt returns when the pod has terminated, or zero.
-func (i *Instance) EndedAt() pod.Timestamp { return i.endedAt.at }
+func (i *Instance) EndedAt() pod.Timestamp { return i.endedAt }
 
 // InspectedAt returns the latest time at which the runtime is known to have confirmed the pod's status.
 func (i *Instance) InspectedAt() pod.Timestamp {
@@ -130,22 +130,22 @@ func (t statusTime) updatedTo(wall time.Time, now pod.Timestamp) statusTime {
 	case wall.Equal(t.wall):
 		return t
 	}
-	return statusTime{wall, pod.FromWallTime(wall, now)}
+	return statusTime{wall, pod.FromWallTime(wall.Add(time.Second), now)}
 }
 
 // statusTimes returns the values of readySince and endedAt for the latest report.
-func (i *Instance) statusTimes(now pod.Timestamp) (readySince, endedAt statusTime) {
+func (i *Instance) statusTimes(now pod.Timestamp) (readySince statusTime, endedAt pod.Timestamp) {
 	status := i.Report.Status
 	if status == nil {
-		return statusTime{}, statusTime{}
+		return statusTime{}, pod.Timestamp{}
 	}
 	if podutil.IsPodReadyConditionTrue(*status) {
 		readySince = i.readySince.updatedTo(i.readyTime(status), now)
 	}
 	if i.Terminated() {
 		endedAt = i.endedAt
-		if endedAt.at.IsZero() { // a pod ends only once
-			endedAt = endedAt.updatedTo(finishTime(status, now), now)
+		if endedAt.IsZero() { // a pod ends only once
+			endedAt = pod.FromWallTime(finishTime(status, now), now)
 		}
 	}
 	return readySince, endedAt

@@ -3,6 +3,7 @@ package sidecarset
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -17,6 +18,8 @@ type PodView struct {
 	*containerstate.Report
 	ConfigHash pod.ConfigHashFunc
 	Now        pod.Timestamp
+	// ReadySince is zero for a pod that is not ready. Unlike the time of the Ready condition, it is not cut to whole seconds.
+	ReadySince time.Time
 }
 
 // Observe fills in the observed state of the pod.
@@ -33,7 +36,7 @@ func (p *PodState) Observe(view PodView) {
 	for _, cond := range view.Status.Conditions {
 		if cond.Type == corev1.PodReady {
 			p.Ready = cond.Status == corev1.ConditionTrue
-			p.Since = cond.LastTransitionTime.Time
+			p.Since = pod.Latest(cond.LastTransitionTime.Time, view.ReadySince)
 		}
 	}
 	for _, list := range [][]corev1.ContainerStatus{view.Status.InitContainerStatuses, view.Status.ContainerStatuses} {
