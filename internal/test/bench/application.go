@@ -21,9 +21,11 @@ type application struct {
 
 // Parts of an [application].
 const (
-	serverProbe = "readinessProbe: {httpGet: {port: 8080, path: /version}},"
-	dataMount   = "volumeMounts: [{name: data, mountPath: /data}],"
-	dataClaim   = "volumeClaimTemplates: [{metadata: {name: data}, " +
+	serverProbe  = "readinessProbe: {httpGet: {port: 8080, path: /version}},"
+	execProbe    = "readinessProbe: {exec: {command: [wget, -qO, /dev/null, 'http://127.0.0.1:8080/version']}},"
+	startupProbe = "startupProbe: {httpGet: {port: 8080, path: /version}},"
+	dataMount    = "volumeMounts: [{name: data, mountPath: /data}],"
+	dataClaim    = "volumeClaimTemplates: [{metadata: {name: data}, " +
 		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}]"
 )
 

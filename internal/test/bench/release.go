@@ -39,6 +39,18 @@ func goodReleases() (releases []goodRelease) {
 		probed.server += serverProbe
 		releases = append(releases, probed, unprobed)
 	}
+	for _, p := range []struct {
+		key, title, probe string
+		startSeconds      int
+	}{
+		{"Exec", "exec probe", execProbe, 1},
+		{"Startup", "startup probe", startupProbe, 5},
+		{"Late", "probe, starts after its period", serverProbe, 11},
+	} {
+		a := withClaim(p.key, "claim, "+p.title)
+		a.server += p.probe
+		releases = append(releases, goodRelease{application: a, startSeconds: p.startSeconds, onSIGTERM: "exit 0"})
+	}
 	return releases
 }
 
