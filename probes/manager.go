@@ -50,7 +50,7 @@ type Options struct {
 	Execer Execer
 	// Event is called for failures and warnings. It must be fast and safe for concurrent use.
 	Event func(p *corev1.Pod, e Event)
-	// Observe is called after every run that was not cancelled. A new container's readiness probe gets extra runs until it passes;
+	// Observe is called after every run that was not cancelled. A startup or readiness probe gets extra runs until it first passes;
 	// those runs are not observed if they fail. Observe must be fast and safe for concurrent use.
 	Observe func(p *corev1.Pod, container string, kind ProbeKind, r Result, duration time.Duration)
 	// UserAgent is sent by HTTP and gRPC probes. It defaults to DefaultUserAgent.

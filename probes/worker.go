@@ -73,7 +73,7 @@ func (w *worker) run(ctx context.Context) {
 		if use != probetiming.Discard {
 			w.report(run)
 		}
-		if use == probetiming.Count && w.recordResult(run.result) {
+		if use == probetiming.Count && w.recordResult(run.result, schedule.Lead()) {
 			return
 		}
 	}
@@ -165,12 +165,14 @@ func (w *worker) recordEvent(run probeRun, reason, message string) {
 }
 
 // recordResult applies the thresholds, publishes a changed result, and reports whether the result is final.
-func (w *worker) recordResult(r Result) (final bool) {
+func (w *worker) recordResult(r Result, lead time.Duration) (final bool) {
 	counter, result := Count(w.counter, r, w.target.Probe(), w.result)
 	w.counter = counter
 	if result != w.result {
 		w.result = result
-		w.inbox.PutProbeResults(w.target.Results(result))
+		results := w.target.Results(result)
+		results.Lead = lead
+		w.inbox.PutProbeResults(results)
 	}
 	return Decided(w.target.Kind, result)
 }

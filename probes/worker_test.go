@@ -21,7 +21,10 @@ type startingServer struct {
 	failAfter time.Duration
 
 	runs      []float64 // in seconds since began
+	cancelled int       // how many of the runs were cut short
 	published []string
+	passedAt  time.Duration
+	lead      time.Duration
 	events    int
 	// observedFailures counts the failures in the metrics.
 	observedFailures int
@@ -33,25 +36,41 @@ func (s *startingServer) probe(ctx context.Context) (r Result, output string, er
 	if at >= s.listensAt {
 		return Success, "", nil
 	}
-	sleepUntil(ctx, time.Now().Add(s.failAfter))
+	if !sleepUntil(ctx, time.Now().Add(s.failAfter)) {
+		s.cancelled++
+	}
 	return Failure, "connection refused", nil
 }
 
 func (s *startingServer) PutProbeResults(results ProbeResults) {
-	s.published = append(s.published, fmt.Sprint(time.Since(s.began), " ", max(results.Readiness, results.Liveness)))
+	result := max(results.Startup, results.Readiness, results.Liveness)
+	s.published = append(s.published, fmt.Sprint(time.Since(s.began).Round(10*time.Millisecond), " ", result))
+	if result == Passed {
+		s.passedAt, s.lead = time.Since(s.began), results.Lead
+	}
 }
 
-// probeFor runs a worker for 17 seconds, with a period of five.
-func (s *startingServer) probeFor(t *testing.T, change func(*corev1.Pod, *ProbeTarget)) {
+// probeChange edits the pod or the target of a local pod's TCP readiness probe, whose period is five seconds.
+type probeChange func(*corev1.Pod, *ProbeTarget)
+
+func asExec(_ *corev1.Pod, t *ProbeTarget) {
+	t.Probe().ProbeHandler = corev1.ProbeHandler{Exec: &corev1.ExecAction{}}
+}
+
+func asStartup(_ *corev1.Pod, t *ProbeTarget) { t.Kind = Startup }
+
+// probeFor runs a worker for the given time.
+func (s *startingServer) probeFor(t *testing.T, duration time.Duration, change probeChange) {
 	t.Helper()
 	s.began = time.Now()
 	probe := &corev1.Probe{PeriodSeconds: 5, SuccessThreshold: 1, FailureThreshold: 3}
 	probe.TCPSocket = &corev1.TCPSocketAction{}
-	p, target := &corev1.Pod{}, &ProbeTarget{Kind: Readiness, Container: &corev1.Container{ReadinessProbe: probe, LivenessProbe: probe}}
+	container := &corev1.Container{ReadinessProbe: probe, LivenessProbe: probe, StartupProbe: probe}
+	p, target := &corev1.Pod{}, &ProbeTarget{Kind: Readiness, Container: container}
 	if change != nil {
 		change(p, target)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 17*time.Second+time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), duration+time.Millisecond)
 	defer cancel()
 	w := New(ctx, Options{
 		Event: func(*corev1.Pod, Event) { s.events++ },
@@ -65,50 +84,99 @@ func (s *startingServer) probeFor(t *testing.T, change func(*corev1.Pod, *ProbeT
 	w.run(ctx)
 }
 
-func TestFirstReadinessProbeIsRepeated(t *testing.T) {
-	const soon, never = 1500 * time.Millisecond, time.Hour
+func TestStartedServerIsFoundAtOnce(t *testing.T) {
+	const probeTakes = 30 * time.Millisecond
+	for name, change := range map[string]probeChange{
+		"network": func(*corev1.Pod, *ProbeTarget) {}, "exec": asExec, "startup": asStartup,
+		"started by the previous agent": func(_ *corev1.Pod, t *ProbeTarget) { t.Inherited = true },
+	} {
+		for start := 10 * time.Millisecond; start < 2*time.Minute; start = start * 13 / 10 {
+			synctest.Test(t, func(t *testing.T) {
+				server := startingServer{listensAt: start, failAfter: probeTakes}
+				server.probeFor(t, 3*time.Minute, func(p *corev1.Pod, t *ProbeTarget) { change(p, t); t.Probe().FailureThreshold = 100 })
+				require.GreaterOrEqual(t, server.passedAt, start, name)
+				require.LessOrEqual(t, server.passedAt, start*11/10+6*probeTakes, name)
+				require.Equal(t, int(start.Seconds()/5)+1, server.events, "%s: only the regular runs are reported", name)
+			})
+		}
+	}
+}
+
+func TestRepetitionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := startingServer{listensAt: time.Hour}
+		server.probeFor(t, 100*time.Second, nil)
+		require.Equal(t, []float64{0, 0.02, 0.04}, server.runs[:3])
+		require.Less(t, len(server.runs), 90)
+		require.Equal(t, []float64{50, 55, 60, 65, 70, 75, 80, 85, 90, 95, 100}, server.runs[len(server.runs)-11:], "they end after ten periods")
+	})
+}
+
+// Only a server that the regular runs would have found later has a lead, which ends at the next regular run.
+func TestLeadOfARepetition(t *testing.T) {
+	for name, tt := range map[string]struct {
+		listensAt time.Duration
+		change    probeChange
+		endsAt    time.Duration // zero for no lead
+	}{
+		"exec":                         {listensAt: time.Second, change: asExec, endsAt: 5 * time.Second},
+		"exec, in its first run":       {change: asExec},
+		"exec, in a later regular run": {listensAt: 5 * time.Second, change: asExec},
+		"startup":                      {listensAt: time.Second, change: asStartup, endsAt: 5 * time.Second},
+		"network, in the first period": {listensAt: time.Second},
+		"network, later":               {listensAt: 6 * time.Second, endsAt: 10 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := startingServer{listensAt: tt.listensAt}
+			server.probeFor(t, 17*time.Second, tt.change)
+			require.Len(t, server.published, 1, name)
+			require.Equal(t, max(tt.endsAt-server.passedAt, 0), server.lead, name)
+		})
+	}
+}
+
+func TestProbeTiming(t *testing.T) {
+	const soon, never = 50 * time.Millisecond, time.Hour
 	everyPeriod := []float64{0, 5, 10, 15}
 	for name, tt := range map[string]struct {
 		server    startingServer
-		change    func(*corev1.Pod, *ProbeTarget)
-		runs      []float64
+		change    probeChange
+		runs      []float64 // nil if there are too many to list
 		published []string
 		events    int
+		cancelled int
 	}{
 		"listens at once": {runs: everyPeriod, published: []string{"0s passed"}},
 		"listens soon": {
 			server: startingServer{listensAt: soon},
-			runs:   []float64{0, 1, 2, 7, 12, 17}, published: []string{"2s passed"}, events: 1,
+			runs:   []float64{0, 0.02, 0.04, 0.06, 5.06, 10.06, 15.06}, published: []string{"60ms passed"}, events: 1,
 		},
-		"only in the first period, and the failures do not count": {
-			server: startingServer{listensAt: never},
-			runs:   []float64{0, 1, 2, 3, 4, 5, 10, 15}, published: []string{"10s failed"}, events: 4,
+		"the failures of repetitions do not count": {server: startingServer{listensAt: never}, published: []string{"10s failed"}, events: 4},
+		"nor do those of a startup probe": {
+			server: startingServer{listensAt: never}, change: asStartup, published: []string{"15s failed"}, events: 4,
 		},
 		"a slow repetition does not delay the second period": {
 			server: startingServer{listensAt: 5 * time.Second, failAfter: 3 * time.Second},
-			runs:   []float64{0, 4, 5, 10, 15}, published: []string{"5s passed"}, events: 1,
+			runs:   []float64{0, 3.3, 5, 10, 15}, published: []string{"5s passed"}, events: 1, cancelled: 1,
+		},
+		"an exec probe pauses for five times its duration, and is not killed for a regular run": {
+			server: startingServer{listensAt: 5 * time.Second, failAfter: 750 * time.Millisecond}, change: asExec,
+			runs: []float64{0, 4.5, 5.25, 10, 15}, published: []string{"5.25s passed"}, events: 1,
 		},
 		"initialDelaySeconds": {
-			server: startingServer{listensAt: 4 * time.Second},
+			server: startingServer{listensAt: 3*time.Second + soon},
 			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().InitialDelaySeconds = 3 },
-			runs:   []float64{3, 4, 9, 14}, published: []string{"4s passed"}, events: 1,
+			runs:   []float64{3, 3.02, 3.04, 3.06, 8.06, 13.06}, published: []string{"3.06s passed"}, events: 1,
 		},
 		"successThreshold": {
 			server: startingServer{listensAt: soon},
 			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().SuccessThreshold = 3 },
-			runs:   []float64{0, 1, 2, 7, 12, 17}, published: []string{"12s passed"}, events: 1,
+			runs:   []float64{0, 0.02, 0.04, 0.06, 5.06, 10.06, 15.06}, published: []string{"10.06s passed"}, events: 1,
 		},
 		"a period of one second": {
-			server: startingServer{listensAt: soon},
-			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().PeriodSeconds = 1 },
-			runs:   []float64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17}, published: []string{"2s passed"}, events: 2,
-		},
-		"exec probe": {
-			server: startingServer{listensAt: soon},
-			change: func(_ *corev1.Pod, t *ProbeTarget) {
-				t.Probe().ProbeHandler = corev1.ProbeHandler{Exec: &corev1.ExecAction{}}
-			},
-			runs: everyPeriod, published: []string{"5s passed"}, events: 1,
+			server:    startingServer{listensAt: 1500 * time.Millisecond},
+			change:    func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().PeriodSeconds = 1 },
+			published: []string{"1.61s passed"}, events: 2,
 		},
 		"cluster pod": {
 			server: startingServer{listensAt: soon},
@@ -122,11 +190,6 @@ func TestFirstReadinessProbeIsRepeated(t *testing.T) {
 			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Known = Passed },
 			runs:   everyPeriod, events: 1,
 		},
-		"started by the previous agent": {
-			server: startingServer{listensAt: soon},
-			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Inherited = true },
-			runs:   everyPeriod, published: []string{"5s passed"}, events: 1,
-		},
 		"liveness probe": {
 			server: startingServer{listensAt: soon},
 			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Kind = Liveness },
@@ -135,11 +198,15 @@ func TestFirstReadinessProbeIsRepeated(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				tt.server.probeFor(t, tt.change)
-				require.Equal(t, tt.runs, tt.server.runs)
+				tt.server.probeFor(t, 17*time.Second, tt.change)
+				if tt.runs != nil {
+					require.InDeltaSlice(t, tt.runs, tt.server.runs, 1e-6)
+					require.Len(t, tt.server.runs, len(tt.runs))
+				}
 				require.Equal(t, tt.published, tt.server.published)
 				require.Equal(t, tt.events, tt.server.events)
 				require.Equal(t, tt.events, tt.server.observedFailures)
+				require.Equal(t, tt.cancelled, tt.server.cancelled)
 			})
 		})
 	}

@@ -1,5 +1,7 @@
 package pod
 
+import "time"
+
 // ProbeResult is the result of a probe after its thresholds are applied.
 type ProbeResult uint8
 
@@ -29,6 +31,9 @@ type ProbeResults struct {
 	Startup     ProbeResult `json:"startup,omitempty"`
 	Liveness    ProbeResult `json:"liveness,omitempty"`
 	Readiness   ProbeResult `json:"readiness,omitempty"`
+	// Lead is how long before its next regular run a repetition of the startup or readiness probe has passed. The test of a release
+	// lasts that much longer, so that a program which crashes before the regular run replaces no working pod.
+	Lead time.Duration `json:"lead,omitempty"`
 	// Handover is the result of the hot-upgrade probe with the sequence number Round. Neither is stored: a restarted
 	// agent probes again.
 	Handover ProbeResult `json:"-"`
@@ -45,6 +50,7 @@ func (r ProbeResults) Merge(newer ProbeResults) ProbeResults {
 			r = r.With(kind, result)
 		}
 	}
+	r.Lead = max(r.Lead, newer.Lead)
 	if newer.Handover != NoResult && newer.Round >= r.Round {
 		r.Handover, r.Round = newer.Handover, newer.Round
 	}

@@ -116,13 +116,24 @@ func (i *Instance) StartLatency() (longest time.Duration) {
 	return longest
 }
 
+// ProbeLead returns the longest [pod.ProbeResults.Lead] of the running containers.
+func (i *Instance) ProbeLead() (longest time.Duration) {
+	for _, observed := range i.Report.Observed.Containers {
+		if probed := i.Report.Record.Containers[observed.Name].Probed; observed.State == pod.StateRunning && probed.ContainerID == observed.ID {
+			longest = max(longest, probed.Lead)
+		}
+	}
+	return longest
+}
+
 // statusTime is a time from a pod's status. It is converted once, so that a wall clock jump does not move it.
 type statusTime struct {
 	wall time.Time
 	at   pod.Timestamp
 }
 
-// updatedTo converts wall, unless t is its conversion already.
+// updatedTo converts wall, unless t is its conversion already. A status cuts its times to whole seconds, so the result is the end of
+// that second, or now if that is earlier. A wait that counts from it is then never too short.
 func (t statusTime) updatedTo(wall time.Time, now pod.Timestamp) statusTime {
 	switch {
 	case wall.IsZero():

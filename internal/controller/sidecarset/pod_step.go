@@ -95,7 +95,7 @@ func (s *podStep) hotRollout() *hotupgrade.Rollout {
 // newSlotsStayedReady reports whether every new slot that still waits for its handover has been ready for long enough.
 func (s *podStep) newSlotsStayedReady(sidecars []*hotupgrade.Sidecar) bool {
 	all := true
-	period := max(s.options.MinReady, s.decider.StabilizationPeriod)
+	period := max(s.options.MinReady, s.decider.stabilizationOf(s.pod))
 	for _, h := range sidecars { // no early return: WasReadyFor also schedules the next decision
 		switch {
 		case hotupgrade.AwaitsNewSlot(h.Slots.State):
@@ -227,7 +227,7 @@ func (s *podStep) minReady() time.Duration {
 	replaces := inj.IntoRunningPod || !inj.LastReadyRevision.IsZero()
 	isFirst := s.action().Unproven || (replaces && !d.out.Groups.isVerified(inj.Revision))
 	if isFirst && d.latest.Set.Annotations[kruise.AnnotationMinReady] == "" {
-		return d.StabilizationPeriod
+		return d.stabilizationOf(s.pod)
 	}
 	return s.options.MinReady
 }

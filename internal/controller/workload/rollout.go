@@ -88,11 +88,23 @@ func (r *reconciler) observe() {
 // has not been available yet must also wait for a stabilization period, because the rollout takes down working pods as soon as
 // this pod is available.
 func (r *reconciler) minReadyFor(rep *replica) time.Duration {
-	known := r.verified(rep.revision) || rep.revision == r.current.id
-	if known && !r.rollout.ReleaseState.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven {
-		return r.minReady
+	if r.isUnproven(rep) {
+		return r.firstReadyPeriod(rep)
 	}
-	return r.firstReadyPeriod(rep)
+	return r.minReady
+}
+
+// isUnproven reports whether no pod has been available with what a pod of an update runs.
+func (r *reconciler) isUnproven(rep *replica) bool {
+	known := r.verified(rep.revision) || rep.revision == r.current.id
+	return !known || r.rollout.ReleaseState.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven
+}
+
+// guardsPreviousVersion reports whether the previous version is at stake when a pod becomes available: the rollout then takes down a
+// pod that still serves, or may run a hook that prevents a rollback.
+func (r *reconciler) guardsPreviousVersion(rep *replica) bool {
+	servesPrevious := func(other *replica) bool { return other.ready() && !r.isUnproven(other) }
+	return r.isUnproven(rep) && (r.in.Hooks.Upgrade.Release > 0 || r.anyRegular(servesPrevious))
 }
 
 // firstReadyPeriod returns how long a pod must be ready before its revision counts as working. If the pod has only lost a sidecar, its
@@ -100,6 +112,9 @@ func (r *reconciler) minReadyFor(rep *replica) time.Duration {
 // slowest readiness probe needs to fail.
 func (r *reconciler) firstReadyPeriod(rep *replica) time.Duration {
 	period := minready.StabilizationPeriod(rep.StartLatency)
+	if rep.ProbeLead > 0 && r.guardsPreviousVersion(rep) {
+		period += rep.ProbeLead
+	}
 	good := r.rollout.ReleaseState.Newest()
 	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {
 		var longest time.Duration

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -45,6 +46,42 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 	w.workload, w.broken = deployment(3, "a:3", "1"), "a:2 a:3"
 	require.Equal(t, "  25  web-1 changes to a:3", w.run(5), "a second bad revision during a flap")
 	require.Equal(t, "web-1", w.status.Pod)
+}
+
+// A probe that passes ahead of its period shortens no test on which the previous version depends, and lengthens no other wait.
+func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
+	const lead = 8
+	for name, tt := range map[string]struct {
+		version func(image string) *appsv1.Deployment
+		hooks   workload.Hooks
+		longer  int
+	}{
+		"surge pod":    {version: func(image string) *appsv1.Deployment { return surgeDeployment(2, image) }, longer: lead},
+		"two replicas": {version: func(image string) *appsv1.Deployment { return deployment(2, image, "1") }, longer: lead},
+		"one replica":  {version: func(image string) *appsv1.Deployment { return deployment(1, image, "1") }},
+		"one replica with a hook": {
+			version: func(image string) *appsv1.Deployment { return deployment(1, image, "1") },
+			hooks:   workload.Hooks{Upgrade: revision.Hooks{Release: 2}}, longer: lead,
+		},
+	} {
+		rollOut := func(lead time.Duration) (install, update int) {
+			w := newFakeNode(t, nil)
+			w.probeLead, w.hooks = lead, tt.hooks
+			steps := func(image string) (n int) {
+				w.workload = tt.version(image)
+				for w.step(); w.status.Reason != apps.ReasonAvailable || w.status.Stabilizing; w.step() {
+					n++
+					require.Less(t, n, 60, w.lines)
+				}
+				return n
+			}
+			return steps("a:1"), steps("a:2")
+		}
+		install, update := rollOut(0)
+		earlyInstall, earlyUpdate := rollOut(lead * time.Second)
+		require.Equal(t, install, earlyInstall, name)
+		require.Equal(t, update+tt.longer, earlyUpdate, name)
+	}
 }
 
 // The pods get an image that cannot be pulled while a:2 is starting, so they serve with a:2 although it is never verified (INV-39).

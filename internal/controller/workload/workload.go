@@ -50,6 +50,8 @@ type OwnedPod struct {
 	Listening  pod.Listening
 	// StartLatency is how long the runtime took to start the pod's slowest container.
 	StartLatency time.Duration
+	// ProbeLead is the longest [pod.ProbeResults.Lead] of the pod's containers.
+	ProbeLead time.Duration
 	// Phase is the phase that the pod's worker has reported, or "" before the first report. Created is when the agent first accepted
 	// the pod. FinishedAt is when a pod in the phase PodSucceeded or PodFailed terminated.
 	Phase               corev1.PodPhase

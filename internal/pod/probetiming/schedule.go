@@ -10,8 +10,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// repeatInterval is the pause between the repetitions of a failed first readiness probe; see repeatsFirstFailure.
-const repeatInterval = time.Second
+// Until its first success, a failed probe is repeated between its regular runs; see awaitsStart. The pause grows with the time since
+// the first run, so a started program is found at most a tenth late, and the repetitions end after ten periods.
+const (
+	pauseDivisor = 10
+	minPause     = 20 * time.Millisecond
+	// execPauseFactor keeps the repetitions of an exec probe, which starts a process, from taking the CPU of the starting program.
+	execPauseFactor = 5
+)
 
 // Outcome is how one run of a probe ended.
 type Outcome uint8
@@ -39,21 +45,33 @@ const (
 type Schedule struct {
 	period              time.Duration
 	ignoresFirstFailure bool
-	repeatsFirstFailure bool
+	isExec              bool
+	repeatsFailures     bool
+	// leadFrom is the earliest time at which a success has a lead.
+	leadFrom time.Time
 
 	hasRun     bool
+	firstRun   time.Time
 	regularRun time.Time // when the next regular run is due
-	repetition time.Time // when the first run is repeated; zero if the next run is regular
+	repetition time.Time // when a failed run is repeated; zero if the next run is regular
+	lead       time.Duration
 }
 
 // New returns the schedule of a probe that starts now. jitter returns a random duration below its argument.
 func New(p *corev1.Pod, t *pod.ProbeTarget, now time.Time, jitter func(time.Duration) time.Duration) Schedule {
-	return Schedule{
+	first := now.Add(initialDelay(t, jitter))
+	s := Schedule{
 		period:              period(t),
 		ignoresFirstFailure: ignoresFirstFailure(t),
-		repeatsFirstFailure: repeatsFirstFailure(p, t),
-		regularRun:          now.Add(initialDelay(t, jitter)),
+		isExec:              t.Probe().Exec != nil,
+		repeatsFailures:     awaitsStart(p, t),
+		firstRun:            first,
+		regularRun:          first,
 	}
+	if t.Kind == pod.Readiness && !s.isExec { // the usual quick server, whose releases a lead would slow down by a whole period
+		s.leadFrom = first.Add(s.period)
+	}
+	return s
 }
 
 // Due returns the time of the next run.
@@ -64,20 +82,37 @@ func (s *Schedule) Due() time.Time {
 	return s.regularRun
 }
 
-// Deadline returns when the next run is abandoned. Only a repetition has a deadline, so that it cannot delay a regular run.
-func (s *Schedule) Deadline() (deadline time.Time, ok bool) { return s.regularRun, s.isRepeating() }
+// Deadline returns when the next run is abandoned. Only a repetition has a deadline, so that it cannot delay a regular run. An exec
+// probe has none, because a killed command leaves its children to the container's program, which may take their exit for a crash.
+func (s *Schedule) Deadline() (deadline time.Time, ok bool) {
+	return s.regularRun, s.isRepeating() && !s.isExec
+}
 
-// Finish records that the due run has ended, and schedules the next run. Periods missed during a slow run are skipped.
-func (s *Schedule) Finish(now time.Time, outcome Outcome) Use {
+// Lead returns the [pod.ProbeResults.Lead] of the first success.
+func (s *Schedule) Lead() time.Duration { return s.lead }
+
+// Finish records that the due run has ended, and schedules the next run.
+func (s *Schedule) Finish(now time.Time, outcome Outcome) (use Use) {
+	took := now.Sub(s.Due())
 	if s.isRepeating() {
-		return s.finishRepetition(now, outcome)
+		use = s.finishRepetition(now, outcome)
+	} else {
+		use = s.finishRegularRun(now, outcome)
 	}
+	s.repeatsFailures = s.repeatsFailures && outcome != Success
+	if s.repeatsFailures && outcome == Failure {
+		s.scheduleRepetition(now, took)
+	}
+	return use
+}
+
+func (s *Schedule) isRepeating() bool { return !s.repetition.IsZero() }
+
+// finishRegularRun skips the periods that were missed during a slow run.
+func (s *Schedule) finishRegularRun(now time.Time, outcome Outcome) Use {
 	isFirstFailure := !s.hasRun && outcome == Failure
 	s.hasRun = true
 	s.regularRun = s.regularRun.Add(s.period)
-	if isFirstFailure && s.repeatsFirstFailure {
-		s.scheduleRepetition(now)
-	}
 	if late := now.Sub(s.regularRun); late > 0 {
 		s.regularRun = s.regularRun.Add(late.Truncate(s.period) + s.period)
 	}
@@ -87,21 +122,25 @@ func (s *Schedule) Finish(now time.Time, outcome Outcome) Use {
 	return Count
 }
 
-func (s *Schedule) isRepeating() bool { return !s.repetition.IsZero() }
-
 func (s *Schedule) finishRepetition(now time.Time, outcome Outcome) Use {
 	s.repetition = time.Time{}
 	if outcome != Success {
-		s.scheduleRepetition(now)
 		return Discard
+	}
+	if now.After(s.leadFrom) {
+		s.lead = max(s.regularRun.Sub(now), 0)
 	}
 	s.regularRun = now.Add(s.period) // the successes that successThreshold counts stay a period apart
 	return Count
 }
 
-// scheduleRepetition schedules a repetition if it can start within the first period.
-func (s *Schedule) scheduleRepetition(now time.Time) {
-	if at := now.Add(repeatInterval); at.Before(s.regularRun) {
+// scheduleRepetition schedules a repetition of a run that took the given time, if it can start before the next regular run.
+func (s *Schedule) scheduleRepetition(now time.Time, took time.Duration) {
+	pause := max(now.Sub(s.firstRun)/pauseDivisor, minPause)
+	if s.isExec {
+		pause = max(pause, execPauseFactor*took)
+	}
+	if at := now.Add(pause); at.Before(s.regularRun) {
 		s.repetition = at
 	}
 }
@@ -132,10 +171,8 @@ func ignoresFirstFailure(t *pod.ProbeTarget) bool {
 	return stopsContainer && t.Known == pod.NoResult
 }
 
-// repeatsFirstFailure reports whether a failed first run is repeated during the first period, so that a container is ready as soon
-// as its program listens. Exec probes are too expensive for that, and the pods of a cluster keep the kubelet's timing.
-func repeatsFirstFailure(p *corev1.Pod, t *pod.ProbeTarget) bool {
-	isStarting := t.Known == pod.NoResult && !t.Inherited
-	isNetworkReadiness := t.Kind == pod.Readiness && t.Probe().Exec == nil
-	return isNetworkReadiness && isStarting && !pod.FromCluster(p)
+// awaitsStart reports whether the probe holds back a container that has yet to pass it. The pods of a cluster keep the kubelet's
+// timing.
+func awaitsStart(p *corev1.Pod, t *pod.ProbeTarget) bool {
+	return (t.Kind == pod.Readiness || t.Kind == pod.Startup) && t.Known == pod.NoResult && !pod.FromCluster(p)
 }

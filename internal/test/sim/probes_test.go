@@ -92,6 +92,7 @@ func (p *probeWorker) recordResult(r probes.Result) {
 		p.result = result
 		w.oracle.checkThreshold(p)
 		v := p.target.Results(result)
+		v.Lead = p.schedule.Lead()
 		for _, r := range w.oracle.pod(p.key.uid).runs { // the runtime may have removed it during the probe
 			if r.c.ID == p.key.containerID {
 				w.oracle.onProbeResult(r.c, v)

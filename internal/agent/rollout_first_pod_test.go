@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// A rollout that begins late in a second must not lose that second, although a status cuts its times to whole seconds.
+func TestFirstPodIsTestedForThreeWholeSeconds(t *testing.T) {
+	crashesAfter := func(d time.Duration) fakecri.Program {
+		return func(_ context.Context, p *fakecri.Process) int { p.Sleep(d); return 1 }
+	}
+	programs := map[string]fakecri.Program{
+		"app:late": crashesAfter(2700 * time.Millisecond), "log:1": crashesIn("", 0, 0), "log:late": crashesAfter(3700 * time.Millisecond),
+	}
+	setSidecar := func(r *rolloutFixture, image string) {
+		const probe = "readinessProbe: {exec: {command: ['true']}, initialDelaySeconds: 1}"
+		r.setSidecarSet("logs", selectsWeb+"containers: [{name: log, image: '"+image+"', "+probe+"}]")
+	}
+	for name, release := range map[string]func(r *rolloutFixture){
+		"workload": func(r *rolloutFixture) { r.mainContainer().Image = "app:late" },
+		"SidecarSet": func(r *rolloutFixture) {
+			setSidecar(r, "log:late")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRolloutsOf(t, 2, programs, func(r *rolloutFixture) {
+				r.setMaxUnavailable(1)
+				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+				setSidecar(r, "log:1")
+				r.apply()
+				r.advance(time.Until(time.Now().Truncate(time.Second).Add(1800 * time.Millisecond)))
+				release(r)
+				r.applyFor(20 * time.Second)
+				stopped := []bool{len(r.calls("StopContainer", "web-0")) > 0, len(r.calls("StopContainer", "web-1")) > 0}
+				require.ElementsMatch(r, []bool{true, false}, stopped)
+			})
+		})
+	}
+}
+
+// The repetitions of its probe find the program ready, although it never lives to the probe's second regular run.
+func TestReleaseThatCrashesWithinAProbePeriodStopsNoServingPod(t *testing.T) {
+	isStarted := &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"cat", "/started"}}}
+	for name, addProbe := range map[string]func(*corev1.Container){
+		"readiness": func(c *corev1.Container) { c.ReadinessProbe = isStarted },
+		"startup":   func(c *corev1.Container) { c.StartupProbe = isStarted },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
+				r.mainContainer().Image = "shell:1"
+				addProbe(r.mainContainer())
+				r.mainContainer().Command = []string{"sh", "-c", "sleep 1; touch /started; sleep 9999"}
+				r.applyFor(2 * time.Second)
+				require.Equal(r, 1, r.a.Status(r.Context()).Workloads[0].Status.Ready)
+				r.advance(time.Minute)
+
+				r.mainContainer().Command = []string{"sh", "-c", "sleep 1; touch /started; sleep 8; exit 1"}
+				r.applyFor(6 * time.Second)
+				r.restart() // the test's length is stored
+				r.applyFor(2 * time.Minute)
+				require.NotEmpty(r, r.calls("StartContainer", "web-surge"))
+				require.Empty(r, r.calls("StopContainer", "web-0"))
+			})
+		})
+	}
+}
