@@ -2,6 +2,7 @@ package logs
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -34,28 +35,40 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 	return body.Close()
 }
 
-// copyLines writes the log with one Write per line. A line that exceeds the buffer is written in parts.
+const (
+	// lineBytesMax is the longest line that is written in one piece.
+	lineBytesMax = 1 << 20
+	// batchBytes is the size at which a batch of lines is written although more lines have arrived.
+	batchBytes = 64 << 10
+)
+
+// copyLines writes the log in batches of whole lines, and never holds a line back while it waits for input. A line longer than
+// lineBytesMax is written in parts.
 func (l log) copyLines(ctx context.Context, w io.Writer) error {
 	body, err := l.open(ctx, l.request)
 	if err != nil {
 		return err
 	}
-	lines := bufio.NewReaderSize(body, 1<<20)
+	lines := bufio.NewReaderSize(body, lineBytesMax)
 	midLine := false // part of the current line has been written
+	var batch []byte
 	for {
 		text, err := lines.ReadSlice('\n')
 		if len(text) > 0 {
-			line := append([]byte(nil), text...)
 			if !midLine {
-				line = append([]byte(l.prefix), text...)
+				batch = append(batch, l.prefix...)
 			}
+			batch = append(batch, text...)
 			midLine = errors.Is(err, bufio.ErrBufferFull)
 			if err != nil && !midLine {
-				line = append(line, '\n') // the last line lacks a newline
+				batch = append(batch, '\n') // the last line lacks a newline
 			}
-			if _, err := w.Write(line); err != nil {
+		}
+		if len(batch) >= batchBytes || len(batch) > 0 && !hasLine(lines) {
+			if _, err := w.Write(batch); err != nil {
 				return errors.Join(err, body.Close())
 			}
+			batch = batch[:0]
 		}
 		switch {
 		case errors.Is(err, io.EOF):
@@ -65,6 +78,12 @@ func (l log) copyLines(ctx context.Context, w io.Writer) error {
 			return errors.Join(copyError(err), body.Close())
 		}
 	}
+}
+
+// hasLine reports whether r can return a whole line without waiting.
+func hasLine(r *bufio.Reader) bool {
+	buffered, _ := r.Peek(r.Buffered()) // it cannot fail for buffered bytes
+	return bytes.IndexByte(buffered, '\n') >= 0
 }
 
 // copyError explains an incomplete log. The agent also aborts the response if it cannot read the log file.
@@ -77,7 +96,7 @@ func copyError(err error) error {
 
 // lineWriter serializes writes, so that the lines of concurrent logs do not interleave.
 type lineWriter struct {
-	mu sync.Mutex // held while a line is written
+	mu sync.Mutex // held during a write
 	w  io.Writer
 }
 
