@@ -21,22 +21,56 @@ func (p *Plan) noteServiceChanges() {
 	for _, o := range p.Installed {
 		installed[refOf(o)] = o
 	}
+	edits := p.templateEdits(installed)
 	for _, service := range objects.OfType[*corev1.Service](p.Inputs) {
 		before, exists := installed[refOf(service)].(*corev1.Service)
 		if !exists {
 			continue
 		}
-		for _, o := range filter(p.Inputs, isWorkload) {
-			old := apis.TemplateOf(installed[refOf(o)])
-			if old == nil || o.GetNamespace() != service.Namespace || apiequality.Semantic.DeepEqual(old, apis.TemplateOf(o)) {
-				continue
-			}
-			if change, remedy := cutsOff(before, service, old, apis.TemplateOf(o)); change != "" {
+		candidates := slices.Concat(edits.candidatesOf(before), edits.candidatesOf(service))
+		slices.Sort(candidates)
+		for _, i := range slices.Compact(candidates) {
+			ref := refOf(p.Inputs[i])
+			if change, remedy := cutsOff(before, service, apis.TemplateOf(installed[ref]), apis.TemplateOf(p.Inputs[i])); change != "" {
 				p.Notes = append(p.Notes, fmt.Sprintf("%s: %s together with the template of %s, so the old pods "+
-					"stop serving at once, also after a rollback; to avoid that, %s", refOf(service), change, refOf(o), remedy))
+					"stop serving at once, also after a rollback; to avoid that, %s", refOf(service), change, ref, remedy))
 			}
 		}
 	}
+}
+
+type podLabel struct{ namespace, key, value string }
+
+// editsByLabel has the indexes in Plan.Inputs of the workloads whose templates change, by each label of their old pods.
+type editsByLabel map[podLabel][]int
+
+func (p *Plan) templateEdits(installed map[Ref]objects.Object) editsByLabel {
+	edits := editsByLabel{}
+	for i, o := range p.Inputs {
+		old := apis.TemplateOf(installed[refOf(o)])
+		if old == nil || apiequality.Semantic.DeepEqual(old, apis.TemplateOf(o)) {
+			continue
+		}
+		for key, value := range old.Labels {
+			label := podLabel{o.GetNamespace(), key, value}
+			edits[label] = append(edits[label], i)
+		}
+	}
+	return edits
+}
+
+// candidatesOf returns the workloads whose old pods a Service may select. It goes by the rarest label of the selector, because all
+// workloads of a chart share some labels.
+func (e editsByLabel) candidatesOf(s *corev1.Service) (fewest []int) {
+	for key, value := range s.Spec.Selector {
+		switch found := e[podLabel{s.Namespace, key, value}]; {
+		case len(found) == 0:
+			return nil
+		case fewest == nil || len(found) < len(fewest):
+			fewest = found
+		}
+	}
+	return fewest
 }
 
 // cutsOff describes the change with which a Service leads to the next template and no longer to the old one. It may be "".
