@@ -21,18 +21,21 @@ type inspector struct{ api }
 // Inspection implements server.Agent.
 func (a api) Inspection() server.Inspection { return inspector{a} }
 
-// Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
-// covers pods that have just started.
-func (i inspector) Usage(ctx context.Context, withDisk bool) (*statsapi.Summary, error) {
+// Usage implements server.Inspection. A new Provider has nothing cached, so the usage is current and covers pods that have just started.
+func (i inspector) Usage(ctx context.Context, o agentapi.UsageOptions) (*statsapi.Summary, error) {
 	provider, err := i.nodeStats.NewProvider(i.NodeInfo.Name)
 	if err != nil {
 		return nil, err
 	}
-	measure := provider.Usage
-	if withDisk {
-		measure = provider.Summary
+	var summary *statsapi.Summary
+	switch pods := i.Pods(ctx).Items; {
+	case o.Disk:
+		summary, err = provider.Summary(ctx, pods)
+	case o.Rates:
+		summary, err = provider.Usage(ctx, pods)
+	default:
+		summary, _, err = provider.Sample(ctx, pods)
 	}
-	summary, err := measure(ctx, i.Pods(ctx).Items)
 	if err != nil && summary != nil && len(summary.Pods) > 0 { // one hung container must not hide the others
 		klog.InfoS("Cannot measure all pods", "err", err)
 		return summary, nil

@@ -16,8 +16,8 @@ const debugContainerBytesMax = 64 << 10
 
 // Inspection serves the commands that inspect running pods.
 type Inspection interface {
-	// Usage measures the CPU and memory usage of the node and its pods. withDisk adds their disk usage, which takes longer.
-	Usage(ctx context.Context, withDisk bool) (*statsapi.Summary, error)
+	// Usage measures the CPU and memory usage of the node and its pods.
+	Usage(ctx context.Context, o agentapi.UsageOptions) (*statsapi.Summary, error)
 	// Service returns a Service of the local sources, with its defaults.
 	Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error)
 	// PolicySupport tests whether the node can enforce NetworkPolicies.
@@ -28,7 +28,8 @@ type Inspection interface {
 
 func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 	mux.HandleFunc("GET /usage", jsonHandler(func(r *http.Request) (*statsapi.Summary, error) {
-		return a.Usage(r.Context(), r.URL.Query().Get("disk") == "true")
+		query := r.URL.Query()
+		return a.Usage(r.Context(), agentapi.UsageOptions{Rates: query.Get("rates") != "false", Disk: query.Get("disk") == "true"})
 	}))
 	mux.HandleFunc("GET /services/{namespace}/{name}", jsonHandler(func(r *http.Request) (*corev1.Service, error) {
 		return a.Service(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")})

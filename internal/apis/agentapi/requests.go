@@ -106,3 +106,11 @@ type CommandRequest struct {
 	Command   []string `json:"command"`
 	apps.CommandOverrides
 }
+
+// UsageOptions select the parts of a usage summary that take time. Memory and cumulative CPU times are always included.
+type UsageOptions struct {
+	// Rates adds the CPU rates, which take a second to measure.
+	Rates bool
+	// Disk adds the disk usage of the pods, and implies Rates.
+	Disk bool
+}

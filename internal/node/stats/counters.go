@@ -31,13 +31,13 @@ type PodCounters struct {
 	Containers map[string]cgroups.Stats
 }
 
-// UsageWithCounters is Usage, with the counters of the same measurement.
-func (p *Provider) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, Counters, error) {
+// Sample is Usage without the wait for CPU rates, which may therefore be missing. It adds the counters of the same measurement.
+func (p *Provider) Sample(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, Counters, error) {
 	if err := p.lock(ctx); err != nil {
 		return nil, Counters{}, err
 	}
 	defer p.unlock()
-	used, err := p.usage(ctx, pods)
+	used, err := p.sample(ctx, pods)
 	return used, p.last.cadvisor, err
 }
 

@@ -22,8 +22,8 @@ import (
 const (
 	// cacheTTL is how long a measurement is cached.
 	cacheTTL = 5 * time.Second
-	// The interval between the two samples of a CPU rate. If the previous sample is too old, an extra one is taken
-	// first.
+	// The interval between the two samples of a CPU rate. If the previous sample is too old, a request for rates takes an
+	// extra one first.
 	shortestWindow, longestWindow = time.Second, 2 * time.Minute
 )
 
@@ -72,6 +72,7 @@ type measurement struct {
 	summary  *statsapi.Summary
 	cadvisor Counters
 	err      error // why the result is partial
+	hasRates bool  // an earlier measurement was available for the CPU rates
 	// cpuSamples are cumulative CPU times, keyed by container ID, pod UID, system container name, or "" for the node.
 	cpuSamples map[string]cpuSample
 }
@@ -93,7 +94,7 @@ func (m *Machine) NewProvider(node string) (*Provider, error) {
 }
 
 // Usage returns CPU, memory, network and writable layer usage, at most a few seconds old. The result is read-only, is
-// partial after an error, and is nil only if ctx is done.
+// partial after an error, and is nil only if ctx is done. The CPU rates can take a second; a caller that shows none uses Sample.
 func (p *Provider) Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
 	if err := p.lock(ctx); err != nil {
 		return nil, err
@@ -113,20 +114,33 @@ func (p *Provider) lock(ctx context.Context) error {
 
 func (p *Provider) unlock() { <-p.sem }
 
+// usage is sample with CPU rates. Only this function waits for a second sample.
 func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
-	age := time.Since(p.last.at)
-	if age < cacheTTL {
+	if used, err := p.sample(ctx, pods); used == nil || p.last.hasRates {
+		return used, err
+	}
+	host.Sleep(ctx, shortestWindow-time.Since(p.last.at))
+	return p.refresh(ctx, pods)
+}
+
+// sample returns a recent measurement, which has CPU rates only if another one preceded it within longestWindow.
+func (p *Provider) sample(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+	switch age := time.Since(p.last.at); {
+	case age < cacheTTL:
 		return p.last.summary, p.last.err
+	case age > longestWindow:
+		p.last = measurement{}
 	}
-	if age > longestWindow {
-		p.last = p.measure(ctx, pods)
-		host.Sleep(ctx, shortestWindow)
-	}
+	return p.refresh(ctx, pods)
+}
+
+func (p *Provider) refresh(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
 	next := p.measure(ctx, pods)
 	if ctx.Err() != nil { // do not cache a canceled measurement
 		p.last = measurement{}
 		return nil, ctx.Err()
 	}
+	next.hasRates = p.last.summary != nil
 	p.last = next
 	return next.summary, next.err
 }

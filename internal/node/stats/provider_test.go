@@ -161,6 +161,29 @@ func TestUsage(t *testing.T) {
 	})
 }
 
+// A sample takes no time, and leaves the next request for CPU rates only the rest of the window to wait.
+func TestSampleDoesNotWaitForRates(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
+		t.Helper()
+		for _, calls := range []int{1, 3} { // the second round finds a stale sample
+			began := time.Now()
+			s, _, err := p.Sample(t.Context(), pods())
+			require.NoError(t, err)
+			require.Zero(t, time.Since(began))
+			require.Equal(t, calls, m.usageCalls)
+			require.EqualValues(t, 80, *s.Pods[0].Memory.WorkingSetBytes)
+			require.Nil(t, s.Pods[0].CPU.UsageNanoCores)
+
+			time.Sleep(300 * time.Millisecond)
+			s, err = p.Usage(t.Context(), pods())
+			require.NoError(t, err)
+			require.Equal(t, time.Second, time.Since(began))
+			require.EqualValues(t, 1e9, *s.Pods[0].CPU.UsageNanoCores)
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
 // A failure yields partial results, and a canceled request is not cached.
 func TestPartialUsage(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
@@ -223,7 +246,7 @@ func TestSummaryOfManyFiles(t *testing.T) {
 func TestSystemContainersSwapAndCounters(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, _ *fakeNode, p *stats.Provider) {
 		t.Helper()
-		s, counters, err := p.UsageWithCounters(t.Context(), pods())
+		s, counters, err := p.Sample(t.Context(), pods())
 		require.NoError(t, err)
 		require.Len(t, s.Node.SystemContainers, 2)
 		agent, all := s.Node.SystemContainers[0], s.Node.SystemContainers[1]

@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/stats"
 )
 
-func (u fakeStats) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error) {
+func (u fakeStats) Sample(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error) {
 	out, err := u.Usage(ctx, pods)
 	disk := cgroups.Device{Major: 8}
 	return out, stats.Counters{
@@ -32,6 +32,26 @@ func (u fakeStats) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*s
 			}},
 		}},
 	}, err
+}
+
+// statsWithoutRates fails a test that waits for CPU rates.
+type statsWithoutRates struct {
+	fakeStats
+
+	t *testing.T
+}
+
+func (s statsWithoutRates) Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+	s.t.Error("the request has waited for CPU rates")
+	return s.fakeStats.Usage(ctx, pods)
+}
+
+func TestMetricsDoNotWaitForRates(t *testing.T) {
+	get := newAuthorizedClient(t, func(o *Options) { o.Stats = statsWithoutRates{t: t} })
+	for _, path := range []string{"/metrics/resource", "/metrics/cadvisor"} {
+		_, body := get(path)
+		require.Contains(t, body, "container_cpu_usage_seconds_total")
+	}
 }
 
 func TestCadvisorCounters(t *testing.T) {

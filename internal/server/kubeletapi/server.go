@@ -33,8 +33,8 @@ type Stats interface {
 	// Usage covers CPU, memory, network and writable layers. Summary adds the other disk usage.
 	Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
 	Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
-	// UsageWithCounters adds the counters of cgroups and network interfaces to Usage.
-	UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
+	// Sample is Usage without the wait for CPU rates, and with the counters of cgroups and network interfaces.
+	Sample(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
 }
 
 // Options configures Run. Only GetCertificate is optional.

@@ -32,7 +32,7 @@ func UsageHandler(o Options) http.Handler {
 func (u usage) routes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /stats/summary", u.summary)
 	mux.HandleFunc("GET /metrics/resource", func(w http.ResponseWriter, r *http.Request) {
-		used, _, err := u.measure(r.Context(), u.o.Stats.Usage)
+		used, _, _, err := u.sample(r.Context())
 		metrics.HandlerFor(gathererFor(resourceMetrics(used, err))).ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /metrics/cadvisor", u.cadvisor)
@@ -40,12 +40,18 @@ func (u usage) routes(mux *http.ServeMux) {
 }
 
 func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
+	used, counters, pods, _ := u.sample(r.Context())
+	metrics.HandlerFor(gathererFor(cadvisorMetrics(used, counters, pods, u.o.NodeInfo, u.o.Config.Load()))).ServeHTTP(w, r)
+}
+
+// sample is measure for the metrics, which have cumulative CPU times instead of rates.
+func (u usage) sample(ctx context.Context) (*statsapi.Summary, stats.Counters, map[types.UID]*corev1.Pod, error) {
 	var counters stats.Counters
-	used, pods, _ := u.measure(r.Context(), func(ctx context.Context, pods []corev1.Pod) (used *statsapi.Summary, err error) {
-		used, counters, err = u.o.Stats.UsageWithCounters(ctx, pods)
+	used, pods, err := u.measure(ctx, func(ctx context.Context, pods []corev1.Pod) (used *statsapi.Summary, err error) {
+		used, counters, err = u.o.Stats.Sample(ctx, pods)
 		return used, err
 	})
-	metrics.HandlerFor(gathererFor(cadvisorMetrics(used, counters, pods, u.o.NodeInfo, u.o.Config.Load()))).ServeHTTP(w, r)
+	return used, counters, pods, err
 }
 
 // summary serves /stats/summary, even if the stats are partial.

@@ -73,13 +73,8 @@ func (c *Client) RevisionImages(ctx context.Context) (agentapi.RevisionImages, e
 }
 
 // Usage measures the CPU and memory usage of the node and its pods.
-func (c *Client) Usage(ctx context.Context) (statsapi.Summary, error) {
-	return get[statsapi.Summary](ctx, c, "get the usage", "/usage")
-}
-
-// UsageWithDisk is Usage with the disk usage of the pods, which takes longer.
-func (c *Client) UsageWithDisk(ctx context.Context) (statsapi.Summary, error) {
-	return get[statsapi.Summary](ctx, c, "get the usage", "/usage?disk=true")
+func (c *Client) Usage(ctx context.Context, o agentapi.UsageOptions) (statsapi.Summary, error) {
+	return get[statsapi.Summary](ctx, c, "get the usage", "/usage?rates="+strconv.FormatBool(o.Rates)+"&disk="+strconv.FormatBool(o.Disk))
 }
 
 // DrainState returns the progress of a drain.

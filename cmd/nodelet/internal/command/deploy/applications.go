@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/overview"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -76,7 +77,7 @@ func readAgent(cmd *cobra.Command) *overview.Agent {
 		return nil
 	}
 	agent.Histories = histories.Items
-	agent.Usage, _ = c.Usage(ctx) // without the runtime, the memory is unknown
+	agent.Usage, _ = c.Usage(ctx, agentapi.UsageOptions{}) // without the runtime, the memory is unknown
 	return &agent
 }
 

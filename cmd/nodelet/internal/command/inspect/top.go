@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/top"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 type topFlags struct {
@@ -87,7 +88,7 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 }
 
 func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
-	usage, err := cli.ClientFor(cmd).Usage(cmd.Context())
+	usage, err := cli.ClientFor(cmd).Usage(cmd.Context(), agentapi.UsageOptions{Rates: true})
 	switch {
 	case err != nil:
 		return usageFailure(cmd, err)
@@ -105,7 +106,7 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 	if err != nil {
 		return err
 	}
-	usage, err := c.UsageWithDisk(cmd.Context())
+	usage, err := c.Usage(cmd.Context(), agentapi.UsageOptions{Rates: true, Disk: true})
 	pods := top.Pods(&usage, t.Pods, f.sortBy)
 	if len(pods) == 0 { // without the runtime, the request fails or the summary omits the pods
 		err = usageFailure(cmd, err)
