@@ -72,8 +72,9 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.markRestored(plan); err != nil {
 		return nil, err
 	}
+	matched := a.match()
 	for _, f := range d.files {
-		if a.match(f) {
+		if matched[f] || a.isApp(f) {
 			a.replaced = append(a.replaced, f)
 		} else if broken := f.Errors(); len(broken) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf(
@@ -246,15 +247,17 @@ func (a *applier) index(plan *Plan) error {
 
 func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.dir.appPath(a.App) }
 
-// match records the inputs that update an installed file, and reports whether the file is replaced.
-func (a *applier) match(f *Manifest) bool {
-	replaced := a.isApp(f)
+// match records the installed files that each input updates, and returns the files that the inputs replace.
+func (a *applier) match() map[*Manifest]bool {
+	replaced := map[*Manifest]bool{}
 	for _, in := range a.inputs {
-		if in.isVersionOf(f) && (a.App == "" || len(f.reconciled) > 0) {
-			a.versions[in] = append(a.versions[in], f)
-			replaced = true
+		for _, f := range a.dir.filesWith(in.refs...) {
+			if in.isVersionOf(f) && (a.App == "" || len(f.reconciled) > 0) {
+				a.versions[in] = append(a.versions[in], f)
+				replaced[f] = true
+			}
+			replaced[f] = replaced[f] || coversUnreconciledFile(in, f)
 		}
-		replaced = replaced || coversUnreconciledFile(in, f)
 	}
 	return replaced
 }

@@ -92,7 +92,7 @@ func (d *Dir) addTerminating(plan *Plan, s Selection, missing []Ref) []Ref {
 
 // Has reports whether an object is in any file.
 func (d *Dir) Has(ref Ref) bool {
-	return slices.ContainsFunc(d.files, func(f *Manifest) bool { return f.has(ref) })
+	return slices.ContainsFunc(d.filesWith(ref), func(f *Manifest) bool { return f.has(ref) })
 }
 
 // sort puts changes in the order in which the user gave the objects, followed by their dependents.
@@ -157,13 +157,13 @@ func (d *Dir) locate(s Selection) (targets map[*Manifest][]Ref, missing []Ref) {
 	for _, in := range s.Inputs {
 		refs = append(refs, in.identifyingRefs()...)
 		// Other applications keep their copies of a shared object, such as a Namespace.
-		own := filter(d.files, func(f *Manifest) bool { return in.isVersionOf(f) || coversUnreconciledFile(in, f) })
+		own := filter(d.filesWith(in.refs...), func(f *Manifest) bool { return in.isVersionOf(f) || coversUnreconciledFile(in, f) })
 		for _, ref := range in.refs {
 			add(ref, own)
 		}
 	}
 	for _, ref := range refs {
-		if !add(ref, d.files) {
+		if !add(ref, d.filesWith(ref)) {
 			missing = append(missing, ref)
 		}
 	}

@@ -22,6 +22,7 @@ type Dir struct {
 	path          string
 	files         []*Manifest     // ordered by path
 	existingPaths map[string]bool // paths of all entries, including those that are not manifests
+	filesOf       map[Ref][]int   // the indexes of the files that name each object, valid or not
 }
 
 // Open reads a directory. One that does not exist is empty. A caller that will commit a plan calls Lock first.
@@ -33,15 +34,33 @@ func Open(path string) (*Dir, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot list the manifests: %w", err)
 	}
-	d := &Dir{path: path, existingPaths: map[string]bool{}}
+	d := &Dir{path: path, existingPaths: map[string]bool{}, filesOf: map[Ref][]int{}}
 	for _, e := range entries {
 		d.existingPaths[filepath.Join(path, e.Name())] = true
 	}
 	files, err := source.ReadDir(path)
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		d.files = append(d.files, newManifest(name, files[name]))
+	for i, name := range slices.Sorted(maps.Keys(files)) {
+		f := newManifest(name, files[name])
+		d.files = append(d.files, f)
+		for _, ref := range slices.AppendSeq(slices.Clone(f.refs), maps.Keys(f.reconciled)) {
+			d.filesOf[ref] = append(d.filesOf[ref], i)
+		}
 	}
 	return d, err
+}
+
+// filesWith returns the files that name any of some objects, ordered by path. It spares a command with many inputs the comparison of
+// each input with each file.
+func (d *Dir) filesWith(refs ...Ref) (files []*Manifest) {
+	var indexes []int
+	for _, ref := range refs {
+		indexes = append(indexes, d.filesOf[ref]...)
+	}
+	slices.Sort(indexes)
+	for _, i := range slices.Compact(indexes) {
+		files = append(files, d.files[i])
+	}
+	return files
 }
 
 // EachObject calls visit for every object in the directory. The namespace is empty for a cluster-scoped kind.

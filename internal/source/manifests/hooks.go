@@ -50,7 +50,11 @@ func (a *applier) upgradeOf(in *Manifest) objects.Upgrade[apis.RawDocument] {
 	hasInstallHook := func(m *Manifest) bool {
 		return slices.ContainsFunc(m.documents, func(p apis.RawDocument) bool { return apis.IsInstallHook(p.Annotations()) })
 	}
-	for _, f := range filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.reconciled) > 0 && in.isVersionOf(f) }) {
+	files := a.dir.files // a named application has one input, which may share no object with its file
+	if a.App == "" {
+		files = a.dir.filesWith(in.refs...)
+	}
+	for _, f := range filter(files, func(f *Manifest) bool { return a.isApp(f) || len(f.reconciled) > 0 && in.isVersionOf(f) }) {
 		var install apps.Install
 		if a.InstallOf != nil && (hasInstallHook(f) || hasInstallHook(in)) {
 			install = a.InstallOf(f.name)
@@ -68,8 +72,8 @@ func (a *applier) installedMembers(in, f *Manifest, install apps.Install) (membe
 	isMove := inOtherNamespaces(in, f)
 	for _, m := range f.members() {
 		ref := Ref(m.Ref)
-		isInOtherInput := slices.ContainsFunc(a.inputs, func(other *Manifest) bool { return other.has(ref) })
-		leaves := !in.has(ref) && (isInOtherInput || isMove && apis.SurvivesUpgrade(m.Kind, m.Annotations))
+		hasRef := func(other *Manifest) bool { return other.has(ref) }
+		leaves := !in.has(ref) && (slices.ContainsFunc(a.inputs, hasRef) || isMove && apis.SurvivesUpgrade(m.Kind, m.Annotations))
 		replacesInvalid := in.has(ref) && f.isReconciled(ref) && f.reconciled[ref] == nil
 		m.IsUnused = slices.Contains(install.UnusedHooks, m.String())
 		if m.IsPending = replacesInvalid || slices.Contains(install.PendingHooks, m.String()); !leaves {

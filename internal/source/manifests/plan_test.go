@@ -128,3 +128,19 @@ func TestApplyLimitsPodsOfAllFiles(t *testing.T) {
 		require.NoError(t, plan.Commit(t.Context()))
 	}
 }
+
+func TestInputIsComparedOnlyWithFilesThatNameItsObjects(t *testing.T) {
+	path := t.TempDir()
+	for name, text := range map[string]string{
+		"a.yaml": configMap("two") + "data: invalid\n", "b.yaml": configMap("other"), "c.yaml": configMap("one") + configMap("three"),
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(path, name), []byte(text), 0o600))
+	}
+	in, err := Load("in.yaml", []byte(configMap("one")+configMap("two")+configMap("three")+configMap("new")), "")
+	require.NoError(t, err)
+	var names []string
+	for _, f := range open(t, path).filesWith(in.refs...) {
+		names = append(names, filepath.Base(f.name))
+	}
+	require.Equal(t, []string{"a.yaml", "c.yaml"}, names)
+}
