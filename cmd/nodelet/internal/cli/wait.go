@@ -9,10 +9,15 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/wait"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
-// waitPoll is the polling interval of WaitFor.
-const waitPoll = 200 * time.Millisecond
+// The pause between two polls is a tenth of the time waited, so a wait ends at most a tenth late, and a long wait costs the agent little.
+const (
+	pauseDivisor       = 10
+	minPause, maxPause = 10 * time.Millisecond, 200 * time.Millisecond
+)
 
 // ErrTimeout means that a wait has reached its timeout.
 var ErrTimeout = errors.New("timed out")
@@ -22,7 +27,7 @@ var ErrTimeout = errors.New("timed out")
 func WaitFor(ctx context.Context, timeout time.Duration, condition wait.ConditionWithContextFunc) error {
 	limited, cancel := context.WithTimeout(ctx, cmp.Or(timeout, math.MaxInt64))
 	defer cancel()
-	switch err := wait.PollUntilContextCancel(limited, waitPoll, true, condition); {
+	switch err := poll(limited, condition); {
 	case err == nil:
 		return nil
 	case errors.Is(ctx.Err(), context.Canceled):
@@ -31,6 +36,17 @@ func WaitFor(ctx context.Context, timeout time.Duration, condition wait.Conditio
 		return ErrTimeout
 	default:
 		return err
+	}
+}
+
+func poll(ctx context.Context, condition wait.ConditionWithContextFunc) error {
+	for began := time.Now(); ; {
+		if done, err := condition(ctx); done || err != nil {
+			return err
+		}
+		if !host.Sleep(ctx, min(max(time.Since(began)/pauseDivisor, minPause), maxPause)) {
+			return ctx.Err()
+		}
 	}
 }
 

@@ -20,3 +20,31 @@ func TestAwaitRequestDistinguishesTimeoutFromInterrupt(t *testing.T) {
 		require.Equal(t, ExitInterrupted, ExitCode(AwaitRequest(ctx, 0, "it", pending)))
 	})
 }
+
+// waitUntil returns the times of the polls of a wait whose condition becomes true after a while.
+func waitUntil(t *testing.T, while time.Duration) (polls []time.Duration) {
+	t.Helper()
+	began := time.Now()
+	require.NoError(t, WaitFor(t.Context(), 0, func(context.Context) (bool, error) {
+		polls = append(polls, time.Since(began))
+		return time.Since(began) >= while, nil
+	}))
+	return polls
+}
+
+func TestWaitEndsAtMostATenthLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for while := time.Millisecond; while < time.Minute; while = while * 3 / 2 {
+			polls := waitUntil(t, while)
+			require.LessOrEqual(t, polls[len(polls)-1]-while, min(max(while/10, 10*time.Millisecond), 200*time.Millisecond))
+		}
+	})
+}
+
+func TestLongWaitPollsFiveTimesASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := len(waitUntil(t, 2*time.Second))
+		require.Less(t, start, 45)
+		require.Equal(t, 5*60, len(waitUntil(t, 62*time.Second))-start)
+	})
+}
