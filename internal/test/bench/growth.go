@@ -113,10 +113,15 @@ func startApplications(ctx context.Context, o options, m machine) (*nodeletOrche
 			return nil, err
 		}
 	}
-	return node, node.agent.await(ctx, time.Second, func() (bool, error) {
-		status, _ := node.agent.status(ctx) // the agent may not listen yet
+	return node, node.agent.awaitAvailable(ctx, m.Applications)
+}
+
+// awaitAvailable waits until the agent has n workloads, and all are available.
+func (a *agent) awaitAvailable(ctx context.Context, n int) error {
+	return a.await(ctx, time.Second, func() (bool, error) {
+		status, _ := a.status(ctx) // the agent may not listen yet
 		isStarting := func(w agentapi.WorkloadState) bool { return w.Status.Reason != apps.ReasonAvailable }
-		return len(status.Workloads) == m.Applications && !slices.ContainsFunc(status.Workloads, isStarting), nil
+		return len(status.Workloads) == n && !slices.ContainsFunc(status.Workloads, isStarting), nil
 	})
 }
 

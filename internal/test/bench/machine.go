@@ -21,17 +21,18 @@ const (
 	machineAddress = "198.51.100.1"
 )
 
-// machine simulates a host for one subject of the stages alternatives, growth and policies. Each boot runs a copy of the benchmark in new
-// process, network and mount namespaces. When that copy exits, the kernel kills every daemon, shim and container, and discards the
-// interfaces, firewall rules and mounts. Only the files in Dir remain for the next boot.
+// machine simulates a host for one subject of the stages alternatives, growth, policies and commands. Each boot runs a copy of the
+// benchmark in new process, network and mount namespaces. When that copy exits, the kernel kills every daemon, shim and container, and
+// discards the interfaces, firewall rules and mounts. Only the files in Dir remain for the next boot.
 type machine struct {
 	Dir          string
 	Cgroup       string // the parent of all containers' cgroups
 	Subject      string
 	HealthChecks bool
 	Rebooted     bool
-	Applications int // set only in the stages growth and policies
+	Applications int // set only in the stages growth, policies and commands
 	Policies     bool
+	Commands     bool
 }
 
 // sample is a result that a machine reports on its standard output.
@@ -89,6 +90,9 @@ func runInMachine(ctx context.Context, o options, description string) error {
 func (m machine) measure(ctx context.Context, o options, r *results) error {
 	if m.Policies {
 		return measurePolicies(ctx, o, m, r)
+	}
+	if m.Commands {
+		return measureCommands(ctx, o, m, r)
 	}
 	if m.Applications > 0 {
 		return measureApplications(ctx, o, m, r)

@@ -130,6 +130,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"change-services", changeWithServices},
 		{"growth", growth},
 		{"policies", networkPolicies},
+		{"commands", commands},
 		{"job", job},
 		{"scale", scale},
 		{"probes", probeCost},
@@ -153,6 +154,7 @@ func run(ctx context.Context, o options) (err error) {
 	for _, baseline := range o.baselineSubjects() {
 		r.writePair(os.Stdout, subjectNodelet, baseline)
 	}
+	r.writeCommands(os.Stdout)
 	r.writeScaling(os.Stdout)
 	r.writeSamples(os.Stdout)
 	if bars := r.chartBars(o); len(bars) > 0 {
