@@ -20,7 +20,7 @@ func TestProbes(t *testing.T) {
 		s.touch("a", "main", "/alive", "/ready")
 		s.advance(20 * time.Second)
 		require.False(s, s.ready("a"), "the startup probe has not passed")
-		require.Equal(s, 5, s.execs("a", "/up"))
+		require.Equal(s, 62, s.execs("a", "/up"), "five regular runs, and their repetitions")
 		require.Zero(s, s.execs("a", "/ready")+s.execs("a", "/alive"))
 		require.Equal(s, 5, s.eventCounts("a")["Unhealthy"])
 
@@ -32,7 +32,7 @@ func TestProbes(t *testing.T) {
 		require.True(s, s.ready("a"), "two failures are below the threshold")
 		s.advance(5 * time.Second)
 		require.False(s, s.ready("a"))
-		require.Equal(s, 6, s.execs("a", "/up"))
+		require.Equal(s, 63, s.execs("a", "/up"))
 		s.touch("a", "main", "/ready")
 		s.advance(5 * time.Second)
 		require.True(s, s.ready("a"))
