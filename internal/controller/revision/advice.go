@@ -53,13 +53,19 @@ func (j *judge) observeSinceFailure() (out sinceFailure) {
 			if j.State == Restored {
 				v, _ := j.healthOf(p)
 				out.GoodIsAvailable = out.GoodIsAvailable || j.isAvailable(p)
-				out.GoodIsStuck = out.GoodIsStuck || v == blocked || v == broken || v == overdue
+				out.GoodIsStuck = out.GoodIsStuck || v == blocked && !j.mayBeAdmittedSoon(p) || v == broken || v == overdue
 			}
 		case j.State == NoRollback && j.Failure.Overdue && p.name() == j.Failure.Pod:
 			out.StillRuns = !crashed && slices.ContainsFunc(p.Containers, isRunning)
 		}
 	}
 	return out
+}
+
+// mayBeAdmittedSoon reports whether a pod has only just begun to wait for admission. Every new pod does so for a moment.
+func (j *judge) mayBeAdmittedSoon(p *Pod) bool {
+	since := j.Observed.BlockedSince
+	return p.Unadmitted && (since.IsZero() || !j.elapsed(since, maxBlockedTime))
 }
 
 // SpecialAdvice returns the steps that help if the program is correct after all, or "". They come before [ReleaseState.GeneralAdvice].

@@ -195,3 +195,17 @@ func TestReleaseStateOfAWithdrawnReleaseComesToRest(t *testing.T) {
 	n.wait(time.Millisecond)
 	require.Equal(t, before, n.state)
 }
+
+// The pod that replaces a failed one waits for its admission for a moment. That must not end the wait for the rollback.
+func TestPodThatAwaitsAdmissionIsStillGoingBack(t *testing.T) {
+	n := settledNode(t)
+	n.Pods = n.Pods[:1]
+	n.release("v2")
+	n.crash(3)
+	n.restore()
+	n.a.Unadmitted = true
+	n.judge()
+	require.True(t, n.state.Outlook(revision.Manifest{}).GoingBack)
+	n.wait(20 * time.Second)
+	require.False(t, n.state.Outlook(revision.Manifest{}).GoingBack, "the node has no room")
+}
