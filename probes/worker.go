@@ -73,6 +73,10 @@ func (w *worker) run(ctx context.Context) {
 		if use != probetiming.Discard {
 			w.report(run)
 		}
+		if use == probetiming.Revoke {
+			w.counter = Counter{}
+			w.publish(Failed, 0)
+		}
 		if use == probetiming.Count && w.recordResult(run.result, schedule.Lead()) {
 			return
 		}
@@ -168,13 +172,18 @@ func (w *worker) recordEvent(run probeRun, reason, message string) {
 func (w *worker) recordResult(r Result, lead time.Duration) (final bool) {
 	counter, result := Count(w.counter, r, w.target.Probe(), w.result)
 	w.counter = counter
+	w.publish(result, lead)
+	return Decided(w.target.Kind, result)
+}
+
+// publish sends a result to the pod's worker, if it has changed.
+func (w *worker) publish(result ProbeResult, lead time.Duration) {
 	if result != w.result {
 		w.result = result
 		results := w.target.Results(result)
 		results.Lead = lead
 		w.inbox.PutProbeResults(results)
 	}
-	return Decided(w.target.Kind, result)
 }
 
 // truncate returns at most limit bytes of text, as valid UTF-8.

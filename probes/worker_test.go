@@ -17,6 +17,8 @@ import (
 type startingServer struct {
 	began     time.Time
 	listensAt time.Duration
+	// sickFrom and sickUntil, if set, bound a later time in which it does not answer.
+	sickFrom, sickUntil time.Duration
 	// failAfter is how long a failed run takes.
 	failAfter time.Duration
 
@@ -33,7 +35,7 @@ type startingServer struct {
 func (s *startingServer) probe(ctx context.Context) (r Result, output string, err error) {
 	at := time.Since(s.began)
 	s.runs = append(s.runs, at.Seconds())
-	if at >= s.listensAt {
+	if at >= s.listensAt && (at < s.sickFrom || at >= s.sickUntil) {
 		return Success, "", nil
 	}
 	if !sleepUntil(ctx, time.Now().Add(s.failAfter)) {
@@ -122,6 +124,10 @@ func TestLeadOfARepetition(t *testing.T) {
 		"exec":                         {listensAt: time.Second, change: asExec, endsAt: 5 * time.Second},
 		"exec, in its first run":       {change: asExec},
 		"exec, in a later regular run": {listensAt: 5 * time.Second, change: asExec},
+		"exec, with a successThreshold": {listensAt: time.Second, endsAt: 10 * time.Second, change: func(p *corev1.Pod, t *ProbeTarget) {
+			asExec(p, t)
+			t.Probe().SuccessThreshold = 2
+		}},
 		"startup":                      {listensAt: time.Second, change: asStartup, endsAt: 5 * time.Second},
 		"network, in the first period": {listensAt: time.Second},
 		"network, later":               {listensAt: 6 * time.Second, endsAt: 10 * time.Second},
@@ -162,6 +168,24 @@ func TestProbeTiming(t *testing.T) {
 		"an exec probe pauses for five times its duration, and is not killed for a regular run": {
 			server: startingServer{listensAt: 5 * time.Second, failAfter: 750 * time.Millisecond}, change: asExec,
 			runs: []float64{0, 4.5, 5.25, 10, 15}, published: []string{"5.25s passed"}, events: 1,
+		},
+		"a regular run confirms a success with a lead, and the threshold applies from then on": {
+			server: startingServer{listensAt: soon, sickFrom: 6 * time.Second, sickUntil: never}, change: asExec,
+			runs: []float64{0, 0.02, 0.04, 0.06, 5, 10, 15}, published: []string{"60ms passed"}, events: 3,
+		},
+		"or revokes it, and the repetitions go on": {
+			server: startingServer{listensAt: soon, sickFrom: time.Second, sickUntil: 6 * time.Second}, change: asExec,
+			runs: []float64{0, 0.02, 0.04, 0.06, 5, 5.5, 6.05, 10, 15}, published: []string{"60ms passed", "5s failed", "6.05s passed"}, events: 2,
+		},
+		"readiness after a startup probe with a lead": {
+			server:    startingServer{sickFrom: time.Second, sickUntil: never},
+			change:    func(_ *corev1.Pod, t *ProbeTarget) { t.StartupLead = 4 * time.Second },
+			published: []string{"0s passed", "4s failed"}, events: 3,
+		},
+		"liveness after a startup probe with a lead": {
+			server: startingServer{listensAt: never},
+			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Kind, t.StartupLead = Liveness, 2*time.Second },
+			runs:   []float64{2, 7, 12, 17}, published: []string{"17s failed"}, events: 4,
 		},
 		"initialDelaySeconds": {
 			server: startingServer{listensAt: 3*time.Second + soon},

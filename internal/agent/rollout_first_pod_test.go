@@ -45,25 +45,32 @@ func TestFirstPodIsTestedForThreeWholeSeconds(t *testing.T) {
 	}
 }
 
-// The repetitions of its probe find the program ready, although it never lives to the probe's second regular run.
-func TestReleaseThatCrashesWithinAProbePeriodStopsNoServingPod(t *testing.T) {
+// The repetitions of its probe find the program ready, although no regular run would.
+func TestReleaseThatFailsWithinAProbePeriodStopsNoServingPod(t *testing.T) {
 	isStarted := &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"cat", "/started"}}}
-	for name, addProbe := range map[string]func(*corev1.Container){
-		"readiness": func(c *corev1.Container) { c.ReadinessProbe = isStarted },
-		"startup":   func(c *corev1.Container) { c.StartupProbe = isStarted },
+	const starts, crashes, sickens = "sleep 1; touch /started; ", "sleep 8; exit 1", "sleep 3; rm /started; sleep 9999"
+	for name, tt := range map[string]struct {
+		startup, readiness *corev1.Probe
+		then               string
+	}{
+		"readiness, crash": {readiness: isStarted, then: crashes},
+		"startup, crash":   {startup: isStarted, then: crashes},
+		"readiness, sick":  {readiness: isStarted, then: sickens},
+		"both, sick":       {startup: isStarted, readiness: isStarted, then: sickens},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
-				r.mainContainer().Image = "shell:1"
-				addProbe(r.mainContainer())
-				r.mainContainer().Command = []string{"sh", "-c", "sleep 1; touch /started; sleep 9999"}
+				c := r.mainContainer()
+				c.Image, c.StartupProbe, c.ReadinessProbe = "shell:1", tt.startup, tt.readiness
+				c.Command = []string{"sh", "-c", starts + "sleep 9999"}
 				r.applyFor(2 * time.Second)
 				require.Equal(r, 1, r.a.Status(r.Context()).Workloads[0].Status.Ready)
 				r.advance(time.Minute)
 
-				r.mainContainer().Command = []string{"sh", "-c", "sleep 1; touch /started; sleep 8; exit 1"}
-				r.applyFor(6 * time.Second)
-				r.restart() // the test's length is stored
+				c.Command = []string{"sh", "-c", starts + tt.then}
+				if r.applyFor(6 * time.Second); tt.then == crashes {
+					r.restart() // the test's length is stored
+				}
 				r.applyFor(2 * time.Minute)
 				require.NotEmpty(r, r.calls("StartContainer", "web-surge"))
 				require.Empty(r, r.calls("StopContainer", "web-0"))

@@ -86,6 +86,8 @@ type ProbeTarget struct {
 	Age time.Duration
 	// Known is the last recorded result of this probe.
 	Known ProbeResult
+	// StartupLead is the [ProbeResults.Lead] of the startup probe, for a probe that has waited for it and has no result yet.
+	StartupLead time.Duration
 	// Inherited means that the container was running before the agent started.
 	Inherited bool
 	// Round is the sequence number of a Handover probe, used to discard stale results.

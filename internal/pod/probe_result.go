@@ -31,8 +31,8 @@ type ProbeResults struct {
 	Startup     ProbeResult `json:"startup,omitempty"`
 	Liveness    ProbeResult `json:"liveness,omitempty"`
 	Readiness   ProbeResult `json:"readiness,omitempty"`
-	// Lead is how long before its next regular run a repetition of the startup or readiness probe has passed. The test of a release
-	// lasts that much longer, so that a program which crashes before the regular run replaces no working pod.
+	// Lead belongs to the latest pass of the startup or readiness probe. If that was a repetition, Lead is the time that remained until
+	// the probe's next regular run. The test of a release lasts that much longer, so a program that fails meanwhile never passes it.
 	Lead time.Duration `json:"lead,omitempty"`
 	// Handover is the result of the hot-upgrade probe with the sequence number Round. Neither is stored: a restarted
 	// agent probes again.
@@ -50,7 +50,9 @@ func (r ProbeResults) Merge(newer ProbeResults) ProbeResults {
 			r = r.With(kind, result)
 		}
 	}
-	r.Lead = max(r.Lead, newer.Lead)
+	if newer.Startup == Passed || newer.Readiness == Passed {
+		r.Lead = newer.Lead
+	}
 	if newer.Handover != NoResult && newer.Round >= r.Round {
 		r.Handover, r.Round = newer.Handover, newer.Round
 	}

@@ -168,7 +168,7 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		Key:      p.key(),
 		Template: inj.Revision.Name,
 		Reached:  d.isReached(p, inj.Revision),
-		MinReady: max(d.options.MinReady, d.stabilizationOf(p)),
+		MinReady: p.probeLead() + max(d.options.MinReady, d.StabilizationPeriod),
 		Down:     !p.Ready,
 		// If the pod was already unready before it got the revision, the revision is not the cause. The added second allows for the
 		// time of the Ready condition, which may be truncated to whole seconds.
@@ -191,15 +191,6 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		}
 	}
 	return out
-}
-
-// stabilizationOf returns the stabilization period for a pod, which includes the longest [pod.ProbeResults.Lead] of its sidecars.
-func (d *decider) stabilizationOf(p *PodState) time.Duration {
-	var lead time.Duration
-	for _, c := range p.Containers {
-		lead = max(lead, c.Probed.Lead)
-	}
-	return d.StabilizationPeriod + lead
 }
 
 // Describe returns the state of the containers that a pod has from a set. For a hot-upgrade sidecar, it describes only the slot

@@ -127,3 +127,11 @@ type PodUpdateStatus struct {
 	// Awaited is [PodState.Awaited].
 	Awaited pod.Awaited `json:"-"`
 }
+
+// probeLead returns the longest [pod.ProbeResults.Lead] of the pod's sidecars.
+func (p *PodState) probeLead() (longest time.Duration) {
+	for _, c := range p.Containers {
+		longest = max(longest, c.Probed.Lead)
+	}
+	return longest
+}

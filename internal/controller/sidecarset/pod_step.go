@@ -95,7 +95,7 @@ func (s *podStep) hotRollout() *hotupgrade.Rollout {
 // newSlotsStayedReady reports whether every new slot that still waits for its handover has been ready for long enough.
 func (s *podStep) newSlotsStayedReady(sidecars []*hotupgrade.Sidecar) bool {
 	all := true
-	period := max(s.options.MinReady, s.decider.stabilizationOf(s.pod))
+	period := s.pod.probeLead() + max(s.options.MinReady, s.decider.StabilizationPeriod)
 	for _, h := range sidecars { // no early return: WasReadyFor also schedules the next decision
 		switch {
 		case hotupgrade.AwaitsNewSlot(h.Slots.State):
@@ -226,10 +226,13 @@ func (s *podStep) minReady() time.Duration {
 	d, inj := s.decider, s.injection
 	replaces := inj.IntoRunningPod || !inj.LastReadyRevision.IsZero()
 	isFirst := s.action().Unproven || (replaces && !d.out.Groups.isVerified(inj.Revision))
-	if isFirst && d.latest.Set.Annotations[kruise.AnnotationMinReady] == "" {
-		return d.stabilizationOf(s.pod)
+	switch {
+	case !isFirst:
+		return s.options.MinReady
+	case d.latest.Set.Annotations[kruise.AnnotationMinReady] == "":
+		return s.pod.probeLead() + d.StabilizationPeriod
 	}
-	return s.options.MinReady
+	return s.pod.probeLead() + s.options.MinReady
 }
 
 func (s *podStep) action() revision.Action {

@@ -35,7 +35,6 @@ type fakeNode struct {
 	// startDelay is how long a pod takes to become ready. stopDelay is how long a pod takes to terminate.
 	startDelay, stopDelay time.Duration
 	probeLead             time.Duration
-	hooks                 workload.Hooks
 	// jobDuration is how long a Job's pod runs, and fails decides whether it fails.
 	jobDuration time.Duration
 	fails       func(name string) bool
@@ -132,7 +131,6 @@ func (n *fakeNode) step() {
 		Workload: n.workload, OwnedPods: n.ownedPods(), State: state, StatePersisted: true, Node: n.node, Now: n.at(n.now),
 		CannotSurge:  func(*corev1.Pod, int) string { return n.cannotSurge },
 		RunsAsOrphan: noOrphan,
-		Hooks:        n.hooks,
 		LoadZone:     func(name string) *time.Location { zone, _ := time.LoadLocation(name); return zone },
 
 		HasTargetPort:      func(*corev1.Pod) bool { return true },

@@ -88,23 +88,11 @@ func (r *reconciler) observe() {
 // has not been available yet must also wait for a stabilization period, because the rollout takes down working pods as soon as
 // this pod is available.
 func (r *reconciler) minReadyFor(rep *replica) time.Duration {
-	if r.isUnproven(rep) {
-		return r.firstReadyPeriod(rep)
-	}
-	return r.minReady
-}
-
-// isUnproven reports whether no pod has been available with what a pod of an update runs.
-func (r *reconciler) isUnproven(rep *replica) bool {
 	known := r.verified(rep.revision) || rep.revision == r.current.id
-	return !known || r.rollout.ReleaseState.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven
-}
-
-// guardsPreviousVersion reports whether the previous version is at stake when a pod becomes available: the rollout then takes down a
-// pod that still serves, or may run a hook that prevents a rollback.
-func (r *reconciler) guardsPreviousVersion(rep *replica) bool {
-	servesPrevious := func(other *replica) bool { return other.ready() && !r.isUnproven(other) }
-	return r.isUnproven(rep) && (r.in.Hooks.Upgrade.Release > 0 || r.anyRegular(servesPrevious))
+	if known && !r.rollout.ReleaseState.ActionFor(rep.Pod.Name, "", revision.Reached).Unproven {
+		return r.minReady
+	}
+	return r.firstReadyPeriod(rep)
 }
 
 // firstReadyPeriod returns how long a pod must be ready before its revision counts as working. If the pod has only lost a sidecar, its
@@ -112,9 +100,6 @@ func (r *reconciler) guardsPreviousVersion(rep *replica) bool {
 // slowest readiness probe needs to fail.
 func (r *reconciler) firstReadyPeriod(rep *replica) time.Duration {
 	period := minready.StabilizationPeriod(rep.StartLatency)
-	if rep.ProbeLead > 0 && r.guardsPreviousVersion(rep) {
-		period += rep.ProbeLead
-	}
 	good := r.rollout.ReleaseState.Newest()
 	if _, lost := good.Sets.Changes(rep.Sets); len(lost) > 0 && rep.revision == good.Template {
 		var longest time.Duration
@@ -125,7 +110,7 @@ func (r *reconciler) firstReadyPeriod(rep *replica) time.Duration {
 		}
 		period += longest
 	}
-	return max(r.minReady, period)
+	return rep.ProbeLead + max(r.minReady, period)
 }
 
 // wasReadyFor reports whether a pod is confirmed to have been ready for the given time. If not, wasReadyFor schedules the
@@ -168,7 +153,13 @@ func (r *reconciler) stabilized() bool {
 	if r.replicas == 0 {
 		return true
 	}
-	return r.anyRegular(func(rep *replica) bool { return r.wasReadyFor(rep, minready.StabilizationPeriod(rep.StartLatency)) })
+	return r.anyRegular(func(rep *replica) bool {
+		period := minready.StabilizationPeriod(rep.StartLatency)
+		if !r.verified(rep.revision) {
+			period += rep.ProbeLead
+		}
+		return r.wasReadyFor(rep, period)
+	})
 }
 
 // trackPostponement records that an unverified target cannot start, and clears the record when a regular pod receives the target.

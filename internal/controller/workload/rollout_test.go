@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -48,27 +47,24 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 	require.Equal(t, "web-1", w.status.Pod)
 }
 
-// A probe that passes ahead of its period shortens no test on which the previous version depends, and lengthens no other wait.
+// A probe that passes ahead of its period does not shorten the test of a revision's first pod. The later pods gain that time.
 func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
 	const lead = 8
-	for name, tt := range map[string]struct {
-		version func(image string) *appsv1.Deployment
-		hooks   workload.Hooks
-		longer  int
-	}{
-		"surge pod":    {version: func(image string) *appsv1.Deployment { return surgeDeployment(2, image) }, longer: lead},
-		"two replicas": {version: func(image string) *appsv1.Deployment { return deployment(2, image, "1") }, longer: lead},
-		"one replica":  {version: func(image string) *appsv1.Deployment { return deployment(1, image, "1") }},
-		"one replica with a hook": {
-			version: func(image string) *appsv1.Deployment { return deployment(1, image, "1") },
-			hooks:   workload.Hooks{Upgrade: revision.Hooks{Release: 2}}, longer: lead,
+	for name, version := range map[string]func(image string) *appsv1.Deployment{
+		"surge pod":    func(image string) *appsv1.Deployment { return surgeDeployment(2, image) },
+		"two replicas": func(image string) *appsv1.Deployment { return deployment(2, image, "1") },
+		"one replica":  func(image string) *appsv1.Deployment { return deployment(1, image, "1") },
+		"minReadySeconds": func(image string) *appsv1.Deployment {
+			o := deployment(1, image, "1")
+			o.Spec.MinReadySeconds = 15
+			return o
 		},
 	} {
 		rollOut := func(lead time.Duration) (install, update int) {
 			w := newFakeNode(t, nil)
-			w.probeLead, w.hooks = lead, tt.hooks
+			w.probeLead = lead
 			steps := func(image string) (n int) {
-				w.workload = tt.version(image)
+				w.workload = version(image)
 				for w.step(); w.status.Reason != apps.ReasonAvailable || w.status.Stabilizing; w.step() {
 					n++
 					require.Less(t, n, 60, w.lines)
@@ -79,8 +75,8 @@ func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
 		}
 		install, update := rollOut(0)
 		earlyInstall, earlyUpdate := rollOut(lead * time.Second)
-		require.Equal(t, install, earlyInstall, name)
-		require.Equal(t, update+tt.longer, earlyUpdate, name)
+		require.Equal(t, max(install, 2+lead+3), earlyInstall, name)
+		require.Equal(t, update+lead, earlyUpdate, name)
 	}
 }
 

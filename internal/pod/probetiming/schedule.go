@@ -39,6 +39,9 @@ const (
 	ReportOnly
 	// Discard does neither.
 	Discard
+	// Revoke reports a failure, and fails the probe whatever its threshold. It is for the regular run that should have confirmed a
+	// success with a lead: under the kubelet, that container would not have become ready.
+	Revoke
 )
 
 // Schedule times the runs of one probe of one container instance.
@@ -46,15 +49,18 @@ type Schedule struct {
 	period              time.Duration
 	ignoresFirstFailure bool
 	isExec              bool
+	needsSeveralPasses  bool
 	repeatsFailures     bool
-	// leadFrom is the earliest time at which a success has a lead.
-	leadFrom time.Time
+	// quickUntil ends the time in which a repetition of a failed regular run has no lead.
+	quickUntil time.Time
 
-	hasRun     bool
-	firstRun   time.Time
+	hasRun     bool      // whether a regular run has ended
+	firstRun   time.Time // which may be a repetition
 	regularRun time.Time // when the next regular run is due
-	repetition time.Time // when a failed run is repeated; zero if the next run is regular
+	repetition time.Time // when the next run is due if it is not regular, or zero
 	lead       time.Duration
+	// isUnconfirmed means that a repetition has passed with a lead, and no regular run has had a result since.
+	isUnconfirmed bool
 }
 
 // New returns the schedule of a probe that starts now. jitter returns a random duration below its argument.
@@ -64,12 +70,20 @@ func New(p *corev1.Pod, t *pod.ProbeTarget, now time.Time, jitter func(time.Dura
 		period:              period(t),
 		ignoresFirstFailure: ignoresFirstFailure(t),
 		isExec:              t.Probe().Exec != nil,
+		needsSeveralPasses:  t.Probe().SuccessThreshold > 1,
 		repeatsFailures:     awaitsStart(p, t),
 		firstRun:            first,
 		regularRun:          first,
 	}
+	// The regular runs begin when a regular run of the startup probe would have passed, so the program keeps all its time to warm up.
+	if begin := now.Add(t.StartupLead); begin.After(first) && t.Known == pod.NoResult && !t.Inherited {
+		s.regularRun = begin
+		if s.repeatsFailures {
+			s.repetition = first
+		}
+	}
 	if t.Kind == pod.Readiness && !s.isExec { // the usual quick server, whose releases a lead would slow down by a whole period
-		s.leadFrom = first.Add(s.period)
+		s.quickUntil = s.regularRun.Add(s.period)
 	}
 	return s
 }
@@ -88,7 +102,7 @@ func (s *Schedule) Deadline() (deadline time.Time, ok bool) {
 	return s.regularRun, s.isRepeating() && !s.isExec
 }
 
-// Lead returns the [pod.ProbeResults.Lead] of the first success.
+// Lead returns the [pod.ProbeResults.Lead] of the present series of successes.
 func (s *Schedule) Lead() time.Duration { return s.lead }
 
 // Finish records that the due run has ended, and schedules the next run.
@@ -99,7 +113,9 @@ func (s *Schedule) Finish(now time.Time, outcome Outcome) (use Use) {
 	} else {
 		use = s.finishRegularRun(now, outcome)
 	}
-	s.repeatsFailures = s.repeatsFailures && outcome != Success
+	if outcome == Success && !s.isUnconfirmed {
+		s.repeatsFailures = false
+	}
 	if s.repeatsFailures && outcome == Failure {
 		s.scheduleRepetition(now, took)
 	}
@@ -116,7 +132,15 @@ func (s *Schedule) finishRegularRun(now time.Time, outcome Outcome) Use {
 	if late := now.Sub(s.regularRun); late > 0 {
 		s.regularRun = s.regularRun.Add(late.Truncate(s.period) + s.period)
 	}
-	if isFirstFailure && s.ignoresFirstFailure {
+	revokes := s.isUnconfirmed && outcome == Failure
+	s.isUnconfirmed = s.isUnconfirmed && outcome == Unknown
+	if outcome == Failure {
+		s.lead = 0
+	}
+	switch {
+	case revokes:
+		return Revoke
+	case isFirstFailure && s.ignoresFirstFailure:
 		return ReportOnly
 	}
 	return Count
@@ -127,10 +151,13 @@ func (s *Schedule) finishRepetition(now time.Time, outcome Outcome) Use {
 	if outcome != Success {
 		return Discard
 	}
-	if now.After(s.leadFrom) {
+	if !s.hasRun || now.After(s.quickUntil) {
 		s.lead = max(s.regularRun.Sub(now), 0)
 	}
-	s.regularRun = now.Add(s.period) // the successes that successThreshold counts stay a period apart
+	s.isUnconfirmed = s.lead > 0
+	if !s.isUnconfirmed || s.needsSeveralPasses { // the successes that successThreshold counts stay a period apart
+		s.regularRun = now.Add(s.period)
+	}
 	return Count
 }
 

@@ -83,6 +83,7 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	for _, kind := range kinds {
 		targets = append(targets, pod.ProbeTarget{
 			Container: c, ContainerID: inst.ID, Kind: kind, IP: Address(in.Pod, &in.Record, in.HostIPs), Age: in.age(inst), Known: results.Of(kind),
+			StartupLead: results.Lead,
 		})
 	}
 	return targets

@@ -74,36 +74,49 @@ func (p *probeWorker) runOnce() {
 		if !p.alive() {
 			return
 		}
-		if p.schedule.Finish(w.monotonic(), probeOutcomes[r]) == probetiming.Count {
+		switch p.schedule.Finish(w.monotonic(), probeOutcomes[r]) {
+		case probetiming.Count:
 			p.recordResult(r)
+		case probetiming.Revoke:
+			p.counter, p.results = probes.Counter{}, nil
+			p.publish(pod.Failed)
+		case probetiming.ReportOnly, probetiming.Discard:
 		}
 		p.scheduleRun()
 	})
 }
 
 func (p *probeWorker) recordResult(r probes.Result) {
-	w := p.a.w
 	if r != probes.None {
 		p.results = append(p.results, r)
 	}
 	counter, result := probes.Count(p.counter, r, p.target.Probe(), p.result)
 	p.counter = counter
-	if result != p.result {
-		p.result = result
-		w.oracle.checkThreshold(p)
-		v := p.target.Results(result)
-		v.Lead = p.schedule.Lead()
-		for _, r := range w.oracle.pod(p.key.uid).runs { // the runtime may have removed it during the probe
-			if r.c.ID == p.key.containerID {
-				w.oracle.onProbeResult(r.c, v)
-			}
-		}
-		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
-		p.inbox.PutProbeResults(v)
+	if p.publish(result) {
+		p.a.w.oracle.checkThreshold(p)
 	}
 	if final := probes.Decided(p.target.Kind, result); final {
 		p.stopped = true // stays registered, so that Set does not restart it
 	}
+}
+
+// publish sends a result to the pod's worker, if it has changed.
+func (p *probeWorker) publish(result pod.ProbeResult) (changed bool) {
+	if result == p.result {
+		return false
+	}
+	w := p.a.w
+	p.result = result
+	v := p.target.Results(result)
+	v.Lead = p.schedule.Lead()
+	for _, r := range w.oracle.pod(p.key.uid).runs { // the runtime may have removed it during the probe
+		if r.c.ID == p.key.containerID {
+			w.oracle.onProbeResult(r.c, v)
+		}
+	}
+	w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
+	p.inbox.PutProbeResults(v)
+	return true
 }
 
 // probe executes a probe. An exec probe needs the runtime. Any probe may hang until its timeout.
