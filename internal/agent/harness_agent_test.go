@@ -54,6 +54,7 @@ func withAgent(t *testing.T, cri fakecri.Options, sources []string, test func(s 
 		cri.PullAny = true
 		s := &testAgent{TB: t, cri: fakecri.New(cri), cfg: config.Default(), sourceNames: sources, sourceChannels: map[string]chan objects.Set{}}
 		s.cfg.RootDirectory, s.cfg.PodLogsDir = filepath.Join(dir, "root"), filepath.Join(dir, "logs")
+		s.cfg.RunDirectory = filepath.Join(dir, "run") // parallel tests must not share the locks of claims
 		s.cfg.NodeName, s.cfg.RegistryPullQPS = "edge", new(int32(0))
 		s.cfg.ContainerRuntimeEndpoint = "memory"
 		defer time.Sleep(time.Second) // for an exec probe that was running at the end
