@@ -3,6 +3,7 @@ package cgroups
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 
@@ -19,7 +20,9 @@ func systemdError(n Name, d Driver, err error) error {
 	if busErr, is := errors.AsType[dbus.Error](err); is {
 		return pod.Errorf(classifyDBusError(busErr.Name), "", "systemd rejected the request for unit %s: %w (%s)", n.unit(), busErr, busErr.Name)
 	}
-	if _, is := errors.AsType[*net.OpError](err); is || errors.Is(err, dbus.ErrClosed) {
+	// A call that is pending when the bus closes gets the error of the connection's read.
+	isClosed := errors.Is(err, dbus.ErrClosed) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	if _, is := errors.AsType[*net.OpError](err); is || isClosed {
 		return pod.Errorf(pod.ClassUnavailable, "", "systemd cannot be reached over the system bus: %w", err)
 	}
 	return err

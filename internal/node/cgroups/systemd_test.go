@@ -2,6 +2,7 @@ package cgroups
 
 import (
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -144,9 +145,16 @@ func TestSystemdErrors(t *testing.T) {
 	b.DropConnections()
 	require.Eventually(t, func() bool {
 		err := m.Set(t.Context(), p, podResources(p))
-		require.Contains(t, []pod.Class{pod.ClassNone, pod.ClassUnavailable}, pod.ClassOf(err))
+		require.Contains(t, []pod.Class{pod.ClassNone, pod.ClassUnavailable}, pod.ClassOf(err), "%v", err)
 		return err == nil
 	}, 30*time.Second, 10*time.Millisecond)
+}
+
+func TestBusThatClosesDuringACallIsAnOutage(t *testing.T) {
+	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF} {
+		err := systemdError(RootName("/nodelet"), Systemd, fmt.Errorf("unable to set unit properties: %w", cause))
+		require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err), cause)
+	}
 }
 
 // Pods wait for D-Bus even if cgroups are optional, because the host may be booting.
