@@ -36,8 +36,10 @@ func planUpdate(t *testing.T, before, after string) *Plan {
 
 func TestServiceChangeNamesOnlyTheWorkloadThatItCutsOff(t *testing.T) {
 	plan := planUpdate(t,
-		pair("a", "port", "v1", "", 80)+pair("b", "port", "v1", "", 80)+pair("a", "label", "v1", "version: v1", 80)+pair("a", "same", "v1", "", 80),
-		pair("a", "port", "v2", "", 81)+pair("b", "port", "v2", "", 80)+pair("a", "label", "v2", "version: v2", 80)+pair("a", "same", "v1", "", 81))
+		pair("a", "port", "v1", "", 80)+pair("b", "port", "v1", "", 80)+
+			pair("a", "label", "v1", "version: v1", 80)+pair("a", "same", "v1", "", 80),
+		pair("a", "port", "v2", "", 81)+pair("b", "port", "v2", "", 80)+
+			pair("a", "label", "v2", "version: v2", 80)+pair("a", "same", "v1", "", 81))
 	require.Len(t, plan.Notes, 2)
 	require.Contains(t, plan.Notes[0], "a/service/port: targetPort changes to 81 together with the template of a/deployment/port,")
 	require.Contains(t, plan.Notes[1], "a/service/label: the selector changes together with the template of a/deployment/label,")
