@@ -30,7 +30,7 @@ func guideGroups() []guideGroup {
 			"configuration", "performance",
 		}},
 		{"Join a cluster", []string{"clusters", "csi"}},
-		{"Look up", []string{"rollback-rules", "problems", "differences", "cluster-nodes", "embedding", "alternatives", "glossary"}},
+		{"Look up", []string{"problems", "differences", "cluster-nodes", "embedding", "alternatives", "glossary"}},
 	}
 }
 

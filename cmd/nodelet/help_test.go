@@ -137,7 +137,7 @@ func TestDocumentedTopicsKeepWorking(t *testing.T) {
 		"devices": "device plug-in", "embedding": "Go library", "glossary": "good revision", "helm": "helm template",
 		"hooks": "helm.sh/hook-weight", "https": "Caddyfile", "ingress": "Ingress", "installation": "nodelet setup",
 		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "performance": "make bench",
-		"pods": "Manifest files", "resources": "Eviction", "rollback-rules": "When there is no rollback", "rollbacks": "Rollback and retries",
+		"pods": "Manifest files", "resources": "Eviction", "rollback-data": "Data comes first", "rollbacks": "Rollback and retries",
 		"secrets": "secretKeyRef", "security": "Pod Security", "services": "ClusterIP", "sidecars": "SidecarSet",
 		"storage": "PersistentVolumeClaim", "troubleshooting": "CrashLoopBackOff", "tutorial": "proxy.yaml",
 		"updates": "What an edit does", "upgrading": "downgrade", "workloads": "CronJob",

@@ -43,7 +43,7 @@ var guidesTestedElsewhere = map[string]string{
 }
 
 var pagesWithoutSteps = []string{
-	"README", "commands", "settings", "glossary", "rollback-rules", "problems", "differences", "cluster-nodes", "alternatives",
+	"README", "commands", "settings", "glossary", "problems", "differences", "cluster-nodes", "alternatives",
 }
 
 // guideSection returns the text below a heading of a page, up to the next heading of that level.

@@ -47,7 +47,7 @@
 // that have succeeded (restore.go). history.go reports all this for nodelet rollout history.
 //
 // An object can also outlast its manifest outside this package. A source delivers the earlier objects of a file that it has rejected
-// (internal/source/invalid.go), and a removed object stays while a good revision needs it ("Removed objects" in docs/rollback-rules.md).
+// (internal/source/invalid.go), and a removed object stays while a good revision needs it ("Removed objects" in ../revision/README.md).
 //
 // # Versions
 //

@@ -41,7 +41,7 @@
 //
 // It repeats these steps until no event is left, and returns the new ReleaseState, which the caller stores. no_rollback.go has the reasons
 // for which a failed release is not rolled back, traces.go has the proof that data is unchanged, and limits.go has every count and
-// period. advice.go and secrets.go only serve messages. The transcripts in testdata show each rule at work.
+// period. advice.go and secrets.go only serve messages. README.md lists the rules, and the transcripts in testdata show each at work.
 //
 // The caller then asks [ReleaseState.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
 // gets the good template by an ordinary update, together with directives. A pin makes a container start from a stored image ID and stored

@@ -1,7 +1,7 @@
 package revision
 
 // State says how far the release of the desired revision has come. docs/rollbacks.md explains the states to users, and
-// a test compares the table in docs/rollback-rules.md with [transitions].
+// a test compares the table in README.md with [transitions].
 type State string
 
 // The states. [ReleaseState.ActionFor] decides what each pod starts from. As a rule, that is the good revision in Restored and

@@ -12,11 +12,11 @@ import (
 
 func allStates() []State { return []State{Settled, Trial, NoRollback, Restored, Retry, Postponed} }
 
-// The guide's table may name several states in one row, or "any".
-func TestGuideHasTheTransitionsOfTheCode(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/rollback-rules.md")
+// The table may name several states in one row, or "any".
+func TestReadmeHasTheTransitionsOfTheCode(t *testing.T) {
+	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
-	_, table, found := strings.Cut(string(guide), "| in the state | when | the next state is |\n|---|---|---|\n")
+	_, table, found := strings.Cut(string(readme), "| in the state | when | the next state is |\n|---|---|---|\n")
 	require.True(t, found)
 	table, _, _ = strings.Cut(table, "\n\n")
 	var documented, implemented []string
