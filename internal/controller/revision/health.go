@@ -111,6 +111,9 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	if j.isRecovering() {
 		j.Observed.AvailableSince = pod.Timestamp{}
 	}
+	// Even a crash that does not count toward a rollback keeps the rollout from completing. A smoke test that crashes the release is a
+	// neighbour that is starting.
+	j.CrashedAfterServing = j.CrashedAfterServing || j.Candidate != nil
 	var neighbours Neighbours
 	if j.in.Neighbours != nil {
 		neighbours = j.in.Neighbours(p.Key)
@@ -127,7 +130,6 @@ func (j *judge) addCrash(count *crashCount, p *Pod, c Container, crash Crash) {
 	}
 	count.Times, count.Uncounted = appendLatest(count.Times, crash.At), nil
 	count.Reason, count.Brief, count.Short = crash.Reason, crash.Reason, crash.ShortReason
-	j.CrashedAfterServing = j.CrashedAfterServing || j.Candidate != nil
 	if crash.Quote != "" {
 		count.Reason += ": " + crash.Quote
 	}

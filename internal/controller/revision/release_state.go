@@ -52,7 +52,7 @@ type ReleaseState struct {
 	// available again just when its correction arrives, which must not make the revision good. The list has at most one revision for
 	// each template that is desired or that a pod has, and is cleared when a release settles.
 	CrashedLate []Revision `json:"crashedLate,omitempty"`
-	// CrashedAfterServing means that a crash has counted since a pod was first available with the release; see steadiness.go.
+	// CrashedAfterServing means that the release has crashed since a pod was first available with it; see steadiness.go.
 	CrashedAfterServing bool `json:"crashedAfterServing,omitempty"`
 	// NoRollbackReason is why the state is NoRollback.
 	NoRollbackReason noRollbackReason `json:"hold,omitempty"`
