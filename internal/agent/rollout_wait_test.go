@@ -53,6 +53,7 @@ func TestCrashAfterServingDelaysCompletionByAMinute(t *testing.T) {
 			r.applyFor(time.Second)
 			web := r.rollout("web")
 			require.Equal(r, []string{apps.RolloutProgressing, revision.SteadinessNote}, []string{web.Phase, web.Message})
+			require.Contains(r, web.Pod.Name+": "+web.Pod.Why, "web-2: last restart: main exited with code 1")
 			require.Equal(r, apps.ReasonWaitingForRollout, r.rollout("post").Reason)
 
 			r.advance(time.Minute)
@@ -63,6 +64,32 @@ func TestCrashAfterServingDelaysCompletionByAMinute(t *testing.T) {
 			r.applyFor(40 * time.Second)
 			require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase, "the next release has not crashed")
 		})
+}
+
+// Such a crash causes no rollback, because the running hook counts as a dependency that is still starting.
+func TestCrashDuringAHookDelaysCompletion(t *testing.T) {
+	programs := map[string]fakecri.Program{"app:once": crashesIn("web-0", 40*time.Second, 1), "task:1": crashAfter(50*time.Second, 0)}
+	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
+		chartFixture{r}.setHook("post", "post-upgrade", 0, "post")
+		r.apply()
+		r.mainContainer().Image = "app:once"
+		r.applyFor(90 * time.Second)
+		require.Equal(r, apps.ReasonCompleted, r.rollout("post").Reason)
+		require.Equal(r, revision.SteadinessNote, r.rollout("web").Message)
+		r.advance(time.Minute)
+		require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+	})
+}
+
+func TestWaitForAnAddedReplicaOutlastsACrashAtItsStart(t *testing.T) {
+	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:single": crashesIn("web-1", 2*time.Second, 1000)}, func(r *rolloutFixture) {
+		r.mainContainer().Image, r.mainContainer().ReadinessProbe = "app:single", nil
+		r.apply()
+		require.Equal(r, apps.RolloutComplete, r.rollout("web").Phase)
+		r.web.Spec.Replicas = new(int32(2))
+		r.applyFor(0)
+		r.watchRollout("web", time.Minute, func(web agentapi.Rollout) { require.Equal(r, apps.RolloutProgressing, web.Phase) })
+	})
 }
 
 // The other pods are available, so the trial passes.

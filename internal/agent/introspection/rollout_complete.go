@@ -33,27 +33,25 @@ func runningPodsOf(reports []*podsync.Report) runningPods {
 	return out
 }
 
-// confirm puts a rollout whose pods are ready back in progress while it is in doubt. Only crashes after servingSince count.
-func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, servingSince, now time.Time) {
+// confirm puts a complete rollout back in progress while the readiness of a pod proves nothing yet. release is the zero value for a
+// bare Pod.
+func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, release *revision.ReleaseState, now time.Time) {
 	for _, report := range all[key] {
-		if doubt := doubtAbout(report, servingSince, now); doubt != "" {
-			r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, doubt
+		switch {
+		case r.Phase != apps.RolloutComplete:
 			return
+		case release.State == revision.Settled && isBetweenCrashes(report, release.StateSince, now):
+			r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, revision.SteadinessNote
+		case hasJustStartedUnprobed(report, now):
+			r.Phase, r.Reason, r.Message = apps.RolloutProgressing, apps.ReasonStarting, checkingReadiness
 		}
 	}
 }
 
-// doubtAbout says why the readiness of a pod proves nothing yet, or returns "".
-func doubtAbout(report *podsync.Report, servingSince, now time.Time) string {
-	if isBetweenCrashes(report, servingSince, now) {
-		return revision.SteadinessNote
-	}
-	// Without a probe, a program that crashes at its start is ready until then. A workload waits for that by itself.
-	isUnprobed := !pod.FromWorkload(report.Pod) && !pod.ServersAreProbed(&report.Pod.Spec)
-	if isUnprobed && isRecent(lastStart(report), now, minready.StabilizationPeriod(0)) {
-		return checkingReadiness
-	}
-	return ""
+// hasJustStartedUnprobed reports whether a pod may be ready only because its program has yet to crash. A workload's controller waits
+// for one pod of a release, but not for the others, nor after a scale-up or a reboot.
+func hasJustStartedUnprobed(report *podsync.Report, now time.Time) bool {
+	return !pod.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0))
 }
 
 // isBetweenCrashes reports whether a container has restarted after a crash, and its pod has not been ready for long since.

@@ -51,7 +51,7 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 		return
 	}
 	exited, hasExited := faults.First(status.Exited)
-	exitIsEarlier := hasExited && (exited.IsSuperseded || exited.Exit.FinishedAt.Time.Before(since.Truncate(time.Second)))
+	exitIsEarlier := hasExited && isEarlierExit(&exited, since)
 	switch {
 	case !hasRelease:
 	case !exitIsEarlier:
@@ -62,6 +62,26 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 			Why: "container " + exited.Container + " gets this release when its earlier back-off ends; nodelet restart skips that delay",
 		}
 	}
+}
+
+// isEarlierExit reports whether the exit of a fault belongs to a release before the one that began at since.
+func isEarlierExit(f *status.Fault, since time.Time) bool {
+	return f.IsSuperseded || f.Exit.FinishedAt.Time.Before(since.Truncate(time.Second))
+}
+
+// addRestartedPod explains why a rollout is in progress although its pods are ready. A container's first restart has no back-off, so a
+// wait would otherwise never see that crash.
+func addRestartedPod(r *agentapi.Rollout, owner apps.Key, pods []corev1.Pod, since time.Time) {
+	if r.Phase != apps.RolloutProgressing {
+		return
+	}
+	addPod(r, newestPod(pods, func(p *corev1.Pod) bool {
+		if objects.OwnerOf(p) != owner {
+			return false
+		}
+		restarted, found := status.FaultsOf(p).First(status.Restarted)
+		return found && !isEarlierExit(&restarted, since)
+	}), true, since)
 }
 
 // dropEndedWait forgets that a rollout's pod lacks a ConfigMap or a Secret that has just arrived. Its worker has yet to try again.

@@ -66,8 +66,9 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	}
 	for _, w := range snapshot.Workloads {
 		r := workloadRollout(w, pods, failures)
-		if release := &w.State.Rollout.ReleaseState; r.Reason == apps.ReasonAvailable && release.State == revision.Settled {
-			running.confirm(&r, w.Key, release.StateSince, state.Now)
+		if release := &w.State.Rollout.ReleaseState; w.Status.Reason == apps.ReasonAvailable {
+			running.confirm(&r, w.Key, release, state.Now)
+			addRestartedPod(&r, w.Key, pods, release.StateSince)
 		}
 		add(w.Key.Kind, w.Key.NamespacedName, pod.Origin(w.Object), r)
 		if w.Object.GetAnnotations()[apps.HookPodAnnotation] != "" { // apply waits for what its input has
@@ -81,7 +82,9 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 		p := snapshot.BarePods[key]
 		r := podRollout(key.NamespacedName, p, pods)
 		if r.Phase == apps.RolloutComplete {
-			running.confirm(&r, apps.Key{Kind: apis.KindPod, NamespacedName: key.NamespacedName}, time.Time{}, state.Now)
+			id := apps.Key{Kind: apis.KindPod, NamespacedName: key.NamespacedName}
+			running.confirm(&r, id, &revision.ReleaseState{}, state.Now)
+			addRestartedPod(&r, id, pods, time.Time{})
 		}
 		add(apis.KindPod, key.NamespacedName, p.Origin, r)
 	}
