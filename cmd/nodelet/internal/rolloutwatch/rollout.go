@@ -65,7 +65,9 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 		r.completeFailure()
 		return
 	}
-	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
+	isOtherPod := state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name
+	isNoLongerAwaited := state.Pod.Name == "" && !r.hasFailed() && r.latest.pod.LastExit == "" // a crash still explains the wait
+	if state.Revision != before.Revision || isOtherPod || isNoLongerAwaited {
 		r.latest = diagnostics{}
 	}
 	if name := state.Pod.Container; name != "" && name != r.latest.container {

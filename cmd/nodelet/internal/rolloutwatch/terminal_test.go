@@ -24,6 +24,7 @@ type waitScript struct {
 	polls   [][]agentapi.Rollout
 	timeout time.Duration
 	once    bool
+	isApply bool
 }
 
 // run prints the progress and the error of the wait.
@@ -33,7 +34,7 @@ func (s waitScript) run(t *testing.T, out io.Writer) (err error) {
 	var count atomic.Int32
 	clitest.ServeFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/rollouts" {
-			server.WriteJSON(w, agentapi.RolloutList{Items: s.polls[min(int(count.Add(1)), len(s.polls))-1]})
+			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: s.polls[min(int(count.Add(1)), len(s.polls))-1]})
 		}
 	})
 	var refs []manifests.Ref
@@ -41,6 +42,9 @@ func (s waitScript) run(t *testing.T, out io.Writer) (err error) {
 		refs = append(refs, manifests.NewRef(r.Kind, r.Namespace, r.Name))
 	}
 	w := Waiter{client: client.New(dir), out: out, errOut: out, Once: s.once}
+	if s.isApply {
+		w.AppliedDir = dir
+	}
 	if err = w.Wait(t.Context(), refs, s.timeout); err != nil {
 		cli.PrintError(out, err)
 	}

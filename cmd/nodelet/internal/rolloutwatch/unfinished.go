@@ -2,6 +2,7 @@ package rolloutwatch
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // This file has the verdict for the ends of a wait on which the agent has none, such as a timeout or a release that cannot start.
@@ -76,4 +78,34 @@ func (r *watchedRollout) describe() string {
 		text += "\n" + r.latest.String()
 	}
 	return text
+}
+
+// supersededError returns the error for a release that a later release has replaced during the wait. r has the later release's state.
+func (w *Waiter) supersededError(r *watchedRollout, release int) error {
+	serving := r.state.Serving
+	if r.state.Phase == apps.RolloutComplete {
+		serving = apps.Serving{Effect: "the later release has rolled out"}
+	}
+	return w.abandonedError(r.ref, "Superseded", &apps.Verdict{
+		Serving: serving, Release: release, ShortCause: "it was changed again while waiting for its rollout",
+		Remedies: []string{"nodelet rollout status " + r.ref.String() + " waits for the later release"},
+	})
+}
+
+// removedError returns the error for a rollout whose object has disappeared during the wait.
+func (w *Waiter) removedError(r *watchedRollout) error {
+	return w.abandonedError(r.ref, "NotFound", &apps.Verdict{
+		Serving: apps.Serving{Effect: "its pods are being deleted", Down: true}, Release: r.state.Release,
+		ShortCause: "it was removed while waiting for its rollout", Remedies: []string{"apply it again if that was a mistake"},
+	})
+}
+
+// abandonedError returns the error for a release that the agent no longer rolls out.
+func (w *Waiter) abandonedError(ref manifests.Ref, reason string, v *apps.Verdict) error {
+	text := printable.Sentence(v.ShortCause, v.Serving.Effect, printable.Sentence(v.Remedies...))
+	err := fmt.Errorf("%s %s: %s: %s", ref, failed, reason, printable.Line(text))
+	if cli.WidthOf(w.errOut) == 0 {
+		return err
+	}
+	return &blockError{err, &verdictBlock{Verdict: v, object: ref, outcome: failed, reason: reason}}
 }

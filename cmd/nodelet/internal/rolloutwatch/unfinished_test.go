@@ -60,6 +60,35 @@ deployment/web is not finished: Updating
 	}
 }
 
+func TestReplacedOrRemovedReleaseHasABlock(t *testing.T) {
+	t.Setenv("NO_COLOR", "1")
+	first, later := waitingFor("web-surge", apps.Progress{Total: 2, IsUpdate: true}), rolledOut("web")
+	first.Revision, first.Release, later.Revision = "a", 2, "b"
+
+	superseded := waitScript{polls: [][]agentapi.Rollout{{first}, {later}}, isApply: true}
+	require.Contains(t, superseded.onTerminal(t), `nodelet: deployment/web failed: Superseded
+  serving  the later release has rolled out
+  failed   release 2: it was changed again while waiting for its rollout
+  next     nodelet rollout status deployment/web waits for the later release
+`)
+	require.Contains(t, superseded.inPipe(t), "its rollout; the later release has rolled out; nodelet rollout status deployment/web waits")
+
+	removed := waitScript{polls: [][]agentapi.Rollout{{first}, {}}}
+	require.Contains(t, removed.onTerminal(t), `nodelet: deployment/web failed: NotFound
+  serving  nothing: its pods are being deleted
+  failed   release 2: it was removed while waiting for its rollout
+  next     apply it again if that was a mistake
+`)
+}
+
+func TestTimeoutNamesNoPodThatHasBecomeReady(t *testing.T) {
+	creating := waitingFor("web-1", apps.Progress{Done: 1, Total: 2})
+	creating.Pod = agentapi.RolloutPod{Name: "web-1", Status: "ContainerCreating", State: agentapi.PodCreating}
+	steadying := waitingFor("", apps.Progress{Done: 2, Total: 2})
+	s := waitScript{polls: [][]agentapi.Rollout{{creating}, {steadying}}, timeout: 2 * time.Second}
+	require.NotContains(t, s.inPipe(t), "ContainerCreating")
+}
+
 func TestNoteSaysWhatWasNotRestarted(t *testing.T) {
 	appliedAt := time.Now()
 	refOf := func(name string) manifests.Ref { return manifests.NewRef("Deployment", "", name) }

@@ -114,6 +114,8 @@ func (w *Waiter) poll(ctx context.Context) (done bool, err error) {
 			return true, err
 		case list.Partial:
 			return false, cmp.Or(err, w.reportPending(r.ref.String()+" is not known yet: a source has not been read"))
+		case r.state.Phase != "":
+			return false, w.removedError(r)
 		default:
 			return false, fmt.Errorf("%s not found", r.ref)
 		}
@@ -186,7 +188,7 @@ func (w *Waiter) update(ctx context.Context, r *watchedRollout, state agentapi.R
 	case r.hasFailed():
 		return nil
 	case w.AppliedDir != "" && before.Phase != "" && before.Revision != state.Revision:
-		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)
+		return w.supersededError(r, before.Release)
 	case isTerminal && w.isUndisturbed(state): // a note says so instead
 	case isTerminal && !w.Once:
 		if news := r.progress.next(state, time.Now()); news != "" {

@@ -116,7 +116,7 @@ func TestWaitBoundsAndEscapesLog(t *testing.T) {
 func TestWaitFailsIfSuperseded(t *testing.T) {
 	first := agentStep{phase: apps.RolloutProgressing, revision: "a"}
 	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
-	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{deleted: true}), "not found")
+	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{deleted: true}), "was removed")
 }
 
 func TestWaitReportsTheCrashedContainer(t *testing.T) {
