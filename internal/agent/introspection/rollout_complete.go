@@ -54,7 +54,8 @@ func hasJustStartedUnprobed(report *podsync.Report, now time.Time) bool {
 	return !pod.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0))
 }
 
-// isBetweenCrashes reports whether a container has restarted after a crash, and its pod has not been ready for long since.
+// isBetweenCrashes reports whether a container has crashed, and its pod has not been ready for long since. The container need not run
+// again, because a report can show a crash that the controller has yet to see.
 func isBetweenCrashes(report *podsync.Report, servingSince, now time.Time) bool {
 	var readySince time.Time
 	if ready := podutil.GetPodReadyCondition(*report.Status); ready != nil && ready.Status == corev1.ConditionTrue {
@@ -63,11 +64,12 @@ func isBetweenCrashes(report *podsync.Report, servingSince, now time.Time) bool 
 	for c := range pod.Containers(&report.Pod.Spec) {
 		exit := report.Record.Container(c.Name).Exit
 		latest, _ := report.Observed.Latest(c.Name)
-		if exit == nil || latest.State != pod.StateRunning || exit.SandboxID != latest.SandboxID || isSuperseded(report.Pod, c.Name, exit) {
+		if exit == nil || exit.SandboxID != latest.SandboxID || isSuperseded(report.Pod, c.Name, exit) {
 			continue
 		}
 		isCrash := exit.Unhealthy || exit.ExitCode != 0 && !exit.IsLost() // some programs exit with 0 by design
-		if isCrash && exit.FinishedAt.After(servingSince) && isRecent(pod.Latest(readySince, latest.StartedAt), now, revision.SteadyPeriod) {
+		steadySince := pod.Latest(readySince, pod.Latest(exit.FinishedAt, latest.StartedAt))
+		if isCrash && exit.FinishedAt.After(servingSince) && isRecent(steadySince, now, revision.SteadyPeriod) {
 			return true
 		}
 	}

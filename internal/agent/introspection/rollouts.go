@@ -81,7 +81,7 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	for _, key := range slices.SortedFunc(maps.Keys(snapshot.BarePods), pod.ObjectKey.Compare) {
 		p := snapshot.BarePods[key]
 		r := podRollout(key.NamespacedName, p, pods)
-		if r.Phase == apps.RolloutComplete {
+		if r.Phase == apps.RolloutComplete && p.Phase != corev1.PodSucceeded {
 			id := apps.Key{Kind: apis.KindPod, NamespacedName: key.NamespacedName}
 			running.confirm(&r, id, &revision.ReleaseState{}, state.Now)
 			addRestartedPod(&r, id, pods, time.Time{})
