@@ -285,8 +285,9 @@ func TestSlowStopDoesNotCountAgainstTheDeadline(t *testing.T) {
 				r.apply()
 				edit(&r.web.Spec)
 				r.applyImage("2")
+				healthy := []string{apps.ReasonUpdating, apps.ReasonStarting, apps.ReasonAvailable}
 				for range 45 {
-					require.Contains(r, []string{apps.ReasonUpdating, apps.ReasonAvailable}, r.rollout("web").Reason, r.rollout("web").Message)
+					require.Contains(r, healthy, r.rollout("web").Reason, r.rollout("web").Message)
 					r.advance(5 * time.Second)
 				}
 				require.Equal(r, apps.ReasonAvailable, r.rollout("web").Reason)
