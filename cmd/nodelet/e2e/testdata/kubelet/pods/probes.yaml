@@ -18,14 +18,19 @@
     containers:
     - name: failed-liveness
       args: ['trap "wc -l < /tmp/runs; exit 3" TERM; sleep 999 & wait']
-      livenessProbe: &counting
+      livenessProbe:
         exec: {command: [sh, -c, "echo >> /tmp/runs; false"]}
         periodSeconds: 2
         timeoutSeconds: 30
         terminationGracePeriodSeconds: 30
     - name: failed-startup
       args: ['trap "wc -l < /tmp/runs; exit 3" TERM; sleep 999 & wait']
-      startupProbe: *counting
+      # A run of a second leaves no room for nodelet's repetitions, whose number would depend on the machine's speed.
+      startupProbe:
+        exec: {command: [sh, -c, "echo >> /tmp/runs; sleep 1; false"]}
+        periodSeconds: 2
+        timeoutSeconds: 30
+        terminationGracePeriodSeconds: 30
     - name: timeout
       args: [sleep 999]
       livenessProbe: {exec: {command: [sleep, "60"]}, periodSeconds: 1, failureThreshold: 1}
