@@ -65,9 +65,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 		r.completeFailure()
 		return
 	}
-	isOtherPod := state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name
-	isNoLongerAwaited := state.Pod.Name == "" && !r.hasFailed() && r.latest.pod.LastExit == "" // a crash still explains the wait
-	if state.Revision != before.Revision || isOtherPod || isNoLongerAwaited {
+	if state.Revision != before.Revision || !r.latest.explain(state) {
 		r.latest = diagnostics{}
 	}
 	if name := state.Pod.Container; name != "" && name != r.latest.container {
@@ -80,6 +78,15 @@ func (r *watchedRollout) observe(ctx context.Context, c *client.Client, state ag
 	if state.Pod.Container != "" && (state.Pod != before.Pod || state.Phase != before.Phase || time.Since(r.readAt) >= excerptPeriod) {
 		r.refreshLog(ctx, c)
 	}
+}
+
+// explain reports whether the diagnostics still say why a rollout is in the given state. If that state names no pod, only a crash or a
+// failure keeps them, because the pod may have become ready.
+func (d diagnostics) explain(state agentapi.Rollout) bool {
+	if state.Pod.Name != "" {
+		return state.Pod.Name == d.pod.Name
+	}
+	return d.pod.LastExit != "" || state.Phase == apps.RolloutFailed
 }
 
 // refreshLog keeps the previous lines if the container has none, as right after a restart.
