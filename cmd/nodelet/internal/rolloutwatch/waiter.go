@@ -30,6 +30,8 @@ type Waiter struct {
 	// AppliedDir is the directory that apply has just changed, and AppliedAt is when. Both are zero for other commands.
 	AppliedDir string
 	AppliedAt  time.Time
+	// NewTemplates has the workloads whose pod template that apply has changed.
+	NewTemplates []manifests.Ref
 
 	rollouts []*watchedRollout
 	// latest has all rollouts of the last poll, whether they are watched or not.
