@@ -97,6 +97,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	}
 	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(a.inputs)
 	plan.InstalledStoredOnly, plan.InputStoredOnly = storedOnlyOf(d.files), storedOnlyOf(a.inputs)
+	plan.NewTemplates = newTemplates(plan.Installed, plan.Inputs)
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnLabelConflicts()
 	plan.addCompatWarnings(plan.InputStoredOnly, storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)

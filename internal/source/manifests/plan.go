@@ -47,6 +47,8 @@ type Plan struct {
 	Survivors []Ref
 	// For an apply, Installed are the objects of the directory before it, and Kept and Inputs those after it.
 	Installed, Kept, Inputs []objects.Object
+	// NewTemplates has the installed workloads whose pod template an apply changes.
+	NewTemplates map[Ref]bool
 	// InstalledStoredOnly and InputStoredOnly are the objects that nodelet does not run, which those lists lack.
 	InstalledStoredOnly, InputStoredOnly []objects.Object
 	// Unsupported is [Unsupported] for the inputs.

@@ -39,6 +39,20 @@ func (p *Plan) noteServiceChanges() {
 	}
 }
 
+// newTemplates returns [Plan.NewTemplates].
+func newTemplates(installed, inputs []objects.Object) map[Ref]bool {
+	old, changed := map[Ref]*corev1.PodTemplateSpec{}, map[Ref]bool{}
+	for _, o := range installed {
+		old[refOf(o)] = apis.TemplateOf(o)
+	}
+	for _, o := range inputs {
+		if before := old[refOf(o)]; before != nil && !apiequality.Semantic.DeepEqual(before, apis.TemplateOf(o)) {
+			changed[refOf(o)] = true
+		}
+	}
+	return changed
+}
+
 type podLabel struct{ namespace, key, value string }
 
 // editsByLabel has the indexes in Plan.Inputs of the workloads whose templates change, by each label of their old pods.
@@ -47,11 +61,10 @@ type editsByLabel map[podLabel][]int
 func (p *Plan) templateEdits(installed map[Ref]objects.Object) editsByLabel {
 	edits := editsByLabel{}
 	for i, o := range p.Inputs {
-		old := apis.TemplateOf(installed[refOf(o)])
-		if old == nil || apiequality.Semantic.DeepEqual(old, apis.TemplateOf(o)) {
+		if !p.NewTemplates[refOf(o)] {
 			continue
 		}
-		for key, value := range old.Labels {
+		for key, value := range apis.TemplateOf(installed[refOf(o)]).Labels {
 			label := podLabel{o.GetNamespace(), key, value}
 			edits[label] = append(edits[label], i)
 		}

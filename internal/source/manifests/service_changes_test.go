@@ -55,7 +55,10 @@ func TestServiceChangesTakeLinearWork(t *testing.T) {
 		}
 		plan := planUpdate(t, before.String(), after.String())
 		require.Len(t, plan.Notes, pairs)
-		return testing.AllocsPerRun(1, plan.noteServiceChanges)
+		return testing.AllocsPerRun(1, func() {
+			plan.NewTemplates = newTemplates(plan.Installed, plan.Inputs)
+			plan.noteServiceChanges()
+		})
 	}
 	require.Less(t, allocations(100), 12*allocations(10))
 }

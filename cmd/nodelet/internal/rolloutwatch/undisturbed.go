@@ -16,7 +16,7 @@ const undisturbedNamesMax = 3
 // isUndisturbed reports whether a rollout is complete, and runs only containers from before the apply. That is no surprise
 // after an edit of its template, such as a resize or the revert of a failed release, which is in effect without a restart.
 func (w *Waiter) isUndisturbed(s agentapi.Rollout) bool {
-	hasNewTemplate := slices.Contains(w.NewTemplates, manifests.NewRef(s.Kind, s.Namespace, s.Name))
+	hasNewTemplate := w.NewTemplates[manifests.NewRef(s.Kind, s.Namespace, s.Name)]
 	return keepsRunning(s) && s.LastStart.Before(w.AppliedAt) && !hasNewTemplate
 }
 

@@ -116,7 +116,7 @@ func TestNoteSaysWhatWasNotRestarted(t *testing.T) {
 	require.Regexp(t, "^nothing was restarted in deployment/old; .* nodelet restart deployment/old; .* nodelet images pull", notes[0])
 	require.Empty(t, wait(io.Discard, "scaled").NotRestartedNotes(nil))
 	reverted := wait(io.Discard, "old")
-	reverted.NewTemplates = []manifests.Ref{refOf("old")}
+	reverted.NewTemplates = map[manifests.Ref]bool{refOf("old"): true}
 	require.Empty(t, reverted.NotRestartedNotes(nil))
 	require.Len(t, wait(io.Discard, "scaled").NotRestartedNotes([]manifests.Ref{refOf("scaled")}), 1)
 	require.Contains(t, wait(io.Discard, "old", "older").NotRestartedNotes(nil)[0], "in deployment/old, deployment/older;")

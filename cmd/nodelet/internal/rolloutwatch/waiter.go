@@ -31,7 +31,7 @@ type Waiter struct {
 	AppliedDir string
 	AppliedAt  time.Time
 	// NewTemplates has the workloads whose pod template that apply has changed.
-	NewTemplates []manifests.Ref
+	NewTemplates map[manifests.Ref]bool
 
 	rollouts []*watchedRollout
 	// latest has all rollouts of the last poll, whether they are watched or not.

@@ -9,14 +9,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/applycheck"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/rolloutwatch"
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -187,7 +184,7 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	w := rolloutwatch.NewWaiter(cmd)
 	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
 		applied, created, readers, unsupported = plan.Applied(), createdBy(plan), readersOfEdits(plan), plan.Unsupported
-		w.AppliedAt, w.NewTemplates = time.Now(), withNewTemplates(plan)
+		w.AppliedAt, w.NewTemplates = time.Now(), plan.NewTemplates
 		return f.commit(cmd, plan)
 	})
 	if err != nil || len(applied) == 0 && unsupported != nil {
@@ -204,20 +201,6 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	}
 	cli.PrintWarnings(cmd, w.HiddenVolumes(cmd.Context())...)
 	return errors.Join(err, unsupported)
-}
-
-// withNewTemplates returns the installed workloads whose pod template the plan changes.
-func withNewTemplates(plan *manifests.Plan) (changed []manifests.Ref) {
-	installed := map[objects.Ref]*corev1.PodTemplateSpec{}
-	for _, o := range plan.Installed {
-		installed[objects.RefOf(o)] = apis.TemplateOf(o)
-	}
-	for _, o := range plan.Inputs {
-		if before := installed[objects.RefOf(o)]; before != nil && !equality.Semantic.DeepEqual(before, apis.TemplateOf(o)) {
-			changed = append(changed, manifests.Ref(objects.RefOf(o)))
-		}
-	}
-	return changed
 }
 
 // readersOfEdits returns the workloads and Pods, in any file, that read a ConfigMap or a Secret which the plan changes.
