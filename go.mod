@@ -84,7 +84,7 @@ require (
 	k8s.io/kube-scheduler v0.37.4
 	k8s.io/kubectl v0.37.4
 	k8s.io/kubelet v0.37.4
-	k8s.io/kubernetes v1.37.3
+	k8s.io/kubernetes v1.37.4
 	k8s.io/metrics v0.37.4
 	k8s.io/mount-utils v0.37.4
 	k8s.io/pod-security-admission v0.37.4
