@@ -115,7 +115,7 @@ tree: docs
 	install -D cmd/nodelet/packaging/systemd/nodelet.sysusers $(TREE)/lib/sysusers.d/nodelet.conf
 	cp -r $(BIN)/docs/man $(TREE)/share/man
 	cp LICENSE $(TREE)/share/doc/nodelet/copyright
-	cp -r testdata/examples $(TREE)/share/doc/nodelet/examples
+	cp -r CHANGELOG.md testdata/examples $(TREE)/share/doc/nodelet
 	$(BIN)/nodelet completion bash > $(TREE)/share/bash-completion/completions/nodelet
 	$(BIN)/nodelet completion zsh > $(TREE)/share/zsh/site-functions/_nodelet
 	$(BIN)/nodelet completion fish > $(TREE)/share/fish/vendor_completions.d/nodelet.fish

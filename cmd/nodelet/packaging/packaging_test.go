@@ -85,6 +85,7 @@ func TestInstall(t *testing.T) {
 		"-rw-r--r-- /usr/local/lib/systemd/system/nodelet.service",
 		"-rw-r--r-- /usr/local/lib/sysusers.d/nodelet.conf",
 		"-rw-r--r-- /usr/local/share/bash-completion/completions/nodelet",
+		"-rw-r--r-- /usr/local/share/doc/nodelet/CHANGELOG.md",
 		"-rw-r--r-- /usr/local/share/doc/nodelet/copyright",
 		"-rw-r--r-- /usr/local/share/fish/vendor_completions.d/nodelet.fish",
 		"-rw-r--r-- /usr/local/share/man/man5/nodelet.yaml.5",

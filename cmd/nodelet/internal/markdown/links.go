@@ -49,7 +49,7 @@ func (m Medium) reference(target string) Span {
 		return page("man "+anchor, anchor+"(8)")
 	case source == "docs/commands.md":
 		return page("man nodelet", "nodelet(8)")
-	case strings.HasPrefix(source, "testdata/examples"):
+	case source == "CHANGELOG.md" || strings.HasPrefix(source, "testdata/examples"):
 		return Span{Text: "/usr/share/doc/nodelet/" + strings.TrimPrefix(source, "testdata/")}
 	case path.Dir(file) == "." && path.Ext(file) == ".md":
 		topic := strings.TrimSuffix(path.Base(file), ".md")

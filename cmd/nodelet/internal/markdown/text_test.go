@@ -60,6 +60,7 @@ func TestPlain(t *testing.T) {
 		{"[a](commands.md#nodelet-run)", "a (`man nodelet-run`)", "a (nodelet-run(8))"},
 		{"[a.yaml](../testdata/examples/a.yaml)", example, example},
 		{"[a](../testdata/examples/a.yaml)", "a (" + example + ")", "a (" + example + ")"},
+		{"[a](../CHANGELOG.md#b)", "a (/usr/share/doc/nodelet/CHANGELOG.md)", "a (/usr/share/doc/nodelet/CHANGELOG.md)"},
 		{"[a](../README.md)", "a (README.md in the source tree)", "a (README.md in the source tree)"},
 		{"[a](https://b.test/c.md#d)", "a (https://b.test/c.md#d)", "a (https://b.test/c.md#d)"},
 	} {
