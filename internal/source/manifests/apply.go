@@ -106,7 +106,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	}
 	a.assignFiles(plan)
 	plan.noteServiceChanges()
-	plan.noteOldValues()
+	plan.compareValues()
 	a.noteLoneHooks(plan)
 	d.addBackupEdits(plan, func(e edit) []edit { return a.backup(plan, e) })
 	a.keepReleases(plan)

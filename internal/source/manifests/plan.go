@@ -49,6 +49,8 @@ type Plan struct {
 	Installed, Kept, Inputs []objects.Object
 	// NewTemplates has the installed workloads whose pod template an apply changes.
 	NewTemplates map[Ref]bool
+	// RestartedByValues has the installed workloads and Pods whose annotation asks for a restart after the apply's edits of values.
+	RestartedByValues map[Ref]bool
 	// InstalledStoredOnly and InputStoredOnly are the objects that nodelet does not run, which those lists lack.
 	InstalledStoredOnly, InputStoredOnly []objects.Object
 	// Unsupported is [Unsupported] for the inputs.

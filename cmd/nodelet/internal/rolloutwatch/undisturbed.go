@@ -14,10 +14,10 @@ import (
 const undisturbedNamesMax = 3
 
 // isUndisturbed reports whether a rollout is complete, and runs only containers from before the apply. That is no surprise
-// after an edit of its template, such as a resize or the revert of a failed release, which is in effect without a restart.
+// after an edit that nodelet rolls out itself, such as a resize or the revert of a failed release, which is in effect without a restart.
 func (w *Waiter) isUndisturbed(s agentapi.Rollout) bool {
-	hasNewTemplate := w.NewTemplates[manifests.NewRef(s.Kind, s.Namespace, s.Name)]
-	return keepsRunning(s) && s.LastStart.Before(w.AppliedAt) && !hasNewTemplate
+	ref := manifests.NewRef(s.Kind, s.Namespace, s.Name)
+	return keepsRunning(s) && s.LastStart.Before(w.AppliedAt) && !w.NewTemplates[ref] && !w.RestartedByValues[ref]
 }
 
 func keepsRunning(s agentapi.Rollout) bool {
@@ -40,7 +40,7 @@ func (w *Waiter) NotRestartedNotes(readers []manifests.Ref) []string {
 	var names []string
 	for _, ref := range slices.Concat(readers, applied) {
 		s := w.latest[ref] // a pod that a scale-up has added does not make the other pods read an edit
-		if keepsRunning(s) && s.OldestPodStart.Before(w.AppliedAt) && !slices.Contains(names, ref.String()) {
+		if keepsRunning(s) && s.OldestPodStart.Before(w.AppliedAt) && !w.RestartedByValues[ref] && !slices.Contains(names, ref.String()) {
 			names = append(names, ref.String())
 		}
 	}

@@ -118,6 +118,8 @@ func TestNoteSaysWhatWasNotRestarted(t *testing.T) {
 	reverted := wait(io.Discard, "old")
 	reverted.NewTemplates = map[manifests.Ref]bool{refOf("old"): true}
 	require.Empty(t, reverted.NotRestartedNotes(nil))
+	reverted.NewTemplates, reverted.RestartedByValues = nil, reverted.NewTemplates
+	require.Empty(t, reverted.NotRestartedNotes([]manifests.Ref{refOf("old")}))
 	require.Len(t, wait(io.Discard, "scaled").NotRestartedNotes([]manifests.Ref{refOf("scaled")}), 1)
 	require.Contains(t, wait(io.Discard, "old", "older").NotRestartedNotes(nil)[0], "in deployment/old, deployment/older;")
 	require.Empty(t, wait(io.Discard, "old", "new").NotRestartedNotes([]manifests.Ref{refOf("new")}))

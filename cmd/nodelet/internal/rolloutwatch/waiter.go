@@ -30,8 +30,8 @@ type Waiter struct {
 	// AppliedDir is the directory that apply has just changed, and AppliedAt is when. Both are zero for other commands.
 	AppliedDir string
 	AppliedAt  time.Time
-	// NewTemplates has the workloads whose pod template that apply has changed.
-	NewTemplates map[manifests.Ref]bool
+	// NewTemplates and RestartedByValues are from the [manifests.Plan] of that apply.
+	NewTemplates, RestartedByValues map[manifests.Ref]bool
 
 	rollouts []*watchedRollout
 	// latest has all rollouts of the last poll, whether they are watched or not.

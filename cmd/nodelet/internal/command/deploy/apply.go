@@ -184,7 +184,7 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	w := rolloutwatch.NewWaiter(cmd)
 	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
 		applied, created, readers, unsupported = plan.Applied(), createdBy(plan), readersOfEdits(plan), plan.Unsupported
-		w.AppliedAt, w.NewTemplates = time.Now(), plan.NewTemplates
+		w.AppliedAt, w.NewTemplates, w.RestartedByValues = time.Now(), plan.NewTemplates, plan.RestartedByValues
 		return f.commit(cmd, plan)
 	})
 	if err != nil || len(applied) == 0 && unsupported != nil {

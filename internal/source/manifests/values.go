@@ -15,8 +15,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod/values"
 )
 
-// noteOldValues adds a note for each workload or Pod whose containers go on with values that the apply changes.
-func (p *Plan) noteOldValues() {
+// compareValues finds the containers that read, at their start, values which the apply changes. It sets [Plan.RestartedByValues],
+// and adds a note for each workload or Pod whose containers go on with the old values.
+func (p *Plan) compareValues() {
+	p.RestartedByValues = map[Ref]bool{}
 	declared := slices.Concat(p.Inputs, p.Kept)
 	before, after := ValuesIn(p.Installed), ValuesIn(declared)
 	installed := map[Ref]*corev1.Pod{}
@@ -25,14 +27,17 @@ func (p *Plan) noteOldValues() {
 	}
 	for _, o := range declared {
 		old, next := installed[refOf(o)], LongRunningPod(o)
-		if old == nil || next == nil || !apiequality.Semantic.DeepEqual(old, next) {
-			continue // a new template brings the new values
+		if old == nil || next == nil {
+			continue
 		}
 		var names []string
 		for c := range pod.Containers(&next.Spec) {
 			hash := func(from values.Objects) string { return values.Key(nil).StartupHash(next, c, from, "") }
-			runs := pod.KindOf(&next.Spec, c.Name) != pod.KindInit
-			if runs && !slices.Contains(pod.RestartsOnChange(next), c.Name) && !pod.SameHash(hash(before), hash(after)) {
+			switch {
+			case pod.KindOf(&next.Spec, c.Name) == pod.KindInit || pod.SameHash(hash(before), hash(after)):
+			case slices.Contains(pod.RestartsOnChange(next), c.Name):
+				p.RestartedByValues[refOf(o)] = true
+			case apiequality.Semantic.DeepEqual(old, next): // a new template brings the new values
 				names = append(names, c.Name)
 			}
 		}
