@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,7 +12,8 @@ import (
 
 func TestPlanListsWhatEditedValuesRestart(t *testing.T) {
 	application := func(value, image string) string {
-		text := fmt.Sprintf(`{apiVersion: v1, kind: ConfigMap, metadata: {name: edited}, data: {file: %[1]s}}
+		var text strings.Builder
+		fmt.Fprintf(&text, `{apiVersion: v1, kind: ConfigMap, metadata: {name: edited}, data: {file: %[1]s}}
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: same}, data: {file: one}}
 ---
@@ -24,13 +26,13 @@ func TestPlanListsWhatEditedValuesRestart(t *testing.T) {
 			{"other-values", "true", "web:1", "configMap: {name: same}"},
 			{"certificate", "true", "web:1", "secret: {secretName: edited}"},
 		} {
-			text += fmt.Sprintf(`---
+			fmt.Fprintf(&text, `---
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: %[1]s}, spec: {selector: {matchLabels: {app: %[1]s}},
   template: {metadata: {labels: {app: %[1]s}, annotations: {nodelet.dev/restart-on-change: %[2]q}}, spec: {volumes: [{name: v, %[4]s}],
   containers: [{name: main, image: %[3]q, volumeMounts: [{name: v, mountPath: /v}]}]}}}}
 `, w.name, w.restarts, w.image, w.volume)
 		}
-		return text
+		return text.String()
 	}
 	plan := planUpdate(t, application("one", "web:1"), application("two", "web:2"))
 	require.ElementsMatch(t, []Ref{NewRef("Deployment", "default", "restarts"), NewRef("Deployment", "default", "with-image")},
