@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/node/logs/kept"
 	"nodelet.dev/nodelet/internal/test/controlplane"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -47,11 +48,11 @@ func soakManifest(cycle int) string {
 `, name, cycle/3, fmt.Sprintf(spec, "web", []string{imageOne, imageTwo}[cycle%2]), fmt.Sprintf(spec, name, imageOne), imageOne)
 }
 
-// warmUpCycles is enough cycles to fill the event log.
+// warmUpCycles is enough cycles to fill the event log, and 1 MB of kept logs.
 const warmUpCycles = 120
 
 // TestRealSoak compares the idle agent's resource usage before and after a long workload. A warm-up precedes the first
-// measurement: it fills the event log and the caches, which are bounded but never emptied.
+// measurement: it fills the event log, the kept logs and the caches, which are bounded but never emptied.
 func TestRealSoak(t *testing.T) {
 	needs.Isolation(t)
 	duration, err := time.ParseDuration(os.Getenv("E2E_SOAK"))
@@ -64,7 +65,7 @@ func TestRealSoak(t *testing.T) {
 	c := testenv.ForTest(t, testenv.V2)
 	importImageTwo(t, c)
 	n := newNode(t, binary(t), c.Endpoint(), "-v", "0")
-	n.configure("enableProfilingHandler: true\n")
+	n.configure("enableProfilingHandler: true\nkeptLogsMaxSize: 1M\n")
 	n.start()
 	n.removeAllPods()
 	user, cycle := newKubeShell(t, n, controlplane.FindForTest(t, repoRoot)), 0
@@ -88,6 +89,7 @@ func TestRealSoak(t *testing.T) {
 		{"goroutines", 1},
 		{"descriptors", 1},
 		{"state file", 1},
+		{"kept logs", 1.1},
 		{"mounts", 0},
 		{"addresses", 0},
 		{"pod directories", 0},
@@ -158,12 +160,14 @@ func (n *node) usage(c *testenv.Containerd) map[string]float64 {
 		goroutines = min(goroutines, number(read("/debug/pprof/goroutine?debug=1"), "goroutine profile: total"))
 		time.Sleep(150 * time.Millisecond)
 	}
+	keptDir := filepath.Join(n.dir, "logs", kept.Dir)
 	return map[string]float64{
 		"live heap": number(heap, "# HeapAlloc ="), "anonymous memory": 1024 * number(status, "RssAnon:"),
 		"goroutines": goroutines, "descriptors": number(metrics, "process_open_fds"),
 		"state file":      float64(len(file(filepath.Join(n.dir, "root", "state.db")))),
+		"kept logs":       count(filepath.Join(keptDir, "*")),
 		"mounts":          float64(strings.Count(mounts, " "+n.dir+"/") + strings.Count(mounts, " "+c.Dir()+"/")),
 		"addresses":       count(filepath.Join(c.Dir(), "cni", "data", "*", "*.*.*.*")),
-		"pod directories": count(filepath.Join(n.dir, "root", "pods", "*"), filepath.Join(n.dir, "logs", "*")),
+		"pod directories": count(filepath.Join(n.dir, "root", "pods", "*"), filepath.Join(n.dir, "logs", "*")) - count(keptDir),
 	}
 }
