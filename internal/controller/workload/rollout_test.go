@@ -98,6 +98,29 @@ func TestRevertKeepsBudgetForPodsThatAwaitAnImage(t *testing.T) {
 	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
 }
 
+// a:2 crashes during an outage, is rolled back, and works in its retry. It is not verified, but its pods serve (INV-39).
+func TestRevertKeepsBudgetForPodsThatServeAfterARetry(t *testing.T) {
+	w := newFakeNode(t, deployment(3, "a:1", "1"))
+	w.run(10)
+	w.workload = deployment(3, "a:2", "1")
+	w.run(30)
+	w.broken, w.crashes = "a:2", true
+	w.run(20)
+	require.Equal(t, apps.ReasonRolledBack, w.status.Reason)
+	w.broken = ""
+	w.run(180)
+	require.Equal(t, "a:2", w.pods["web-0"].runningImage())
+
+	w.workload = deployment(3, "a:1", "1")
+	for range 30 {
+		w.step()
+		down := slices.DeleteFunc(slices.Collect(maps.Values(w.pods)), w.ready)
+		require.LessOrEqual(t, len(down), 1, w.lines)
+	}
+	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
+	require.Equal(t, "a:1", w.pods["web-0"].runningImage())
+}
+
 // After an agent upgrade from state format 1, no revisions are stored.
 func TestUpgradeDuringStuckRollout(t *testing.T) {
 	w := nodeWithStuckRollout(t)

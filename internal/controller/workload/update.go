@@ -105,9 +105,11 @@ func (r *reconciler) rank(rep *replica) int {
 }
 
 // serves reports whether a pod is working, so that updating it would cause downtime. Readiness alone does not show that: without
-// a readiness probe, a program that is about to crash is ready. The pod's revision must therefore be verified too.
+// a readiness probe, a program that is about to crash is ready. The pod's revision must therefore be verified too, or the pod must be
+// available with an earlier release. Such a release is not verified if it has once crashed, even if only during an outage.
 func (r *reconciler) serves(rep *replica) bool {
-	return rep.ready() && r.verified(rep.revision) && !rep.SidecarsUpdating
+	works := r.verified(rep.revision) || (rep.available && rep.revision != r.declared.id)
+	return rep.ready() && works && !rep.SidecarsUpdating
 }
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
