@@ -156,7 +156,7 @@ func (j *judge) promoteCandidate() {
 // revisionOf returns the revision that a pod runs.
 func (j *judge) revisionOf(p *Pod) Revision {
 	r := Revision{
-		Template: p.Template, Containers: withStartsOf(p, nil), Secrets: withSecretsOf(p, nil), Startup: p.startup(), Listens: p.Listens,
+		Template: p.Template, Containers: withStartsOf(p, nil), Secrets: withSecretsOf(p, nil), Startup: j.startupOf(p), Listens: p.Listens,
 	}
 	if good := j.LastGood(); good.Template == p.Template {
 		r.Sets = good.Sets
@@ -204,8 +204,8 @@ func (j *judge) hidesEarlierStart(c Container) bool {
 	return c.ExitedID != c.ID && slices.Contains(j.StartedEarlier, c.ExitedID)
 }
 
-// startup returns how long a pod took to become ready, without its pulls and its failed attempts. It is zero for an unready pod.
-func (p *Pod) startup() (total time.Duration) {
+// startupOf returns how long a pod took to become ready, without its pulls and its failed attempts. It is zero for an unready pod.
+func (j *judge) startupOf(p *Pod) (total time.Duration) {
 	if !p.ready() {
 		return 0
 	}
@@ -217,6 +217,10 @@ func (p *Pod) startup() (total time.Duration) {
 		lastStart = pod.Latest(lastStart, c.RunningSince)
 	}
 	if !lastStart.IsZero() {
+		// After the loss of the state file, an old container is found ready when the release begins anew. Its age is no start time.
+		if !p.ReadySince.Wall.Before(j.Since.Wall) {
+			lastStart = pod.Latest(lastStart, j.Since.Wall)
+		}
 		total += max(0, p.ReadySince.Wall.Sub(lastStart))
 	}
 	return min(total, maxStartup).Round(time.Second)

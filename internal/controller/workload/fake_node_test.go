@@ -35,6 +35,8 @@ type fakeNode struct {
 	// startDelay is how long a pod takes to become ready. stopDelay is how long a pod takes to terminate.
 	startDelay, stopDelay time.Duration
 	probeLead             time.Duration
+	// probedSince is when an agent without stored probe results began to probe. No pod has been ready for longer.
+	probedSince time.Duration
 	// jobDuration is how long a Job's pod runs, and fails decides whether it fails.
 	jobDuration time.Duration
 	fails       func(name string) bool
@@ -78,7 +80,7 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 			Listening: pod.Listening{State: pod.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
 		}
 		if n.ready(p) {
-			owned.ReadySince, owned.ProbeLead = n.at(p.changed+n.startDelay), n.probeLead
+			owned.ReadySince, owned.ProbeLead = n.at(max(p.changed+n.startDelay, n.probedSince)), n.probeLead
 		}
 		owned.UID = types.UID(fmt.Sprint(name, "@", p.created))
 		owned.Containers = []revision.Container{n.describe(p)}

@@ -121,6 +121,25 @@ func TestRevertKeepsBudgetForPodsThatServeAfterARetry(t *testing.T) {
 	require.Equal(t, "a:1", w.pods["web-0"].runningImage())
 }
 
+// A container that was adopted after the loss of the state has not needed its whole lifetime to become ready.
+func TestLostStateDoesNotExtendTheDeadline(t *testing.T) {
+	version := func(image string) *appsv1.Deployment {
+		o := deployment(1, image, "1")
+		o.Spec.ProgressDeadlineSeconds = new(int32(20))
+		return o
+	}
+	w := newFakeNode(t, version("a:1"))
+	w.run(100)
+	running := w.pods
+	w.state, w.pods, w.probedSince = workload.State{}, map[string]*fakePod{}, w.now
+	w.step()
+	w.pods = running
+	w.run(10)
+	w.workload, w.broken = version("a:2"), "a:2"
+	w.run(30)
+	require.Equal(t, apps.ReasonRolledBack, w.status.Reason)
+}
+
 // After an agent upgrade from state format 1, no revisions are stored.
 func TestUpgradeDuringStuckRollout(t *testing.T) {
 	w := nodeWithStuckRollout(t)
