@@ -205,6 +205,21 @@ func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
 	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus(), "a pod can recover after the deadline")
 }
 
+// The health of a pod that runs to completion does not count for a revision, but Hold applies to that pod too.
+func TestHoldPolicyCoversPodThatRunsToCompletion(t *testing.T) {
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
+	w.pods["p1"].declared.Spec.RestartPolicy = corev1.RestartPolicyOnFailure
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailHold)
+	w.runUntilStable()
+	w.neverReady["v2"] = true
+	w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
+	w.runUntilStable()
+	w.wait(time.Hour)
+	w.runUntilStable()
+	require.Equal(t, "v2", w.pods["p0"].running["log"].image)
+	require.Equal(t, "v2", w.pods["p1"].running["log"].image)
+}
+
 // A stopped pod does not block the others, and its progress deadline does not run.
 func TestStoppedPodDoesNotBlockRollout(t *testing.T) {
 	w := newFakeNode(t, 3, coldSpec("v1", ""))

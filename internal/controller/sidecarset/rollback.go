@@ -51,6 +51,9 @@ func (s *podStep) mustReturnTo(good pod.SidecarRevision) bool {
 		return false
 	case hotupgrade.InProgress(inj): // the hot-upgrade state machine does the rollback
 		return false
+	// Package revision names the pods that keep a failed release, but only among the pods that it judges.
+	case s.group.KeepsFailedPods() && !d.isJudged(s.pod) && d.isReached(s.pod, inj.Revision):
+		return false
 	case s.pod.Ready && !hasFailed, s.group.RunsGood(new(d.podToJudge(s.pod))):
 		return false
 	case good.Equal(inj.Revision): // the pod already has the good template, and pins restore the images and values
