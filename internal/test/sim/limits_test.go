@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"os"
 	"regexp"
 	"testing"
@@ -90,10 +89,10 @@ func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	require.ElementsMatch(t, documented, sortedKeys(limitCases(t)))
 }
 
-// directedCase is a run without random faults. As in TestDirected, the seed only varies latencies.
+// directedCase is a run without random faults. Its seed is fixed, because the latencies decide whether a race reaches its limit.
 func directedCase(scenario func(*simulation)) limitCase {
 	return func(enforced limit) (string, *simulation) {
-		w := newSimulation(cmp.Or(*seedFirst, firstSeed))
+		w := newSimulation(firstSeed)
 		w.enforcedLimit = enforced
 		return w.failureOf(func() { scenario(w) }), w
 	}

@@ -16,7 +16,9 @@ func TestCorrectReleasesOutlastOutages(t *testing.T) {
 // TestBadReleasesStayRolledBackAfterOutages makes the good revision fail too. It must serve in the end.
 func TestBadReleasesStayRolledBackAfterOutages(t *testing.T) {
 	needs.Long(t)
-	runSeeds(t, defaultSeeds/4, withOutages(t, (*releases).releaseBadBeforeOutage))
+	with := withOutages(t, (*releases).releaseBadBeforeOutage)
+	runSeeds(t, defaultSeeds/4, with)
+	runSeed(t, t.Name(), 978769209, with) // the last retry of a late crash comes after turnsBound
 }
 
 func withOutages(t *testing.T, round func(*releases)) func(*simulation, uint64) {
@@ -34,6 +36,9 @@ const (
 	// hangingRetryBound covers the first retry of a release that hangs. Such a release gets that retry only if the outage has made it
 	// crash, and the retry then lasts for a whole deadline.
 	hangingRetryBound = 12 * time.Minute
+	// lateTrialBound covers the longer turn of a release that crashes late. Its first trial can outlast a deadline by the longest
+	// restart back-off, and its next trial lasts twice as long.
+	lateTrialBound = 2 * 5 * time.Minute
 )
 
 // dependencyOutage is a time in which the released container cannot reach something that it needs.
@@ -109,6 +114,9 @@ func (r *releases) releaseBadBeforeOutage() {
 	w.run(r.outage.until + turnsBound)
 	if quality == qualityUnready && r.outage.exits {
 		w.run(w.now + hangingRetryBound)
+	}
+	if quality == qualityLate {
+		w.run(w.now + lateTrialBound)
 	}
 	if r.mismatch() != "" && r.revertKeptRelease() {
 		r.expectServing("revert of a kept release")

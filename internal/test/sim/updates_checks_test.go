@@ -282,9 +282,11 @@ func (k *updateChecks) recordCrashLoops(a *agent) {
 				continue
 			}
 			k.failed[image] = []string{crash.c.key.Name} // even if its next version is already desired
-			for _, p := range sets[0].Pods {
-				if imageOf(&p.Spec) == image {
-					k.failed[image] = append(k.failed[image], p.Name)
+			for _, worker := range a.activeWorkers() {
+				for _, p := range []*corev1.Pod{worker.desired, a.manager.Find(pod.KeyOf(worker.desired)).Desired} {
+					if p != nil && imageOf(&p.Spec) == image {
+						k.failed[image] = append(k.failed[image], p.Name)
+					}
 				}
 			}
 		}
