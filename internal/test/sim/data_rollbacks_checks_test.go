@@ -122,7 +122,7 @@ func (m *claimModel) checkRemoval(name string) {
 	if copied == nil || copied.halfMade {
 		return
 	}
-	isFirstInstall := m.hadNoGoodRevision(copied)
+	isFirstInstall := m.mayHaveHadNoGoodRevision(copied)
 	passed := slices.ContainsFunc(m.writtenSince(copied), func(x *write) bool {
 		sameImage := x.build() == m.lastServed(copied) && m.migration(copied) == nil
 		isKnownToSuit := sameImage && !isFirstInstall
@@ -138,9 +138,12 @@ func (m *claimModel) checkRemoval(name string) {
 	}
 }
 
-// hadNoGoodRevision reports whether no container has become ready between the loss of the history and a copy.
-func (m *claimModel) hadNoGoodRevision(copied *directory) bool {
-	return !slices.ContainsFunc(copied.writes, func(x *write) bool { return m.wasReady(x) && m.readyAt(x) > m.forgottenAt })
+// mayHaveHadNoGoodRevision reports whether no container was certainly available between the loss of the history and a copy. One that is
+// replaced soon after it became ready makes no good revision.
+func (m *claimModel) mayHaveHadNoGoodRevision(copied *directory) bool {
+	return !slices.ContainsFunc(copied.writes, func(x *write) bool {
+		return m.wasReady(x) && m.readyAt(x) > m.forgottenAt && x.c.run.exitedAt-m.readyAt(x) > availableAfter
+	})
 }
 
 // checkOneCopyStays checks that a copy of the good revision's data is removed only in favour of a later copy without a migration.

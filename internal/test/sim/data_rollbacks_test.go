@@ -13,6 +13,8 @@ func TestDataRollbacks(t *testing.T) {
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
 	// The migrating release is postponed before it was ready, and its claim is restored.
 	runSeed(t, t.Name(), 1460, withDataRound(t, func(*dataRollbacks) {}))
+	// After the loss of the state file, a release is replaced between becoming ready and becoming available.
+	runSeed(t, t.Name(), 710170227, withDataRollbacks(t))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).correctUnreadyRelease))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).crashBeforeCopy))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).failAfterRestore))
