@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -138,6 +139,46 @@ func TestTurningTheCacheOffErasesSecretsAndDisturbsNoPod(t *testing.T) {
 	require.Empty(t, append(m.filesWith("hunter2"), m.filesWith(m.volumeFile(later, tokenPath))...))
 	for _, c := range m.cri.Calls()[calls:] {
 		require.False(t, c.Pod == "web" && slices.Contains([]string{"StopContainer", "CreateContainer", "RunPodSandbox"}, c.RPC), c.RPC)
+	}
+}
+
+// Another pod that waits for its own objects does not keep a deleted Secret alive.
+func TestDeletedOptionalSecretLeavesItsVolume(t *testing.T) {
+	needs.Long(t)
+	for name, c := range map[string]struct{ isCached, whileAgentIsDown bool }{
+		"cached": {true, false}, "uncached": {false, false}, "cached, agent down": {true, true}, "uncached, agent down": {false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newClusterNode(t)
+			m.cfg.CacheClusterSecrets = &c.isCached
+			m.createSecret()
+			web := m.createPodWithCredentials("web")
+			m.start()
+			m.eventually("the pod runs", func() string { return m.clusterMismatch(1) })
+			m.api.Fail(fakeapi.Fault{Path: "/configmaps$", Code: http.StatusForbidden})
+			m.createBoundPod(editedPod(newPod("waiting"), func(p *corev1.Pod) {
+				p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Name: "settings"}}}
+			}))
+			calls := len(m.cri.Calls())
+			m.createBoundPod(newPod("later"))
+			m.awaitCall(calls, "later", "StartContainer") // so the agent has seen the waiting pod too
+
+			if c.whileAgentIsDown {
+				m.stop()
+			}
+			m.api.DeleteNow(&corev1.Secret{Namespace: "shop", Name: "key"})
+			if c.whileAgentIsDown {
+				m.start()
+			}
+			password := filepath.Join(m.cfg.RootDirectory, "pods", string(web.UID), "volumes/kubernetes.io~secret/key/password")
+			m.eventually("the file is gone", func() string {
+				if _, err := os.Stat(password); !errors.Is(err, fs.ErrNotExist) {
+					return "the volume has the password"
+				}
+				return ""
+			})
+			m.stop()
+		})
 	}
 }
 

@@ -48,7 +48,8 @@ func TestCachedConfigMapIsKeptUntilFetched(t *testing.T) {
 		require.Equal(s, []string{"web main"}, s.running())
 		for range 2 {
 			s.restart()
-			s.sendSet(objects.Set{Source: pod.ClusterSource, IncompleteOrigins: []string{pod.Origin(consumer)}})
+			unread := map[objects.Ref]bool{objects.RefOf(configMap): true}
+			s.sendSet(objects.Set{Source: pod.ClusterSource, IncompleteOrigins: []string{pod.Origin(consumer)}, Unread: unread})
 			require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 			s.advance(time.Minute)
 			require.Equal(s, []string{"web main"}, s.running())

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -119,6 +120,15 @@ func (c *fetchCache[V]) resolved(desired fetchFuncs[V]) (resolved bool, why erro
 		resolved = resolved && i != nil && i.loaded
 	}
 	return resolved, nil
+}
+
+// addUnread adds the objects that have never been fetched. They are of the given kind.
+func (c *fetchCache[V]) addUnread(unread map[objects.Ref]bool, kind string) {
+	for key, i := range c.entries {
+		if !i.loaded {
+			unread[objects.Ref{Kind: kind, NamespacedName: key}] = true
+		}
+	}
 }
 
 // values returns the cached values, ordered by namespace and name.

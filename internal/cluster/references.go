@@ -82,12 +82,17 @@ func (r *references) resolved(refs map[objects.Ref]bool) (resolved bool, why err
 	return resolved, why
 }
 
-// existingObjects returns the referenced objects that exist, in a stable order.
-func (r *references) existingObjects() (all []objects.Object) {
-	for _, w := range r.watches {
-		list, _, _ := w.get()
-		all = objects.Append(all, list...)
+// read returns the referenced objects that exist, in a stable order, and those whose watch has not synced. It asks each watch only
+// once, because an object whose watch syncs in between would be in neither result, and so count as deleted.
+func (r *references) read() (existing []objects.Object, unread map[objects.Ref]bool) {
+	unread = map[objects.Ref]bool{}
+	for ref, w := range r.watches {
+		if list, synced, _ := w.get(); synced {
+			existing = objects.Append(existing, list...)
+		} else {
+			unread[ref] = true
+		}
 	}
-	slices.SortFunc(all, objects.Compare)
-	return all
+	slices.SortFunc(existing, objects.Compare)
+	return existing, unread
 }

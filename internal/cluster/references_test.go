@@ -56,6 +56,8 @@ func TestUnresolvedReferences(t *testing.T) {
 				s.api.Create(newPod("db"))
 			}, func(s *fixture) {
 				require.Equal(s, "db ?web", names(s.lastUpdate()))
+				unread := s.lastUpdate().Unread
+				require.Len(s, unread, 1)
 				require.Len(s, s.source.Problems(), 1)
 				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web is waiting: ")
 				require.Contains(s, s.source.Problems()[0].Message, "injected fault")
@@ -63,6 +65,10 @@ func TestUnresolvedReferences(t *testing.T) {
 				s.settle()
 				require.Equal(s, "db web", names(s.lastUpdate()))
 				require.Empty(s, s.source.Problems())
+				require.Empty(s, s.lastUpdate().Unread)
+				for _, o := range s.lastUpdate().Objects {
+					require.True(s, unread[objects.RefOf(o)], "%s was unread under another name", objects.RefOf(o))
+				}
 
 				// A terminating pod does not wait.
 				s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})

@@ -195,9 +195,12 @@ func (b *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 		}
 		set.Pods = append(set.Pods, p)
 	}
-	set.Objects = objects.Append(b.references.existingObjects(), b.tokens.values()...)
+	set.Objects, set.Unread = b.references.read()
+	set.Objects = objects.Append(set.Objects, b.tokens.values()...)
 	set.Objects = objects.Append(set.Objects, b.claims.values()...)
 	set.Objects = objects.Append(set.Objects, slices.DeleteFunc(services, isHeadless)...)
+	b.tokens.addUnread(set.Unread, objects.Secret)
+	b.claims.addUnread(set.Unread, objects.Claim)
 	return set, true, next
 }
 

@@ -58,6 +58,9 @@ type Set struct {
 	Node *corev1.Node
 	// Blocked are cluster pods that are left out of Pods because an object that they need cannot be read.
 	Blocked []BlockedPod
+	// Unread are the objects that cluster pods refer to, and that the source has not read yet. They are missing from Objects, but may
+	// exist.
+	Unread map[Ref]bool
 }
 
 // Equal compares objects by pointer, like [Diff].
@@ -66,7 +69,7 @@ func (s *Set) Equal(other *Set) bool {
 		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
 		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.IncompleteOrigins, other.IncompleteOrigins) &&
 		slices.Equal(s.Blocked, other.Blocked) && slices.Equal(s.UpgradeHooks, other.UpgradeHooks) && maps.Equal(s.Heirs, other.Heirs) &&
-		maps.Equal(s.HeldBack, other.HeldBack)
+		maps.Equal(s.HeldBack, other.HeldBack) && maps.Equal(s.Unread, other.Unread)
 }
 
 // BlockedPod is a pod that its source withholds until the objects that it references can be read.

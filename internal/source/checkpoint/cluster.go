@@ -28,6 +28,27 @@ func ForgetCluster(disk *store.Store) error {
 	return errors.Join(failures...)
 }
 
+// storedCopies returns the stored ConfigMaps, Secrets and claims of the cluster that refs names, or their placeholders.
+func (s *Store) storedCopies(refs map[objects.Ref]bool) (copies []objects.Object) {
+	if len(refs) == 0 {
+		return nil
+	}
+	for _, kind := range []string{objects.ConfigMap, objects.Secret, objects.Claim} {
+		copies = append(copies, load[objects.Object](s.disk, kind, func(o store.Object) bool {
+			return o.Origin == pod.ClusterSource && refs[withoutPlaceholder(objects.Ref{Kind: kind, NamespacedName: o.Key})]
+		})...)
+	}
+	return copies
+}
+
+// withoutPlaceholder returns the Secret for which a placeholder stands. It returns any other reference unchanged.
+func withoutPlaceholder(ref objects.Ref) objects.Ref {
+	if ref.Kind == objects.Secret {
+		ref.Name = strings.TrimPrefix(ref.Name, pod.UncachedSecretPrefix)
+	}
+	return ref
+}
+
 // RedactSecrets replaces the stored Secrets of a cluster with name-only placeholders.
 func RedactSecrets(disk *store.Store) error {
 	const kind = apis.KindSecret

@@ -204,12 +204,9 @@ func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 // means that all other sources have synced. It returns the set as stored, and what has changed. needed must already
 // reflect the set. It visits all pods, so it is called only if a removed object may still be in use.
 //
-// While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are
-// kept.
+// A stored object of the cluster stays until the source has read it again.
 func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.InUse) (kept objects.Set, c Changes) {
-	if set.Source == pod.ClusterSource && len(set.IncompleteOrigins) > 0 {
-		set.Objects = s.withStored(set.Source, set.Objects)
-	}
+	set.Objects = objects.Append(slices.Clip(set.Objects), s.storedCopies(set.Unread)...)
 	previous, known := s.lastObjects[set.Source]
 	removed, added := objects.Diff(previous, set.Objects)
 	s.lastObjects[set.Source], c.Network = set.Objects, !known
@@ -229,7 +226,10 @@ func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.In
 	}
 	c.Objects = append(c.Objects, s.cache.Update(set.Source, removed, defaulted(added))...)
 	if allSynced {
-		s.cache.Replace(storedSource)
+		c.Objects = append(c.Objects, s.cache.Replace(storedSource)...) // some may have been deleted while the agent was down
+	}
+	for i, ref := range c.Objects {
+		c.Objects[i] = withoutPlaceholder(ref)
 	}
 	c.Objects = append(c.Objects, s.accountsUsing(c.Objects)...)
 	s.save(set)
@@ -247,17 +247,6 @@ func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 		}
 		into[kind][key] = raw
 	}
-}
-
-// withStored adds the stored ConfigMaps, Secrets and claims of a source that its update lacks.
-func (s *Store) withStored(from string, current []objects.Object) []objects.Object {
-	has, all := byRef(current), slices.Clone(current)
-	for _, kind := range []string{objects.ConfigMap, objects.Secret, objects.Claim} {
-		all = append(all, load[objects.Object](s.disk, kind, func(o store.Object) bool {
-			return o.Origin == from && has[objects.Ref{Kind: kind, NamespacedName: o.Key}] == nil
-		})...)
-	}
-	return all
 }
 
 // retainClaims creates and stores the claims of StatefulSets' pods, and returns the new ones.

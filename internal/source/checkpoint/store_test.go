@@ -90,18 +90,26 @@ func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 	}
 }
 
-func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
+func TestClusterObjectStaysOnlyWhileUnread(t *testing.T) {
 	s := Open(newDisk(t), objects.NewCache())
-	all := []objects.Object{newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource), newObject("Service", pod.ClusterSource)}
+	configMap, secret := newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource)
 	s.Update(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingInUse)
-	s.Update(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingInUse)
+	s.Update(objects.Set{Source: pod.ClusterSource, Objects: []objects.Object{configMap, secret}}, true, nothingInUse)
 
-	kept, changed := s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1], IncompleteOrigins: []string{"shop/web"}}, true, nothingInUse)
-	require.Empty(t, changed.Objects)
-	require.Equal(t, all[:2], kept.Objects)
+	set := objects.Set{Source: pod.ClusterSource, IncompleteOrigins: []string{"shop/web"}, Unread: map[objects.Ref]bool{objects.RefOf(secret): true}}
+	kept, changed := s.Update(set, true, nothingInUse)
+	require.Equal(t, []objects.Ref{objects.RefOf(configMap)}, changed.Objects)
+	require.Equal(t, []objects.Object{secret}, kept.Objects)
 
-	_, changed = s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, nothingInUse)
-	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed.Objects)
+	_, changed = s.Update(objects.Set{Source: pod.ClusterSource}, true, nothingInUse)
+	require.Equal(t, []objects.Ref{objects.RefOf(secret)}, changed.Objects)
+}
+
+func TestObjectThatWasDeletedWhileTheAgentWasDownIsAChange(t *testing.T) {
+	disk, configMap := newDisk(t), newObject("ConfigMap", "file")
+	Open(disk, objects.NewCache()).Update(objects.Set{Source: "file", Objects: []objects.Object{configMap}}, true, nothingInUse)
+	_, changed := Open(disk, objects.NewCache()).Update(objects.Set{Source: "file"}, true, nothingInUse)
+	require.Equal(t, []objects.Ref{objects.RefOf(configMap)}, changed.Objects)
 }
 
 func nothingInUse() objects.InUse { return objects.InUse{} }
