@@ -105,6 +105,24 @@ func TestClusterObjectStaysOnlyWhileUnread(t *testing.T) {
 	require.Equal(t, []objects.Ref{objects.RefOf(secret)}, changed.Objects)
 }
 
+func TestPlaceholderStandsForItsSecret(t *testing.T) {
+	disk, secret := newDisk(t), newObject("Secret", pod.ClusterSource)
+	open := func() *Store {
+		s := Open(disk, objects.NewCache())
+		s.RedactSecrets = true
+		return s
+	}
+	open().Update(objects.Set{Source: pod.ClusterSource, Objects: []objects.Object{secret}}, true, nothingInUse)
+
+	s := open()
+	kept, _ := s.Update(objects.Set{Source: pod.ClusterSource, Unread: map[objects.Ref]bool{objects.RefOf(secret): true}}, true, nothingInUse)
+	require.Len(t, kept.Objects, 1)
+	require.Equal(t, pod.UncachedSecretPrefix+"web", kept.Objects[0].GetName())
+
+	_, changed := s.Update(objects.Set{Source: pod.ClusterSource}, true, nothingInUse)
+	require.Equal(t, []objects.Ref{objects.RefOf(secret)}, changed.Objects, "the pods of the deleted Secret refresh their volumes")
+}
+
 func TestObjectThatWasDeletedWhileTheAgentWasDownIsAChange(t *testing.T) {
 	disk, configMap := newDisk(t), newObject("ConfigMap", "file")
 	Open(disk, objects.NewCache()).Update(objects.Set{Source: "file", Objects: []objects.Object{configMap}}, true, nothingInUse)
