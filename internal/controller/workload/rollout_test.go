@@ -80,6 +80,16 @@ func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
 	}
 }
 
+func requireRolloutOnePodAtATime(t *testing.T, w *fakeNode) {
+	t.Helper()
+	for range 30 {
+		w.step()
+		down := slices.DeleteFunc(slices.Collect(maps.Values(w.pods)), w.ready)
+		require.LessOrEqual(t, len(down), 1, w.lines)
+	}
+	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
+}
+
 // The pods get an image that cannot be pulled while a:2 is starting, so they serve with a:2 although it is never verified (INV-39).
 func TestRevertKeepsBudgetForPodsThatAwaitAnImage(t *testing.T) {
 	w := newFakeNode(t, nil)
@@ -90,12 +100,7 @@ func TestRevertKeepsBudgetForPodsThatAwaitAnImage(t *testing.T) {
 	}
 	w.run(60)
 	w.workload = deployment(6, "a:1", "1")
-	for range 30 {
-		w.step()
-		down := slices.DeleteFunc(slices.Collect(maps.Values(w.pods)), w.ready)
-		require.LessOrEqual(t, len(down), 1, w.lines)
-	}
-	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
+	requireRolloutOnePodAtATime(t, w)
 }
 
 // a:2 crashes during an outage, is rolled back, and works in its retry. It is not verified, but its pods serve (INV-39).
@@ -112,12 +117,7 @@ func TestRevertKeepsBudgetForPodsThatServeAfterARetry(t *testing.T) {
 	require.Equal(t, "a:2", w.pods["web-0"].runningImage())
 
 	w.workload = deployment(3, "a:1", "1")
-	for range 30 {
-		w.step()
-		down := slices.DeleteFunc(slices.Collect(maps.Values(w.pods)), w.ready)
-		require.LessOrEqual(t, len(down), 1, w.lines)
-	}
-	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
+	requireRolloutOnePodAtATime(t, w)
 	require.Equal(t, "a:1", w.pods["web-0"].runningImage())
 }
 
