@@ -93,11 +93,18 @@ func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 func TestClusterObjectStaysOnlyWhileUnread(t *testing.T) {
 	s := Open(newDisk(t), objects.NewCache())
 	configMap, secret := newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource)
+	all := []objects.Object{configMap, secret, newObject("Service", pod.ClusterSource)}
 	s.Update(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingInUse)
-	s.Update(objects.Set{Source: pod.ClusterSource, Objects: []objects.Object{configMap, secret}}, true, nothingInUse)
+	s.Update(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingInUse)
 
-	set := objects.Set{Source: pod.ClusterSource, IncompleteOrigins: []string{"shop/web"}, Unread: map[objects.Ref]bool{objects.RefOf(secret): true}}
+	set := objects.Set{Source: pod.ClusterSource, Objects: all[:1], IncompleteOrigins: []string{"shop/web"}}
+	set.Unread = map[objects.Ref]bool{objects.RefOf(secret): true}
 	kept, changed := s.Update(set, true, nothingInUse)
+	require.Empty(t, changed.Objects)
+	require.Equal(t, all[:2], kept.Objects)
+
+	set.Objects = nil
+	kept, changed = s.Update(set, true, nothingInUse)
 	require.Equal(t, []objects.Ref{objects.RefOf(configMap)}, changed.Objects)
 	require.Equal(t, []objects.Object{secret}, kept.Objects)
 
