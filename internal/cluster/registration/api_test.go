@@ -74,7 +74,7 @@ func (a *apiServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if fault != nil {
 		err = fault(call, r)
 	}
-	var response any
+	var response runtime.Object
 	if err == nil {
 		var body []byte
 		if r.Body != nil {
@@ -92,14 +92,15 @@ func (a *apiServer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		s := status.Status()
 		s.Kind, s.APIVersion = "Status", "v1"
-		response = s
+		response = &s
 		w.WriteHeader(int(s.Code))
 	}
 	require.NoError(a.t, json.NewEncoder(w).Encode(response))
 	return w.Result(), nil
 }
 
-func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error) {
+// serve returns a copy of the object, because the response is encoded without the lock.
+func (a *apiServer) serve(call string, r *http.Request, body []byte) (runtime.Object, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	missing := a.node == nil
@@ -114,20 +115,20 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 	}
 	switch call {
 	case getNode:
-		return a.node, nil
+		return a.node.DeepCopy(), nil
 	case createNode:
 		a.node = decode[*corev1.Node](a, body)
 		a.setServerMetadata(&a.node.ObjectMeta)
-		return a.node, nil
+		return a.node.DeepCopy(), nil
 	case patchNode, patchStatus:
 		a.patch(call, r.Header.Get("Content-Type"), body)
-		return a.node, nil
+		return a.node.DeepCopy(), nil
 	case getLease:
-		return a.lease, nil
+		return a.lease.DeepCopy(), nil
 	case createLease:
 		a.lease = decode[*coordinationv1.Lease](a, body)
 		a.setServerMetadata(&a.lease.ObjectMeta)
-		return a.lease, nil
+		return a.lease.DeepCopy(), nil
 	case updateLease:
 		next := decode[*coordinationv1.Lease](a, body)
 		if next.ResourceVersion != a.lease.ResourceVersion {
@@ -135,7 +136,7 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 		}
 		a.lease = next
 		a.setServerMetadata(&a.lease.ObjectMeta)
-		return a.lease, nil
+		return a.lease.DeepCopy(), nil
 	}
 	require.Fail(a.t, "unexpected request", call)
 	return nil, nil
