@@ -204,9 +204,9 @@ func Describe(index injection.RevisionIndex, inj pod.Injection, describe func(st
 		}
 		c := describe(nameInPod)
 		// After abandonRollback, a slot may belong to another revision than its pod. No restart would change that, so package revision
-		// gets no instance to restart.
+		// gets no instance to restart. Nor does it get the slot's image and values, which it would record as those of the pod's revision.
 		if hot && !index.KeepsContainer(name, slots.Slot[slots.Working()].Revision, inj.Revision) {
-			c.ID = ""
+			c.ID, c.Inputs = "", pod.Inputs{}
 		}
 		c.Name = name
 		c.ConfigHash = inj.Revision.ConfigHashes[name]
