@@ -223,11 +223,7 @@ func (u *updates) editAfterResize() {
 	u.apply(app)
 	w.run(w.now + time.Second)
 	w.node.stallCalls("start container", 20*time.Second)
-	for _, c := range w.node.containers {
-		if c.key.Name == "app-0" {
-			w.node.exit(c, 1, "")
-		}
-	}
+	w.node.exit(w.runningLocal("app-0", "main"), 1, "")
 	w.run(w.now + 3*time.Second)
 	app.declared.image = u.unique("good")
 	u.apply(app)
