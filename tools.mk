@@ -12,7 +12,7 @@ ACTIONLINT_VERSION := 1.7.12
 ACTIONLINT_BINARY  := $(TOOLS)/actionlint-$(ACTIONLINT_VERSION)/bin/actionlint
 # The release of CRI's validation suite that belongs to the CRI API in go.mod.
 CRITEST_VERSION    := v1.37.0
-CONTAINERD_VERSION := v2.4.2
+CONTAINERD_VERSION := v2.4.4
 CONTAINERD_TAGS    := no_btrfs,no_zfs,no_devmapper,no_aufs
 CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
 # The tags of the shim in containerd's own release. Without no_grpc, every pod's shim would need more memory.

@@ -160,7 +160,7 @@ func TestMissingBinaryNamesThePackage(t *testing.T) {
 	t.Setenv("PATH", "/nonexistent")
 	err := Check(Options{Dir: "/x", Flavor: V2, BinDir: t.TempDir()})
 	require.ErrorContains(t, err, "containerd-shim-runc-v2")
-	require.ErrorContains(t, err, "go install github.com/containerd/containerd/v2/cmd/ctr@v2.4.2")
+	require.ErrorContains(t, err, "go install github.com/containerd/containerd/v2/cmd/ctr@v2.4.4")
 	if _, err := os.Stat("/usr/bin/containerd"); err == nil {
 		require.ErrorContains(t, Check(Options{Dir: "/x"}), "install the Debian package containerd")
 	}

@@ -14,7 +14,7 @@ type Flavor string
 const (
 	// Debian is the containerd on PATH, 1.6.20 on Debian 12.
 	Debian Flavor = "debian"
-	// V2 is containerd 2.4.2, built into bin/containerd-2.4.2 of the repository.
+	// V2 is containerd 2.4.4, built into bin/containerd-2.4.2 of the repository.
 	V2 Flavor = "v2"
 )
 
@@ -32,7 +32,7 @@ type Options struct {
 	Dir string
 	// Flavor defaults to Debian.
 	Flavor Flavor
-	// BinDir holds containerd, containerd-shim-runc-v2 and ctr of the V2 flavor. Default: bin/containerd-2.4.2 of the
+	// BinDir holds containerd, containerd-shim-runc-v2 and ctr of the V2 flavor. Default: bin/containerd-2.4.4 of the
 	// repository that the working directory belongs to.
 	BinDir string
 	// OCIRuntime is the name or path of the OCI runtime. Default: [OCIRuntime].
@@ -67,7 +67,7 @@ func (o Options) withDefaults() (Options, error) {
 			if err != nil {
 				return o, err
 			}
-			o.BinDir = filepath.Join(root, "bin", "containerd-2.4.2")
+			o.BinDir = filepath.Join(root, "bin", "containerd-2.4.4")
 		}
 	default:
 		return o, fmt.Errorf("cannot start containerd: unknown flavor %q (want %q or %q)", o.Flavor, Debian, V2)

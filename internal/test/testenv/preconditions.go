@@ -47,7 +47,7 @@ func findBinaries(o Options) (binaries, error) {
 		for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr"} {
 			if _, err := os.Stat(filepath.Join(o.BinDir, name)); err != nil {
 				missing = append(missing, fmt.Errorf("cannot find %s: build it with `make containerd` (go install "+
-					"github.com/containerd/containerd/v2/cmd/%s@v2.4.2)", filepath.Join(o.BinDir, name), name))
+					"github.com/containerd/containerd/v2/cmd/%s@v2.4.4)", filepath.Join(o.BinDir, name), name))
 			}
 		}
 		b.Containerd, b.Ctr = filepath.Join(o.BinDir, "containerd"), filepath.Join(o.BinDir, "ctr")
