@@ -54,7 +54,7 @@ func withData(t *testing.T, test func(d *dataFixture)) {
 	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
 		d.rolloutFixture = r
 		r.mountClaim("data")
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.RollbackVolumeAnnotation, "data")
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.RollbackVolumeAnnotation, "data")
 		r.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(1))
 		r.mainContainer().ReadinessProbe = dataProbe()
 		d.release("1", 15*time.Second)

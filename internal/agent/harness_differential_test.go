@@ -22,6 +22,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // crashingVersion is the version whose containers exit before they become ready.
@@ -151,7 +152,7 @@ func (sc *scenario) manifest(tb testing.TB, step int, due time.Time, annotate bo
 	}
 	metadata := map[string]any{"name": "app"}
 	if sc.holds() {
-		metadata["annotations"] = map[string]string{apps.OnFailureAnnotation: apps.OnFailureHold}
+		metadata["annotations"] = map[string]string{pod.OnFailureAnnotation: apps.OnFailureHold}
 	}
 	data, err := yaml.Marshal(map[string]any{"apiVersion": apiVersionOf(sc.Kind), "kind": sc.Kind, "metadata": metadata, "spec": spec})
 	require.NoError(tb, err)

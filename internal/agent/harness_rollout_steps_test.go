@@ -21,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/tags"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -52,7 +53,7 @@ func withFollower(t *testing.T, version string, test func(r *rolloutFixture)) {
 	programs[newBuild] = func(ctx context.Context, p *fakecri.Process) int { return fixture.program(version)(ctx, p) }
 	withRolloutsOf(t, 1, programs, func(r *rolloutFixture) {
 		fixture = r
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.FollowTagsAnnotation, rarely)
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.FollowTagsAnnotation, rarely)
 		r.setConfig("env", "a")
 		r.setEnvFrom("env")
 		test(r)

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -82,7 +83,7 @@ func (r *rolloutFixture) setMaxUnavailable(n int32) {
 }
 
 func (r *rolloutFixture) onFailure(policy string) {
-	metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.OnFailureAnnotation, policy)
+	metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.OnFailureAnnotation, policy)
 }
 
 // apply sends the manifests and returns the process starts and exits of the next 30 seconds.

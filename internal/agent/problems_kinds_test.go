@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -40,7 +41,7 @@ func TestServiceWithoutListenerIsAProblem(t *testing.T) {
 				Type: corev1.ServiceTypeClusterIP, Selector: r.web.Spec.Template.Labels,
 				Ports: []corev1.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(targetPort)}},
 			}}
-			service.Annotations[apps.IgnoreProblemsAnnotation] = ignored
+			service.Annotations[pod.IgnoreProblemsAnnotation] = ignored
 			r.set.Objects = []objects.Object{service}
 			r.applyFor(wait)
 		}
@@ -156,7 +157,7 @@ func TestAnnotationIgnoresOnlyTheListedProblems(t *testing.T) {
 		worker := func(name, ignored string) *corev1.Pod {
 			return editedPod(newPod(name), func(p *corev1.Pod) {
 				p.Spec.Containers[0].Image = "app:bad"
-				metav1.SetMetaDataAnnotation(&p.ObjectMeta, apps.IgnoreProblemsAnnotation, ignored)
+				metav1.SetMetaDataAnnotation(&p.ObjectMeta, pod.IgnoreProblemsAnnotation, ignored)
 			})
 		}
 		r.set.Pods = []*corev1.Pod{worker("quiet", "OutOfMemory, Unavailable"), worker("loud", "OutOfMemory")}
@@ -164,7 +165,7 @@ func TestAnnotationIgnoresOnlyTheListedProblems(t *testing.T) {
 		r.applyFor(10 * time.Minute)
 		require.Equal(r, "Unavailable shop/deployment/web, Unavailable shop/pod/loud", r.problems())
 
-		r.web.Annotations[apps.IgnoreProblemsAnnotation] = "Unavailable"
+		r.web.Annotations[pod.IgnoreProblemsAnnotation] = "Unavailable"
 		r.apply()
 		require.Equal(r, "Unavailable shop/pod/loud", r.problems())
 		require.Equal(r, []string{"Unavailable"}, r.a.Status(r.Context()).Workloads[0].IgnoredProblems)

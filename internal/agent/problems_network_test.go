@@ -27,7 +27,7 @@ func TestServiceWithoutItsPortIsAProblemWhileItHasPods(t *testing.T) {
 				Type: corev1.ServiceTypeLoadBalancer, Selector: r.web.Spec.Template.Labels,
 				Ports: []corev1.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(80)}},
 			}}
-			s.Annotations[apps.IgnoreProblemsAnnotation] = ignored
+			s.Annotations[pod.IgnoreProblemsAnnotation] = ignored
 			return s
 		}
 		r.set.Objects = []objects.Object{balancer("a", ""), balancer("b", ""), balancer("c", apps.ProblemNetworkBroken)}

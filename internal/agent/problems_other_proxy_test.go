@@ -106,7 +106,7 @@ func TestKubeProxyAloneIsNoProblem(t *testing.T) {
 		"only the API":      func(r *rolloutFixture) { r.set.Objects, r.cfg.PodAPIAccess = nil, true },
 		"Services disabled": func(r *rolloutFixture) { r.cfg.Services.Enabled = new(false) },
 		"ignored": func(r *rolloutFixture) {
-			r.set.Objects[0].GetAnnotations()[apps.IgnoreProblemsAnnotation] = apps.ProblemNetworkBroken
+			r.set.Objects[0].GetAnnotations()[pod.IgnoreProblemsAnnotation] = apps.ProblemNetworkBroken
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

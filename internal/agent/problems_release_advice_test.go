@@ -213,7 +213,7 @@ func TestAdviceForAMissedDeadlineDependsOnTheProgram(t *testing.T) {
 
 func TestMigrationThatCrashesAfterItsDeadlineIsNotSaidToRun(t *testing.T) {
 	withRecreatedPod(t, map[string]fakecri.Program{"app:migrates": crashAfter(3*time.Minute, 1)}, func(r *rolloutFixture) {
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.OnFailureAnnotation, apps.OnFailureHold)
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.OnFailureAnnotation, apps.OnFailureHold)
 		r.web.Spec.ProgressDeadlineSeconds = new(int32(60))
 		r.applyFor(time.Minute)
 		r.mainContainer().Image, r.mainContainer().ReadinessProbe = "app:migrates", readyAfter(600)

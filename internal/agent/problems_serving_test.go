@@ -18,6 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -39,7 +40,7 @@ func TestServicesDecideWhetherThePreviousVersionServes(t *testing.T) {
 	)
 	udp, headless, ignored := webService("web", 53, 9090), webService("peers", 81), webService("web", 9090)
 	udp.Spec.Ports[0].Protocol, headless.Spec.ClusterIP = corev1.ProtocolUDP, corev1.ClusterIPNone
-	ignored.Annotations[apps.IgnoreProblemsAnnotation] = apps.ProblemNotListening
+	ignored.Annotations[pod.IgnoreProblemsAnnotation] = apps.ProblemNotListening
 	for name, tt := range map[string]struct {
 		services []objects.Object
 		want     string

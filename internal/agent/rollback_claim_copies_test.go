@@ -24,7 +24,7 @@ func TestOnlyANewImageThatCanWriteIsPrecededByACopy(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		uid := d.uid("web-0")
 		for _, volume := range []string{"typo", "data"} {
-			d.web.Annotations[apps.RollbackVolumeAnnotation] = volume
+			d.web.Annotations[pod.RollbackVolumeAnnotation] = volume
 			d.applyFor(time.Second)
 		}
 		require.Equal(d, uid, d.uid("web-0"), "the annotation is no release")
@@ -52,9 +52,9 @@ func TestReleaseStartsWithoutAnImpossibleCopy(t *testing.T) {
 			d.apply()
 		},
 		"a later image": func(d *dataFixture) {
-			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+			delete(d.web.Annotations, pod.RollbackVolumeAnnotation)
 			d.release("half", 5*time.Second)
-			d.web.Annotations[apps.RollbackVolumeAnnotation] = "data"
+			d.web.Annotations[pod.RollbackVolumeAnnotation] = "data"
 		},
 		"more than 10 minutes": func(d *dataFixture) {
 			d.delayTasks(claims.Copy, time.Hour)
@@ -105,7 +105,7 @@ func TestNewBuildGetsACopyOnlyIfItsTagIsFollowed(t *testing.T) {
 	needs.Long(t)
 	t.Run("followed", func(t *testing.T) {
 		withData(t, func(d *dataFixture) {
-			d.web.Annotations[apps.FollowTagsAnnotation] = rarely
+			d.web.Annotations[pod.FollowTagsAnnotation] = rarely
 			d.applyFor(time.Second)
 			d.cri.SetImage(fakecri.Image{Ref: halfBuild, ID: "sha256:new", Present: true})
 			checked := controller.TagsChecked{Key: apps.KeyOf(d.web), Builds: map[string]tags.Build{"db:1": {ID: "sha256:new", Name: halfBuild}}}
@@ -141,9 +141,9 @@ func TestCopyThatMayLackTheGoodDataIsOnlyForUseByHand(t *testing.T) {
 		}, "Bound=half, Copy=half"},
 		"a later image.*the copy data.copy-.* has older data": {(*dataFixture).failAfterServing, "Bound=half, Copy=1, Copy=2"},
 		"a later image": {func(d *dataFixture) {
-			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+			delete(d.web.Annotations, pod.RollbackVolumeAnnotation)
 			d.release("fix", 5*time.Second)
-			d.web.Annotations[apps.RollbackVolumeAnnotation] = "data"
+			d.web.Annotations[pod.RollbackVolumeAnnotation] = "data"
 		}, "Bound=half, Copy=fix"},
 	} {
 		t.Run(why, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -45,7 +46,7 @@ func withGuardedData(t *testing.T, test func(g *guardFixture)) {
 		d.rolloutFixture = r
 		r.cri.SetImage(fakecri.Image{Ref: "db:1", ID: oldBuildID, Present: true})
 		r.mountClaim("data")
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.RollbackVolumeAnnotation, "data")
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.RollbackVolumeAnnotation, "data")
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 		r.mainContainer().ReadinessProbe = dataProbe()
 		d.release("1", 15*time.Second)
@@ -158,7 +159,7 @@ func TestRollbackIsCancelledIfItsRestoreDoesNotHappen(t *testing.T) {
 			g.web.Spec.ProgressDeadlineSeconds = new(int32(30))
 			g.release("stubborn", 45*time.Second)
 			require.Equal(g, "Restored", g.status().Rollback.State)
-			delete(g.web.Annotations, apps.RollbackVolumeAnnotation)
+			delete(g.web.Annotations, pod.RollbackVolumeAnnotation)
 			g.applyFor(time.Minute)
 			g.requireOldImageSawOnlyItsSchema()
 			g.expectData(isHeld, "Bound=stubborn, Copy=1")
@@ -169,7 +170,7 @@ func TestRollbackIsCancelledIfItsRestoreDoesNotHappen(t *testing.T) {
 // A new build of the same tag keeps the template, so its pod is still on trial after the rollback has been decided.
 func TestRollbackIsCancelledIfANewBuildMigratesBeforeItGoesBack(t *testing.T) {
 	withGuardedData(t, func(g *guardFixture) {
-		delete(g.web.Annotations, apps.RollbackVolumeAnnotation)
+		delete(g.web.Annotations, pod.RollbackVolumeAnnotation)
 		g.web.Spec.ProgressDeadlineSeconds = new(int32(5))
 		g.applyFor(time.Second)
 		g.cri.SetImage(fakecri.Image{Ref: "db:old", ID: oldBuildID, Present: true}) // the fake runtime keeps no image without a name
@@ -197,7 +198,7 @@ func TestRecreateAddsNoOldPodBesideAPodThatMustNotGoBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGuardedData(t, func(g *guardFixture) {
-				delete(g.web.Annotations, apps.RollbackVolumeAnnotation)
+				delete(g.web.Annotations, pod.RollbackVolumeAnnotation)
 				if c.held {
 					g.onFailure(apps.OnFailureHold)
 				}

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
@@ -66,7 +67,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 	}{
 		"revert": {func(d *dataFixture) { d.release("1", time.Second) }, apps.ReasonAvailable, "half"},
 		"revert to a manifest without the annotation": {func(d *dataFixture) {
-			delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+			delete(d.web.Annotations, pod.RollbackVolumeAnnotation)
 			d.release("1", time.Second)
 		}, apps.ReasonAvailable, "half"},
 		"failed correction": {func(d *dataFixture) { d.release("fix", time.Second) }, apps.ReasonRolledBack, "half, Displaced=fix"},
@@ -80,7 +81,7 @@ func TestEveryWayBackRestoresTheCopy(t *testing.T) {
 			d.onFailure(apps.OnFailureHold)
 			d.applyFor(failureTime)
 			d.expectData(isHeld, "Bound=half, Copy=1")
-			delete(d.web.Annotations, apps.OnFailureAnnotation)
+			delete(d.web.Annotations, pod.OnFailureAnnotation)
 			d.apply()
 		}, apps.ReasonRolledBack, "half"},
 		"missed deadline": {func(d *dataFixture) {
@@ -125,7 +126,7 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 				d.apply()
 			}
 		},
-		"no longer applies": func(d *dataFixture) { delete(d.web.Annotations, apps.RollbackVolumeAnnotation); d.apply() },
+		"no longer applies": func(d *dataFixture) { delete(d.web.Annotations, pod.RollbackVolumeAnnotation); d.apply() },
 		"no longer the directory that was copied": func(d *dataFixture) {
 			require.NoError(d, os.Rename(d.path("data"), d.path(".old")))
 			require.NoError(d, os.Mkdir(d.path("data"), 0o700))
@@ -216,7 +217,7 @@ func TestUpgradeInTwoStepsKeepsItsDataUnderHold(t *testing.T) {
 		d.release("slow", time.Minute)
 		d.expectData(apps.ReasonUpdating, "Bound=slow, Copy=1")
 
-		delete(d.web.Annotations, apps.OnFailureAnnotation)
+		delete(d.web.Annotations, pod.OnFailureAnnotation)
 		d.setEnvValue("other")
 		d.apply()
 		d.expectData(apps.ReasonUpdating, "Bound=slow, Copy=1") // further tries of the second step keep its data
@@ -272,7 +273,7 @@ func TestAnnotationIsSuggestedOnlyIfItCoversAllData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withData(t, func(d *dataFixture) {
-				delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+				delete(d.web.Annotations, pod.RollbackVolumeAnnotation)
 				c.edit(d)
 				d.release("half", failureTime)
 				require.Contains(d, d.status().Message, "may have migrated data")

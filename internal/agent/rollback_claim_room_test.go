@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
 
@@ -75,7 +76,7 @@ func TestReleaseFailsWithoutStartingIfItsCopyHasNoRoom(t *testing.T) {
 	}{
 		"free space":            {"", func(d *dataFixture) { d.setRoom(true) }, "Bound=2, Copy=1"},
 		"under Hold":            {apps.OnFailureHold, func(d *dataFixture) { d.setRoom(true) }, "Bound=2, Copy=1"},
-		"remove the annotation": {"", func(d *dataFixture) { delete(d.web.Annotations, apps.RollbackVolumeAnnotation) }, "Bound=2"},
+		"remove the annotation": {"", func(d *dataFixture) { delete(d.web.Annotations, pod.RollbackVolumeAnnotation) }, "Bound=2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withData(t, func(d *dataFixture) {
@@ -159,7 +160,7 @@ func TestRefusalDoesNotSendALaterReleaseBackOnMigratedData(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.setRoom(false)
 		d.release("half", 15*time.Second)
-		delete(d.web.Annotations, apps.RollbackVolumeAnnotation)
+		delete(d.web.Annotations, pod.RollbackVolumeAnnotation)
 		d.writeSchema("damaged")
 		d.crash("web-0")
 		d.applyFor(12 * time.Minute)

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestGoodRevisionStartsWithoutItsTag(t *testing.T) {
@@ -49,7 +50,7 @@ func TestFollowerWithPolicyAlwaysRestartsWithoutItsRegistry(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.mainContainer().ImagePullPolicy = corev1.PullAlways
 		r.apply()
-		r.web.Annotations[apps.FollowTagsAnnotation] = "@yearly"
+		r.web.Annotations[pod.FollowTagsAnnotation] = "@yearly"
 		require.Empty(r, r.apply())
 		pulls := len(r.calls("PullImage", ""))
 		require.NoError(r, r.cri.ExitNamed(containerKey(r.testAgent, "web-0", "main"), 1, "Error"))

@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -363,7 +364,7 @@ func TestHookOfASettledReleaseIsNoTrace(t *testing.T) {
 func TestHookOfAFollowedBuildIsATrace(t *testing.T) {
 	withChart(t, func(c chartFixture) {
 		c.mountClaim("data")
-		c.web.Annotations[apps.FollowTagsAnnotation] = rarely
+		c.web.Annotations[pod.FollowTagsAnnotation] = rarely
 		c.setHook("migrate", "pre-upgrade", 0, "migrate")
 		c.apply()
 		c.findBuild(apps.KeyOf(c.web))

@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -41,7 +42,7 @@ func TestEditDoesNotRetryFailedBuild(t *testing.T) {
 func TestFailedBuildIsRetried(t *testing.T) {
 	var up atomic.Bool
 	withRecreatedPod(t, map[string]fakecri.Program{newBuild: serveIf(func(*fakecri.Process) bool { return up.Load() })}, func(r *rolloutFixture) {
-		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, apps.FollowTagsAnnotation, rarely)
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.FollowTagsAnnotation, rarely)
 		r.apply()
 		r.findBuild(apps.ParseKey("shop/deployment/web"))
 		require.Equal(r, apps.ReasonRolledBack, r.rollout("web").Reason)
@@ -61,7 +62,7 @@ func TestOtherPodsDoNotPullAFollowedTag(t *testing.T) {
 		r.apply()
 		require.True(r, r.ready("bare"))
 
-		delete(r.web.Annotations, apps.FollowTagsAnnotation)
+		delete(r.web.Annotations, pod.FollowTagsAnnotation)
 		r.apply()
 		r.reboot()
 		require.False(r, r.ready("bare"), "its own policy applies again")
@@ -114,10 +115,10 @@ func TestFollowingSidecarRestartsWithoutRegistryAndLeavesFailedBuild(t *testing.
 	withFollower(t, "bad", func(r *rolloutFixture) {
 		applySidecar := func(more string) {
 			spec := strings.Replace(coldUpgradeSpec("app:1"), "image:", "imagePullPolicy: Always, "+more+"image:", 1)
-			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", spec, apps.FollowTagsAnnotation+`: "`+rarely+`"`)}
+			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", spec, pod.FollowTagsAnnotation+`: "`+rarely+`"`)}
 			r.apply()
 		}
-		delete(r.web.Annotations, apps.FollowTagsAnnotation)
+		delete(r.web.Annotations, pod.FollowTagsAnnotation)
 		r.web.Spec.Template.Labels, r.mainContainer().Image = map[string]string{"app": "web"}, "app:2"
 		applySidecar("")
 		r.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1, Err: errors.New("401 Unauthorized")})

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/agent/restarts"
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -170,7 +169,7 @@ func (a *previewApp) manifests(s *testAgent) objects.Set {
 	}}
 	for _, o := range set.Workloads {
 		if a.rollbackVolume != "" {
-			o.GetAnnotations()[apps.RollbackVolumeAnnotation] = a.rollbackVolume
+			o.GetAnnotations()[pod.RollbackVolumeAnnotation] = a.rollbackVolume
 		}
 		if o, is := o.(*appsv1.StatefulSet); is && a.hasClaim {
 			o.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{{Name: "data", Spec: claim.Spec}}

@@ -315,7 +315,7 @@ func TestStatusSuggestsPostInstall(t *testing.T) {
 
 func TestNewBuildWaitsForHooks(t *testing.T) {
 	withChart(t, func(c chartFixture) {
-		c.web.Annotations[apps.FollowTagsAnnotation] = rarely
+		c.web.Annotations[pod.FollowTagsAnnotation] = rarely
 		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m")
 		apis.TemplateOf(c.set.Workloads[0]).Spec.InitContainers = []corev1.Container{{Name: "schema", Image: "app:1", Env: []corev1.EnvVar{{Name: "VALUE", Value: "done"}}}}
 		c.applyFor(5 * time.Minute)

@@ -2,7 +2,6 @@ package apis
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,85 +11,28 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/spelling"
+	"nodelet.dev/nodelet/internal/apis/podspec"
+	"nodelet.dev/nodelet/internal/apis/support"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// AnnotationPullFallback overrides the node's imagePullFallback for a pod. It applies when the pull policy is Always
-// and the registry is unreachable or, on a standalone node, refuses the image.
-const AnnotationPullFallback = "nodelet.dev/pull-fallback"
-
-// The values of AnnotationPullFallback, which are case-insensitive.
-const (
-	PullFallbackLocal = "local" // use the local image
-	PullFallbackNever = "never" // wait for the registry
-)
-
-// PullFallback returns the pod's AnnotationPullFallback in lower case, or "" if it is unset.
-func PullFallback(p *corev1.Pod) string {
-	return strings.ToLower(p.Annotations[AnnotationPullFallback])
-}
-
-// validateAnnotations validates the pod annotations that nodelet interprets.
-func validateAnnotations(p *corev1.Pod) field.ErrorList {
-	var all field.ErrorList
-	path := field.NewPath("metadata", "annotations")
-	if value, given := p.Annotations[AnnotationPullFallback]; given {
-		if f := PullFallback(p); f != PullFallbackLocal && f != PullFallbackNever {
-			all = append(all, field.NotSupported(path.Key(AnnotationPullFallback), value, []string{PullFallbackLocal, PullFallbackNever}))
-		}
-	}
-	for _, a := range []struct {
-		name   string
-		values []string
-	}{
-		{pod.UpdateOrderAnnotation, []string{pod.UpdateOrderSerial}},
-		{pod.KeepEmptyDirsAnnotation, []string{"true", "false"}},
-		{pod.LaunchPriorityAnnotation, []string{pod.LaunchOrdered}},
-		{pod.StoppedAnnotation, []string{pod.StoppedTrue, pod.StoppedFalse}},
-	} {
-		if value, given := p.Annotations[a.name]; given && !slices.Contains(a.values, value) {
-			all = append(all, field.NotSupported(path.Key(a.name), value, a.values))
-		}
-	}
-	for _, a := range []struct {
-		name  string
-		check func(value string) error
-	}{
-		{pod.RestartAnnotation, func(value string) error { _, err := pod.ParseRestart(value); return err }},
-		{pod.RestartOnChangeAnnotation, func(value string) error { _, err := pod.ParseRestartOnChange(&p.Spec, value); return err }},
-		{pod.InPlaceGraceAnnotation, func(value string) error { _, err := pod.ParseInPlaceGrace(p, value); return err }},
-		{pod.StandbyAnnotation, func(value string) error { _, err := pod.ParseStandby(value); return err }},
-	} {
-		if value, given := p.Annotations[a.name]; given {
-			if err := a.check(value); err != nil {
-				all = append(all, field.Invalid(path.Key(a.name), value, err.Error()))
-			}
-		}
-	}
-	return append(all, validateEnvVars(p)...)
-}
-
 // ignoredAnnotations reports the annotations that are misplaced, misspelled, or otherwise have no effect. They are no errors, because
 // earlier versions of nodelet accepted them.
-func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
+func ignoredAnnotations(object runtime.Object) (out []support.IgnoredField) {
 	warn := func(parent *field.Path, annotations map[string]string, key, why string) {
 		if _, given := annotations[key]; given {
-			at := parent.Child("metadata", "annotations").Key(key).String()
-			out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect" + why})
+			out = append(out, podspec.IgnoredAnnotation(parent, key, why))
 		}
 	}
-	const reserved = ": only nodelet sets it; remove it from the manifest"
 	if p, ok := object.(*corev1.Pod); ok {
-		warn(nil, p.Annotations, pod.DirectivesAnnotation, reserved)
-		out = append(out, misspelledAnnotations(nil, p.Annotations)...)
+		out = podspec.IgnoredAnnotations(nil, p.Annotations)
 	}
 	template := TemplateOf(object)
 	workload, ok := object.(metav1.Object)
 	for _, ignored := range []struct{ key, why string }{
-		{apps.FollowTagsAnnotation, whyTagsAreNotFollowed(object)},
-		{apps.IgnoreProblemsAnnotation, whyProblemsAreNotIgnored(object)},
-		{apps.RollbackVolumeAnnotation, whyVolumeIsNotRolledBack(object)},
+		{pod.FollowTagsAnnotation, whyTagsAreNotFollowed(object)},
+		{pod.IgnoreProblemsAnnotation, whyProblemsAreNotIgnored(object)},
+		{pod.RollbackVolumeAnnotation, whyVolumeIsNotRolledBack(object)},
 	} {
 		if ok && ignored.why != "" {
 			warn(nil, workload.GetAnnotations(), ignored.key, ignored.why)
@@ -103,56 +45,29 @@ func ignoredAnnotations(object runtime.Object) (out []IgnoredField) {
 		return out
 	}
 	path := field.NewPath(kindNamed(KindOf(object)).template)
-	warn(path, template.Annotations, pod.DirectivesAnnotation, reserved)
 	own := workload.GetAnnotations()
-	for _, key := range workloadAnnotations() {
+	for _, key := range podspec.WorkloadAnnotations() {
 		warn(path, template.Annotations, key, " in a template; move it to the workload's own metadata")
 	}
-	for _, key := range podAnnotations() {
+	for _, key := range podspec.PodAnnotations() {
 		if _, isInTemplate := template.Annotations[key]; !isInTemplate {
 			warn(nil, own, key, " on a workload; move it to "+path.Child("metadata", "annotations").String())
 		}
 	}
-	out = slices.Concat(out, misspelledAnnotations(nil, own), misspelledAnnotations(path, template.Annotations))
-	if value := own[apps.OnFailureAnnotation]; value != apps.OnFailureHold && value != apps.OnFailureRollback {
-		warn(nil, own, apps.OnFailureAnnotation, fmt.Sprintf(": %q is neither Hold nor Rollback, so a failure may be rolled back", value))
+	out = slices.Concat(out, podspec.MisspelledAnnotations(nil, own), podspec.IgnoredAnnotations(path, template.Annotations))
+	if value := own[pod.OnFailureAnnotation]; value != apps.OnFailureHold && value != apps.OnFailureRollback {
+		warn(nil, own, pod.OnFailureAnnotation, fmt.Sprintf(": %q is neither Hold nor Rollback, so a failure may be rolled back", value))
 	}
 	return out
 }
 
-// workloadAnnotations are the annotations that a user sets on a workload itself.
-func workloadAnnotations() []string {
-	return []string{apps.OnFailureAnnotation, apps.FollowTagsAnnotation, apps.IgnoreProblemsAnnotation, apps.RollbackVolumeAnnotation}
-}
-
-// podAnnotations are the annotations that a user sets on a Pod or in a template.
-func podAnnotations() []string {
-	return []string{
-		pod.RestartOnChangeAnnotation, AnnotationPullFallback, pod.UpdateOrderAnnotation, pod.KeepEmptyDirsAnnotation, pod.InPlaceGraceAnnotation,
-	}
-}
-
-// misspelledAnnotations reports the keys that differ from an annotation of nodelet by one or two characters.
-func misspelledAnnotations(parent *field.Path, annotations map[string]string) (out []IgnoredField) {
-	const distanceMax = 2
-	for _, key := range slices.Sorted(maps.Keys(annotations)) {
-		for _, known := range slices.Concat(workloadAnnotations(), podAnnotations()) {
-			if key != known && strings.HasPrefix(key, "nodelet") && spelling.Distance(key, known) <= distanceMax {
-				at := parent.Child("metadata", "annotations").Key(key).String()
-				out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect; did you mean " + known + "?"})
-			}
-		}
-	}
-	return out
-}
-
-// whyTagsAreNotFollowed completes the warning about an [apps.FollowTagsAnnotation] that has no effect, or returns "".
+// whyTagsAreNotFollowed completes the warning about an [pod.FollowTagsAnnotation] that has no effect, or returns "".
 func whyTagsAreNotFollowed(object runtime.Object) string {
 	o, ok := object.(metav1.Object)
 	if !ok {
 		return ""
 	}
-	value, given := o.GetAnnotations()[apps.FollowTagsAnnotation]
+	value, given := o.GetAnnotations()[pod.FollowTagsAnnotation]
 	if !given {
 		return ""
 	}
@@ -165,7 +80,7 @@ func whyTagsAreNotFollowed(object runtime.Object) string {
 	return ""
 }
 
-// whyVolumeIsNotRolledBack completes the warning about an [apps.RollbackVolumeAnnotation] that has no effect, or returns "".
+// whyVolumeIsNotRolledBack completes the warning about an [pod.RollbackVolumeAnnotation] that has no effect, or returns "".
 func whyVolumeIsNotRolledBack(object runtime.Object) string {
 	o, ok := object.(apps.Object)
 	switch kind := KindOf(object); {
@@ -180,10 +95,10 @@ func whyVolumeIsNotRolledBack(object runtime.Object) string {
 	return ""
 }
 
-// whyProblemsAreNotIgnored completes the warning about an [apps.IgnoreProblemsAnnotation] that has no effect, or returns "".
+// whyProblemsAreNotIgnored completes the warning about an [pod.IgnoreProblemsAnnotation] that has no effect, or returns "".
 func whyProblemsAreNotIgnored(object runtime.Object) string {
 	o, ok := object.(metav1.Object)
-	if !ok || o.GetAnnotations()[apps.IgnoreProblemsAnnotation] == "" {
+	if !ok || o.GetAnnotations()[pod.IgnoreProblemsAnnotation] == "" {
 		return ""
 	}
 	kinds, unknown := apps.IgnoredProblems(o.GetAnnotations())

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/support"
 )
 
 // Requests that a local directory cannot satisfy are reported.
@@ -13,7 +15,7 @@ func TestClaimsOfAnyClass(t *testing.T) {
 		documents, errs := decodeAll([]byte("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {" + spec + "}\n"))
 		require.Empty(t, errs)
 		require.Empty(t, ValidateObject(DefaultObject(documents[0].Object)))
-		return NoEffectMessages(documents[0].Object)
+		return support.NoEffectMessages(documents[0].Object)
 	}
 	const size = "spec.resources.limits has no effect: the size is not enforced, and only selects a PersistentVolume"
 	require.Empty(t, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
@@ -27,7 +29,7 @@ func TestSizeOfClaimTemplateGetsNoNote(t *testing.T) {
   volumeClaimTemplates: [{metadata: {name: data}, ` + spec + `}],
   template: {spec: {volumes: [{name: scratch, ephemeral: {volumeClaimTemplate: {` + spec + `}}}]}}}}`))
 	require.Empty(t, errs)
-	require.Empty(t, NoEffectMessages(documents[0].Object))
+	require.Empty(t, support.NoEffectMessages(documents[0].Object))
 }
 
 // Claims are validated as by the API server and get the local storage class. Unsupported fields are rejected.

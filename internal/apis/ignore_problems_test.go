@@ -9,12 +9,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestIgnoreProblemsWarnsIfItHasNoEffect(t *testing.T) {
 	meta := func(kinds string) metav1.ObjectMeta {
-		return metav1.ObjectMeta{Annotations: map[string]string{apps.IgnoreProblemsAnnotation: kinds}}
+		return metav1.ObjectMeta{Annotations: map[string]string{pod.IgnoreProblemsAnnotation: kinds}}
 	}
 	inTemplate := &appsv1.Deployment{}
 	inTemplate.Spec.Template.ObjectMeta = meta("Unavailable")

@@ -140,11 +140,11 @@ func TestValidateSidecarSet(t *testing.T) {
 	hot.Annotations[kruise.AnnotationStandbyOverrides] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
 	require.Empty(t, ValidateObject(hot))
 	_, cold := loadSidecarSet(t, "cold-v1beta1.yaml")
-	require.Empty(t, NoEffectMessages(cold))
+	require.Empty(t, SidecarSetNoEffectMessages(cold))
 	cold.Spec.Containers[0].ShareVolumeDevicePolicy = &kruise.SharePolicy{Type: kruise.ShareDisabled}
-	require.Empty(t, NoEffectMessages(cold))
+	require.Empty(t, SidecarSetNoEffectMessages(cold))
 	cold.Spec.Containers[0].ShareVolumeDevicePolicy.Type = kruise.ShareEnabled
-	require.Equal(t, []string{"spec.containers[0].shareVolumeDevicePolicy has no effect: pods of this node have no block devices that could be shared"}, NoEffectMessages(cold))
+	require.Equal(t, []string{"spec.containers[0].shareVolumeDevicePolicy has no effect: pods of this node have no block devices that could be shared"}, SidecarSetNoEffectMessages(cold))
 	documents, errs := decodeAll([]byte("apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {labels: {a: '*'}}\nspec: {selector: {matchLabels: {app: web}}, containers: [{name: c, image: x}]}\n"))
 	require.Empty(t, errs)
 	list := ValidateObject(DefaultObject(documents[0].Object))

@@ -63,7 +63,7 @@ func (m *Manager) Followers() (out []Follower) {
 	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]pod.PrePullOptions) {
 		state, known := m.followedBuilds(key)
 		f := Follower{
-			Key: key, Schedule: o.GetAnnotations()[apps.FollowTagsAnnotation], Failed: state.FailedIDs(known), Good: known.Good,
+			Key: key, Schedule: o.GetAnnotations()[pod.FollowTagsAnnotation], Failed: state.FailedIDs(known), Good: known.Good,
 			Tags: map[string]pod.PrePullOptions{}, Running: map[string][]string{},
 		}
 		for c := range pod.Containers(spec) {

@@ -92,7 +92,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		revised[set.Name] = s.histories[set.Name].Revise(accepted[i], now)
 		latest, _ := revised[set.Name].Latest()
 		if isNewRevision := !known || before.Number != latest.Number; isNewRevision {
-			for _, message := range apis.NoEffectMessages(set) {
+			for _, message := range apis.SidecarSetNoEffectMessages(set) {
 				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", message))
 			}
 		}

@@ -23,6 +23,21 @@ const (
 	RestartOnLowerMemoryLimitAnnotation = "nodelet.dev/prove-limits"
 )
 
+// Annotations of workloads. The agent's controllers read them, and the engine warns of them on a pod.
+const (
+	// FollowTagsAnnotation on a workload or a SidecarSet is a cron schedule. At those times, a new build of one of its image tags
+	// becomes a new revision.
+	FollowTagsAnnotation = "nodelet.dev/follow-tags"
+	// IgnoreProblemsAnnotation lists the kinds of problems that a workload, a bare Pod or a Service does not raise, separated by commas.
+	IgnoreProblemsAnnotation = "nodelet.dev/ignore-problems"
+	// OnFailureAnnotation says what a workload or a SidecarSet does with the pods in which a revision has failed. Without
+	// it, they return to the last good revision unless they may have migrated data.
+	OnFailureAnnotation = "nodelet.dev/on-failure"
+	// RollbackVolumeAnnotation names a volume of a workload's only pod. The claim of that volume is copied before a new image starts,
+	// and goes back to the copy if that release is rolled back without ever having been ready.
+	RollbackVolumeAnnotation = "nodelet.dev/rollback-volume"
+)
+
 // SurgeSuffix is the name suffix of the extra pod created during a rolling update. A workload's other pods have a
 // numeric suffix.
 const SurgeSuffix = "-surge"

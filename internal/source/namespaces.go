@@ -9,13 +9,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/support"
 )
 
 // addNamespace records a valid Namespace, of which only the labels are used. It is never a duplicate: within an origin
 // the later labels win, and objects.NamespaceLabels merges the copies of different origins.
 func (p *parsedManifest) addNamespace(origin string, it item, n *corev1.Namespace) {
 	if len(n.Labels) == 0 {
-		p.skip(it.id, it.line, apis.ReasonWithoutEffect, apis.DetailWithoutEffect)
+		p.skip(it.id, it.line, support.ReasonWithoutEffect, apis.DetailWithoutEffect)
 		return
 	}
 	if i := slices.IndexFunc(p.items, func(other item) bool { return other.id == it.id }); i >= 0 {

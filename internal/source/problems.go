@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/support"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
@@ -75,7 +76,7 @@ func (p *parsedManifest) summarize(origin string) {
 	}
 	count(p.errors, reasonOmittedErrors, "problems")
 	count(p.warnings, apis.ReasonNeedsCluster, "warnings")
-	count(p.infos, apis.ReasonWithoutEffect, "notes")
+	count(p.infos, support.ReasonWithoutEffect, "notes")
 }
 
 func compareProblems(p, other objects.Problem) int {

@@ -53,5 +53,5 @@ func ignoredFields(set *kruise.SidecarSet) (out []string) {
 			out = append(out, path.Child("upgradeStrategy").String()+" does not avoid an outage: only the nodelet agent has hot upgrades")
 		}
 	}
-	return append(out, apis.NoEffectMessages(&kruise.SidecarSet{Spec: set.Spec})...)
+	return append(out, apis.SidecarSetNoEffectMessages(&kruise.SidecarSet{Spec: set.Spec})...)
 }

@@ -160,7 +160,7 @@ func Find(s *State) []Finding {
 	return f
 }
 
-// ignoredKinds returns the kinds of problems that [apps.IgnoreProblemsAnnotation] turns off, by object.
+// ignoredKinds returns the kinds of problems that [pod.IgnoreProblemsAnnotation] turns off, by object.
 func ignoredKinds(s *State) map[string][]string {
 	out := map[string][]string{}
 	add := func(o objects.Object) {

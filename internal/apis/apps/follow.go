@@ -7,17 +7,15 @@ import (
 
 	"github.com/robfig/cron/v3"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-)
 
-// FollowTagsAnnotation on a workload or a SidecarSet is a cron schedule. At those times, a new build of one of its image tags
-// becomes a new revision.
-const FollowTagsAnnotation = "nodelet.dev/follow-tags"
+	"nodelet.dev/nodelet/internal/pod"
+)
 
 // FollowsTags reports whether an object has the annotation. Without it, the builds that were found stay until a restart
 // request, so that removing it changes no pod.
-func FollowsTags(o metav1.Object) bool { return o.GetAnnotations()[FollowTagsAnnotation] != "" }
+func FollowsTags(o metav1.Object) bool { return o.GetAnnotations()[pod.FollowTagsAnnotation] != "" }
 
-// ParseFollowSchedule parses a value of [FollowTagsAnnotation]. The time zone is the host's, unless CRON_TZ=ZONE comes first.
+// ParseFollowSchedule parses a value of [pod.FollowTagsAnnotation]. The time zone is the host's, unless CRON_TZ=ZONE comes first.
 func ParseFollowSchedule(text string) (cron.Schedule, error) {
 	if strings.Contains(text, "TZ=") && !strings.Contains(text, " ") { // the parser would panic
 		return nil, errors.New("a schedule must follow the time zone")

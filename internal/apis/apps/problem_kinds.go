@@ -89,7 +89,7 @@ func ProblemRank(name string) int {
 	return 0
 }
 
-// IgnorableProblemKinds returns the kinds that [IgnoreProblemsAnnotation] can list.
+// IgnorableProblemKinds returns the kinds that [pod.IgnoreProblemsAnnotation] can list.
 func IgnorableProblemKinds() (names []string) {
 	for _, kind := range problemKinds() {
 		if kind.ofObject {

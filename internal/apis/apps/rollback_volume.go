@@ -11,17 +11,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// RollbackVolumeAnnotation names a volume of a workload's only pod. The claim of that volume is copied before a new image starts,
-// and goes back to the copy if that release is rolled back without ever having been ready.
-const RollbackVolumeAnnotation = "nodelet.dev/rollback-volume"
-
-// SupportsRollbackVolume reports whether [RollbackVolumeAnnotation] has an effect on a kind.
+// SupportsRollbackVolume reports whether [pod.RollbackVolumeAnnotation] has an effect on a kind.
 func SupportsRollbackVolume(kind string) bool { return kind == "Deployment" || kind == "StatefulSet" }
 
-// RollbackVolume returns the volume that [RollbackVolumeAnnotation] names, or "" if the annotation is absent or the kind does not
+// RollbackVolume returns the volume that [pod.RollbackVolumeAnnotation] names, or "" if the annotation is absent or the kind does not
 // support it. An error says why the annotation cannot take effect.
 func RollbackVolume(o Object) (string, error) {
-	name, given := o.GetAnnotations()[RollbackVolumeAnnotation]
+	name, given := o.GetAnnotations()[pod.RollbackVolumeAnnotation]
 	if !given {
 		return "", nil
 	}

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // SidecarSet annotations that enable extensions to OpenKruise. None affects a hash; AnnotationStandbyOverrides is part of
@@ -34,7 +35,7 @@ const (
 	// to the pod's.
 	AnnotationDrain = "nodelet.dev/drain-seconds"
 	// AnnotationOnFailure is Hold or Rollback. Unlike the others, its absence equals neither value.
-	AnnotationOnFailure = apps.OnFailureAnnotation
+	AnnotationOnFailure = pod.OnFailureAnnotation
 	// AnnotationPreGate and AnnotationPostGate are label selectors. A pod is not updated until it matches the first,
 	// and then counts as unavailable until it matches the second.
 	AnnotationPreGate  = "nodelet.dev/pre-update-gate"
@@ -107,7 +108,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 func UnknownAnnotations(s *SidecarSet) []string {
 	known := []string{
 		AnnotationUpdateScope, AnnotationExistingPods, AnnotationOnDelete, AnnotationMinReady, AnnotationDeadline, AnnotationDrain,
-		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationStandbyOverrides, apps.FollowTagsAnnotation,
+		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationStandbyOverrides, pod.FollowTagsAnnotation,
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Annotations)), func(key string) bool {
 		return !strings.HasPrefix(key, "nodelet.dev/") || strings.HasPrefix(key, "nodelet.dev/config.") || slices.Contains(known, key)

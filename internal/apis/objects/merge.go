@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/support"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
@@ -34,7 +34,7 @@ func MergeProblems(problems []Problem) (merged []Problem) {
 		}
 		for _, names := range nameLists(subjects[k]) {
 			text := names + ": " + p.Detail
-			if p.Reason == apis.ReasonWithoutEffect {
+			if p.Reason == support.ReasonWithoutEffect {
 				text = "no effect on one node: " + names
 			}
 			message := printable.Line(p.Origin + ": " + text)

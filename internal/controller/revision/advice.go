@@ -20,7 +20,7 @@ type Manifest struct {
 	Deadline string
 	// Containers have the images as the manifest names them.
 	Containers []corev1.Container
-	// CouldCopyClaim means that the workload does not use [apps.RollbackVolumeAnnotation], although that would cover all its data.
+	// CouldCopyClaim means that the workload does not use [pod.RollbackVolumeAnnotation], although that would cover all its data.
 	CouldCopyClaim bool
 	// IsPlainRestart means that the manifest is the manifest of the good revision, and that the release is a restart.
 	IsPlainRestart bool

@@ -7,9 +7,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file decides when the claim that [apps.RollbackVolumeAnnotation] names is copied, and when that copy is restored (INV-47).
+// This file decides when the claim that [pod.RollbackVolumeAnnotation] names is copied, and when that copy is restored (INV-47).
 // The claim is copied whenever an image that the good revision lacks is about to write to it. The copy is restorable only if it holds
 // the good revision's data, and only while nobody can have relied on newer data. Any other copy serves to go back by hand.
 //
@@ -226,7 +227,7 @@ func (rs *ReleaseState) reportNewBuild(p NextPod, now time.Time) {
 	}
 	mayReport := rs.State == Trial && p.GoodUsesClaim && !rs.Release.HadCopy
 	if mayReport && slices.ContainsFunc(p.Containers, isNewBuild) {
-		rs.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+apps.FollowTagsAnnotation, now)
+		rs.skipCopy(p, "a new build of the same tag has started; give each version its own tag, or set "+pod.FollowTagsAnnotation, now)
 	}
 }
 

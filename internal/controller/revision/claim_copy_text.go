@@ -3,8 +3,8 @@ package revision
 import (
 	"cmp"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // These say why a copy is not restorable.
@@ -56,7 +56,7 @@ func (rs *ReleaseState) describeCopyBeforeCorrection() string {
 // waysToMakeRoom says how users get a release to start whose copy has no room.
 func waysToMakeRoom(m Manifest) string {
 	return "free space (nodelet claims lists the data that earlier releases have left) or remove the annotation " +
-		apps.RollbackVolumeAnnotation + ", then run " + cmp.Or(m.Restart, "nodelet restart")
+		pod.RollbackVolumeAnnotation + ", then run " + cmp.Or(m.Restart, "nodelet restart")
 }
 
 // adviceForNewerData returns a clause for a user who wants the earlier data back, or "" if there is no unused copy.
@@ -72,7 +72,7 @@ func (rs *ReleaseState) notesOnClaim(m Manifest) []string {
 	c := &rs.Copy
 	switch {
 	case c.Stage == "" && rs.NoRollbackReason == dataMigrated && m.CouldCopyClaim:
-		return []string{"next time, the annotation " + apps.RollbackVolumeAnnotation + " can roll back a claim together with its pod"}
+		return []string{"next time, the annotation " + pod.RollbackVolumeAnnotation + " can roll back a claim together with its pod"}
 	case c.Stage == "", rs.LacksRoom(): // the cause of a refusal describes the copy
 		return nil
 	}
@@ -81,7 +81,7 @@ func (rs *ReleaseState) notesOnClaim(m Manifest) []string {
 		notes = []string{c.describeComingRestore()}
 	}
 	if goesBack := c.MayBeRestored() || c.Stage == DataRestored; goesBack && rs.State == Restored && rs.Failure.Overdue {
-		settings := apps.OnFailureAnnotation + ": Hold"
+		settings := pod.OnFailureAnnotation + ": Hold"
 		if m.Deadline != "" {
 			settings += " or a longer deadline"
 		}

@@ -16,7 +16,7 @@ const (
 	withdrawnText = "the version before it was undone while the pods were stopped"
 	migratedText  = "it may have migrated data"
 	searchingText = "nodelet is checking whether it has changed data"
-	orSetRollback = ", or set " + apps.OnFailureAnnotation + ": Rollback"
+	orSetRollback = ", or set " + pod.OnFailureAnnotation + ": Rollback"
 )
 
 // These values of [apps.Change.What] are stored, and read again to derive advice.
@@ -190,7 +190,7 @@ func (rs *ReleaseState) whyNoRollback(m Manifest) apps.Outlook {
 		}
 		return apps.Outlook{SurgePod: rs.Failure.Pod}
 	case userForbids:
-		return notes("not rolled back, because " + apps.OnFailureAnnotation + " is Hold; the pods keep trying")
+		return notes("not rolled back, because " + pod.OnFailureAnnotation + " is Hold; the pods keep trying")
 	case goodWithdrawn:
 		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
 	case underRepair:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Status returns the state for users, with its beginning and with what happens next. onFailure is [Input.OnFailure].
@@ -64,9 +65,9 @@ func (rs *ReleaseState) howTrialPasses() string {
 func (rs *ReleaseState) howTrialFails(onFailure string) string {
 	switch {
 	case rs.RecoversFrom() != nil && len(rs.Migrated) > 0:
-		return rs.describeRiskToData() + ", so it is rolled back only if you set " + apps.OnFailureAnnotation + ": Rollback before that"
+		return rs.describeRiskToData() + ", so it is rolled back only if you set " + pod.OnFailureAnnotation + ": Rollback before that"
 	case onFailure == apps.OnFailureHold:
-		return "if it fails before, it is not rolled back, because " + apps.OnFailureAnnotation + " is Hold"
+		return "if it fails before, it is not rolled back, because " + pod.OnFailureAnnotation + " is Hold"
 	case rs.goodIsWithdrawn(onFailure):
 		return "if it fails before, it is not rolled back, because " + withdrawnText
 	case len(rs.Migrated) > 0 && rs.LastGood().Trace.Exists(), rs.Repair.Exists() && onFailure != apps.OnFailureRollback:

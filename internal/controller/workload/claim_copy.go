@@ -74,7 +74,7 @@ func (r *reconciler) abandonUnwantedCopy() {
 	case len(r.regular) != 1: // while there is no pod, the user may repair the data
 		*releaseState = releaseState.AbandonCopy("the workload was scaled")
 	case r.annotatedClaim() != c.Claim && !c.Suits(pod.ImagesWritingTo(r.specOf(r.declared), c.Claim)):
-		*releaseState = releaseState.AbandonCopy("the annotation " + apps.RollbackVolumeAnnotation + " no longer applies to it")
+		*releaseState = releaseState.AbandonCopy("the annotation " + pod.RollbackVolumeAnnotation + " no longer applies to it")
 	}
 }
 

@@ -137,7 +137,7 @@ func TestStatefulSetHasDeadlineOnlyWithRollback(t *testing.T) {
 		w := newFakeNode(t, statefulSet(1, "a:1"))
 		w.run(20)
 		w.workload, w.broken = statefulSet(1, "a:2"), "a:2"
-		w.workload.SetAnnotations(map[string]string{apps.OnFailureAnnotation: onFailure})
+		w.workload.SetAnnotations(map[string]string{pod.OnFailureAnnotation: onFailure})
 		w.run(590)
 		require.Equal(t, "a:2", w.pods["db-0"].pod.Spec.Containers[0].Image, onFailure)
 		w.run(30)

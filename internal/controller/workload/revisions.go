@@ -101,7 +101,7 @@ func (r *reconciler) desired() revision.Desired {
 }
 
 func (r *reconciler) onFailure() string {
-	return r.in.Workload.GetAnnotations()[apps.OnFailureAnnotation]
+	return r.in.Workload.GetAnnotations()[pod.OnFailureAnnotation]
 }
 
 // existing returns all pods that are not terminating, including those that a scale-down is about to remove.

@@ -252,7 +252,7 @@ func TestRolloutEvents(t *testing.T) {
 	require.Empty(t, apply(2, "a:1"), "scaling is not a rollout")
 	require.Equal(t, []string{"RolloutStarted", apps.ReasonRolledBack}, apply(2, "hangs"))
 	require.Equal(t, []string{"RolloutStarted", apps.ReasonRolledBack}, apply(2, "crashes"))
-	annotations[apps.OnFailureAnnotation] = apps.OnFailureHold
+	annotations[pod.OnFailureAnnotation] = apps.OnFailureHold
 	require.Equal(t, []string{"RolloutStarted", "RolloutFailed"}, apply(2, "hangs"))
 	require.Equal(t, apps.ReasonProgressDeadlineExceeded, w.status.Reason)
 	require.Equal(t, []string{"RolloutStarted", "RolloutFailed"}, apply(2, "crashes"))

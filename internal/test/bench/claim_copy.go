@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -32,7 +32,7 @@ const downtimeServer = "read began _ </proc/uptime; echo $(cat /data/stopped) $b
 func (b *bench) claimCopy(ctx context.Context) error {
 	plain := application{key: "Plain", title: "without a copy", kind: "StatefulSet", spec: dataClaim, server: serverProbe + dataMount}
 	copied := plain
-	copied.key, copied.title, copied.metadata = "Copied", "with a copy", "annotations: {"+apps.RollbackVolumeAnnotation+": data}"
+	copied.key, copied.title, copied.metadata = "Copied", "with a copy", "annotations: {"+pod.RollbackVolumeAnnotation+": data}"
 	applications := []application{plain, copied}
 	for i, a := range applications {
 		if err := b.agent.write(a.name(), a.manifest(testenv.BusyboxImage, downtimeServer, serviceIPOf(i))); err != nil {

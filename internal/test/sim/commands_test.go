@@ -99,7 +99,7 @@ func (c *commands) deliverManifests(set *objects.Set) {
 		return
 	}
 	web := &appsv1.Deployment{ObjectMeta: fileMeta("web")}
-	web.Annotations[apps.FollowTagsAnnotation] = "@daily"
+	web.Annotations[pod.FollowTagsAnnotation] = "@daily"
 	web.Spec.Replicas, web.Spec.Template.Spec = new(int32(2)), plainPod("web").Spec
 	web.Spec.Template.Labels = map[string]string{"app": "web"}
 	set.Workloads = []apps.Object{apis.DefaultWorkload[apps.Object](web)}

@@ -156,7 +156,7 @@ func (a application) workload(v release) apps.Object {
 		meta.Annotations[kruise.AnnotationOnFailure] = apps.OnFailureHold
 	}
 	if a.copiesData {
-		meta.Annotations[apps.RollbackVolumeAnnotation] = dataVolume
+		meta.Annotations[pod.RollbackVolumeAnnotation] = dataVolume
 	}
 	switch a.kind {
 	case statefulSet:

@@ -58,7 +58,7 @@ func dropRollbackVolumeWarnings(inputs []*manifests.Manifest) {
 	}
 }
 
-const rollbackVolumePath = "metadata.annotations[" + apps.RollbackVolumeAnnotation + "]"
+const rollbackVolumePath = "metadata.annotations[" + pod.RollbackVolumeAnnotation + "]"
 
 func rollbackVolumeField(o objects.Object) string {
 	return fmt.Sprintf("%s %s: %s", apis.KindOf(o), pod.KeyOf(o), rollbackVolumePath)
@@ -116,7 +116,7 @@ func ownRisks(o objects.Object, p *corev1.Pod, claim string) (risks []string) {
 		pullsNewBuilds := c.ImagePullPolicy == corev1.PullAlways && tags.CanMove(c.Image)
 		if pullsNewBuilds && slices.Contains(writers, c.Image) && !apps.FollowsTags(o) {
 			risks = append(risks, fmt.Sprintf("container %s has imagePullPolicy Always, so a new build of %s starts without a copy of claim %s; "+
-				"give each version its own tag, or set %s", c.Name, c.Image, claim, apps.FollowTagsAnnotation))
+				"give each version its own tag, or set %s", c.Name, c.Image, claim, pod.FollowTagsAnnotation))
 		}
 	}
 	return risks
