@@ -15,7 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/apiview"
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
@@ -85,7 +85,7 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 	in := apiview.Input{
 		Node:               k.describeNode(ctx),
 		ManifestChangeTime: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
-		Binding:            func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
+		Binding:            func(key types.NamespacedName) pv.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
 	}
 	a.WaitForSync(ctx)
 	snapshot := a.Snapshot()

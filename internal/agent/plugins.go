@@ -37,6 +37,14 @@ func newClusterCSI(o commonDeps) clusterCSI {
 	})}
 }
 
+// forVolumes returns nil on a standalone node. An interface that held the nil manager would not be nil.
+func (c clusterCSI) forVolumes() volumes.CSI {
+	if c.manager == nil {
+		return nil
+	}
+	return c.manager
+}
+
 // watchPlugins registers CSI drivers and device plug-ins until ctx is done.
 func (c *components) watchPlugins(ctx context.Context) error {
 	handlers := map[string]plugins.Handler{

@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -65,7 +66,7 @@ func resolveClaim(
 	v := claims.VolumeOf(volume)
 	out.Spec.VolumeName = volume.Name
 	for annotation, value := range map[string]string{
-		pod.VolumePathAnnotation: v.Path, pod.VolumeOptionsAnnotation: v.Options, claims.GroupAnnotation: v.Group,
+		pod.VolumePathAnnotation: v.Path, pod.VolumeOptionsAnnotation: v.Options, pv.GroupAnnotation: v.Group,
 		pod.VolumeProblemAnnotation: unmountableReason(volume),
 	} {
 		if value != "" {

@@ -8,14 +8,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 	volume := &corev1.PersistentVolume{
-		Name: "disk", Annotations: map[string]string{claims.GroupAnnotation: "1234"},
+		Name: "disk", Annotations: map[string]string{pv.GroupAnnotation: "1234"},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{Local: &corev1.LocalVolumeSource{Path: "/data"}}, MountOptions: []string{"noexec"},
 		},
@@ -30,7 +30,7 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 		delivered := func() map[string]string {
 			return objects.OfType[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects)[0].Annotations
 		}
-		require.Equal(s, "1234", delivered()[claims.GroupAnnotation])
+		require.Equal(s, "1234", delivered()[pv.GroupAnnotation])
 		require.Equal(s, "/data", delivered()[pod.VolumePathAnnotation])
 		require.Contains(s, delivered()[pod.VolumeProblemAnnotation], "PersistentVolume disk: spec.mountOptions (noexec) are not supported")
 

@@ -95,3 +95,16 @@ func writesVolume(c *corev1.Container, volume string) bool {
 	return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == volume && !m.ReadOnly }) ||
 		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == volume })
 }
+
+// SubPathsDir has the bind mounts of subPaths, below the directory of a pod.
+const SubPathsDir = "volume-subpaths"
+
+// FindVolume returns the volume of a pod that has the given name.
+func FindVolume(spec *corev1.PodSpec, name string) (*corev1.Volume, bool) {
+	for i := range spec.Volumes {
+		if spec.Volumes[i].Name == name {
+			return &spec.Volumes[i], true
+		}
+	}
+	return nil, false
+}

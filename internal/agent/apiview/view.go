@@ -15,8 +15,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
@@ -36,7 +36,7 @@ type Input struct {
 	Objects, StoredOnly []objects.Object
 	Services            []services.State
 	// Binding returns the storage of a claim.
-	Binding func(types.NamespacedName) claims.Binding
+	Binding func(types.NamespacedName) pv.Binding
 	Events  []corev1.Event
 	// ManifestChangeTime returns when a manifest last changed, or the zero time.
 	ManifestChangeTime func(origin string) time.Time

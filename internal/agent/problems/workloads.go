@@ -21,7 +21,6 @@ import (
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -174,7 +173,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 		row.Why = "" // it would only repeat the exit code
 	}
 	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name
-	if row.Status == volumes.ReasonFailedMount {
+	if row.Status == pod.ReasonFailedMount {
 		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
 	}
 	secrets, secretsCause := s.editedSecretsOfUnready(p), ""

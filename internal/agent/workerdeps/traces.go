@@ -2,17 +2,26 @@ package workerdeps
 
 import (
 	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/host/hostnet"
+	"nodelet.dev/nodelet/internal/node/volumecheck"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Traces implements podworkers.Traces. The embedded manager searches the volumes.
+// Traces implements podworkers.Traces.
 type Traces struct {
-	*volumes.Manager
-	Client *runtime.Client
+	Volumes *volumes.Manager
+	Client  *runtime.Client
+}
+
+// FindChange searches the volumes of a container.
+func (t Traces) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.Trace {
+	return volumecheck.FindChange(ctx, t.Volumes, p, container, since)
 }
 
 // CountConnections reads the TCP counters in the network namespace of a sandbox.

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -30,24 +31,15 @@ type Input struct {
 	Manifests
 	Node *corev1.Node
 	// Bound holds the earlier bindings to volumes, including those of released claims.
-	Bound map[types.NamespacedName]Volume
+	Bound map[types.NamespacedName]pv.Volume
 	// DirectoryInUse holds the claims whose provisioned directory has data or is used by a pod.
 	DirectoryInUse map[types.NamespacedName]bool
 }
 
-// Binding is the storage of one claim. The zero value means a dynamically provisioned directory.
-type Binding struct {
-	Volume Volume
-	// Pending, if set, is the reason why the claim has no storage yet.
-	Pending string
-	// Warning describes how the binding differs from what the manifests request.
-	Warning string
-}
-
 // Bind returns the binding of each declared claim.
-func Bind(in Input) map[types.NamespacedName]Binding {
+func Bind(in Input) map[types.NamespacedName]pv.Binding {
 	b := newBinder(in)
-	out := make(map[types.NamespacedName]Binding, len(in.Claims))
+	out := make(map[types.NamespacedName]pv.Binding, len(in.Claims))
 	var directoryInUse []*corev1.PersistentVolumeClaim
 	for _, c := range in.Claims {
 		key := pod.KeyOf(c)
@@ -55,7 +47,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 		case bound:
 			out[key] = b.keepVolume(c, v)
 		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier nodelet versions stored the data of such a claim there
-			out[key] = Binding{Volume: Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
+			out[key] = pv.Binding{Volume: pv.Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
 		case in.DirectoryInUse[key]:
 			directoryInUse = append(directoryInUse, c)
 		default:
@@ -106,13 +98,13 @@ func newBinder(in Input) *binder {
 }
 
 // keepVolume returns the binding of a claim that is already bound. The path follows the manifest of the volume.
-func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound Volume) Binding {
+func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound pv.Volume) pv.Binding {
 	v := b.byName[bound.Name]
 	if v == nil {
-		return Binding{Volume: bound, Warning: fmt.Sprintf("still uses %s, although no manifest declares its PersistentVolume %s",
+		return pv.Binding{Volume: bound, Warning: fmt.Sprintf("still uses %s, although no manifest declares its PersistentVolume %s",
 			bound.Path, bound.Name)}
 	}
-	out := Binding{Volume: VolumeOf(v)}
+	out := pv.Binding{Volume: VolumeOf(v)}
 	switch {
 	case c.Spec.VolumeName != "" && c.Spec.VolumeName != v.Name:
 		out.Warning = fmt.Sprintf("stays bound to PersistentVolume %s: spec.volumeName cannot change", v.Name)
@@ -123,26 +115,26 @@ func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound Volume) Bindi
 }
 
 // keepDirectory returns the binding of a claim that has data in its provisioned directory.
-func (b *binder) keepDirectory(c *corev1.PersistentVolumeClaim) Binding {
+func (b *binder) keepDirectory(c *corev1.PersistentVolumeClaim) pv.Binding {
 	const keeps = "keeps its own directory, which has data or is in use, and is not bound to %s; see nodelet help storage"
 	switch otherwise := b.choose(c); {
 	case otherwise.Volume.Name != "":
-		return Binding{Warning: fmt.Sprintf(keeps, "PersistentVolume "+otherwise.Volume.Name)}
+		return pv.Binding{Warning: fmt.Sprintf(keeps, "PersistentVolume "+otherwise.Volume.Name)}
 	case otherwise.Pending != "":
-		return Binding{Warning: fmt.Sprintf(keeps, "a PersistentVolume")}
+		return pv.Binding{Warning: fmt.Sprintf(keeps, "a PersistentVolume")}
 	}
-	return Binding{}
+	return pv.Binding{}
 }
 
 // choose returns the binding of a claim without data. A claim that is meant for a volume waits for one: with an empty
 // directory instead, a database would initialize itself in the wrong place.
-func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
+func (b *binder) choose(c *corev1.PersistentVolumeClaim) pv.Binding {
 	if len(b.Volumes) > VolumesMax {
-		return Binding{Pending: fmt.Sprintf("the manifests declare %d PersistentVolumes; the limit is %d", len(b.Volumes), VolumesMax)}
+		return pv.Binding{Pending: fmt.Sprintf("the manifests declare %d PersistentVolumes; the limit is %d", len(b.Volumes), VolumesMax)}
 	}
 	v, reason := b.match(c)
 	if v != nil {
-		return Binding{Volume: VolumeOf(v)}
+		return pv.Binding{Volume: VolumeOf(v)}
 	}
 	for _, r := range b.Rejected {
 		if reason == "" && mayReferTo(c, r) {
@@ -156,7 +148,7 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 	case c.Spec.Selector != nil:
 		reason = "spec.selector: no available PersistentVolume matches"
 	}
-	return Binding{Pending: reason}
+	return pv.Binding{Pending: reason}
 }
 
 // mayReferTo reports whether a claim may be meant for a volume of which only the name and the file are known.

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -40,11 +41,11 @@ func keyOf(name string) types.NamespacedName {
 func TestBind(t *testing.T) {
 	const ssd, ref = "storageClassName: ssd", "claimRef: {namespace: default, name: db}"
 	const affinity = ssd + ", nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: zone, operator: In, values: [%s]}]}]}}"
-	volumeA := Volume{Name: "a", Path: "/mnt/a"}
+	volumeA := pv.Volume{Name: "a", Path: "/mnt/a"}
 	for name, test := range map[string]struct {
 		claim          string
 		volumes        []string // named a, b, ...
-		bound          map[string]Volume
+		bound          map[string]pv.Volume
 		directoryInUse bool
 		refused        []RejectedVolume
 
@@ -71,15 +72,15 @@ func TestBind(t *testing.T) {
 		"claim directory has data":               {directoryInUse: true},
 		"claim directory has data and a volume matches":  {directoryInUse: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
 		"claim directory has data and volumeName is set": {directoryInUse: true, claim: "volumeName: a", warning: "keeps its own directory"},
-		"a better volume appears":                        {bound: map[string]Volume{"db": volumeA}, volumes: []string{ssd, ref}, path: "/mnt/a"},
-		"bound volume is deleted":                        {bound: map[string]Volume{"db": volumeA}, path: "/mnt/a", warning: "no manifest declares"},
-		"volumeName changes":                             {bound: map[string]Volume{"db": volumeA}, claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/a", warning: "cannot change"},
-		"path changes":                                   {bound: map[string]Volume{"db": volumeA}, volumes: []string{"hostPath: {path: /new}"}, path: "/new"},
-		"volume bound to a released claim":               {bound: map[string]Volume{"old": volumeA}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
-		"bound volume is renamed":                        {bound: map[string]Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
+		"a better volume appears":                        {bound: map[string]pv.Volume{"db": volumeA}, volumes: []string{ssd, ref}, path: "/mnt/a"},
+		"bound volume is deleted":                        {bound: map[string]pv.Volume{"db": volumeA}, path: "/mnt/a", warning: "no manifest declares"},
+		"volumeName changes":                             {bound: map[string]pv.Volume{"db": volumeA}, claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/a", warning: "cannot change"},
+		"path changes":                                   {bound: map[string]pv.Volume{"db": volumeA}, volumes: []string{"hostPath: {path: /new}"}, path: "/new"},
+		"volume bound to a released claim":               {bound: map[string]pv.Volume{"old": volumeA}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
+		"bound volume is renamed":                        {bound: map[string]pv.Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, DirectoryInUse: map[types.NamespacedName]bool{keyOf("db"): test.directoryInUse}}
+			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]pv.Volume{}, DirectoryInUse: map[types.NamespacedName]bool{keyOf("db"): test.directoryInUse}}
 			in.Node.Labels = map[string]string{"zone": "here"}
 			in.Claims, in.Rejected = append(in.Claims, claim(t, "db", test.claim)), test.refused
 			for i, spec := range test.volumes {

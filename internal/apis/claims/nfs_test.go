@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/pv"
 )
 
 func TestNFSServer(t *testing.T) {
@@ -13,12 +15,12 @@ func TestNFSServer(t *testing.T) {
 		"fd00::1": "[fd00::1]:/a b", "[fd00::1]": "[fd00::1]:/a b", "fe80::1%eth0": "[fe80::1%eth0]:/a b",
 		"-obind": "", "--bind": "", "LABEL=root": "", "/etc": "", "a b": "", "a:2049": "", "[fd00::1": "", "[a]": "",
 	} {
-		export := NFSVolume("v", &corev1.NFSVolumeSource{Server: server, Path: "/a b"}, nil).Path
+		export := pv.NFSVolume("v", &corev1.NFSVolumeSource{Server: server, Path: "/a b"}, nil).Path
 		if want == "" {
-			require.ErrorContains(t, CheckExport(export), "nfs.server must be a host name or an IP address", server)
+			require.ErrorContains(t, pv.CheckExport(export), "nfs.server must be a host name or an IP address", server)
 			continue
 		}
-		require.NoError(t, CheckExport(export))
+		require.NoError(t, pv.CheckExport(export))
 		require.Equal(t, want, export)
 	}
 }

@@ -21,7 +21,7 @@ func TestEmpty(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
-	dir := m.emptyDir(p.UID, "e")
+	dir := m.EmptyDir(p.UID, "e")
 	before, err := os.Stat(dir)
 	require.NoError(t, err)
 	outside := filepath.Join(t.TempDir(), "kept")
@@ -46,10 +46,10 @@ func TestEmpty(t *testing.T) {
 	// A memory-backed emptyDir is emptied too.
 	inMemory := testPod([]corev1.Volume{{Name: "m", EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}})
 	require.NoError(t, m.SetUp(t.Context(), inMemory))
-	t.Cleanup(func() { require.NoError(t, unmountAll(m.emptyDir(inMemory.UID, "m"))) })
-	require.NoError(t, os.WriteFile(filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"), nil, 0o600))
+	t.Cleanup(func() { require.NoError(t, unmountAll(m.EmptyDir(inMemory.UID, "m"))) })
+	require.NoError(t, os.WriteFile(filepath.Join(m.EmptyDir(inMemory.UID, "m"), "f"), nil, 0o600))
 	require.NoError(t, m.Empty(t.Context(), inMemory, "m"))
-	require.NoFileExists(t, filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"))
+	require.NoFileExists(t, filepath.Join(m.EmptyDir(inMemory.UID, "m"), "f"))
 
 	// Nested mounts are untouched.
 	inside := filepath.Join(dir, "mnt")
@@ -75,7 +75,7 @@ func TestHugePagesEmptyDir(t *testing.T) {
 
 	v.EmptyDir.Medium = "HugePages-2048Ki"
 	require.NoError(t, m.SetUp(t.Context(), p))
-	dir := m.emptyDir(uid, "huge")
+	dir := m.EmptyDir(uid, "huge")
 	var stat unix.Statfs_t
 	require.NoError(t, unix.Statfs(dir, &stat))
 	require.EqualValues(t, unix.HUGETLBFS_MAGIC, stat.Type)

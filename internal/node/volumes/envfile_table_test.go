@@ -44,7 +44,7 @@ func TestEnvFileSyntax(t *testing.T) {
 		"later syntax errors are ignored":   {"V='1'\nnonsense\n", "1", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, os.WriteFile(filepath.Join(m.emptyDir(uid, "e"), "env"), []byte(c.text), 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(m.EmptyDir(uid, "e"), "env"), []byte(c.text), 0o600))
 			got, found, err := m.EnvValue(p, &corev1.FileKeySelector{VolumeName: "e", Path: "env", Key: "V"})
 			if c.fails != "" {
 				require.ErrorContains(t, err, c.fails)

@@ -54,7 +54,7 @@ func TestForeignMountOfEmptyDirIsNeitherMeasuredNorEmptied(t *testing.T) {
 				t.Run(kind+" "+place+" "+medium, func(t *testing.T) {
 					m, p := newManager(t), testPod([]corev1.Volume{v})
 					require.NoError(t, m.SetUp(t.Context(), p))
-					dir := m.emptyDir(uid, "e")
+					dir := m.EmptyDir(uid, "e")
 					share := filepath.Join(dir, below)
 					require.NoError(t, os.MkdirAll(share, 0o700))
 					own := []string{filepath.Join(dir, "a", "own"), filepath.Join(dir, "z", "own")}
@@ -88,7 +88,7 @@ func TestFileMountedInEmptyDirIsNeitherMeasuredNorRemoved(t *testing.T) {
 	unshare.Require(t)
 	m, p := newManager(t), testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
-	source, target := filepath.Join(m.pods, "film"), filepath.Join(m.emptyDir(uid, "e"), "film")
+	source, target := filepath.Join(m.pods, "film"), filepath.Join(m.EmptyDir(uid, "e"), "film")
 	require.NoError(t, os.WriteFile(source, make([]byte, shareBytes), 0o600))
 	require.NoError(t, os.WriteFile(target, nil, 0o600))
 	require.NoError(t, unix.Mount(source, target, "", unix.MS_BIND, ""))
@@ -105,7 +105,7 @@ func TestTearDownKeepsTheFilesOfAShareOnAnEmptyDir(t *testing.T) {
 		m, p, server := newManager(t), testPod([]corev1.Volume{v}), t.TempDir()
 		require.NoError(t, m.SetUp(t.Context(), p))
 		checkShare := fillShare(t, server)
-		require.NoError(t, unix.Mount(server, m.emptyDir(uid, "e"), "", unix.MS_BIND, ""))
+		require.NoError(t, unix.Mount(server, m.EmptyDir(uid, "e"), "", unix.MS_BIND, ""))
 		require.NoError(t, m.TearDown(t.Context(), uid))
 		checkShare()
 	}
@@ -116,10 +116,10 @@ func TestForeignTmpfsIsNotEnlarged(t *testing.T) {
 	m, p := newManager(t), testPod([]corev1.Volume{memoryVolume("e", "8Mi")})
 	p.Annotations = map[string]string{pod.WorkloadAnnotation: "deployment/p"}
 	require.NoError(t, m.SetUp(t.Context(), p))
-	require.NoError(t, unix.Mount("tmpfs", m.emptyDir(uid, "e"), "tmpfs", 0, "size=1m"))
+	require.NoError(t, unix.Mount("tmpfs", m.EmptyDir(uid, "e"), "tmpfs", 0, "size=1m"))
 	require.NoError(t, m.Refresh(t.Context(), p))
 	var stat unix.Statfs_t
-	require.NoError(t, unix.Statfs(m.emptyDir(uid, "e"), &stat))
+	require.NoError(t, unix.Statfs(m.EmptyDir(uid, "e"), &stat))
 	require.EqualValues(t, 1<<20, stat.Blocks*uint64(stat.Bsize))
 }
 

@@ -47,7 +47,7 @@ func (m Mounter) ResetHosts(_ context.Context, p *corev1.Pod, ips []string) erro
 		return err
 	}
 	if err := m.resetHosts(p.UID, text); err != nil {
-		return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(p), err)
+		return pod.Errorf(pod.ClassUnknown, pod.ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(p), err)
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ func TestGeneratedMounts(t *testing.T) {
 			got, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 			if tt.wantErr != "" {
 				require.ErrorContains(t, err, tt.wantErr)
-				require.Equal(t, ReasonFailedMount, pod.ReasonOf(err, ""))
+				require.Equal(t, pod.ReasonFailedMount, pod.ReasonOf(err, ""))
 				return
 			}
 			require.NoError(t, err)

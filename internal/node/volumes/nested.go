@@ -28,7 +28,7 @@ type mountPoint struct {
 // element for each of the container's volumeMounts.
 func (m *Manager) makeMountPoints(ctx context.Context, p *corev1.Pod, c *corev1.Container, mounts []pod.Mount) error {
 	for i, vm := range c.VolumeMounts {
-		v, _ := findVolume(&p.Spec, vm.Name)
+		v, _ := pod.FindVolume(&p.Spec, vm.Name)
 		if !hasContent(v) || vm.SubPath != "" || vm.SubPathExpr != "" {
 			continue
 		}

@@ -124,7 +124,7 @@ type payloadBuilder struct {
 }
 
 func (b *payloadBuilder) fail(class pod.Class, format string, args ...any) error {
-	return volumeError(class, b.volume, fmt.Errorf(format, args...))
+	return pod.VolumeError(class, b.volume, fmt.Errorf(format, args...))
 }
 
 // notFound reports a missing object, or its missing key if key is set.

@@ -55,5 +55,5 @@ func (m *Manager) pluginFor(v *corev1.Volume) (plugin, error) {
 			return t.plugin, nil
 		}
 	}
-	return nil, volumeError(pod.ClassInvalid, v.Name, errors.New("its kind is not supported"))
+	return nil, pod.VolumeError(pod.ClassInvalid, v.Name, errors.New("its kind is not supported"))
 }

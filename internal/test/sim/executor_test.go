@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
-	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/node/volumecheck"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -95,7 +95,7 @@ func (p executorDeps) CheckPaths(paths []pod.RequiredPath) {
 	for _, path := range paths {
 		p.w.after(time.Millisecond, func() {
 			if p.a.alive() {
-				p.a.handle(podmanager.PathChecked{Path: path, Err: volumes.CheckPath(path)})
+				p.a.handle(podmanager.PathChecked{Path: path, Err: volumecheck.CheckPath(path)})
 			}
 		})
 	}

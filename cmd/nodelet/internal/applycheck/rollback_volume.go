@@ -12,8 +12,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
@@ -24,7 +24,7 @@ import (
 // which the user would otherwise learn only when a release runs without a copy. It adds notes on what the annotation cannot protect.
 func (c *Checker) admitRollbackVolumes(plan *manifests.Plan, pods effectivePods) (errs error) {
 	all := pods.all
-	bindings := sync.OnceValue(func() map[types.NamespacedName]claims.Binding { return c.predictBindings(all) })
+	bindings := sync.OnceValue(func() map[types.NamespacedName]pv.Binding { return c.predictBindings(all) })
 	mounts := sync.OnceValue(pods.lastingMounts)
 	for _, o := range plan.Inputs {
 		field := rollbackVolumeField(o)
@@ -65,7 +65,7 @@ func rollbackVolumeField(o objects.Object) string {
 }
 
 // whyClaimIsNeverCopied returns "" for a claim in nodelet's own directory that only its owner mounts. A pending claim waits for a volume.
-func whyClaimIsNeverCopied(owner objects.Ref, storage claims.Binding, mountedBy []objects.Ref) string {
+func whyClaimIsNeverCopied(owner objects.Ref, storage pv.Binding, mountedBy []objects.Ref) string {
 	if storage.Volume.Path != "" || storage.Pending != "" {
 		return "it uses a PersistentVolume"
 	}
