@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -57,14 +57,14 @@ func TestSlowCalls(t *testing.T) {
 			began := time.Now().Add(-500 * time.Millisecond).UTC().Format(time.RFC3339)
 			s.advance(10 * time.Second)
 			p := s.getPod("a")
-			require.Equal(s, "waiting since "+began+" for "+why, status.RowOf(p).Why, rpc)
+			require.Equal(s, "waiting since "+began+" for "+why, diagnosis.RowOf(p).Why, rpc)
 			s.advance(10 * time.Second)
 			require.Equal(s, p.Status, s.getPod("a").Status, "the status is stable")
 			remove()
 			s.advance(5 * time.Minute)
 			if rpc != "StopPodSandbox" {
 				require.Equal(s, corev1.PodRunning, s.getPod("a").Status.Phase)
-				require.Empty(s, status.RowOf(s.getPod("a")).Why)
+				require.Empty(s, diagnosis.RowOf(s.getPod("a")).Why)
 			}
 		})
 	}

@@ -12,8 +12,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/pod/prereq"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -22,7 +22,7 @@ func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
 		share := t.TempDir()
 		withRollouts(t, 1, func(r *rolloutFixture) {
 			answer := make(chan struct{})
-			r.checkPath = func(pod.RequiredPath) error { <-answer; return nil }
+			r.checkPath = func(prereq.RequiredPath) error { <-answer; return nil }
 			r.restart()
 			r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{
 				Name: "share", HostPath: &corev1.HostPathVolumeSource{Path: share, Type: &pathType},
@@ -34,7 +34,7 @@ func TestOnlyItsOwnUpdateWaitsForAHostPath(t *testing.T) {
 			r.applyImage("2")
 			require.Equal(r, "main=other:1", r.images("other"))
 			r.expect(apps.ReasonUpdating, "web-0=1")
-			require.Contains(r, status.RowOf(r.getPod("web-0")).Why, "host path "+share+" has not answered")
+			require.Contains(r, diagnosis.RowOf(r.getPod("web-0")).Why, "host path "+share+" has not answered")
 
 			close(answer)
 			r.advance(30 * time.Second)

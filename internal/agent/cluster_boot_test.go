@@ -11,7 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -41,7 +41,7 @@ func TestClusterPodsStartOfflineAMinuteAfterBoot(t *testing.T) {
 		s.bootAgain()
 		s.advance(2 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
-		require.Contains(s, status.RowOf(s.getPod("web")).Why, "the API server has up to a minute")
+		require.Contains(s, diagnosis.RowOf(s.getPod("web")).Why, "the API server has up to a minute")
 		s.advance(56 * time.Second)
 		require.Equal(s, []string{"daemon main", "static main"}, s.running())
 		s.advance(3 * time.Second)
@@ -55,7 +55,7 @@ func TestStatefulSetPodWaitsForTheAPIServerAfterBoot(t *testing.T) {
 		for range 2 {
 			s.advance(10 * time.Minute)
 			require.Equal(s, []string{"daemon main", "static main", "web main"}, s.running())
-			row := status.RowOf(s.getPod("db"))
+			row := diagnosis.RowOf(s.getPod("db"))
 			require.Equal(s, "AwaitingConfirmation", row.Status)
 			require.Contains(s, row.Why, "waiting for the API server")
 			s.restart()
@@ -95,7 +95,7 @@ func TestRunningStatefulSetPodIsLeftAloneAfterAgentRestart(t *testing.T) {
 		s.advance(10 * time.Minute)
 		require.Len(s, s.running(), 4)
 		require.Len(s, s.calls("StartContainer", "db"), 1)
-		require.Equal(s, "Running", status.RowOf(s.getPod("db")).Status)
+		require.Equal(s, "Running", diagnosis.RowOf(s.getPod("db")).Status)
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -31,10 +31,10 @@ type testAgent struct {
 	cfg            config.Configuration
 	sourceNames    []string
 	sourceChannels map[string]chan objects.Set
-	logind         *fakeLogind                  // nil disables graceful shutdown
-	allocatable    corev1.ResourceList          // overrides the host's resources
-	statsSource    pressure.StatsSource         // nil unless the test simulates node pressure
-	checkPath      func(pod.RequiredPath) error // nil for the real check
+	logind         *fakeLogind                     // nil disables graceful shutdown
+	allocatable    corev1.ResourceList             // overrides the host's resources
+	statsSource    pressure.StatsSource            // nil unless the test simulates node pressure
+	checkPath      func(prereq.RequiredPath) error // nil for the real check
 	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
 	traces         fakeTraces
 	filter         fakeFilter

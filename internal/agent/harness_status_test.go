@@ -16,7 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -57,7 +57,7 @@ func (s *testAgent) waitingReason(name string) string {
 
 // why returns the reason of the only pod, as the commands show it.
 func (s *testAgent) why() string {
-	return status.RowOf(&socketAgent{s.a}.Pods(s.Context()).Items[0]).Why
+	return diagnosis.RowOf(&socketAgent{s.a}.Pods(s.Context()).Items[0]).Why
 }
 
 func apiGet[T any](s *testAgent, api http.Handler, path string) (out T) {

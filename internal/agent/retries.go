@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/plan"
@@ -56,7 +57,7 @@ func (r *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		status, err := r.runtime.Status(ctx)
 		return err == nil && status.NetworkReady
 	})
-	appeared := func(image string, pullOptions pod.PrePullOptions) bool {
+	appeared := func(image string, pullOptions prereq.PrePullOptions) bool {
 		waiting = true
 		if _, checked := seen[image]; !checked {
 			ref, err := r.runtime.ImageRef(ctx, image)
@@ -77,7 +78,7 @@ func (r *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		if !lacksImage(report) {
 			continue
 		}
-		for image, pullOptions := range pod.NeededImages(report.Pod) {
+		for image, pullOptions := range prereq.NeededImages(report.Pod) {
 			if appeared(image, pullOptions) {
 				unblocked = append(unblocked, report.Pod.UID)
 			}

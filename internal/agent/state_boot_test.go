@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -47,10 +47,10 @@ func TestSandboxErrorShowsAfterBoot(t *testing.T) {
 		s.send("file", newPod("a"))
 		for range 30 { // during the back-off, and during a slow attempt
 			s.advance(time.Second)
-			require.Contains(s, status.RowOf(s.getPod("a")).Why, "no sandbox image")
+			require.Contains(s, diagnosis.RowOf(s.getPod("a")).Why, "no sandbox image")
 		}
 		s.advance(time.Minute)
-		require.Equal(s, "Running", status.RowOf(s.getPod("a")).Status)
+		require.Equal(s, "Running", diagnosis.RowOf(s.getPod("a")).Status)
 	})
 }
 
@@ -73,7 +73,7 @@ func TestAdoptedPodWaitsForLateDisk(t *testing.T) {
 		s.send("file", p)
 		s.advance(6 * time.Minute)
 		require.Empty(s, s.running())
-		require.Contains(s, status.RowOf(s.getPod("album")).Why, "was on a disk at "+point)
+		require.Contains(s, diagnosis.RowOf(s.getPod("album")).Why, "was on a disk at "+point)
 		require.Equal(s, "Unavailable shop/pod/album", s.problems())
 		require.Contains(s, s.cause("Unavailable"), "it waits for host path "+point)
 		require.Contains(s, s.a.Problems()[0].Remedy, "provide the disk")

@@ -28,6 +28,7 @@
 //   - minready decides when a pod has stayed ready for long enough to count as available.
 //   - references finds the edits that break a working reference, for the sources and for apply.
 //   - release numbers the releases of each application, and decides which of their objects are in force.
+//   - repair recognizes an edit that replaces a server with a container that only waits.
 //   - revision judges revisions, and chooses the revision that a pod starts from.
 //   - sidecarset keeps the revisions of a SidecarSet, and decides the steps of its rollout.
 //   - tags decides which build of a followed image tag is declared.

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -24,7 +25,7 @@ type Follower struct {
 	Key      apps.Key
 	Schedule string
 	// Tags has the options for pulling each tag. Running has the sorted digests of the images of the running containers, by tag.
-	Tags    map[string]pod.PrePullOptions
+	Tags    map[string]prereq.PrePullOptions
 	Running map[string][]string
 	// Failed lists the image IDs of the builds that have failed. Good has the last good build of each tag.
 	Failed []string
@@ -60,11 +61,11 @@ func (p *director) followedTags(desired *corev1.Pod, injections pod.Sidecars) (f
 
 // Followers returns the objects whose tags must be checked.
 func (m *Manager) Followers() (out []Follower) {
-	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]pod.PrePullOptions) {
+	add := func(key apps.Key, o objects.Object, spec *corev1.PodSpec, images map[string]prereq.PrePullOptions) {
 		state, known := m.followedBuilds(key)
 		f := Follower{
 			Key: key, Schedule: o.GetAnnotations()[pod.FollowTagsAnnotation], Failed: state.FailedIDs(known), Good: known.Good,
-			Tags: map[string]pod.PrePullOptions{}, Running: map[string][]string{},
+			Tags: map[string]prereq.PrePullOptions{}, Running: map[string][]string{},
 		}
 		for c := range pod.Containers(spec) {
 			if need, needed := images[c.Image]; needed && tags.CanMove(c.Image) {
@@ -81,7 +82,7 @@ func (m *Manager) Followers() (out []Follower) {
 	for _, p := range m.workloads.order {
 		if apps.FollowsTags(p.object) && p.key.Kind != "Job" {
 			template := p.templatePod()
-			images := pod.NeededImages(template)
+			images := prereq.NeededImages(template)
 			for image, need := range images {
 				images[image] = m.pods.Node.WithAccountSecrets(need, template)
 			}
@@ -90,7 +91,7 @@ func (m *Manager) Followers() (out []Follower) {
 	}
 	for _, set := range m.sidecars.active {
 		if apps.FollowsTags(set) {
-			declared, images := sidecarset.WithFollowed(set, tags.State{}), map[string]pod.PrePullOptions{}
+			declared, images := sidecarset.WithFollowed(set, tags.State{}), map[string]prereq.PrePullOptions{}
 			m.sidecars.addPrePulls(images, declared)
 			spec := &corev1.PodSpec{} // without the empty images of hot upgrades
 			for _, c := range slices.Concat(declared.Spec.InitContainers, declared.Spec.Containers) {

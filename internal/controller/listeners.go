@@ -12,12 +12,12 @@ import (
 )
 
 // ListeningFunc returns what is known about the sockets of a pod with the observed containers. It must do no I/O.
-type ListeningFunc func(*corev1.Pod, pod.Observation) pod.Listening
+type ListeningFunc func(*corev1.Pod, pod.Observation) apps.Listening
 
 // WatchListeners is the effect that replaces the workloads whose sockets are read.
 type WatchListeners struct {
 	podmanager.ControllerEffect
-	Checks map[apps.Key]pod.ListenerCheck
+	Checks map[apps.Key]apps.ListenerCheck
 }
 
 // ListenersChanged is the event that the [ListeningFunc] has new results for the pods of some workloads.
@@ -31,22 +31,22 @@ func (e ListenersChanged) handle(m *Manager) {
 	m.changes.schedule(stepRollOut)
 }
 
-func (pl *planner) listeningOf(p *corev1.Pod, observed pod.Observation) pod.Listening {
+func (pl *planner) listeningOf(p *corev1.Pod, observed pod.Observation) apps.Listening {
 	if pl.listening == nil {
-		return pod.Listening{}
+		return apps.Listening{}
 	}
 	return pl.listening(p, observed)
 }
 
 func (pl *planner) hasTargetPort(p *corev1.Pod) bool {
-	return pl.listeningOf(p, pod.Observation{}).State != pod.NoTargetPort
+	return pl.listeningOf(p, pod.Observation{}).State != apps.NoTargetPort
 }
 
 // watchListeners returns an effect if the decisions need other checks than before.
 func (pl *planner) watchListeners() []podmanager.Effect {
-	checks := map[apps.Key]pod.ListenerCheck{}
+	checks := map[apps.Key]apps.ListenerCheck{}
 	for _, p := range pl.order {
-		if p.ListenerCheck != pod.NoListenerCheck {
+		if p.ListenerCheck != apps.NoListenerCheck {
 			checks[p.key] = p.ListenerCheck
 		}
 	}

@@ -99,7 +99,7 @@ func (pl *planner) addContainers(instance *podmanager.Instance, out *workload.Ow
 	}
 	out.Sets, out.Sidecars = setNames(instance.Sidecars), pl.sidecars.judgedWithWorkload(instance)
 	report := pl.containerReport(instance)
-	report.NotListening = out.Listening.State == pod.PortsClosed
+	report.NotListening = out.Listening.State == apps.PortsClosed
 	for _, c := range ownContainers(instance.Desired, instance.Pod) {
 		out.Containers = append(out.Containers, report.Describe(c.Name))
 	}

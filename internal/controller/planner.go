@@ -22,7 +22,7 @@ type planner struct {
 	loadZone func(name string) *time.Location
 
 	listening      ListeningFunc
-	listenerChecks map[apps.Key]pod.ListenerCheck // as last requested
+	listenerChecks map[apps.Key]apps.ListenerCheck // as last requested
 }
 
 // plan reconciles the workloads whose inputs have changed, and declares their pods in their sources.
@@ -245,7 +245,7 @@ func (pl *planner) currentProgress() []workload.Progress {
 		}
 		pl.progress = append(pl.progress, workload.Progress{
 			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
-			HookMayNeedWorkload: p.HookMayNeedWorkload, AwaitsListeners: p.ListenerCheck == pod.AwaitListeners,
+			HookMayNeedWorkload: p.HookMayNeedWorkload, AwaitsListeners: p.ListenerCheck == apps.AwaitListeners,
 		})
 	}
 	return pl.progress

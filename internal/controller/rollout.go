@@ -5,6 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -16,7 +17,7 @@ const rolloutRetry = 10 * time.Second
 func (m *Manager) rollOut(diskErr error) {
 	m.changes.take(stepRollOut)
 	m.changes.schedule(stepPublish)
-	images := map[string]pod.PrePullOptions{}
+	images := map[string]prereq.PrePullOptions{}
 	m.pods.RetryPostponedUpdates(images)
 
 	names, ready := m.sidecars.setsToAdvance(diskErr, m.now)

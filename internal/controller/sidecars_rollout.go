@@ -13,6 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -36,7 +37,7 @@ func (s *sidecars) retryLater(now pod.Timestamp) {
 
 // stepRollout returns the next decision for a set. It adds the images that the set's rollout needs to the map images, so that
 // they are pulled in advance.
-func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions, now pod.Timestamp) sidecarset.Decision {
+func (s *sidecars) stepRollout(name string, images map[string]prereq.PrePullOptions, now pod.Timestamp) sidecarset.Decision {
 	s.discardOutdated()
 	if completed := s.completed[name]; completed != nil && !completed.WakeAt.Reached(now) {
 		s.wakeAt = pod.Earliest(s.wakeAt, completed.WakeAt) // for example, the end of a trial
@@ -255,14 +256,14 @@ func (s *sidecars) recordCompletion(name string, p sidecarset.Progress) []podman
 
 // addPrePulls adds the images of a set to the map images, with the pull options and credentials of each pod that the set
 // selects.
-func (s *sidecars) addPrePulls(images map[string]pod.PrePullOptions, set *kruise.SidecarSet) {
+func (s *sidecars) addPrePulls(images map[string]prereq.PrePullOptions, set *kruise.SidecarSet) {
 	for _, instance := range s.pods.Live() {
 		if !injection.Matches(set, instance.Desired, s.node.Namespaces) {
 			continue
 		}
 		p := &corev1.Pod{ObjectMeta: pod.WithoutDirectives(instance.Pod).ObjectMeta, Spec: *injection.AsPodSpec(set)}
 		p.Spec.ImagePullSecrets = slices.Concat(instance.Desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
-		needed := pod.NeededImages(p)
+		needed := prereq.NeededImages(p)
 		for _, image := range injection.Images(set) {
 			podmanager.AddPrePull(images, image, s.node.WithAccountSecrets(needed[image], instance.Desired))
 		}

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 func (m *Manager) newPrepuller() *prepuller {
@@ -74,7 +74,7 @@ func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pu
 }
 
 // RetryPrePulls ends the back-off of failed pulls if an image that an update waits for has appeared.
-func (m *Manager) RetryPrePulls(appeared func(image string, need pod.PrePullOptions) bool) {
+func (m *Manager) RetryPrePulls(appeared func(image string, need prereq.PrePullOptions) bool) {
 	for _, s := range m.Prepulls() {
 		if need, waits := (*m.updateImages.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
 			host.Notify(m.prepullListChanged)
@@ -83,8 +83,8 @@ func (m *Manager) RetryPrePulls(appeared func(image string, need pod.PrePullOpti
 }
 
 // SetUpdateImages sets the images that pending pod updates need.
-func (m *Manager) SetUpdateImages(images map[string]pod.PrePullOptions) {
-	same := func(a, b pod.PrePullOptions) bool {
+func (m *Manager) SetUpdateImages(images map[string]prereq.PrePullOptions) {
+	same := func(a, b prereq.PrePullOptions) bool {
 		return a.PullNever == b.PullNever && a.PullAlways == b.PullAlways && slices.Equal(a.Secrets, b.Secrets) &&
 			(!a.PullAlways || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
 	}
@@ -102,10 +102,10 @@ func (m *Manager) StatesChanged() <-chan struct{} { return m.statesChanged }
 func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }
 
 // States returns the pre-pull states by image, in the pod manager's format.
-func (m *Manager) States() map[string]pod.ImageState {
-	out := map[string]pod.ImageState{}
+func (m *Manager) States() map[string]prereq.ImageState {
+	out := map[string]prereq.ImageState{}
 	for _, s := range m.Prepulls() {
-		state := pod.ImageState{Present: s.State == prepullPulled}
+		state := prereq.ImageState{Present: s.State == prepullPulled}
 		if s.State == prepullFailed {
 			state.Failure, state.Cause = s.Message, s.Cause
 		}

@@ -10,13 +10,14 @@ import (
 	"nodelet.dev/nodelet/internal/apis/rbac"
 	"nodelet.dev/nodelet/internal/images/credentials"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/runtime"
 )
 
 // podAuths returns a pod's credentials for an image, in the order of its imagePullSecrets. An unusable Secret only
 // causes an event, because the image may be public.
 func (m *Manager) podAuths(p *corev1.Pod, image string) []runtime.Auth {
-	auths, problems := m.secretAuths(append(pod.PullSecrets(p), m.AccountSecrets(p)...), image)
+	auths, problems := m.secretAuths(append(prereq.PullSecrets(p), m.AccountSecrets(p)...), image)
 	if len(problems) > 0 {
 		m.Events.Pod(p, "", corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
 			fmt.Sprintf("Cannot use all imagePullSecrets: %s; pulling without them", strings.Join(problems, "; ")))

@@ -12,11 +12,12 @@ import (
 
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/runtime"
 )
 
 // PullTag asks the registry for a followed tag, and downloads its build if that is new.
-func (m *Manager) PullTag(ctx context.Context, tag string, need pod.PrePullOptions) error {
+func (m *Manager) PullTag(ctx context.Context, tag string, need prereq.PrePullOptions) error {
 	auths, _ := m.secretAuths(need.Secrets, tag) // the pods report invalid secrets
 	c := &corev1.Container{Image: tag, ImagePullPolicy: corev1.PullAlways}
 	image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{Pod: need.Pod, Container: c, Auths: auths, FallbackLocal: true})

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -95,4 +96,10 @@ func IsOutdated(p *corev1.Pod, containerID string) bool {
 // HasRevision reports whether a container belongs to a local workload or SidecarSet.
 func HasRevision(p *corev1.Pod, c *corev1.Container) bool {
 	return FromWorkload(p) || Injected(c) && !FromCluster(p)
+}
+
+// TagOf returns an image name without its digest. For a build of a followed tag, that is the name in the manifest.
+func TagOf(image string) string {
+	tag, _, _ := strings.Cut(image, "@")
+	return tag
 }

@@ -6,6 +6,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 // Effect is an action that the Manager's caller carries out.
@@ -65,7 +66,9 @@ type (
 		Reason string
 	}
 	// PullImages lists the images to pull before pods are updated.
-	PullImages struct{ Images map[string]pod.PrePullOptions }
+	PullImages struct {
+		Images map[string]prereq.PrePullOptions
+	}
 	// RecordEvent records an event of a pod or of a SidecarSet.
 	RecordEvent struct {
 		Object                corev1.ObjectReference

@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -88,7 +89,7 @@ type (
 	// NodeLabelsChanged carries the labels of the cluster's Node object.
 	NodeLabelsChanged struct{ Labels map[string]string }
 	// ImagesPulled carries the states of the images that PullImages requested.
-	ImagesPulled struct{ States map[string]pod.ImageState }
+	ImagesPulled struct{ States map[string]prereq.ImageState }
 	// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
 	DeletePod struct{ Key types.NamespacedName }
 	// Tick is sent when WakeAt is reached. DiskErr tells the controllers that the state file rejects writes.

@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/pod/values"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
@@ -31,7 +32,7 @@ type Settings struct {
 	HashKey values.Key
 	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing, and
 	// otherwise the host paths that it needs. Like the other functions here, it must read only memory.
-	CheckObjects func(*corev1.Pod) ([]pod.RequiredPath, error)
+	CheckObjects func(*corev1.Pod) ([]prereq.RequiredPath, error)
 	// AccountSecrets, if not nil, returns the pull secrets that a pod inherits from its ServiceAccount.
 	AccountSecrets func(*corev1.Pod) []pod.ObjectKey
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 // A host path may be on a share that does not answer, so the manager asks about it and gets the answer as an event. Meanwhile
@@ -20,21 +21,21 @@ const (
 )
 
 // CheckPaths asks about paths. Each answer is a [PathChecked], which may come at any time, or never.
-type CheckPaths struct{ Paths []pod.RequiredPath }
+type CheckPaths struct{ Paths []prereq.RequiredPath }
 
 func (CheckPaths) effect() {}
 
 // PathChecked has the error that a pod would get for a path, or nil.
 type PathChecked struct {
-	Path pod.RequiredPath
+	Path prereq.RequiredPath
 	Err  error
 }
 
 func (e PathChecked) apply(m *Manager) {
 	p := &m.Node.paths
-	maps.DeleteFunc(p.answers, func(_ pod.RequiredPath, a pathAnswer) bool { return a.at.Add(pathErrorAge).Reached(m.now) })
+	maps.DeleteFunc(p.answers, func(_ prereq.RequiredPath, a pathAnswer) bool { return a.at.Add(pathErrorAge).Reached(m.now) })
 	if p.answers == nil {
-		p.answers = map[pod.RequiredPath]pathAnswer{}
+		p.answers = map[prereq.RequiredPath]pathAnswer{}
 	}
 	p.answers[e.Path] = pathAnswer{e.Err, m.now}
 	m.agenda.record(ReferencedObjectChanged)
@@ -47,12 +48,12 @@ type pathAnswer struct {
 
 // pathFacts has the recent answers, and the questions of the current event.
 type pathFacts struct {
-	answers   map[pod.RequiredPath]pathAnswer
-	questions []pod.RequiredPath
+	answers   map[prereq.RequiredPath]pathAnswer
+	questions []prereq.RequiredPath
 }
 
 // check returns the first error, and otherwise why to wait if some path has no recent answer.
-func (f *pathFacts) check(paths []pod.RequiredPath, now pod.Timestamp) (waiting pod.Cause, err error) {
+func (f *pathFacts) check(paths []prereq.RequiredPath, now pod.Timestamp) (waiting pod.Cause, err error) {
 	for _, path := range paths {
 		answer, known := f.answers[path]
 		if !known || answer.at.Add(pathAnswerAge).Reached(now) {

@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -116,7 +117,7 @@ func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	case "restore":
 		return w.handle(podmanager.ResumeEvicted{Key: key})
 	case "pulled":
-		return w.handle(podmanager.ImagesPulled{States: map[string]pod.ImageState{name: {Present: true}}})
+		return w.handle(podmanager.ImagesPulled{States: map[string]prereq.ImageState{name: {Present: true}}})
 	case "wait":
 		return w.wait(t, name)
 	}

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
 
@@ -47,7 +48,7 @@ type missingDependencies struct {
 // missingImages names the first image whose pull has failed, and the first whose pull is in progress.
 type missingImages struct {
 	failedImage, pullingImage string
-	failedPull                pod.ImageState
+	failedPull                prereq.ImageState
 }
 
 // checkDependencies checks the objects that next references, and the given images.

@@ -8,26 +8,27 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 func TestMissingDependenciesHoldBackPodsAndSidecars(t *testing.T) {
 	noSecret := errors.New("no Secret")
-	present, failed := pod.ImageState{Present: true}, pod.ImageState{Failure: "not found"}
+	present, failed := prereq.ImageState{Present: true}, prereq.ImageState{Failure: "not found"}
 	for name, tt := range map[string]struct {
-		image              pod.ImageState
+		image              prereq.ImageState
 		objectErr          error
 		podReason, sidecar string
 	}{
 		"nothing is missing":     {present, nil, "", ""},
-		"a pull is in progress":  {pod.ImageState{}, nil, reasonPulling, ""},
+		"a pull is in progress":  {prereq.ImageState{}, nil, reasonPulling, ""},
 		"a pull has failed":      {failed, nil, "ErrImagePull", "main: ErrImagePull: not found"},
 		"an object is missing":   {present, noSecret, "CreateContainerConfigError", "no Secret"},
 		"an image and an object": {failed, noSecret, "CreateContainerConfigError", "main: ErrImagePull: not found"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, next := testNode(t), testPod("web")
-			n.CheckObjects = func(*corev1.Pod) ([]pod.RequiredPath, error) { return nil, tt.objectErr }
-			n.setImages(map[string]pod.ImageState{"busybox": tt.image})
+			n.CheckObjects = func(*corev1.Pod) ([]prereq.RequiredPath, error) { return nil, tt.objectErr }
+			n.setImages(map[string]prereq.ImageState{"busybox": tt.image})
 			missing := n.checkDependencies(next, []string{"busybox"}, pod.Timestamp{})
 			podReason := ""
 			if why := missing.podRejection(); why != nil {

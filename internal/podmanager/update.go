@@ -10,13 +10,14 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 // pendingUpdate describes a desired version that is not applied yet.
 type pendingUpdate struct {
 	blockedBy *rejection // nil if no update is pending
 	since     metav1.Time
-	images    map[string]pod.PrePullOptions // to pull first
+	images    map[string]prereq.PrePullOptions // to pull first
 }
 
 // updateActivePod updates the active pod to the desired version, in place if possible.
@@ -166,7 +167,7 @@ func (i *Instance) clearPendingUpdate() []Effect {
 }
 
 // RetryPostponedUpdates applies the updates that can start now, and adds the images that the others need to images.
-func (m *Manager) RetryPostponedUpdates(images map[string]pod.PrePullOptions) {
+func (m *Manager) RetryPostponedUpdates(images map[string]prereq.PrePullOptions) {
 	for _, instance := range m.Pods.liveWithPendingWork() {
 		e := m.Pods.Entries[instance.Key]
 		if e.Desired == nil {
@@ -182,11 +183,11 @@ func (m *Manager) RetryPostponedUpdates(images map[string]pod.PrePullOptions) {
 }
 
 // AddPrePull merges the pull settings for an image into images. The image is pulled if any pull policy allows it.
-func AddPrePull(images map[string]pod.PrePullOptions, image string, need pod.PrePullOptions) {
+func AddPrePull(images map[string]prereq.PrePullOptions, image string, need prereq.PrePullOptions) {
 	before, found := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
-	images[image] = pod.PrePullOptions{
+	images[image] = prereq.PrePullOptions{
 		Secrets:    slices.Compact(secrets),
 		Pod:        cmp.Or(before.Pod, need.Pod),
 		PullAlways: need.PullAlways || before.PullAlways,

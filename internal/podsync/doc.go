@@ -2,5 +2,6 @@
 //
 //   - plan computes the actions of SyncPod.
 //   - status generates the API status of a pod.
+//   - diagnosis explains why a pod does not work.
 //   - cache holds the latest status of every pod.
 package podsync

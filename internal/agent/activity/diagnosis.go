@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/probes"
 )
 
@@ -22,7 +22,7 @@ type containerFailures struct {
 	probes map[pod.ProbeKind]probeRun
 	hook   string
 	// lastStop has the fields StoppedFor and StoppedBy.
-	lastStop status.Diagnosis
+	lastStop diagnosis.Diagnosis
 	// stopAnswer is the last output of the probe for which the last instance was stopped.
 	stopAnswer string
 }
@@ -82,7 +82,7 @@ func truncate(output string) string { return fmt.Sprintf("%.*s", maxFailureRunes
 // recordStop keeps the failure for which an instance was stopped, and forgets the others.
 func (t *Tracker) recordStop(p *corev1.Pod, container string, exit *pod.Exit) {
 	t.updateFailures(p.UID, container, func(f *containerFailures) {
-		stop, answer := status.Diagnosis{StoppedFor: f.hook}, ""
+		stop, answer := diagnosis.Diagnosis{StoppedFor: f.hook}, ""
 		for _, kind := range []pod.ProbeKind{pod.Startup, pod.Liveness} {
 			if run := f.probes[kind]; run.couldRun && run.output != "" {
 				stop.StoppedBy, stop.StoppedFor = kind, strings.ToLower(kind.String())+" probe failed: "+run.output
@@ -106,7 +106,7 @@ func (t *Tracker) LastProbeAnswer(uid types.UID, container string) (answer strin
 }
 
 // Diagnose returns what probes and hooks have reported about a container.
-func (t *Tracker) Diagnose(uid types.UID, container string) (out status.Diagnosis) {
+func (t *Tracker) Diagnose(uid types.UID, container string) (out diagnosis.Diagnosis) {
 	t.update(uid, func(p *podActivity) {
 		f := p.failures[container]
 		if f == nil {

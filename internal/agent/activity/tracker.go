@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/telemetry"
@@ -123,7 +124,7 @@ func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 		case pod.ReasonStatusUnknown:
 			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonStatusUnknown, c.Exit.Message)
 		case pod.ReasonOOMKilled:
-			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonOOMKilled, status.OutOfMemoryMessage(r.Pod, name))
+			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonOOMKilled, diagnosis.OutOfMemoryMessage(r.Pod, name))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/pleg"
@@ -49,10 +50,10 @@ type Node interface {
 	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial state.
 	AddPod(p *corev1.Pod, workerState pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
-	PullImages(images map[string]pod.PrePullOptions)
-	CheckPaths(paths []pod.RequiredPath)
+	PullImages(images map[string]prereq.PrePullOptions)
+	CheckPaths(paths []prereq.RequiredPath)
 	RunClaimTasks(tasks []claims.Task)
-	WatchListeners(checks map[apps.Key]pod.ListenerCheck)
+	WatchListeners(checks map[apps.Key]apps.ListenerCheck)
 	LastLogLines(path string) []string
 	// LastProbeAnswer returns "" for an unknown pod.
 	LastProbeAnswer(uid types.UID, container string) string

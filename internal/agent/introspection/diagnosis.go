@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -41,7 +42,7 @@ func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	for i, report := range reports {
 		p := &list.Items[i]
 		lastLine := func(path string) string { return v.lastLine(path, deadline) }
-		v.addDiagnoses(p, report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}, lastLine)
+		v.addDiagnoses(p, report, diagnosis.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}, lastLine)
 		if !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) && p.Status.Message == "" {
 			p.Status.Message = runtimeProblem()
 		}
@@ -49,27 +50,27 @@ func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	return list
 }
 
-// podsWithoutLogs returns the pods with what [status.FaultsOf] needs beyond their status. It reads only memory.
+// podsWithoutLogs returns the pods with what [diagnosis.FaultsOf] needs beyond their status. It reads only memory.
 func (v *View) podsWithoutLogs(s *Snapshot) []corev1.Pod {
 	list, reports := v.podsWithReports(s)
 	pods := list.Items
 	for i, report := range reports {
-		v.addDiagnoses(&pods[i], report, status.Diagnosis{UpdateCause: s.Pods.UpdateCause(report.Pod.UID)}, func(string) string { return "" })
+		v.addDiagnoses(&pods[i], report, diagnosis.Diagnosis{UpdateCause: s.Pods.UpdateCause(report.Pod.UID)}, func(string) string { return "" })
 	}
 	return pods
 }
 
 // addDiagnoses adds the diagnoses of its containers to a pod, and ofPod for the pod as a whole. lastLine reads a log.
-func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod status.Diagnosis, lastLine func(path string) string) {
-	waits := status.WaitsBehind(&p.Status, report.Waits)
+func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod diagnosis.Diagnosis, lastLine func(path string) string) {
+	waits := diagnosis.WaitsBehind(&p.Status, report.Waits)
 	ofPod.Wait = waits[""]
-	var diagnoses map[string]status.Diagnosis // most pods have none
-	add := func(name string, d status.Diagnosis) {
-		if d == (status.Diagnosis{}) {
+	var diagnoses map[string]diagnosis.Diagnosis // most pods have none
+	add := func(name string, d diagnosis.Diagnosis) {
+		if d == (diagnosis.Diagnosis{}) {
 			return
 		}
 		if diagnoses == nil {
-			diagnoses = map[string]status.Diagnosis{}
+			diagnoses = map[string]diagnosis.Diagnosis{}
 		}
 		diagnoses[name] = d
 	}
@@ -81,7 +82,7 @@ func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod status.
 		}
 		add(s.Name, diagnosis)
 	}
-	status.SetDiagnoses(p, diagnoses)
+	diagnosis.Set(p, diagnoses)
 }
 
 // runtimeProblem returns a message if the runtime refuses calls, which is then why no pod gets any further. Calls that hang are
@@ -96,7 +97,7 @@ func (v *View) runtimeProblem(ctx context.Context) string {
 }
 
 // diagnose returns the diagnosis of a container without its LastLine, and the log to take that from, if any.
-func (v *View) diagnose(r *podsync.Report, name string) (out status.Diagnosis, logPath string) {
+func (v *View) diagnose(r *podsync.Report, name string) (out diagnosis.Diagnosis, logPath string) {
 	out = v.Activity.Diagnose(r.Pod.UID, name)
 	latest, _ := r.Observed.Latest(name)
 	if latest.Kind == pod.KindInit && latest.State == pod.StateRunning {

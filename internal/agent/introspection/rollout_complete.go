@@ -51,7 +51,7 @@ func (all runningPods) confirm(r *agentapi.Rollout, key apps.Key, release *revis
 // hasJustStartedUnprobed reports whether a pod may be ready only because its program has yet to crash. A workload's controller waits
 // for one pod of a release, but not for the others, nor after a scale-up or a reboot.
 func hasJustStartedUnprobed(report *podsync.Report, now time.Time) bool {
-	return !pod.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0))
+	return !apps.ServersAreProbed(&report.Pod.Spec) && isRecent(lastStart(report), now, minready.StabilizationPeriod(0))
 }
 
 // isBetweenCrashes reports whether a container has crashed, and its pod has not been ready for long since. The container need not run

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // This file finds and describes the pod that a rollout waits for. It never describes a fault of an earlier release, because the user
@@ -45,12 +45,12 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 	if p == nil {
 		return
 	}
-	faults := status.FaultsOf(p)
-	if update, isPending := faults.First(status.UpdatePending); isPending {
+	faults := diagnosis.FaultsOf(p)
+	if update, isPending := faults.First(diagnosis.UpdatePending); isPending {
 		r.Pod, r.Awaited = describePod(p, faults), update.Wait.Cause.Awaited
 		return
 	}
-	exited, hasExited := faults.First(status.Exited)
+	exited, hasExited := faults.First(diagnosis.Exited)
 	exitIsEarlier := hasExited && isEarlierExit(&exited, since)
 	switch {
 	case !hasRelease:
@@ -65,7 +65,7 @@ func addPod(r *agentapi.Rollout, p *corev1.Pod, hasRelease bool, since time.Time
 }
 
 // isEarlierExit reports whether the exit of a fault belongs to a release before the one that began at since.
-func isEarlierExit(f *status.Fault, since time.Time) bool {
+func isEarlierExit(f *diagnosis.Fault, since time.Time) bool {
 	return f.IsSuperseded || f.Exit.FinishedAt.Time.Before(since.Truncate(time.Second))
 }
 
@@ -79,7 +79,7 @@ func addRestartedPod(r *agentapi.Rollout, owner apps.Key, pods []corev1.Pod, sin
 		if objects.OwnerOf(p) != owner {
 			return false
 		}
-		restarted, found := status.FaultsOf(p).First(status.Restarted)
+		restarted, found := diagnosis.FaultsOf(p).First(diagnosis.Restarted)
 		return found && !isEarlierExit(&restarted, since)
 	}), true, since)
 }
@@ -130,23 +130,23 @@ func addSidecarSetPod(r *agentapi.Rollout, set controller.SidecarSetView, pods [
 	addPod(r, newestPod(pods, hasKey(set.Progress.Pod)), !isOld, time.Time{})
 }
 
-func describePod(p *corev1.Pod, faults status.Faults) agentapi.RolloutPod {
-	row := status.RowOf(p)
+func describePod(p *corev1.Pod, faults diagnosis.Faults) agentapi.RolloutPod {
+	row := diagnosis.RowOf(p)
 	out := agentapi.RolloutPod{
 		Namespace: p.Namespace, Name: p.Name, Status: row.Status, Why: row.Why, Expiry: row.Expiry, State: stateOf(p, faults),
-		ImageNotFound: slices.ContainsFunc(faults, func(f status.Fault) bool { return f.Wait.Cause.ImageNotFound }),
+		ImageNotFound: slices.ContainsFunc(faults, func(f diagnosis.Fault) bool { return f.Wait.Cause.ImageNotFound }),
 	}
 	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
 		out.Status = "NotReady"
 	}
-	if update, isPending := faults.First(status.UpdatePending); isPending { // any other fault is a fault of the previous version
+	if update, isPending := faults.First(diagnosis.UpdatePending); isPending { // any other fault is a fault of the previous version
 		out.Why, out.Expiry = printable.Line(update.Describe(p)), pod.Expiry{}
 		return out
 	}
 	// A container that waits for an image or a volume is not named, because its log is from the previous version.
-	failing, found := faults.First(status.Exited, status.Initializing, status.Unready)
+	failing, found := faults.First(diagnosis.Exited, diagnosis.Initializing, diagnosis.Unready)
 	switch out.Container = failing.Container; {
-	case failing.Kind == status.Exited:
+	case failing.Kind == diagnosis.Exited:
 		exit := failing.Exit
 		out.KeepsCrashing = failing.KeepsCrashing
 		out.LastExit = strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, failing.ExitMessage()))
@@ -156,13 +156,13 @@ func describePod(p *corev1.Pod, faults status.Faults) agentapi.RolloutPod {
 	return out
 }
 
-func stateOf(p *corev1.Pod, faults status.Faults) agentapi.PodState {
+func stateOf(p *corev1.Pod, faults diagnosis.Faults) agentapi.PodState {
 	switch {
-	case faults.Has(status.CannotStart):
+	case faults.Has(diagnosis.CannotStart):
 		return agentapi.PodCannotStart
-	case slices.ContainsFunc(faults, func(f status.Fault) bool { return f.Wait.Reason == "ContainerCreating" }):
+	case slices.ContainsFunc(faults, func(f diagnosis.Fault) bool { return f.Wait.Reason == "ContainerCreating" }):
 		return agentapi.PodCreating
-	case faults.Has(status.Unready) && !faults.Has(status.Exited, status.Waiting) && p.Status.Phase == corev1.PodRunning:
+	case faults.Has(diagnosis.Unready) && !faults.Has(diagnosis.Exited, diagnosis.Waiting) && p.Status.Phase == corev1.PodRunning:
 		return agentapi.PodUnready
 	}
 	return ""

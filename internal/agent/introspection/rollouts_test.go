@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
@@ -51,7 +51,7 @@ func TestPodState(t *testing.T) {
 		}
 		p := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: statuses}}
 		p.Spec.Containers = []corev1.Container{{Name: "c"}}
-		require.Equal(t, want, describePod(p, status.FaultsOf(p)).State, reason)
+		require.Equal(t, want, describePod(p, diagnosis.FaultsOf(p)).State, reason)
 	}
 }
 

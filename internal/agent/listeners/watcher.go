@@ -52,7 +52,7 @@ type Watcher struct {
 	wake    chan struct{}
 
 	mu       sync.Mutex // guards the fields below
-	checks   map[apps.Key]pod.ListenerCheck
+	checks   map[apps.Key]apps.ListenerCheck
 	readings map[types.UID]reading
 	changed  sets.Set[apps.Key]
 }
@@ -77,7 +77,7 @@ func NewWatcher(o WatcherOptions) *Watcher {
 }
 
 // Watch replaces the workloads whose pods are read. The caller must not modify the map afterwards.
-func (w *Watcher) Watch(checks map[apps.Key]pod.ListenerCheck) {
+func (w *Watcher) Watch(checks map[apps.Key]apps.ListenerCheck) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.checks = checks
@@ -90,7 +90,7 @@ func (w *Watcher) Watch(checks map[apps.Key]pod.ListenerCheck) {
 func (w *Watcher) dropOutdated() {
 	maps.DeleteFunc(w.readings, func(uid types.UID, r reading) bool {
 		report, exists := w.Pods.Get(uid)
-		return !exists || !r.wasOpen && w.checks[ownerOf(report.Pod)] == pod.NoListenerCheck
+		return !exists || !r.wasOpen && w.checks[ownerOf(report.Pod)] == apps.NoListenerCheck
 	})
 }
 
@@ -108,7 +108,7 @@ func (w *Watcher) ServicesChanged() {
 func (w *Watcher) report(owner apps.Key) {
 	w.changed.Insert(owner)
 	host.Notify(w.Changed)
-	if w.checks[owner] == pod.AwaitListeners {
+	if w.checks[owner] == apps.AwaitListeners {
 		w.SyncServices()
 	}
 }
@@ -122,7 +122,7 @@ func (w *Watcher) TakeChanged() (owners sets.Set[apps.Key]) {
 }
 
 // Listening returns what is known about a pod with the observed containers.
-func (w *Watcher) Listening(p *corev1.Pod, observed pod.Observation) pod.Listening {
+func (w *Watcher) Listening(p *corev1.Pod, observed pod.Observation) apps.Listening {
 	t := w.targetOf(p, observed)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,7 +131,7 @@ func (w *Watcher) Listening(p *corev1.Pod, observed pod.Observation) pod.Listeni
 
 // IsStarting reports whether a rollout waits for a pod to listen.
 func (w *Watcher) IsStarting(p *corev1.Pod, observed pod.Observation) bool {
-	return w.checkOf(p) == pod.AwaitListeners && !pod.ServersAreProbed(&p.Spec) && w.Listening(p, observed).IsPending()
+	return w.checkOf(p) == apps.AwaitListeners && !apps.ServersAreProbed(&p.Spec) && w.Listening(p, observed).IsPending()
 }
 
 // Run reads sockets until ctx is done.
@@ -158,7 +158,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 // readDue reads the pods that are due, and returns when the pods that do not listen are due next.
 func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 	for _, report := range w.Pods.Started() {
-		if w.checkOf(report.Pod) == pod.NoListenerCheck {
+		if w.checkOf(report.Pod) == apps.NoListenerCheck {
 			continue
 		}
 		t := w.targetOf(report.Pod, report.Observed)
@@ -185,7 +185,7 @@ func (w *Watcher) readDue(ctx context.Context) (next []time.Time) {
 // recordOpen takes over the result of a Checker. The next rollout then knows that the pod has listened, even if the pod is down by
 // then, or if that release changes the target port.
 func (w *Watcher) recordOpen(t target, listening []netip.AddrPort) {
-	if report, exists := w.Pods.Get(t.uid); exists && pod.FromWorkload(report.Pod) && !pod.ServersAreProbed(&report.Pod.Spec) {
+	if report, exists := w.Pods.Get(t.uid); exists && pod.FromWorkload(report.Pod) && !apps.ServersAreProbed(&report.Pod.Spec) {
 		w.record(report.Pod, t, listening, nil)
 	}
 }
@@ -205,7 +205,7 @@ func (w *Watcher) record(p *corev1.Pod, t target, listening []netip.AddrPort, er
 	}
 	if t.isOpen(r.listening) {
 		r.wasOpen = true
-		if before.State == pod.PortsClosed {
+		if before.State == apps.PortsClosed {
 			r.openedAt = w.Now()
 		}
 	}
@@ -232,7 +232,7 @@ func (w *Watcher) targetOf(p *corev1.Pod, observed pod.Observation) target {
 	return t
 }
 
-func (w *Watcher) checkOf(p *corev1.Pod) pod.ListenerCheck {
+func (w *Watcher) checkOf(p *corev1.Pod) apps.ListenerCheck {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.checks[ownerOf(p)]
@@ -252,19 +252,19 @@ func ownerOf(p *corev1.Pod) apps.Key {
 // isFinal reports whether another reading could add nothing.
 func (r reading) isFinal(t target) bool { return t.isOpen(r.listening) || errors.Is(r.err, ErrHidden) }
 
-func (r reading) describe(t target) pod.Listening {
-	out := pod.Listening{State: pod.PortsClosed, Since: r.openedAt, WasOpen: r.wasOpen}
+func (r reading) describe(t target) apps.Listening {
+	out := apps.Listening{State: apps.PortsClosed, Since: r.openedAt, WasOpen: r.wasOpen}
 	switch {
 	case t.lacksTCPPort:
-		out.State = pod.PortsUnreadable
+		out.State = apps.PortsUnreadable
 	case len(t.ports) == 0:
-		out.State = pod.NoTargetPort
+		out.State = apps.NoTargetPort
 	case r.firstAt.IsZero():
-		out.State = pod.PortsUnchecked
+		out.State = apps.PortsUnchecked
 	case r.err != nil:
-		out.State = pod.PortsUnreadable
+		out.State = apps.PortsUnreadable
 	case t.isOpen(r.listening):
-		out.State = pod.PortOpen
+		out.State = apps.PortOpen
 	default:
 		out.Elsewhere = problems.ListAddresses(t.ownSockets(r.listening))
 	}

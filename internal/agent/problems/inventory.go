@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // inventory is a State with indexes, so that a rule for one object does not visit the whole node. It belongs to one goroutine.
@@ -146,5 +146,5 @@ func isInitializing(p *corev1.Pod) bool {
 func hasSetback(p *corev1.Pod) bool {
 	awaitsCopy := p.Status.Reason == pod.ReasonCheckingClaim || p.Status.Reason == pod.ReasonCopyingClaim
 	isRejected := p.Status.Reason != "" && !awaitsCopy
-	return isRejected || p.DeletionTimestamp == nil && status.FaultsOf(p).Has(status.Exited, status.CannotStart)
+	return isRejected || p.DeletionTimestamp == nil && diagnosis.FaultsOf(p).Has(diagnosis.Exited, diagnosis.CannotStart)
 }

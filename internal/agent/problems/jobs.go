@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/workload"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // successInterval is how long a CronJob whose runs overlap may go without a successful run before that is a problem. It is an
@@ -43,8 +43,8 @@ func (f *findings) addJob(s subject, w *workload.Progress) {
 		failed.Cause = fmt.Sprintf("it has failed (%s)", w.Status.Reason)
 		f.add(0, failed)
 	case stuck != nil:
-		row := status.RowOf(stuck)
-		failed.Cause = "its pod cannot start, and waits for " + describeWait(row.Status, status.FaultsOf(stuck).Awaited())
+		row := diagnosis.RowOf(stuck)
+		failed.Cause = "its pod cannot start, and waits for " + describeWait(row.Status, diagnosis.FaultsOf(stuck).Awaited())
 		failed.Remedy, failed.Detail = "see nodelet status "+s.name, row.Why
 		*f = append(*f, Finding{Problem: failed, Grace: stuckJobGrace, IsOrdinary: !hasSetback(stuck)})
 	}

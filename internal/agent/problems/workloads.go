@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -153,7 +154,7 @@ func (f *findings) addSidecarSet(in *inventory, set controller.SidecarSetView) {
 		s := subject{inventory: in, name: objects.RefOf(set.Set).String()}
 		awaited := set.Pods[blocked].Awaited
 		if pods := in.podsByRef()[objects.Ref{Kind: apis.KindPod, NamespacedName: set.Pods[blocked].Key}]; len(pods) > 0 {
-			awaited = cmp.Or(awaited, status.FaultsOf(pods[0]).Awaited())
+			awaited = cmp.Or(awaited, diagnosis.FaultsOf(pods[0]).Awaited())
 		}
 		f.addWaiting(s, waitingGrace, describeWait("", awaited), progress.Message)
 	}
@@ -168,8 +169,8 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	if s.ready > 0 && p.Status.StartTime != nil && s.Now.Sub(p.Status.StartTime.Time) < grace {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
-	row, faults := status.RowOf(p), status.FaultsOf(p)
-	if exited, found := faults.First(status.Exited); found && exited.Exit.Reason == "Error" && exited.ExitMessage()+exited.StoppedFor == "" {
+	row, faults := diagnosis.RowOf(p), diagnosis.FaultsOf(p)
+	if exited, found := faults.First(diagnosis.Exited); found && exited.Exit.Reason == "Error" && exited.ExitMessage()+exited.StoppedFor == "" {
 		row.Why = "" // it would only repeat the exit code
 	}
 	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name
@@ -229,7 +230,7 @@ func (f *findings) addMemoryKills(s subject) {
 				continue
 			}
 			problem := agentapi.Problem{
-				Kind: apps.ProblemOutOfMemory, Object: s.name, Detail: status.OutOfMemoryMessage(p, name),
+				Kind: apps.ProblemOutOfMemory, Object: s.name, Detail: diagnosis.OutOfMemoryMessage(p, name),
 				Cause:  fmt.Sprintf("container %s of pod %s was killed for memory %d times within an hour", name, p.Name, memoryKillsMax),
 				Remedy: "look for a memory leak, or raise the container's memory limit; see nodelet top",
 			}

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -23,7 +24,7 @@ const records store.Collection[record] = "FollowedTags"
 
 // Images is the part of the image manager that checks use.
 type Images interface {
-	PullTag(ctx context.Context, tag string, need pod.PrePullOptions) error
+	PullTag(ctx context.Context, tag string, need prereq.PrePullOptions) error
 	AwaitImport(ctx context.Context) bool
 	ReadTag(ctx context.Context, tag string) (local.Tagged, error)
 	MoveTag(ctx context.Context, tag, id string) (moved bool, err error)
@@ -110,7 +111,7 @@ func (w *Watcher) checkTag(ctx context.Context, t *followedTag, f controller.Fol
 	return out
 }
 
-func (w *Watcher) pull(ctx context.Context, tag string, r record, need pod.PrePullOptions) (record, error) {
+func (w *Watcher) pull(ctx context.Context, tag string, r record, need prereq.PrePullOptions) (record, error) {
 	if err := w.Images.PullTag(ctx, tag, need); err != nil {
 		return r, err
 	}

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 // fakeNode has one tag. registry is empty while it is unreachable.
@@ -25,7 +26,7 @@ type fakeNode struct {
 	pendingImport    func()
 }
 
-func (n *fakeNode) PullTag(context.Context, string, pod.PrePullOptions) error {
+func (n *fakeNode) PullTag(context.Context, string, prereq.PrePullOptions) error {
 	if n.registry == "" {
 		return errors.New("unreachable")
 	}
@@ -72,7 +73,7 @@ func newSite(t *testing.T) *site {
 	t.Helper()
 	s := &site{t: t, fakeNode: &fakeNode{registry: "v1", onNode: "v1", imported: map[string]bool{}}}
 	s.watcher = &Watcher{Images: s.fakeNode, Store: openStore(t), Warn: func(_ apps.Key, m string) { s.warnings = append(s.warnings, m) }}
-	s.follower.Tags = map[string]pod.PrePullOptions{"web": {}}
+	s.follower.Tags = map[string]prereq.PrePullOptions{"web": {}}
 	s.judge("v1")
 	return s
 }

@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -33,7 +34,7 @@ type cuttingRegistry struct {
 	times map[string][]time.Duration
 }
 
-func (r *cuttingRegistry) PullTag(_ context.Context, tag string, _ pod.PrePullOptions) error {
+func (r *cuttingRegistry) PullTag(_ context.Context, tag string, _ prereq.PrePullOptions) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.times[tag] = append(r.times[tag], time.Since(r.start))
@@ -66,7 +67,7 @@ func checksWithin(t *testing.T, period time.Duration, schedules ...string) (w *W
 	var followers []controller.Follower
 	for _, s := range schedules {
 		followers = append(followers, controller.Follower{
-			Key: apps.ParseKey("deployment/" + s), Schedule: s, Tags: map[string]pod.PrePullOptions{s: {}},
+			Key: apps.ParseKey("deployment/" + s), Schedule: s, Tags: map[string]prereq.PrePullOptions{s: {}},
 		})
 	}
 	images := &cuttingRegistry{times: map[string][]time.Duration{}, start: time.Now()}
@@ -107,7 +108,7 @@ type stuckRegistry struct {
 	builds map[string]local.Tagged
 }
 
-func (*stuckRegistry) PullTag(context.Context, string, pod.PrePullOptions) error {
+func (*stuckRegistry) PullTag(context.Context, string, prereq.PrePullOptions) error {
 	return pod.Errorf(pod.ClassUnavailable, runtime.ReasonRegistry, "unreachable")
 }
 
@@ -123,7 +124,7 @@ func TestOnlyBuildsFromArchivesPassACutDownload(t *testing.T) {
 		Report: func(_ context.Context, e controller.TagsChecked) { reported = e.Builds }, Store: openStore(t), Warn: func(apps.Key, string) {},
 		Images: &stuckRegistry{builds: map[string]local.Tagged{"web": {ID: "usb", Digest: "d"}, "api": {ID: "pulled", Pulled: true}}},
 	}
-	f := controller.Follower{Tags: map[string]pod.PrePullOptions{"web": {}, "api": {}}}
+	f := controller.Follower{Tags: map[string]prereq.PrePullOptions{"web": {}, "api": {}}}
 	w.refreshTags([]controller.Follower{f})
 	require.False(t, w.check(t.Context(), f, w.tags))
 	require.Equal(t, map[string]tags.Build{"web": {ID: "usb", Name: "web@d"}}, reported)

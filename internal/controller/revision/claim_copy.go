@@ -96,7 +96,7 @@ type NextPod struct {
 	Content ClaimContent
 	// OtherWriter says how a hook or a Job of the release writes to the claim, or is "".
 	OtherWriter string
-	// IsRepair means that the pod begins or ends a repair; see [pod.Repair].
+	// IsRepair means that the pod begins or ends a repair; see [repair.Repair].
 	IsRepair bool
 	// OnFailure is [Input.OnFailure].
 	OnFailure string

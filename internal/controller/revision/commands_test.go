@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -197,11 +198,11 @@ func (s *scenario) setFacts(c *command, on bool) {
 }
 
 // repairSince treats the template "idle" as a template whose main container only waits.
-func (s *scenario) repairSince(good string) pod.Repair {
+func (s *scenario) repairSince(good string) repair.Repair {
 	if s.idleIsUnknown || (good == "idle") == (s.Desired.Template == "idle") {
-		return pod.Repair{}
+		return repair.Repair{}
 	}
-	return pod.Repair{Container: "main", Ends: good == "idle"}
+	return repair.Repair{Container: "main", Ends: good == "idle"}
 }
 
 // await advances the clock to each time that Judge requests. It also calls Judge a second earlier, to check that the timer is exact.

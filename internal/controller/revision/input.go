@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -35,7 +36,7 @@ type Input struct {
 	SetVersion func(name string) string
 	// RepairSince returns the repair that the desired template begins or ends, compared with the template of the given ID. It is a
 	// function because a call of Judge may change the good revision. It may be nil.
-	RepairSince func(template string) pod.Repair
+	RepairSince func(template string) repair.Repair
 
 	Now pod.Timestamp
 }
@@ -95,7 +96,7 @@ type Pod struct {
 	// Listens means that the pod has listened on a target port of a Service. AwaitsListener means that the pod is Down only because
 	// it does not listen there.
 	Listens, AwaitsListener bool
-	// ListensElsewhere is [pod.Listening.Elsewhere].
+	// ListensElsewhere is [apps.Listening.Elsewhere].
 	ListensElsewhere string
 	// StoppedByUser means that `nodelet stop` or an annotation keeps a workload's pod from running.
 	StoppedByUser bool

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/controller/repair"
 )
 
 // noRollbackReason is why the pods keep a release that has failed. The values are stored.
@@ -71,10 +71,10 @@ func (j *judge) keepsRepair() bool {
 }
 
 // findRepair returns the repair that the release begins or ends.
-func (j *judge) findRepair() pod.Repair {
+func (j *judge) findRepair() repair.Repair {
 	good := j.LastGood().Template
 	if j.in.RepairSince == nil || good == "" || good == j.Desired.Template {
-		return pod.Repair{}
+		return repair.Repair{}
 	}
 	return j.in.RepairSince(good)
 }

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -47,7 +48,7 @@ type ReleaseState struct {
 	// SinceFailure is observed again in each call of Judge.
 	SinceFailure sinceFailure `json:"-"`
 	// Repair is the repair that the release begins or ends. It only serves messages, and each call of Judge finds it again.
-	Repair pod.Repair `json:"-"`
+	Repair repair.Repair `json:"-"`
 	// CrashedLate has the revisions that have failed by crashing after a pod had been available with them. Such a pod may be
 	// available again just when its correction arrives, which must not make the revision good. The list has at most one revision for
 	// each template that is desired or that a pod has, and is cleared when a release settles.

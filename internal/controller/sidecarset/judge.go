@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/hotupgrade"
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
@@ -91,7 +92,7 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 		Now:       d.Now,
 
 		Neighbours:  d.Neighbours,
-		RepairSince: func(name string) pod.Repair { return d.repairSince(name, members[0].Pod) },
+		RepairSince: func(name string) repair.Repair { return d.repairSince(name, members[0].Pod) },
 	}
 	for _, p := range members {
 		in.Pods = append(in.Pods, d.podToJudge(p))
@@ -124,12 +125,12 @@ func (d *decider) judgeGroup(members []*PodState) revision.Result {
 }
 
 // repairSince returns the repair that the latest revision begins or ends in a pod, compared with the named revision.
-func (d *decider) repairSince(name string, p *corev1.Pod) pod.Repair {
+func (d *decider) repairSince(name string, p *corev1.Pod) repair.Repair {
 	earlier := d.Revisions[name]
 	if earlier == nil {
-		return pod.Repair{}
+		return repair.Repair{}
 	}
-	return pod.RepairBetween(&injection.OnlySidecars(earlier, p).Spec, &injection.OnlySidecars(d.latest.Set, p).Spec)
+	return repair.Between(&injection.OnlySidecars(earlier, p).Spec, &injection.OnlySidecars(d.latest.Set, p).Spec)
 }
 
 // desiredValues returns the current ConfigMap and Secret values that the containers of the latest revision would read in a pod.

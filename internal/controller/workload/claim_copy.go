@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -116,7 +117,7 @@ func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
 	}
 	if len(r.rollout.ReleaseState.Good) > 0 {
 		good := r.specOf(r.good)
-		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), pod.RepairBetween(good, &rep.Pod.Spec).Exists()
+		next.GoodUsesClaim, next.IsRepair = pod.MountsClaim(good, claim), repair.Between(good, &rep.Pod.Spec).Exists()
 		next.GoodImages = allImages(good)
 	}
 	if newImages := next.NewImages(); len(newImages) > 0 {

@@ -77,7 +77,7 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 		owned := workload.OwnedPod{
 			Pod: p.pod, InspectedAt: n.at(n.now), RunsCurrentSpec: p.oldImage == "",
 			Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created),
-			Listening: pod.Listening{State: pod.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
+			Listening: apps.Listening{State: apps.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
 		}
 		if n.ready(p) {
 			owned.ReadySince, owned.ProbeLead = n.at(max(p.changed+n.startDelay, n.probedSince)), n.probeLead

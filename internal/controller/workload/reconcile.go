@@ -7,7 +7,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/pod"
 )
 
 // reconciler holds the state of one reconcile of a workload with long-running replicas.
@@ -88,7 +87,7 @@ func newReconciler(in *Input, out *Decision) *reconciler {
 	}
 	r.surge = in.replica(r.declared.surgeName())
 	r.awaitsHook = out.awaitsHook(in, in.Hooks.Pending != apps.Key{} && len(in.State.Released) == 0 && r.startedWithoutRecord())
-	r.awaitsListeners = r.listenerCheck() == pod.AwaitListeners
+	r.awaitsListeners = r.listenerCheck() == apps.AwaitListeners
 	for _, rep := range r.all() {
 		r.awaitListener(rep)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/repair"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/pod"
@@ -69,12 +70,12 @@ func (r *reconciler) judgeInput() revision.Input {
 }
 
 // repairSince returns the repair that the manifest begins or ends, compared with the template of the given ID.
-func (r *reconciler) repairSince(id string) pod.Repair {
+func (r *reconciler) repairSince(id string) repair.Repair {
 	template := r.templateOf(id)
 	if template == nil {
-		return pod.Repair{}
+		return repair.Repair{}
 	}
-	return pod.RepairBetween(r.specOf(r.in.version(template)), r.specOf(r.declared))
+	return repair.Between(r.specOf(r.in.version(template)), r.specOf(r.declared))
 }
 
 // isPlainRestart reports whether the declared revision is the good revision with another restart request.

@@ -47,7 +47,7 @@ type OwnedPod struct {
 	Postponed bool
 	// ReadySince is when the pod became ready. It is zero for a pod that is not ready.
 	ReadySince pod.Timestamp
-	Listening  pod.Listening
+	Listening  apps.Listening
 	// StartLatency is how long the runtime took to start the pod's slowest container.
 	StartLatency time.Duration
 	// ProbeLead is the longest [pod.ProbeResults.Lead] of the pod's containers.
@@ -161,7 +161,7 @@ type Decision struct {
 	// Paused means that the strategy updates no existing pod.
 	Paused        bool
 	Disruption    Disruption
-	ListenerCheck pod.ListenerCheck
+	ListenerCheck apps.ListenerCheck
 }
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }

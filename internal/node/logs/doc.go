@@ -1,3 +1,3 @@
-// Package logs rotates, streams, keeps and removes container logs, and reads termination messages from them. Package logfile
-// implements the file format, and package kept stores the logs of removed containers.
+// Package logs rotates, streams and keeps container logs. Package podlogs locates and removes them, package logfile implements the file
+// format, and package kept stores the logs of removed containers.
 package logs

@@ -6,11 +6,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/pv"
 	"nodelet.dev/nodelet/internal/node/hostpaths"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 )
 
 // CheckSources returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim, or else the paths to pass to
 // [CheckPath]. It reads only memory, because it runs on the sync loop.
-func CheckSources(m Volumes, p *corev1.Pod) (paths []pod.RequiredPath, err error) {
+func CheckSources(m Volumes, p *corev1.Pod) (paths []prereq.RequiredPath, err error) {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		if !pod.UsesVolume(&p.Spec, v) || v.Ephemeral != nil {
@@ -24,14 +25,14 @@ func CheckSources(m Volumes, p *corev1.Pod) (paths []pod.RequiredPath, err error
 			volume.Type = ""
 		}
 		if hostpaths.IsHostPath(volume) {
-			paths = append(paths, pod.RequiredPath{Volume: v.Name, Path: volume.Path, Type: volume.Type, RecordsDir: m.RecordsFor(p, v).Dir})
+			paths = append(paths, prereq.RequiredPath{Volume: v.Name, Path: volume.Path, Type: volume.Type, RecordsDir: m.RecordsFor(p, v).Dir})
 		}
 	}
 	return paths, nil
 }
 
 // CheckPath returns why a pod could not use a path. It changes nothing, and blocks for as long as the file system does not answer.
-func CheckPath(p pod.RequiredPath) error {
+func CheckPath(p prereq.RequiredPath) error {
 	hostpaths.Touch(p.Path)
 	if err := (hostpaths.Records{Dir: p.RecordsDir}).Check(p.Path); err != nil {
 		return pod.MissingVolumeError(p.Volume, err)

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -19,12 +20,12 @@ func (w *fixture) status() string {
 	w.rec.Status = &st
 	p := w.pod.DeepCopy()
 	p.Status = st
-	diagnoses := map[string]status.Diagnosis{}
-	for name, wait := range status.WaitsBehind(&st, w.lastPlan.Why) {
-		diagnoses[name] = status.Diagnosis{Wait: wait}
+	diagnoses := map[string]diagnosis.Diagnosis{}
+	for name, wait := range diagnosis.WaitsBehind(&st, w.lastPlan.Why) {
+		diagnoses[name] = diagnosis.Diagnosis{Wait: wait}
 	}
-	status.SetDiagnoses(p, diagnoses)
-	row := status.RowOf(p)
+	diagnosis.Set(p, diagnoses)
+	row := diagnosis.RowOf(p)
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d/%d %s restarts=%d", row.Ready, row.Total, row.Status, row.Restarts)
 	if row.Why != "" {

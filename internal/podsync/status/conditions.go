@@ -154,7 +154,7 @@ func (g *generator) initializedCondition(out corev1.PodStatus) corev1.PodConditi
 	}
 	for i := range out.ContainerStatuses {
 		s := &out.ContainerStatuses[i]
-		if s.State.Running != nil || lastTermination(s) != nil {
+		if s.State.Running != nil || LastTermination(s) != nil {
 			return c // a normal container has run, which implies initialization
 		}
 	}

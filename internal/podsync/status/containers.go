@@ -9,8 +9,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// reasonCreating is the default waiting reason.
-const reasonCreating = "ContainerCreating"
+// ReasonCreating is the default waiting reason.
+const ReasonCreating = "ContainerCreating"
 
 func (g *generator) containerStatuses(list []corev1.Container) []corev1.ContainerStatus {
 	var out []corev1.ContainerStatus
@@ -128,7 +128,7 @@ func (g *generator) setRuntimeFields(s *corev1.ContainerStatus, inst pod.Contain
 
 func (g *generator) waitingState(c *corev1.Container, kind pod.Kind) *corev1.ContainerStateWaiting {
 	w, waits := g.waits[c.Name]
-	if waits && w.Reason != reasonCreating {
+	if waits && w.Reason != ReasonCreating {
 		return &w
 	}
 	if g.Record.RestartAll != nil {
@@ -137,7 +137,7 @@ func (g *generator) waitingState(c *corev1.Container, kind pod.Kind) *corev1.Con
 	if len(g.Pod.Spec.InitContainers) > 0 && !g.initialized() && kind != pod.KindEphemeral {
 		return &corev1.ContainerStateWaiting{Reason: "PodInitializing", Message: w.Message}
 	}
-	return &corev1.ContainerStateWaiting{Reason: reasonCreating, Message: w.Message}
+	return &corev1.ContainerStateWaiting{Reason: ReasonCreating, Message: w.Message}
 }
 
 // setReadiness sets Started and Ready.

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -24,8 +25,8 @@ func TestWaitingMessageHasRetryTime(t *testing.T) {
 		in.Now = at(61)
 		require.Equal(t, st.ContainerStatuses, status.Compute(in).ContainerStatuses)
 		in.Pod.Status = st
-		status.SetDiagnoses(in.Pod, map[string]status.Diagnosis{"web": {Wait: status.WaitsBehind(&st, in.Waits)["web"]}})
-		row := status.RowOf(in.Pod)
+		diagnosis.Set(in.Pod, map[string]diagnosis.Diagnosis{"web": {Wait: diagnosis.WaitsBehind(&st, in.Waits)["web"]}})
+		row := diagnosis.RowOf(in.Pod)
 		require.Equal(t, c.shown, row.Why+row.Expiry.Countdown(clock(75)))
 	}
 }

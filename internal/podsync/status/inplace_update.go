@@ -53,7 +53,7 @@ func (g *generator) pendingUpdateReason(spec *corev1.Container) (reason, message
 	reason, detail := "Stopping", "the old instance is being stopped"
 	if w, ok := g.waits[spec.Name]; ok {
 		reason, detail = w.Reason, w.Message
-		if reason == reasonCreating && detail == "" {
+		if reason == ReasonCreating && detail == "" {
 			reason, detail = "Pulling", "the new image is being pulled"
 		}
 	}

@@ -43,7 +43,7 @@ type phaseCounts struct {
 
 // addInit counts a regular init container.
 func (counts *phaseCounts) addInit(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
-	terminated := lastTermination(s)
+	terminated := LastTermination(s)
 	switch {
 	case terminated == nil:
 		counts.pending++
@@ -75,7 +75,7 @@ func (counts *phaseCounts) addSidecar(s *corev1.ContainerStatus, initialized boo
 }
 
 func (counts *phaseCounts) addNormal(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
-	terminated := lastTermination(s)
+	terminated := LastTermination(s)
 	switch {
 	case s != nil && s.State.Running != nil:
 		counts.running++
@@ -94,8 +94,9 @@ func (counts *phaseCounts) addNormal(spec *corev1.PodSpec, c *corev1.Container, 
 	}
 }
 
-// lastTermination returns the latest termination state of a container that is not running, or nil.
-func lastTermination(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
+// LastTermination returns the latest termination state of a container that is not running, or nil.
+// LastTermination returns the last exit of a container that is not running, or nil.
+func LastTermination(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	switch {
 	case s == nil:
 		return nil

@@ -115,19 +115,19 @@ func (g *generator) phase(out corev1.PodStatus) (phase corev1.PodPhase, reason, 
 	}
 	switch w := g.waits[""]; w.Reason {
 	case "", "ContainerCreating", "PodInitializing", reasonResizeError:
-		message = cmp.Or(waitOfRunning(&out, g.Waits).StatusMessage(), g.pendingResizeMessage())
+		message = cmp.Or(WaitOfRunning(&out, g.Waits).StatusMessage(), g.pendingResizeMessage())
 	default:
 		reason, message = w.Reason, w.Message
 	}
 	return phase, reason, message
 }
 
-// waitOfRunning explains why a running container is not in its desired state, for example because its new image cannot be pulled.
+// WaitOfRunning explains why a running container is not in its desired state, for example because its new image cannot be pulled.
 // The result is a wait of the whole pod, because the running state of a container has no message field.
-func waitOfRunning(out *corev1.PodStatus, waits []pod.Wait) pod.Wait {
+func WaitOfRunning(out *corev1.PodStatus, waits []pod.Wait) pod.Wait {
 	for _, w := range waits {
 		s := cmp.Or(findStatus(out.InitContainerStatuses, w.Container), findStatus(out.ContainerStatuses, w.Container))
-		if s == nil || s.State.Running == nil || w.Reason == reasonCreating {
+		if s == nil || s.State.Running == nil || w.Reason == ReasonCreating {
 			continue
 		}
 		state := "keeps running unchanged: " + w.Reason

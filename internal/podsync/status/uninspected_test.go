@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -51,7 +52,7 @@ func TestUninspected(t *testing.T) {
 			require.EqualValues(t, 2, web.RestartCount)
 			require.EqualValues(t, 1, web.LastTerminationState.Terminated.ExitCode)
 			require.NotNil(t, p.Status.InitContainerStatuses[0].State.Terminated, "terminated states are kept")
-			require.Equal(t, status.Row{Ready: 0, Total: 2, Status: "RuntimeNotReady", Restarts: 2, Why: c.message}, status.RowOf(p))
+			require.Equal(t, diagnosis.Row{Ready: 0, Total: 2, Status: "RuntimeNotReady", Restarts: 2, Why: c.message}, diagnosis.RowOf(p))
 		})
 	}
 	_, rec := storedPod(t)

@@ -21,7 +21,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // The API server's placeholders in Tables.
@@ -45,7 +45,7 @@ func abridged(items []string) string {
 func ratio[A, B int | int32](have A, want B) string { return fmt.Sprintf("%d/%d", have, want) }
 
 func podCells(p *corev1.Pod) []any {
-	row, gates := status.RowOf(p), none
+	row, gates := diagnosis.RowOf(p), none
 	var restarted metav1.Time
 	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		if last := s.LastTerminationState.Terminated; last != nil && restarted.Before(&last.FinishedAt) {

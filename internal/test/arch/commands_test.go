@@ -26,16 +26,7 @@ func TestOnlyMainImportsAGroupOfCommands(t *testing.T) {
 func TestChecksOfApplyDoNotDependOnCobra(t *testing.T) {
 	all := imports(t)
 	require.NotEmpty(t, all[commandLine+"applycheck"])
-	seen := map[string]bool{}
-	var visit func(pkg string)
-	visit = func(pkg string) {
-		seen[pkg] = true
-		for _, i := range all[pkg] {
-			require.NotEqual(t, "github.com/spf13/cobra", i, "applycheck depends on %s", pkg)
-			if own, isOwn := strings.CutPrefix(i, module); isOwn && !seen[own] {
-				visit(own)
-			}
-		}
+	for _, pkg := range dependencies(all, commandLine+"applycheck") {
+		require.NotContains(t, all[pkg], "github.com/spf13/cobra", "applycheck depends on %s", pkg)
 	}
-	visit(commandLine + "applycheck")
 }

@@ -55,6 +55,20 @@ func imports(t *testing.T) map[string][]string {
 	return found
 }
 
+// dependencies returns a package and the project's packages that it imports, directly or not, in sorted order.
+func dependencies(imports map[string][]string, pkg string) []string {
+	found := []string{pkg}
+	for i := 0; i < len(found); i++ {
+		for _, path := range imports[found[i]] {
+			if own, isOwn := strings.CutPrefix(path, module); isOwn && !slices.Contains(found, own) {
+				found = append(found, own)
+			}
+		}
+	}
+	slices.Sort(found)
+	return found
+}
+
 // eachSourceFile parses every Go file that is not a test.
 func eachSourceFile(t *testing.T, visit func(pkg string, f *ast.File)) {
 	t.Helper()

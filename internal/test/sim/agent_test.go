@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -80,7 +81,7 @@ func (w *simulation) startAgent() {
 	}
 	w.agentGeneration++
 	a := &agent{
-		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]pod.ImageState{}},
+		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]prereq.ImageState{}},
 		probes: map[probeKey]*probeWorker{},
 	}
 	w.agent = a

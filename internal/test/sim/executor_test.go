@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/node/volumecheck"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
 )
@@ -85,13 +86,13 @@ func (s podStore) Delete(uid types.UID) error {
 	return nil
 }
 
-func (p executorDeps) PullImages(needed map[string]pod.PrePullOptions) { p.a.prepull(needed) }
+func (p executorDeps) PullImages(needed map[string]prereq.PrePullOptions) { p.a.prepull(needed) }
 
-func (p executorDeps) WatchListeners(checks map[apps.Key]pod.ListenerCheck) {
+func (p executorDeps) WatchListeners(checks map[apps.Key]apps.ListenerCheck) {
 	p.a.sockets.watch(checks)
 }
 
-func (p executorDeps) CheckPaths(paths []pod.RequiredPath) {
+func (p executorDeps) CheckPaths(paths []prereq.RequiredPath) {
 	for _, path := range paths {
 		p.w.after(time.Millisecond, func() {
 			if p.a.alive() {

@@ -44,14 +44,14 @@ func (w *simulation) hasListened(c *container) bool {
 // socketWatcher models [listeners.Watcher], which has its own timers. Its readings die with the agent.
 type socketWatcher struct {
 	a        *agent
-	checks   map[apps.Key]pod.ListenerCheck
+	checks   map[apps.Key]apps.ListenerCheck
 	readings map[types.UID]socketReading
 	polling  bool
 }
 
 // socketReading is valid only while the same containers run.
 type socketReading struct {
-	pod.Listening
+	apps.Listening
 	owner        apps.Key
 	containerIDs []string
 }
@@ -63,17 +63,17 @@ func startSocketWatcher(a *agent) *socketWatcher {
 }
 
 // listening is a [controller.ListeningFunc].
-func (s *socketWatcher) listening(p *corev1.Pod, observed pod.Observation) pod.Listening {
+func (s *socketWatcher) listening(p *corev1.Pod, observed pod.Observation) apps.Listening {
 	if owner, _ := apps.OwnerOf(p); s.a.w.sockets == noService || owner.Kind == "Job" || owner.Kind == "CronJob" {
-		return pod.Listening{State: pod.NoTargetPort}
+		return apps.Listening{State: apps.NoTargetPort}
 	}
 	if r, found := s.readings[p.UID]; found && slices.Equal(r.containerIDs, listeners.RunningContainers(observed)) {
 		return r.Listening
 	}
-	return pod.Listening{State: pod.PortsUnchecked}
+	return apps.Listening{State: apps.PortsUnchecked}
 }
 
-func (s *socketWatcher) watch(checks map[apps.Key]pod.ListenerCheck) {
+func (s *socketWatcher) watch(checks map[apps.Key]apps.ListenerCheck) {
 	s.checks = checks
 	s.a.after(0, s.dropOutdated)
 	if !s.polling {
@@ -86,7 +86,7 @@ func (s *socketWatcher) watch(checks map[apps.Key]pod.ListenerCheck) {
 func (s *socketWatcher) dropOutdated() {
 	changed := sets.New[apps.Key]()
 	for uid, r := range s.readings {
-		if !r.WasOpen && s.checks[r.owner] == pod.NoListenerCheck {
+		if !r.WasOpen && s.checks[r.owner] == apps.NoListenerCheck {
 			delete(s.readings, uid)
 			changed.Insert(r.owner)
 		}
@@ -97,7 +97,7 @@ func (s *socketWatcher) dropOutdated() {
 func (s *socketWatcher) poll() {
 	if s.polling = len(s.checks) > 0; s.polling {
 		s.a.after(socketReadPeriod, s.poll)
-		s.readPods(func(r socketReading) bool { return s.checks[r.owner] != pod.NoListenerCheck })
+		s.readPods(func(r socketReading) bool { return s.checks[r.owner] != apps.NoListenerCheck })
 	}
 }
 
@@ -113,7 +113,7 @@ func (s *socketWatcher) readPods(keep func(socketReading) bool) {
 	for _, uid := range sortedKeys(s.a.reports) {
 		report := s.a.reports[uid]
 		ids := listeners.RunningContainers(report.Observed)
-		if len(ids) == 0 || !pod.FromWorkload(report.Pod) || pod.ServersAreProbed(&report.Pod.Spec) {
+		if len(ids) == 0 || !pod.FromWorkload(report.Pod) || apps.ServersAreProbed(&report.Pod.Spec) {
 			continue
 		}
 		owner, _ := apps.OwnerOf(report.Pod)
@@ -134,20 +134,20 @@ func (s *socketWatcher) report(changed sets.Set[apps.Key]) {
 }
 
 // read returns the next reading of a pod. An open port is final, and an error replaces no earlier result.
-func (s *socketWatcher) read(containerIDs []string, last pod.Listening) pod.Listening {
+func (s *socketWatcher) read(containerIDs []string, last apps.Listening) apps.Listening {
 	w := s.a.w
 	first := w.node.container(containerIDs[0])
 	fails := w.sockets == hiddenSockets || w.node.down || first == nil || !first.alive
 	serves := func(c *container) bool { return !pod.Injected(c.spec) && w.hasListened(c) }
 	switch {
-	case fails && last.State == pod.PortsUnchecked:
-		return pod.Listening{State: pod.PortsUnreadable}
-	case fails, last.State == pod.NoTargetPort, last.State == pod.PortOpen:
+	case fails && last.State == apps.PortsUnchecked:
+		return apps.Listening{State: apps.PortsUnreadable}
+	case fails, last.State == apps.NoTargetPort, last.State == apps.PortOpen:
 		return last
 	case !slices.ContainsFunc(w.oracle.runningContainers(first.uid), serves):
-		return pod.Listening{State: pod.PortsClosed}
-	case last.State == pod.PortsClosed:
-		return pod.Listening{State: pod.PortOpen, WasOpen: true, Since: w.timestamp()}
+		return apps.Listening{State: apps.PortsClosed}
+	case last.State == apps.PortsClosed:
+		return apps.Listening{State: apps.PortOpen, WasOpen: true, Since: w.timestamp()}
 	}
-	return pod.Listening{State: pod.PortOpen, WasOpen: true}
+	return apps.Listening{State: apps.PortOpen, WasOpen: true}
 }

@@ -8,6 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -48,10 +49,10 @@ func (r *rollouts) maybeKillAgent() {
 // prePulls tracks the images that are pre-pulled for updates.
 type prePulls struct {
 	desired []string
-	states  map[string]pod.ImageState // results of attempted pulls
+	states  map[string]prereq.ImageState // results of attempted pulls
 }
 
-func (a *agent) prepull(images map[string]pod.PrePullOptions) {
+func (a *agent) prepull(images map[string]prereq.PrePullOptions) {
 	p := &a.pulls
 	desired := sortedKeys(images)
 	if slices.Equal(desired, p.desired) {
@@ -59,7 +60,7 @@ func (a *agent) prepull(images map[string]pod.PrePullOptions) {
 	}
 	p.desired = desired
 	statesBefore := len(p.states)
-	maps.DeleteFunc(p.states, func(image string, _ pod.ImageState) bool { return !slices.Contains(desired, image) })
+	maps.DeleteFunc(p.states, func(image string, _ prereq.ImageState) bool { return !slices.Contains(desired, image) })
 	if len(p.states) < statesBefore {
 		// Like the production prepuller, report that an image has left the list. Garbage collection may now remove that image.
 		a.after(0, func() { a.handle(podmanager.ImagesPulled{States: maps.Clone(p.states)}) })
@@ -77,9 +78,9 @@ func (a *agent) pull(image string) {
 		if !a.alive() || !slices.Contains(p.desired, image) {
 			return
 		}
-		p.states[image] = pod.ImageState{Present: err == nil}
+		p.states[image] = prereq.ImageState{Present: err == nil}
 		if err != nil {
-			p.states[image] = pod.ImageState{Failure: err.Error()}
+			p.states[image] = prereq.ImageState{Failure: err.Error()}
 			a.w.after(pullRetry, func() {
 				if a.alive() && slices.Contains(p.desired, image) && !p.states[image].Present {
 					a.pull(image)

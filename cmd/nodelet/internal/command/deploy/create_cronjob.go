@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // cronJobWaiter implements create job --wait for a CronJob. It waits for the result of the Job, because a failed pod may be retried.
@@ -113,7 +113,7 @@ func (w *cronJobWaiter) reportPods(ctx context.Context) {
 		hasCrashed := slices.ContainsFunc(p.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool {
 			return s.State.Waiting != nil && s.LastTerminationState.Terminated != nil
 		})
-		hasProblem := hasCrashed || p.Status.Phase == corev1.PodFailed || status.FaultsOf(p).Has(status.CannotStart)
+		hasProblem := hasCrashed || p.Status.Phase == corev1.PodFailed || diagnosis.FaultsOf(p).Has(diagnosis.CannotStart)
 		if hasProblem && !w.reported[p.Name] {
 			w.reported[p.Name] = true
 			fmt.Fprintf(w.progress, "pod/%s: %s\n", p.Name, printable.Line(describePodState(p)))

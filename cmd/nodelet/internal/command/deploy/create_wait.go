@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
@@ -60,7 +61,7 @@ func (w commandWaiter) wait(startTimeout time.Duration) error {
 func (w commandWaiter) failure(p *corev1.Pod) error {
 	code, why := cli.ExitFailure, describePodState(p) // a command that was stopped has failed even if it exits with 0
 	if exit := target.StatusOf(p, p.Spec.Containers[0].Name).State.Terminated; exit != nil && exit.ExitCode > 0 {
-		if code = int(exit.ExitCode); status.RowOf(p).Status == "Error" {
+		if code = int(exit.ExitCode); diagnosis.RowOf(p).Status == "Error" {
 			why = fmt.Sprintf("exit code %d", code) // the pod's state would repeat the last line of the log
 		}
 	}
@@ -73,7 +74,7 @@ func describePodState(p *corev1.Pod) string {
 	if p == nil {
 		return "it has no pod"
 	}
-	row := status.RowOf(p)
+	row := diagnosis.RowOf(p)
 	return cli.WithDetail(row.Status, row.Why)
 }
 
@@ -82,7 +83,7 @@ func (w commandWaiter) awaitStart(ctx context.Context, timeout time.Duration) (*
 	hasStarted := func(p *corev1.Pod) bool {
 		return pod.HasRunningContainer(p) || p.Status.Phase == corev1.PodRunning || hasEnded(p)
 	}
-	p, err := w.awaitPod(ctx, timeout, func(p *corev1.Pod) bool { return hasStarted(p) || status.FaultsOf(p).Has(status.CannotStart) })
+	p, err := w.awaitPod(ctx, timeout, func(p *corev1.Pod) bool { return hasStarted(p) || diagnosis.FaultsOf(p).Has(diagnosis.CannotStart) })
 	failure := "cannot start"
 	if errors.Is(err, cli.ErrTimeout) {
 		failure = fmt.Sprintf("has not started within --pod-running-timeout %s", timeout)

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/injection"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -165,7 +165,7 @@ func (w *watchedWriter) Write(text []byte) (int, error) {
 // printCauses says why pods are not ready, because their logs may be empty or end without a word.
 func printCauses(w io.Writer, pods []*corev1.Pod) {
 	for _, p := range pods {
-		if row := status.RowOf(p); row.Why != "" && row.Ready < row.Total {
+		if row := diagnosis.RowOf(p); row.Why != "" && row.Ready < row.Total {
 			fmt.Fprintf(w, "pod %s: %s: %s\n", p.Name, row.Status, row.Why+row.Expiry.Countdown(time.Now()))
 		}
 	}

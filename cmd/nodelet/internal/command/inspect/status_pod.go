@@ -15,12 +15,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 )
 
 // printPod prints a pod's summary, containers and conditions.
 func printPod(w io.Writer, p *corev1.Pod, policies []agentapi.PolicyState, now time.Time) error {
-	row := status.RowOf(p)
+	row := diagnosis.RowOf(p)
 	fmt.Fprintf(w, "pod      %s/%s, %s", p.Namespace, p.Name, row.Status)
 	if p.Status.StartTime != nil {
 		fmt.Fprintf(w, ", up %s", age(p.Status.StartTime.Time, now))

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -75,7 +75,7 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 	add := func(cells, wide, why string) { rows = append(rows, t.row(cells, wide, why)) }
 	add("NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE", "IP\tIMAGES", "WHY")
 	podRow := func(p *corev1.Pod, indent string) {
-		row := status.RowOf(p)
+		row := diagnosis.RowOf(p)
 		var images []string
 		for i := range p.Spec.Containers {
 			images = append(images, printable.Line(cli.ImageName(p.Spec.Containers[i].Image, t.width)))

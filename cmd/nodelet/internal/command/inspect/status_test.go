@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/test/clitest"
 )
 
@@ -83,7 +83,7 @@ func statusPods(now time.Time) []corev1.Pod {
 		}}, LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}},
 	}})
 	backoff := pod.Wait{Reason: "CrashLoopBackOff", Until: pod.Timestamp{Wall: now.Add(25 * time.Second)}}
-	status.SetDiagnoses(&crash, map[string]status.Diagnosis{"main": {Wait: backoff}})
+	diagnosis.Set(&crash, map[string]diagnosis.Diagnosis{"main": {Wait: backoff}})
 	job := newPod("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}}},
 	}})

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/diagnosis"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -189,7 +190,7 @@ func (f *lifecycleFlags) await(cmd *cobra.Command, key types.NamespacedName, rea
 		if err != nil {
 			return false, "", err
 		}
-		row := status.RowOf(p)
+		row := diagnosis.RowOf(p)
 		return reached(p), cli.WithDetail(row.Status, row.Why), nil
 	})
 }
@@ -253,6 +254,6 @@ func isDrained(cmd *cobra.Command) bool {
 }
 
 func isReadyOrTerminal(p *corev1.Pod) bool {
-	row := status.RowOf(p)
+	row := diagnosis.RowOf(p)
 	return status.Terminal(p.Status.Phase) || row.Total > 0 && row.Ready == row.Total
 }

@@ -1,4 +1,4 @@
-package pod_test
+package prereq
 
 import (
 	"testing"
@@ -6,8 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
-
-	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestImageOfUnusedVolumeIsNotNeeded(t *testing.T) {
@@ -15,7 +13,7 @@ func TestImageOfUnusedVolumeIsNotNeeded(t *testing.T) {
 	require.NoError(t, yaml.UnmarshalStrict([]byte(`spec:
   volumes: [{name: used, image: {reference: "used:1"}}, {name: unused, image: {reference: "unused:1"}}]
   containers: [{name: c, image: "app:1", volumeMounts: [{name: used, mountPath: /used}]}]`), &p))
-	needed := pod.NeededImages(&p)
+	needed := NeededImages(&p)
 	require.Contains(t, needed, "used:1")
 	require.NotContains(t, needed, "unused:1")
 }

@@ -1,6 +1,10 @@
-package pod
+package apps
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
 
 // PortState says whether a pod listens on a TCP target port of a Service that selects it.
 type PortState int
@@ -23,7 +27,7 @@ const (
 type Listening struct {
 	State PortState
 	// Since is when a target port was found open after all had been closed, or zero.
-	Since Timestamp
+	Since pod.Timestamp
 	// WasOpen means that the present containers have listened on a target port, which the Service may have changed since.
 	WasOpen bool
 	// Elsewhere lists the addresses on which a pod with PortsClosed does listen, for messages. It is text so that Listening is comparable.
@@ -48,9 +52,9 @@ const (
 // ServersAreProbed reports whether a pod's readiness shows that it serves: some container has a readiness probe, and so has every
 // container that declares a port. The probe of an exporter or of an injected sidecar says nothing about the application.
 func ServersAreProbed(spec *corev1.PodSpec) (probed bool) {
-	for c := range Containers(spec) {
+	for c := range pod.Containers(spec) {
 		switch {
-		case Injected(c):
+		case pod.Injected(c):
 		case c.ReadinessProbe != nil:
 			probed = true
 		case len(c.Ports) > 0:

@@ -1,4 +1,4 @@
-package network
+package hostports
 
 import (
 	"testing"
@@ -49,7 +49,7 @@ func TestHostPortConflictsBetweenPods(t *testing.T) {
 			}
 			one, other := named("one", tt.one), named("other", tt.other)
 			for _, pair := range [][2]*corev1.Pod{{one, other}, {other, one}} {
-				h := NewHostPorts()
+				h := NewTable()
 				h.Adopt(pair[0])
 				_, err := h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
 				if tt.conflict == "" {
@@ -63,7 +63,7 @@ func TestHostPortConflictsBetweenPods(t *testing.T) {
 				require.NoError(t, err)
 			}
 			if tt.conflict != "" {
-				h := NewHostPorts()
+				h := NewTable()
 				h.Adopt(one)
 				_, err := h.reserve(other, pod.HostPorts(&other.Spec))
 				require.ErrorContains(t, err, "cannot use host port "+tt.conflict+": ")

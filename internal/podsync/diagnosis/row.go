@@ -1,4 +1,4 @@
-package status
+package diagnosis
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // Row summarizes a pod like a row of kubectl get pods.
@@ -59,13 +60,13 @@ func joinMessages(first, second string) string {
 // statusColumn returns the STATUS that kubectl shows.
 func statusColumn(p *corev1.Pod) string {
 	switch i := pendingInit(p); {
-	case p.DeletionTimestamp != nil && !Terminal(p.Status.Phase):
+	case p.DeletionTimestamp != nil && !status.Terminal(p.Status.Phase):
 		return "Terminating"
 	case p.Status.Phase == corev1.PodSucceeded:
 		return cmp.Or(p.Status.Reason, "Completed")
 	case i >= 0:
 		reason := stateReason(p.Status.InitContainerStatuses[i].State)
-		if reason == "" || reason == "PodInitializing" || reason == reasonCreating {
+		if reason == "" || reason == "PodInitializing" || reason == status.ReasonCreating {
 			reason = fmt.Sprintf("%d/%d", i, len(p.Spec.InitContainers))
 		}
 		return "Init:" + reason
@@ -93,7 +94,7 @@ func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 	if blocked && p.Status.Reason != "" && s.State.Running == nil {
 		return true
 	}
-	if !Terminal(p.Status.Phase) {
+	if !status.Terminal(p.Status.Phase) {
 		// A failure that blocks the restart, such as FailedMount or an error of the sandbox, matters more than the last exit.
 		hasFailure := p.Status.Reason != "" && p.Status.Reason != "RestartingAllContainers"
 		return hasFailure && s.State.Terminated != nil
@@ -105,7 +106,7 @@ func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 
 func initDone(s *corev1.ContainerStatus, kind pod.Kind) bool {
 	if kind == pod.KindSidecar {
-		return s.Started != nil && *s.Started || lastTermination(s) != nil
+		return s.Started != nil && *s.Started || status.LastTermination(s) != nil
 	}
 	return s.State.Terminated != nil && s.State.Terminated.ExitCode == 0
 }

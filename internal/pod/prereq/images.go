@@ -1,16 +1,16 @@
-package pod
+package prereq
 
 import (
-	"strings"
-
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // PrePullOptions describes how to pre-pull an image before a pod is updated.
 type PrePullOptions struct {
-	Secrets    []ObjectKey // image pull secrets
-	PullNever  bool        // every use has the pull policy Never
-	PullAlways bool        // some use has the pull policy Always
+	Secrets    []pod.ObjectKey // image pull secrets
+	PullNever  bool            // every use has the pull policy Never
+	PullAlways bool            // some use has the pull policy Always
 	// Pod is a pod that needs the image. Pull events are recorded on it, and its annotation decides whether a failed
 	// pull with the policy Always may fall back to the cached image.
 	Pod *corev1.Pod
@@ -21,7 +21,7 @@ type ImageState struct {
 	Present bool
 	// Failure is the pull error, if any, and Cause is its cause.
 	Failure string
-	Cause   Cause
+	Cause   pod.Cause
 }
 
 // NeededImages returns the images that a pod needs to start, including image volumes.
@@ -34,30 +34,24 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 			PullAlways: policy == corev1.PullAlways || previous.PullAlways, Pod: p,
 		}
 	}
-	for c := range Containers(&p.Spec) {
-		if PinOf(p, c.Name).ImageID == "" { // a pinned image is on the node, and must start without a registry
-			add(c.Image, PullPolicyOf(p, c))
+	for c := range pod.Containers(&p.Spec) {
+		if pod.PinOf(p, c.Name).ImageID == "" { // a pinned image is on the node, and must start without a registry
+			add(c.Image, pod.PullPolicyOf(p, c))
 		}
 	}
 	for i := range p.Spec.Volumes {
-		if v := &p.Spec.Volumes[i]; v.Image != nil && UsesVolume(&p.Spec, v) {
+		if v := &p.Spec.Volumes[i]; v.Image != nil && pod.UsesVolume(&p.Spec, v) {
 			add(v.Image.Reference, v.Image.PullPolicy)
 		}
 	}
 	return out
 }
 
-// TagOf returns an image name without its digest. For a build of a followed tag, that is the name in the manifest.
-func TagOf(image string) string {
-	tag, _, _ := strings.Cut(image, "@")
-	return tag
-}
-
 // PullSecrets returns the keys of a pod's imagePullSecrets.
-func PullSecrets(p *corev1.Pod) []ObjectKey {
-	var keys []ObjectKey
+func PullSecrets(p *corev1.Pod) []pod.ObjectKey {
+	var keys []pod.ObjectKey
 	for _, ref := range p.Spec.ImagePullSecrets {
-		keys = append(keys, RefKey(p, ref.Name))
+		keys = append(keys, pod.RefKey(p, ref.Name))
 	}
 	return keys
 }

@@ -1,4 +1,4 @@
-package pod
+package repair
 
 import (
 	"testing"
@@ -25,18 +25,18 @@ func TestOnlyAWriterThatBecomesIdleBeginsARepair(t *testing.T) {
 	onlyToolbox, blocked := withToolbox.DeepCopy(), server.DeepCopy()
 	onlyToolbox.Containers, blocked.InitContainers = withToolbox.Containers[1:], withToolbox.Containers[1:]
 
-	assert.Equal(t, Repair{Container: "c"}, RepairBetween(server, repair))
-	assert.Equal(t, Repair{Container: "c", Ends: true}, RepairBetween(repair, server))
-	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, onlyToolbox))
-	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, blocked))
-	assert.Equal(t, Repair{Container: "toolbox", Ends: true}, RepairBetween(blocked, server))
-	assert.Equal(t, Repair{Container: "toolbox"}, RepairBetween(server, withToolbox))
-	assert.Zero(t, RepairBetween(spec(claim, false, "other"), withToolbox))
-	assert.Zero(t, RepairBetween(withToolbox, spec(claim, false, "other")))
-	assert.Zero(t, RepairBetween(withToolbox, withToolbox))
-	assert.Zero(t, RepairBetween(repair, spec(claim, false, "sleep", "2")))
-	assert.Zero(t, RepairBetween(spec(emptyDir, false, "sleep", "1"), repair), "idle in both")
-	assert.Zero(t, RepairBetween(server, spec(claim, false, "other")))
-	assert.Zero(t, RepairBetween(server, spec(claim, true, "sleep", "1")))
-	assert.Zero(t, RepairBetween(server, spec(emptyDir, false, "sleep", "1")))
+	assert.Equal(t, Repair{Container: "c"}, Between(server, repair))
+	assert.Equal(t, Repair{Container: "c", Ends: true}, Between(repair, server))
+	assert.Equal(t, Repair{Container: "toolbox"}, Between(server, onlyToolbox))
+	assert.Equal(t, Repair{Container: "toolbox"}, Between(server, blocked))
+	assert.Equal(t, Repair{Container: "toolbox", Ends: true}, Between(blocked, server))
+	assert.Equal(t, Repair{Container: "toolbox"}, Between(server, withToolbox))
+	assert.Zero(t, Between(spec(claim, false, "other"), withToolbox))
+	assert.Zero(t, Between(withToolbox, spec(claim, false, "other")))
+	assert.Zero(t, Between(withToolbox, withToolbox))
+	assert.Zero(t, Between(repair, spec(claim, false, "sleep", "2")))
+	assert.Zero(t, Between(spec(emptyDir, false, "sleep", "1"), repair), "idle in both")
+	assert.Zero(t, Between(server, spec(claim, false, "other")))
+	assert.Zero(t, Between(server, spec(claim, true, "sleep", "1")))
+	assert.Zero(t, Between(server, spec(emptyDir, false, "sleep", "1")))
 }

@@ -1,13 +1,14 @@
-package pod
+// Package repair recognizes a repair from the manifest. Users repair data by replacing a server's command with a command that only
+// waits, and by working in the pod.
+package repair
 
 import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-)
 
-// Users repair data by replacing a server's command with a command that only waits, and by working in the pod. This file recognizes
-// such a repair from the manifest.
+	"nodelet.dev/nodelet/internal/pod"
+)
 
 // Repair names a container that can write to a durable volume, and that an edit makes idle or puts back to work. It is zero for any
 // other edit.
@@ -17,8 +18,8 @@ type Repair struct {
 	Ends bool
 }
 
-// RepairBetween returns the repair that the edit from one spec to another begins or ends.
-func RepairBetween(before, after *corev1.PodSpec) Repair {
+// Between returns the repair that the edit from one spec to another begins or ends.
+func Between(before, after *corev1.PodSpec) Repair {
 	if name := writerIdleOnlyIn(after, before); name != "" {
 		return Repair{Container: name}
 	}
@@ -33,11 +34,11 @@ func (r Repair) Exists() bool { return r.Container != "" }
 
 // writerIdleOnlyIn names a container that is idle and can write to a durable volume in spec, but is not idle in other.
 func writerIdleOnlyIn(spec, other *corev1.PodSpec) string {
-	for c := range Containers(spec) {
-		if !WritesDurableVolume(spec, c) || !isIdle(c) {
+	for c := range pod.Containers(spec) {
+		if !pod.WritesDurableVolume(spec, c) || !isIdle(c) {
 			continue
 		}
-		same, _ := Find(other, c.Name)
+		same, _ := pod.Find(other, c.Name)
 		if (same != nil && !isIdle(same)) || (same == nil && !accompaniesServerEdit(c, spec, other)) {
 			return c.Name
 		}
@@ -48,9 +49,9 @@ func writerIdleOnlyIn(spec, other *corev1.PodSpec) string {
 // accompaniesServerEdit reports whether an idle container, which only spec has, runs beside a server that writes to a durable volume
 // and differs in other. Such an edit is a release of that server, which must be able to go back.
 func accompaniesServerEdit(idle *corev1.Container, spec, other *corev1.PodSpec) bool {
-	return KindOf(spec, idle.Name) != KindInit && slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
-		same, _ := Find(other, c.Name)
-		isServer := WritesDurableVolume(spec, &c) && !isIdle(&c)
-		return isServer && (same == nil || WholeContainerHash(same) != WholeContainerHash(&c))
+	return pod.KindOf(spec, idle.Name) != pod.KindInit && slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
+		same, _ := pod.Find(other, c.Name)
+		isServer := pod.WritesDurableVolume(spec, &c) && !isIdle(&c)
+		return isServer && (same == nil || pod.WholeContainerHash(same) != pod.WholeContainerHash(&c))
 	})
 }

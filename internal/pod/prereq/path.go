@@ -1,4 +1,4 @@
-package pod
+package prereq
 
 // RequiredPath is a path of the host that must answer before a pod can start.
 type RequiredPath struct {

@@ -1,4 +1,4 @@
-package status
+package diagnosis
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // FaultKind classifies a [Fault].
@@ -118,7 +119,7 @@ func containerFaults(p *corev1.Pod, s *corev1.ContainerStatus, d Diagnosis) (fau
 		f.Kind = waitingKind(f.Wait.Reason, f.Exit != nil)
 		return Faults{f}
 	case s.State.Terminated != nil:
-		isStoppedSidecar := kind == pod.KindSidecar && (Terminal(p.Status.Phase) || p.DeletionTimestamp != nil)
+		isStoppedSidecar := kind == pod.KindSidecar && (status.Terminal(p.Status.Phase) || p.DeletionTimestamp != nil)
 		addIf(f.Exit.ExitCode != 0 && !isStoppedSidecar, Exited)
 	case spec != nil && p.DeletionTimestamp == nil:
 		f.Probe = pendingProbe(spec, s)

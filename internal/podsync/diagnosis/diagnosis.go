@@ -1,4 +1,4 @@
-package status
+package diagnosis
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // diagnosesAnnotation holds a [Diagnosis] for each container. Only the agent's socket serves it, because it quotes logs.
@@ -48,7 +49,7 @@ func WaitsBehind(st *corev1.PodStatus, waits []pod.Wait) map[string]pod.Wait {
 			messages[s.Name] = s.State.Waiting.Message
 		}
 	}
-	for _, w := range append(slices.Clip(waits), waitOfRunning(st, waits)) {
+	for _, w := range append(slices.Clip(waits), status.WaitOfRunning(st, waits)) {
 		if w.Message != "" && w.StatusMessage() == messages[w.Container] {
 			out[w.Container] = w
 		}
@@ -56,8 +57,8 @@ func WaitsBehind(st *corev1.PodStatus, waits []pod.Wait) map[string]pod.Wait {
 	return out
 }
 
-// SetDiagnoses adds diagnoses to a pod, by container. It does not modify the pod's map of annotations, which may be shared.
-func SetDiagnoses(p *corev1.Pod, diagnoses map[string]Diagnosis) {
+// Set adds diagnoses to a pod, by container. It does not modify the pod's map of annotations, which may be shared.
+func Set(p *corev1.Pod, diagnoses map[string]Diagnosis) {
 	if len(diagnoses) == 0 && p.Annotations[diagnosesAnnotation] == "" {
 		return
 	}

@@ -1,4 +1,4 @@
-package logs
+package podlogs
 
 import (
 	"fmt"
@@ -9,14 +9,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/cache"
-	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -24,9 +20,9 @@ func TestTerminationMessages(t *testing.T) {
 	dir := t.TempDir()
 	p := &corev1.Pod{Namespace: "shop", Name: "a", UID: "u"}
 	files := volumes.New(volumes.Options{Root: dir})
-	l := New(dir, cache.New(), files, true)
+	l := New(dir, files)
 	c := pod.Container{Name: "main", Attempt: 3, ExitCode: 1, StartedAt: time.Now(), LogTells: true}
-	file, log := files.TerminationMessagePath(p.UID, "main", 3), l.path(p, c)
+	file, log := files.TerminationMessagePath(p.UID, "main", 3), l.Path(p, c)
 	for _, path := range []string{file, log} {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 	}
@@ -68,25 +64,4 @@ func TestTerminationMessages(t *testing.T) {
 
 	require.NoError(t, os.Mkdir(file, 0o700))
 	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "a read error must not fall back to the log")
-}
-
-// TestFailedRemovalIsRetried checks that a failed removal is retried.
-func TestFailedRemovalIsRetried(t *testing.T) {
-	if !unshare.Test(t, unshare.Mounts) {
-		return
-	}
-	m := New(t.TempDir(), cache.New(), nil, true)
-	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")
-	require.NoError(t, os.MkdirAll(filepath.Dir(log), 0o750))
-	require.NoError(t, os.WriteFile(log, []byte("x"), 0o600))
-	busy := filepath.Dir(log)
-	require.NoError(t, unix.Mount(busy, busy, "", unix.MS_BIND, ""))
-	m.Remove("u1", types.NamespacedName{Namespace: "shop", Name: "web"})
-	m.RetryRemovals()
-	require.DirExists(t, busy, "a mount point cannot be removed")
-	require.FileExists(t, log, "the files of a foreign mount are not deleted")
-	require.NoError(t, unix.Unmount(busy, 0))
-	m.RetryRemovals()
-	require.NoDirExists(t, filepath.Join(m.dir, "shop_web_u1"))
-	require.Empty(t, m.pendingRemoval)
 }
