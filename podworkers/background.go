@@ -15,7 +15,7 @@ import (
 // unless the pod cannot be inspected or the stop is slow.
 const preStopSlack = plan.MinimumGracePeriod + time.Second
 
-// backgroundState tracks image pulls, hooks, graceful stops and searches. These tasks keep running after the sync that started them.
+// backgroundState tracks image pulls, hooks, graceful stops and checks. These tasks keep running after the sync that started them.
 type backgroundState struct {
 	desired    []*task // the tasks that the last sync queued and that have not completed
 	running    []*runningTask
@@ -36,9 +36,9 @@ func (t *task) sameTarget(other *task) bool {
 	return t.Op == other.Op && t.Container == other.Container && (t.Op == plan.OpPullImage || t.ID == other.ID)
 }
 
-// leavesContainersAlone reports whether a task is a pull or a search. Such a task needs no flush, and can be abandoned at any time.
+// leavesContainersAlone reports whether a task is a pull or a check of data. Such a task needs no flush, and can be abandoned at any time.
 func (t *task) leavesContainersAlone() bool {
-	return t.Op == plan.OpPullImage || t.Op == plan.OpSearchForTrace
+	return t.Op == plan.OpPullImage || t.Op == plan.OpCheckData
 }
 
 // isHookBefore reports whether t is the preStop hook of the container that another task stops.
@@ -154,7 +154,7 @@ func (b *backgroundState) countStop(id string) error {
 	return pod.Errorf(pod.ClassDeadline, "", "container %s is still running although the container runtime reported it stopped", id)
 }
 
-func (b *backgroundState) cancelPullsAndSearches() {
+func (b *backgroundState) cancelPullsAndChecks() {
 	for _, t := range b.running {
 		if t.leavesContainersAlone() {
 			t.cancel()

@@ -174,15 +174,15 @@ func decisionsChanged(stored, rec Record) bool {
 
 func containerDecisionsChanged(stored, c pod.ContainerRecord) bool {
 	return stored.Replacing != c.Replacing || stored.Retry != c.Retry || stored.Backoff != c.Backoff ||
-		!reflect.DeepEqual(stored.Exit, c.Exit) || resizeBegins(stored.Applied, c.Applied) || watchBegins(stored.Watch, c.Watch) ||
+		!reflect.DeepEqual(stored.Exit, c.Exit) || resizeBegins(stored.Applied, c.Applied) || baselineBegins(stored.Baseline, c.Baseline) ||
 		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)
 }
 
-// watchBegins reports whether w covers another image or another sandbox. A run that the stored watch does not cover could hide a
-// trace (invariant INV-48).
-func watchBegins(stored, w pod.Watch) bool {
-	isOtherWatch := w.Image != stored.Image || w.Since.Boot != stored.Since.Boot
-	return isOtherWatch || w.SandboxID != "" && w.SandboxID != stored.SandboxID
+// baselineBegins reports whether b covers another image or another sandbox. A run that the stored baseline does not cover could
+// hide a change (invariant INV-48).
+func baselineBegins(stored, b pod.Baseline) bool {
+	isOtherRun := b.Image != stored.Image || b.Since.Boot != stored.Since.Boot
+	return isOtherRun || b.SandboxID != "" && b.SandboxID != stored.SandboxID
 }
 
 // resizeBegins reports whether r has a new resize target (Intent). The target must be flushed, because containerd 1.6 does

@@ -23,8 +23,8 @@ func TestDecisionsChanged(t *testing.T) {
 		"an exit":                     container(pod.ContainerRecord{Exit: &pod.Exit{}}),
 		"a replacement":               container(pod.ContainerRecord{Replacing: "x"}),
 		"a reused attempt number":     container(pod.ContainerRecord{Retry: true}),
-		"a watched image":             container(pod.ContainerRecord{Watch: pod.Watch{Image: "x"}}),
-		"a watched sandbox":           container(pod.ContainerRecord{Watch: pod.Watch{SandboxID: "x"}}),
+		"a watched image":             container(pod.ContainerRecord{Baseline: pod.Baseline{Image: "x"}}),
+		"a watched sandbox":           container(pod.ContainerRecord{Baseline: pod.Baseline{SandboxID: "x"}}),
 		"a back-off":                  container(pod.ContainerRecord{Backoff: pod.Backoff{Delay: time.Second}}),
 	} {
 		require.True(t, decisionsChanged(pod.Record{}, after), name)
@@ -33,7 +33,7 @@ func TestDecisionsChanged(t *testing.T) {
 	for name, after := range map[string]pod.Record{
 		"attempts":    container(pod.ContainerRecord{Attempts: 4}),
 		"a failure":   container(pod.ContainerRecord{Failure: &pod.Failure{}}),
-		"a baseline":  container(pod.ContainerRecord{Watch: pod.Watch{Baseline: pod.Connections{Opened: 1}}}),
+		"a baseline":  container(pod.ContainerRecord{Baseline: pod.Baseline{Counters: pod.Connections{Opened: 1}}}),
 		"the status":  {Status: &corev1.PodStatus{}},
 		"the sandbox": {Sandbox: pod.SandboxRecord{Attempts: 2, IPs: []string{"10.0.0.1"}}},
 	} {

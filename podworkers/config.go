@@ -80,8 +80,8 @@ type Config struct {
 	// UsesKey of [runtime.Options] and the result of [runtime.Client.Objects].
 	Uses func(p *corev1.Pod, container, runningHash string) string
 
-	// Traces serves the rollbacks of the nodelet agent. Other programs leave it unset.
-	Traces Traces
+	// DataChecker serves the rollbacks of the nodelet agent. Other programs leave it unset.
+	DataChecker DataChecker
 	// Plan replaces the planner in nodelet's simulator.
 	Plan Planner
 	// Now defaults to the node's wall and boot clocks.
@@ -116,8 +116,8 @@ func (c *Config) setDefaults() {
 	if c.Sink == nil {
 		c.Sink = logSink{}
 	}
-	if c.Traces == nil {
-		c.Traces = unknownTraces{}
+	if c.DataChecker == nil {
+		c.DataChecker = noDataChecker{}
 	}
 	if c.Scheduler == nil {
 		c.Scheduler = sched.Real{}

@@ -39,12 +39,12 @@ func (s *podSync) startContainers(actions []Action) {
 }
 
 // killContainers advances each container by one stage: run the preStop hook, stop, kill if stopping fails, remove. Before a
-// rollback, a search comes before and after the stop.
+// rollback, a check of the data comes before and after the stop.
 func (s *podSync) killContainers(actions []Action) {
 	for _, a := range actions {
 		switch a.Op {
-		case plan.OpSearchForTrace:
-			s.searchForTrace(a)
+		case plan.OpCheckData:
+			s.checkData(a)
 		case plan.OpPreStop:
 			s.inBackground(a, s.runHook)
 		case plan.OpStopContainer:

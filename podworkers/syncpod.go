@@ -78,7 +78,7 @@ func (w *podWorker) computePodActions() podActions {
 	batch := actions.Wave // the short actions that run together now
 	for _, a := range slices.Concat(actions.Background, batch) {
 		switch a.Op {
-		case plan.OpSearchForTrace, plan.OpPreStop, plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
+		case plan.OpCheckData, plan.OpPreStop, plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
 			actions.containersToKill = append(actions.containersToKill, a)
 		case plan.OpStopSandbox, plan.OpKillShim, plan.OpRemoveSandbox:
 			actions.sandboxesToKill = append(actions.sandboxesToKill, a)

@@ -37,11 +37,11 @@ type task struct {
 	// The results besides the error.
 	image       runtime.Image
 	connections *pod.Connections
-	trace       pod.Trace
+	change       pod.DataChange
 }
 
 func (t *task) result(err error) ActionResult {
-	return ActionResult{Action: t.Action, Err: err, Image: t.image.Ref, Connections: t.connections, Trace: t.trace}
+	return ActionResult{Action: t.Action, Err: err, Image: t.image.Ref, Connections: t.connections, Change: t.change}
 }
 
 type actionFunc func(ctx context.Context, a Action) error

@@ -76,10 +76,10 @@ type PendingResize = pod.PendingResize
 // Planner computes the actions of one sync. Its input and its result are internal to nodelet.
 type Planner = func(plan.Input) plan.Plan
 
-// Trace is the result of a search by [Traces]. It is internal to nodelet.
-type Trace = pod.Trace
+// DataChange is what a [DataChecker] has found. It is internal to nodelet.
+type DataChange = pod.DataChange
 
-// Connections has the counters that [Traces] reads. It is internal to nodelet.
+// Connections has the counters that a [DataChecker] reads. It is internal to nodelet.
 type Connections = pod.Connections
 
 // Limits are the back-off periods, each a [time.Duration]. A delay doubles after each failure.

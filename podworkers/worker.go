@@ -194,7 +194,7 @@ func (w *podWorker) untilResync() time.Duration {
 func (w *podWorker) exit() {
 	w.exiting = true
 	w.setProbes(nil)
-	w.background.cancelPullsAndSearches()
+	w.background.cancelPullsAndChecks()
 	w.goroutines.Wait()
 	w.now = w.config.Now()
 	work := w.updates.take()

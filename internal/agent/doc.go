@@ -54,7 +54,7 @@
 //   - sidecars, proxy: SidecarSets, and proxyFixture, which counts the outages of a hot upgrade.
 //   - devices, pressure, shutdown: a fake device plug-in, fake node statistics and a fake logind.
 //   - filter: a fake packet filter for NetworkPolicies.
-//   - traces: the changed files and the connections that keep a release from going back, and traceFixture, whose images leave them.
+//   - changes: the changed files and the connections that keep a release from going back, and checkFixture, whose images cause them.
 //   - kept_file: reads and replaces the file of kept objects.
 //   - live_agent, cluster_node: an agent in real time, with its socket and manifest directory, or with a fake API server.
 //   - released_state, released_situations, released_machine: open a state file in testdata, list its facts, and run an agent on it.

@@ -36,7 +36,7 @@ type testAgent struct {
 	statsSource    pressure.StatsSource            // nil unless the test simulates node pressure
 	checkPath      func(prereq.RequiredPath) error // nil for the real check
 	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
-	traces         fakeTraces
+	dataChecker         fakeDataChecker
 	filter         fakeFilter
 	httpTransport  http.RoundTripper
 	serviceRules   proxy.Rules // nil unless the test simulates another Service proxy
@@ -76,7 +76,7 @@ func (s *testAgent) start() {
 	}
 	m := hostOverrides{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
-		checkPath: s.checkPath, listeners: s.listeners, traces: &s.traces, httpTransport: s.httpTransport, serviceRules: s.serviceRules,
+		checkPath: s.checkPath, listeners: s.listeners, dataChecker: &s.dataChecker, httpTransport: s.httpTransport, serviceRules: s.serviceRules,
 		policyFilter: &s.filter,
 		noCgroups:    true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}

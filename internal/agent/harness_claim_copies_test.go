@@ -113,7 +113,7 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 
 // storeSchema writes the schema, and so leaves a trace.
 func (d *dataFixture) storeSchema(schema string) error {
-	d.traces.changeFile()
+	d.dataChecker.changeFile()
 	return os.WriteFile(d.path(d.claim, "schema"), []byte(schema), 0o600)
 }
 

@@ -164,7 +164,7 @@ func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
 		chat := r.openInbox()
 		r.mainContainer().Image = "app:migrates"
 		r.applyFor(10 * time.Second)
-		r.traces.changeFile()
+		r.dataChecker.changeFile()
 		r.advance(230 * time.Second)
 
 		const description = "the application is down (0 of 1 pods are ready); release 2 (image app:migrates) has failed: " +

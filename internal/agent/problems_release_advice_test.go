@@ -181,7 +181,7 @@ func TestAdviceForAMissedDeadlineDependsOnTheProgram(t *testing.T) {
 			}}
 			f.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 			f.mainContainer().ReadinessProbe = readyAfter(600)
-			f.traces.changeFileIn(30 * time.Second)
+			f.dataChecker.changeFileIn(30 * time.Second)
 		}, wait + "otherwise correct the release"},
 		"no listener in the surge pod": {func(*serverFixture) {}, wait + unlisted + "; otherwise correct or revert the release"},
 		"no listener": {

@@ -105,7 +105,7 @@ func TestGoodRevisionServesAfterBadRelease(t *testing.T) {
 				r.applyImage("2")
 				r.expect(apps.ReasonAvailable, "web-0=2b")
 				if r.web.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
-					require.Equal(r, pod.Directives{Guarded: true}, pod.DirectivesOf(r.getPod("web-0")), "until the trial is over")
+					require.Equal(r, pod.Directives{NeedsCheck: true}, pod.DirectivesOf(r.getPod("web-0")), "until the trial is over")
 					r.advance(10 * time.Minute)
 				}
 				require.NotContains(r, r.getPod("web-0").Annotations, pod.DirectivesAnnotation)

@@ -99,7 +99,7 @@ func TestPodThatIsHeldForItsDataLosesFailedNewSidecar(t *testing.T) {
 		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		r.apply()
 		r.setSidecarSet("logs", coldUpgradeSpec("app:bad"))
-		r.traces.changeFileIn(9 * time.Second) // app:1 needs seven seconds to stop
+		r.dataChecker.changeFileIn(9 * time.Second) // app:1 needs seven seconds to stop
 		require.NotContains(r, r.applyImage("2")+r.apply(), "+web-0=1")
 		require.Equal(r, "main=app:2", r.images("web-0"))
 		require.True(r, r.ready("web-0"))
@@ -136,7 +136,7 @@ func TestRenamedSidecarSetIsHeldForItsData(t *testing.T) {
 		r.apply()
 		r.setSidecarSet("b", fmt.Sprintf(spec, 2))
 		r.applyImage("2")
-		r.traces.changeFile()
+		r.dataChecker.changeFile()
 		r.advance(2 * time.Minute)
 		require.NotEmpty(r, r.eventsWithReason("web", "RolloutFailed"))
 		require.NotContains(r, r.images("web-0"), "log:1")

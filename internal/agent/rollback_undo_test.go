@@ -43,12 +43,12 @@ func TestFailedUndoIsJudgedOnlyByItsOwnRuns(t *testing.T) {
 				}
 				r.mountClaim("data")
 				release("old", time.Minute)
-				r.traces.changeFile()
+				r.dataChecker.changeFile()
 				uid := r.uid("web-0")
 				release("2", time.Minute)
 				dataIsNewer.Store(true)
 				if c.writes {
-					r.traces.changeFileIn(10 * time.Second)
+					r.dataChecker.changeFileIn(10 * time.Second)
 				}
 				release("old", 70*time.Second)
 				require.Equal(r, uid, r.uid("web-0"), "all three releases are swaps")

@@ -73,29 +73,29 @@ func TestUpgradeKeepsReleasedContainers(t *testing.T) {
 	}
 }
 
-// An earlier version has not watched the images that it started, so their pods stay if they fail.
+// An earlier version has recorded no baseline for the images that it started, so their pods stay if they fail.
 func TestReleaseThatSpansTheUpgradeDoesNotGoBack(t *testing.T) {
 	needs.Long(t)
-	const unwatched = "the new image started under an earlier version of nodelet"
-	for release, traces := range map[string]map[string]string{
-		"v0.1.0-2": {"unready": unwatched},
+	const noBaseline = "the new image started under an earlier version of nodelet"
+	for release, checker := range map[string]map[string]string{
+		"v0.1.0-2": {"unready": noBaseline},
 		"v0.5.0": {
-			"unready": unwatched, "just-started": unwatched, "crashing": unwatched, "held-data": unwatched,
+			"unready": noBaseline, "just-started": noBaseline, "crashing": noBaseline, "held-data": noBaseline,
 			"hooked": "the hook shop/job/hooked-pre has started",
 		},
 	} {
 		t.Run(release, func(t *testing.T) {
 			withUpgradedMachine(t, release, "revisions", func(s *testAgent, _ objects.Set) {
 				s.advance(15 * time.Minute)
-				for name, trace := range traces {
-					require.Contains(s, s.rollout(name).Message, "not rolled back, because it may have migrated data: "+trace, name)
+				for name, change := range checker {
+					require.Contains(s, s.rollout(name).Message, "not rolled back, because it may have migrated data: "+change, name)
 				}
 			})
 		})
 	}
 }
 
-func TestRetryAfterTheUpgradeGoesBackWithAProof(t *testing.T) {
+func TestRetryAfterTheUpgradeGoesBackWithACheck(t *testing.T) {
 	needs.Long(t)
 	withUpgradedMachine(t, "v0.5.0", "revisions", func(s *testAgent, _ objects.Set) {
 		s.await("the retry", func() bool { return s.images("retry-due-0") == "main=app:bad" })

@@ -36,7 +36,7 @@ func (p *director) DirectivesFor(desired *corev1.Pod, injections pod.Sidecars) p
 		}
 		directives.Mounted = directives.Mounted.Or(p.withoutOwnConfigMaps(ofSet.Mounted, desired))
 		directives.Outdated = slices.Concat(directives.Outdated, ofSet.Outdated)
-		directives.Halts = slices.Concat(directives.Halts, ofSet.Halts)
+		directives.Checks = slices.Concat(directives.Checks, ofSet.Checks)
 		directives.Unproven = directives.Unproven || ofSet.Unproven
 	}
 	directives.CopiedClaim = p.workloads.copiedClaim(desired)
@@ -85,23 +85,23 @@ func (p *director) WithDirectives(
 		slices.Sort(outdated)
 	}
 	directives.Outdated = slices.Compact(outdated)
-	for i := range directives.Halts {
-		directives.Halts[i].Since = p.firstStartInOtherPod(instance, directives.Halts[i].Container)
+	for i := range directives.Checks {
+		directives.Checks[i].Since = p.firstStartInOtherPod(instance, directives.Checks[i].Container)
 	}
 	return pod.WithDirectives(next, directives)
 }
 
-// firstStartInOtherPod returns [pod.Halt.Since] for a container. A server and its workers often share an image and a claim, and
+// firstStartInOtherPod returns [pod.CheckRequest.Since] for a container. A server and its workers often share an image and a claim, and
 // whichever starts first migrates the data.
 func (p *director) firstStartInOtherPod(instance *podmanager.Instance, container string) (first pod.Timestamp) {
-	image := instance.Report.Record.Container(container).Watch.Image
+	image := instance.Report.Record.Container(container).Baseline.Image
 	for _, other := range p.pods.Instances {
 		if other == instance || image == "" || !pod.ShareDurableVolume(instance.Pod, other.Pod) {
 			continue
 		}
 		for _, c := range other.Report.Record.Containers {
-			if c.Watch.Image == image {
-				first = pod.Earliest(first, c.Watch.Since)
+			if c.Baseline.Image == image {
+				first = pod.Earliest(first, c.Baseline.Since)
 			}
 		}
 	}

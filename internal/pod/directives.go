@@ -25,10 +25,10 @@ type Directives struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// Unproven means that no pod has been available with this pod's revision, so Services prefer other pods.
 	Unproven bool `json:"unproven,omitempty"`
-	// Guarded means that a connection from the pod would keep its release from going back, so nodelet opens none from there.
-	Guarded bool `json:"guarded,omitempty"`
-	// Halts has the containers of a failed release that must stop without a trace before the pod goes back.
-	Halts []Halt `json:"halts,omitempty"`
+	// NeedsCheck means that a connection from the pod would keep its release from going back, so nodelet opens none from there.
+	NeedsCheck bool `json:"guarded,omitempty"`
+	// Checks has the containers of a failed release that must stop without having changed data before the pod goes back.
+	Checks []CheckRequest `json:"halts,omitempty"`
 	// Followed lists the tags whose builds arrive on a schedule; see [PullPolicyOf].
 	Followed []string `json:"followed,omitempty"`
 	// CopiedClaim names a claim that a rollback may yet restore. A container for which [ServesClaim] holds is not reported ready,
@@ -53,8 +53,8 @@ func DirectivesOf(p *corev1.Pod) Directives {
 func WithDirectives(p *corev1.Pod, directives Directives) *corev1.Pod {
 	var text []byte
 	pinsInputs := len(directives.Containers) > 0 || directives.Mounted != "" || len(directives.Followed) > 0
-	stopsContainers := len(directives.Outdated) > 0 || len(directives.Halts) > 0
-	marksPod := directives.Unproven || directives.Guarded || directives.CopiedClaim != ""
+	stopsContainers := len(directives.Outdated) > 0 || len(directives.Checks) > 0
+	marksPod := directives.Unproven || directives.NeedsCheck || directives.CopiedClaim != ""
 	if pinsInputs || stopsContainers || marksPod {
 		text, _ = json.Marshal(directives) // strings always encode
 	}

@@ -190,9 +190,9 @@ type ContainerRecord struct {
 	Swap *Swap `json:"swap,omitempty"`
 	// StartInPlace is set from a start in place of a workload's container until that start is known to have succeeded.
 	StartInPlace StartInPlace `json:"startInPlace,omitzero"`
-	// Watch covers the runs of the container's latest image. Search is the answer to a [Halt], which a restarted agent finds again.
-	Watch  Watch        `json:"watch,omitzero"`
-	Search SearchResult `json:"-"`
+	// Baseline covers the runs of the container's latest image. Check is the answer to a [CheckRequest], which a restarted agent finds again.
+	Baseline  Baseline        `json:"watch,omitzero"`
+	Check CheckResult `json:"-"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`
 	// PostStart and PreStop are the hook states of the newest instance.

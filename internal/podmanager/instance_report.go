@@ -42,13 +42,13 @@ func (i *Instance) progressedSince(before *Instance) bool {
 	inspected := i.IsObserved() != before.IsObserved() || i.inspectRequestedAt != before.inspectRequestedAt
 	// The status does not show the probes that complete a hot upgrade, so every report counts.
 	handingOver := latest.Pod.Annotations[pod.HandoverAnnotation] != ""
-	return statusChanged || inspected || handingOver || searchAdvanced(old.Record, latest.Record)
+	return statusChanged || inspected || handingOver || checkAdvanced(old.Record, latest.Record)
 }
 
-// searchAdvanced reports whether a worker has come further with a [pod.Halt], which the status does not show either.
-func searchAdvanced(old, latest pod.Record) bool {
+// checkAdvanced reports whether a worker has come further with a [pod.CheckRequest], which the status does not show either.
+func checkAdvanced(old, latest pod.Record) bool {
 	for name, c := range latest.Containers {
-		if c.Search != old.Containers[name].Search {
+		if c.Check != old.Containers[name].Check {
 			return true
 		}
 	}

@@ -130,7 +130,7 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod, failures problems.F
 		Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision, Failure: s.Failure,
 		Verdict: s.Verdict, Progress: s.Progress, Hook: s.Hook,
 	}
-	r.Unproven = w.State.Rollout.ReleaseState.IsInDoubt()
+	r.Unproven = w.State.Rollout.ReleaseState.IsUnproven()
 	if c := &w.State.Rollout.ReleaseState.Copy; c.NeedsWarning() && s.Failure == nil {
 		r.Warning = c.Describe()
 	}

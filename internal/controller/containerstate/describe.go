@@ -44,7 +44,7 @@ func (r *Report) Describe(name string) revision.Container {
 	out.HasData = pod.WritesDurableVolume(&r.Pod.Spec, spec)
 	r.addExits(spec, &out)
 	r.addInstance(spec, &out)
-	r.addSearchResult(&out)
+	r.addCheckResult(&out)
 
 	record := r.Record.Container(name)
 	// A failure stays in the record until the next attempt, so it may stem from a previous version of the pod. It concerns this
@@ -76,12 +76,12 @@ func (r *Report) Describe(name string) revision.Container {
 	return out
 }
 
-// addSearchResult adds the worker's answer to a halt. A report that is not current may answer a halt that has been lifted since.
-func (r *Report) addSearchResult(out *revision.Container) {
+// addCheckResult adds the worker's answer to a check. A report that is not current may answer a request that has been withdrawn.
+func (r *Report) addCheckResult(out *revision.Container) {
 	record := r.Record.Container(out.Name)
-	out.HasNoTrace = r.Current && record.Search == pod.NoTrace
-	if r.Current && record.Search == pod.FoundTrace {
-		out.Trace = record.Watch.Trace
+	out.HasNoChange = r.Current && record.Check == pod.NoChange
+	if r.Current && record.Check == pod.FoundChange {
+		out.Change = record.Baseline.Change
 	}
 }
 

@@ -92,24 +92,24 @@ func TestDescribeCompletedInitContainer(t *testing.T) {
 	assert.Equal(t, []revision.Crash{{Reason: "code 1 (Error)", ShortReason: "code 1"}}, got.Crashes)
 }
 
-func TestHaltedInitContainerHasNotCompleted(t *testing.T) {
+func TestInitContainerStoppedForACheckHasNotCompleted(t *testing.T) {
 	r := newReport()
 	r.Record.SetContainer("init", pod.ContainerRecord{Exit: &pod.Exit{SandboxID: "live", Replaced: true}})
 	assert.False(t, r.Describe("init").Ready)
 }
 
-func TestOnlyACurrentReportAnswersAHalt(t *testing.T) {
-	trace := pod.Trace{Kind: pod.TraceConnection}
-	for search, want := range map[pod.SearchResult]revision.Container{
-		pod.NotSearched: {}, pod.NoTraceYet: {}, pod.NoTrace: {HasNoTrace: true}, pod.FoundTrace: {Trace: trace},
+func TestOnlyACurrentReportAnswersACheck(t *testing.T) {
+	change := pod.DataChange{Kind: pod.ChangeByConnection}
+	for check, want := range map[pod.CheckResult]revision.Container{
+		pod.NotChecked: {}, pod.NoChangeYet: {}, pod.NoChange: {HasNoChange: true}, pod.FoundChange: {Change: change},
 	} {
 		r := newReport()
-		r.Record.SetContainer("main", pod.ContainerRecord{Search: search, Watch: pod.Watch{Trace: trace}})
+		r.Record.SetContainer("main", pod.ContainerRecord{Check: check, Baseline: pod.Baseline{Change: change}})
 		got := r.Describe("main")
-		assert.Equal(t, want, revision.Container{HasNoTrace: got.HasNoTrace, Trace: got.Trace}, search)
+		assert.Equal(t, want, revision.Container{HasNoChange: got.HasNoChange, Change: got.Change}, check)
 		r.Current = false
 		got = r.Describe("main")
-		assert.Zero(t, revision.Container{HasNoTrace: got.HasNoTrace, Trace: got.Trace}, search)
+		assert.Zero(t, revision.Container{HasNoChange: got.HasNoChange, Change: got.Change}, check)
 	}
 }
 

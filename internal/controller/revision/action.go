@@ -56,7 +56,7 @@ func (rs *ReleaseState) ActionFor(podName, template string, progress Progress) A
 	a.Unproven = slices.Contains(rs.Unproven, podName)
 	a.OnTrial = a.Unproven || rs.Candidate != nil
 	a.Directives = pod.Directives{Outdated: rs.Outdated, Unproven: len(rs.Good) > 0 && (a.Unproven || !rs.IsProven(template))}
-	a.Directives.Guarded, a.Directives.Halts = slices.Contains(rs.Migrated, podName) && !rs.LastGood().Trace.Exists(), rs.haltsOf(podName)
+	a.Directives.NeedsCheck, a.Directives.Checks = slices.Contains(rs.Migrated, podName) && !rs.LastGood().Change.Exists(), rs.checkRequestsOf(podName)
 	if f := rs.Failure; f != nil && !rs.HasStopped() && progress == Reached {
 		a.RetriesSets = f.Pod == podName && len(f.SetVersions) > 0
 	}
@@ -65,7 +65,7 @@ func (rs *ReleaseState) ActionFor(podName, template string, progress Progress) A
 	}
 	if i := rs.find(template); i >= 0 && a.From != UseDesired {
 		good := rs.Good[i]
-		a.Directives.Halts = nil // the next start has the good image
+		a.Directives.Checks = nil // the next start has the good image
 		a.Sets, a.Directives.Mounted, a.Directives.Containers = good.Sets, good.Mounted, map[string]pod.Inputs{}
 		for _, name := range slices.Sorted(maps.Keys(good.Containers)) {
 			a.Directives.Containers[name] = good.Containers[name].Inputs

@@ -32,7 +32,7 @@ func (s *scenario) commands() map[string]func(*command) {
 		"crash":   s.crashContainer,                             // crash [TIMES] [code=0] [sidecar=NAME]
 		"block":   s.block,                                      // block: wait for an image that cannot be pulled
 		"init":    s.addInitContainer,                           // init [volume]: add an init container with a new image
-		"write":   s.write,                                      // write: change a file, which a search then finds
+		"write":   s.write,                                      // write: change a file, which a check then finds
 		"replace": s.replacePod,                                 // replace: start the same template in a new pod
 		"set":     func(c *command) { s.setFacts(c, true) },     // set FACT...: see setFacts
 		"unset":   func(c *command) { s.setFacts(c, false) },    // unset FACT...
@@ -142,14 +142,14 @@ func (s *scenario) addInitContainer(c *command) {
 }
 
 func (s *scenario) write(c *command) {
-	s.traces[s.pod(c).Key.Name] = pod.Trace{Kind: pod.TraceChangedFile, Name: "data"}
+	s.changes[s.pod(c).Key.Name] = pod.DataChange{Kind: pod.ChangeInFile, Name: "data"}
 	s.judge()
 }
 
 func (s *scenario) replacePod(c *command) {
 	p := s.pod(c)
 	p.UID += "+"
-	delete(s.traces, p.Key.Name)
+	delete(s.changes, p.Key.Name)
 	s.start(p, p.Template, p.Containers[0].Inputs)
 }
 
@@ -183,7 +183,7 @@ func (s *scenario) setFacts(c *command, on bool) {
 		"create-error":     func() { main.CreateError = when(on, "no such user") },
 		"sibling-starting": func() { main.StartingSibling = when(on, "proxy") },
 		"runtime-down":     func() { s.runtimeDown = on },
-		"search-hangs":     func() { s.searchHangs = on },
+		"search-hangs":     func() { s.checkHangs = on },
 		"build-unknown":    func() { main.ImageID = when(!on, p.Template) },
 		"missing-key":      func() { s.Desired.Values.Incomplete = on },
 		"awaits-hook":      func() { s.AwaitsHook = on },

@@ -15,7 +15,7 @@ import (
 const (
 	withdrawnText = "the version before it was undone while the pods were stopped"
 	migratedText  = "it may have migrated data"
-	searchingText = "nodelet is checking whether it has changed data"
+	checkingText = "nodelet is checking whether it has changed data"
 	orSetRollback = ", or set " + pod.OnFailureAnnotation + ": Rollback"
 )
 
@@ -196,8 +196,8 @@ func (rs *ReleaseState) whyNoRollback(m Manifest) apps.Outlook {
 	case underRepair:
 		return notes("not rolled back, because "+rs.describeRiskToData(), "to go back, "+rs.wayBack(m)+orSetRollback)
 	case dataMigrated:
-		if len(rs.Halted) > 0 {
-			return notes("not rolled back yet, because " + searchingText)
+		if len(rs.Checking) > 0 {
+			return notes("not rolled back yet, because " + checkingText)
 		}
 		return notes("not rolled back, because "+rs.describeRiskToData(),
 			"go back only if the previous version can read that data: "+rs.wayBack(m)+orSetRollback)
@@ -230,8 +230,8 @@ func (rs *ReleaseState) describeRiskToData() string {
 		return "it is a repair, in which container " + rs.Repair.Container + " only waits"
 	case rs.NoRollbackReason == underRepair: // see [Failure.IsRepair]
 		return "it may be a repair"
-	case rs.LastGood().Trace.Exists():
-		return migratedText + ": " + rs.LastGood().Trace.String()
+	case rs.LastGood().Change.Exists():
+		return migratedText + ": " + rs.LastGood().Change.String()
 	}
 	return migratedText
 }
@@ -304,22 +304,22 @@ func (rs *ReleaseState) IsRetrying() bool {
 // DeadlineRuns reports whether the deadline is running, so that the revision fails unless a pod becomes available in time.
 func (rs *ReleaseState) DeadlineRuns() bool { return !rs.Observed.StartingSince.IsZero() }
 
-// IsInDoubt reports whether there is a good revision, and the desired revision has not been available yet, or has crashed or
+// IsUnproven reports whether there is a good revision, and the desired revision has not been available yet, or has crashed or
 // failed in its trial.
-func (rs *ReleaseState) IsInDoubt() bool {
-	return len(rs.Good) > 0 && (!rs.IsProven(rs.Desired.Template) || rs.hasDoubtfulCandidate())
+func (rs *ReleaseState) IsUnproven() bool {
+	return len(rs.Good) > 0 && (!rs.IsProven(rs.Desired.Template) || rs.hasCrashedCandidate())
 }
 
 // IsUndecided reports whether it is too early to tell users that an earlier failure is over. That is the case while the release is
 // failed or postponed, during a retry, and during a trial in which no pod has been available, or in which the release has crashed or
 // failed.
 func (rs *ReleaseState) IsUndecided() bool {
-	isOpenTrial := rs.State == Trial && (rs.Candidate == nil || rs.hasDoubtfulCandidate())
+	isOpenTrial := rs.State == Trial && (rs.Candidate == nil || rs.hasCrashedCandidate())
 	return rs.Failure != nil || rs.State == Retry || isOpenTrial
 }
 
-// hasDoubtfulCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
-func (rs *ReleaseState) hasDoubtfulCandidate() bool {
+// hasCrashedCandidate reports whether a pod has been available with the release, but the release has crashed or failed.
+func (rs *ReleaseState) hasCrashedCandidate() bool {
 	return rs.isRecovering() || (rs.Candidate != nil && rs.hasCrashed())
 }
 

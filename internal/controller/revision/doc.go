@@ -40,7 +40,7 @@
 //  3. takes the transition for the current state and that event (states.go).
 //
 // It repeats these steps until no event is left, and returns the new ReleaseState, which the caller stores. no_rollback.go has the reasons
-// for which a failed release is not rolled back, traces.go has the proof that data is unchanged, and limits.go has every count and
+// for which a failed release is not rolled back, data_check.go has the check that data is unchanged, and limits.go has every count and
 // period. advice.go and secrets.go only serve messages. README.md lists the rules, and the transcripts in testdata show each at work.
 //
 // The caller then asks [ReleaseState.ActionFor] what each pod starts from (action.go). A rollback is not a mechanism of its own. The pod
@@ -54,10 +54,10 @@
 //
 //	12:00:00  Input.Desired has a new template, which is the event newRelease. The state is now Trial, and ActionFor returns
 //	          UseDesired, so the pod is replaced.
-//	12:00:11  The container has crashed for the third time within crashWindow, so the pod is broken. With Recreate, the new image is
-//	          guarded, so awaitsProof halts it. The worker finds no trace, findNoRollbackReason finds nothing else against a rollback,
-//	          and the event is releaseFailed. The state is now Restored. The step recordFailure stores the cause, and ActionFor
-//	          returns UseGood.
+//	12:00:11  The container has crashed for the third time within crashWindow, so the pod is broken. With Recreate, the new image
+//	          needs a check, which stopAndCheckContainers requests. The worker finds no change, findNoRollbackReason finds nothing else
+//	          against a rollback, and the event is releaseFailed. The state is now Restored. The step recordFailure stores the cause,
+//	          and ActionFor returns UseGood.
 //	12:00:15  The pod is available with web:1, which starts the timer AvailableSince.
 //	12:01:15  web:1 has served for firstRetryDelay, which is the event goodRevisionServed. The state is now Retry, and the pod gets
 //	          web:2 again.
@@ -74,8 +74,8 @@
 //     releaseBecameAvailable ends the failure, and after trialPeriod the event releasePassed settles it. If web:1 is running then, it
 //     serves for firstRetryDelay, and the Retry succeeds.
 //   - web:2 changes a file in a claim, or connects to its database, before it crashes. It may have migrated data, which web:1 may be
-//     unable to read. The search for a proof finds that trace, the event is releaseFailedWithoutRollback, and the state is
-//     [NoRollback]. The pod keeps restarting with web:2. A container whose image is unchanged needs no proof, so a release that
+//     unable to read. The check finds that change, the event is releaseFailedWithoutRollback, and the state is
+//     [NoRollback]. The pod keeps restarting with web:2. A container whose image is unchanged needs no check, so a release that
 //     changes only a command is rolled back.
 //   - The container can write to a lasting volume, and its command is sleep in only one of the two revisions. The release then begins
 //     or ends a repair of the data, and the state is NoRollback too.

@@ -90,15 +90,15 @@ func (j *judge) eventOfPodsOnTrial() event {
 	return noEvent
 }
 
-// failWith keeps the cause for the step recordFailure, and returns the event that ends the trial. That event depends on the proof
-// for the data, so a failure is reported only once the workers have answered, or after maxProofTime.
+// failWith keeps the cause for the step recordFailure, and returns the event that ends the trial. That event depends on the check
+// of the data, so a failure is reported only once the workers have answered, or after maxCheckTime.
 func (j *judge) failWith(cause *Failure) event {
 	if j.Observed.Unreported == nil {
 		j.evidence = cause.Evidence
 	}
-	waits := j.awaitsProof()
+	waits := j.stopAndCheckContainers()
 	j.runTimer(&j.Observed.FailedSince, waits)
-	if waits && (cause.Waiting || !j.elapsed(j.Observed.FailedSince, maxProofTime)) {
+	if waits && (cause.Waiting || !j.elapsed(j.Observed.FailedSince, maxCheckTime)) {
 		j.Observed.Unreported = cause
 		return noEvent
 	}
@@ -134,8 +134,9 @@ func (j *judge) hasNothingToTry() bool {
 // noRollbackEvent lets the pods go back once nothing speaks against it, as after the user has set on-failure to Rollback. No
 // deadline and no number of crashes ends the state NoRollback.
 func (j *judge) noRollbackEvent() event {
+	awaitsCheck := j.stopAndCheckContainers()
 	switch {
-	case j.awaitsProof(), j.findNoRollbackReason() != rollbackAllowed:
+	case awaitsCheck, j.findNoRollbackReason() != rollbackAllowed:
 		return noEvent
 	case j.Failure.Waiting:
 		return releaseCannotStart
@@ -147,7 +148,7 @@ func (j *judge) noRollbackEvent() event {
 // applies if the migrated data should have gone back with the pod, and does not.
 func (j *judge) hasMigratedLate() bool {
 	keepsMigration := j.findNoRollbackReason().concernsData() && len(j.heldByMigration()) > 0
-	return keepsMigration && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.isInDoubt))
+	return keepsMigration && (j.Release.MissedRestore || slices.ContainsFunc(j.pods(j.isOnTrial), j.needsCheck))
 }
 
 // postponedEvent tries the release again after a waiting time. The release stays postponed while a ConfigMap or a Secret that it

@@ -33,9 +33,9 @@ type fakeNode struct {
 	runtimeDown bool
 	starting    string
 	crashed     []string
-	// traces has what a search would find, by pod name. No search ends while searchHangs is set.
-	traces      map[string]pod.Trace
-	searchHangs bool
+	// changes has what a check would find, by pod name. No check ends while checkHangs is set.
+	changes      map[string]pod.DataChange
+	checkHangs bool
 	// afterJudge may be nil.
 	afterJudge func()
 }
@@ -49,7 +49,7 @@ func inputs(imageID, conf string) pod.Inputs {
 func firstInstall(t *testing.T) *fakeNode {
 	t.Helper()
 	n := &fakeNode{
-		t: t, traces: map[string]pod.Trace{},
+		t: t, changes: map[string]pod.DataChange{},
 		Desired: revision.Desired{Template: "v1", Values: inputs("", "1")}, Deadline: deadline,
 		Now: pod.Timestamp{Wall: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 	}
@@ -98,25 +98,25 @@ func (n *fakeNode) judge() {
 	if n.afterJudge != nil {
 		n.afterJudge()
 	}
-	if n.answerHalts() {
+	if n.answerChecks() {
 		n.judge()
 	}
 }
 
-// answerHalts does what the workers would do, and reports whether an answer has changed.
-func (n *fakeNode) answerHalts() (changed bool) {
+// answerChecks does what the workers would do, and reports whether an answer has changed.
+func (n *fakeNode) answerChecks() (changed bool) {
 	for i := range n.Pods {
 		p := &n.Pods[i]
-		halts := n.directives(p).Halts
+		requests := n.directives(p).Checks
 		for _, list := range [][]revision.Container{p.Containers, p.Sidecars} {
 			for k := range list {
-				c, trace, hasNoTrace := &list[k], pod.Trace{}, false
-				if !n.searchHangs && slices.ContainsFunc(halts, func(h pod.Halt) bool { return h.Container == c.NameInPod }) {
-					trace = n.traces[p.Key.Name]
-					hasNoTrace = !trace.Exists()
+				c, change, hasNoChange := &list[k], pod.DataChange{}, false
+				if !n.checkHangs && slices.ContainsFunc(requests, func(h pod.CheckRequest) bool { return h.Container == c.NameInPod }) {
+					change = n.changes[p.Key.Name]
+					hasNoChange = !change.Exists()
 				}
-				changed = changed || c.Trace != trace || c.HasNoTrace != hasNoTrace
-				c.Trace, c.HasNoTrace = trace, hasNoTrace
+				changed = changed || c.Change != change || c.HasNoChange != hasNoChange
+				c.Change, c.HasNoChange = change, hasNoChange
 			}
 		}
 	}
@@ -143,8 +143,8 @@ func (n *fakeNode) reboot() {
 
 func (n *fakeNode) start(p *revision.Pod, template string, in pod.Inputs) {
 	n.attempts++
-	if in.ImageID != p.Containers[0].ImageID { // the worker watches each image anew
-		delete(n.traces, p.Key.Name)
+	if in.ImageID != p.Containers[0].ImageID { // the worker records a new baseline for each image
+		delete(n.changes, p.Key.Name)
 	}
 	p.Template, p.ReadySince = template, pod.Timestamp{}
 	p.Containers[0] = revision.Container{

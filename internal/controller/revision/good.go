@@ -29,12 +29,12 @@ type Revision struct {
 	// programs may have reloaded those files. During a release, the containers that still run this revision keep seeing these
 	// versions.
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
-	// MigratedIn names the pods whose data is in doubt, because a later image may have migrated it; see traces.go. Guards has what a
-	// proof needs to know about them. Trace is set once no proof is possible.
+	// MigratedIn names the pods whose data a later image may have migrated; see data_check.go. PendingChecks describes those
+	// pods. Change is set once their check can no longer pass.
 	MigratedIn []string  `json:"migratedIn,omitempty"`
-	Guards     []guard   `json:"guards,omitempty"`
-	Trace      pod.Trace `json:"trace,omitzero"`
-	// HookRelease is the last [Hooks.Release] with which the revision has served. The hooks up to that release are no trace.
+	PendingChecks     []pendingCheck   `json:"guards,omitempty"`
+	Change      pod.DataChange `json:"trace,omitzero"`
+	// HookRelease is the last [Hooks.Release] with which the revision has served. The hooks up to that release are no change.
 	HookRelease int `json:"hookRelease,omitempty"`
 	// LaterImageRan means that a later image may have run on the data, however briefly, and that no pod has been available with this
 	// revision since. A copy then does not hold this revision's data, and is never restored.
@@ -252,8 +252,8 @@ func (j *judge) confirm(p *Pod, good *Revision) {
 	good.Listens = good.Listens || p.Listens
 	j.confirmSecrets(p, good)
 	containers := withStartsOf(p, good.Containers)
-	dataIsInDoubt := good.LaterImageRan || slices.Contains(good.MigratedIn, p.name())
-	if (maps.Equal(containers, good.Containers) && !dataIsInDoubt) || !j.isAvailable(p) {
+	mayBeMigrated := good.LaterImageRan || slices.Contains(good.MigratedIn, p.name())
+	if (maps.Equal(containers, good.Containers) && !mayBeMigrated) || !j.isAvailable(p) {
 		return
 	}
 	good.Containers = containers

@@ -145,9 +145,9 @@ type Container struct {
 	Init bool
 	// HasData means that the container can write to a volume that outlasts the pod: a claim, a hostPath or NFS, but not an emptyDir.
 	HasData bool
-	// Trace and HasNoTrace are the worker's answer to a [pod.Halt]. Both are zero while there is no answer.
-	Trace      pod.Trace
-	HasNoTrace bool
+	// Change and HasNoChange are the worker's answer to a [pod.CheckRequest]. Both are zero while there is no answer.
+	Change      pod.DataChange
+	HasNoChange bool
 	// Started means that an instance has run in the pod's current sandbox, or in a sandbox that a failed start in place has ended.
 	Started bool
 	// Pulling means that the first instance waits for its image.

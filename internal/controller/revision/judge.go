@@ -13,7 +13,7 @@ type Result struct {
 	ReleaseState
 	// Failed means that the release has failed, or has been postponed, in this call.
 	Failed bool
-	// Evidence is set in the call that finds a failure. That is before Failed if a proof comes first, which stops the container.
+	// Evidence is set in the call that finds a failure. That is before Failed if a check comes first, which stops the container.
 	Evidence Evidence
 	// Resumed means that a rollout begins after a failure: a retry, another trial, or a new release.
 	Resumed bool
@@ -70,7 +70,7 @@ func (j *judge) run() {
 	j.updateGood()
 	j.trackWithdrawal()
 	for range maxTransitions {
-		j.trackDoubts()
+		j.trackPendingChecks()
 		j.markStartedBeforeRollout()
 		if !j.apply(j.nextEvent()) {
 			break
@@ -116,7 +116,7 @@ func (j *judge) apply(e event) bool {
 	}
 	j.State, j.Observed.Unreported, j.Observed.FailedSince = t.next, nil, pod.Timestamp{}
 	if !j.StartsFromGood() {
-		j.Halted = nil
+		j.Checking = nil
 	}
 	for _, s := range t.steps {
 		j.do(s, ended)
@@ -142,7 +142,7 @@ func (j *judge) do(s step, ended observation) {
 		}
 		j.endTrialOfCopies()
 		j.promoteCandidate()
-		j.Good[len(j.Good)-1].endDoubtsAfterRevert()
+		j.Good[len(j.Good)-1].dropChecksAfterRevert()
 		j.Failure, j.CrashedLate, j.Release, j.Observed = nil, nil, release{}, observation{}
 	case recordFailure:
 		j.recordFailure(ended)

@@ -53,9 +53,9 @@ const (
 )
 
 const (
-	// maxProofTime is how long the report of a failure waits for the proof that allows a rollback. It covers two searches and an
-	// ordinary grace period. A later proof still sends the pods back.
-	maxProofTime = 3 * time.Minute
+	// maxCheckTime is how long the report of a failure waits for the check that allows a rollback. It covers both passes and an
+	// ordinary grace period. A later result still sends the pods back.
+	maxCheckTime = 3 * time.Minute
 	// reloadTime is how long edited files must have been mounted in running containers for the files to count as reloaded. They
 	// are then recorded in [Revision.Mounted].
 	reloadTime = 30 * time.Second

@@ -21,7 +21,7 @@ const (
 	// onlySurgePod means that only the surge pod has the release, and has never been available with it. The regular pods still run
 	// the good revision, so there is nothing to roll back.
 	onlySurgePod noRollbackReason = "Surge"
-	// dataMigrated means that the release may have migrated data, which the good revision may be unable to read; see traces.go.
+	// dataMigrated means that the release may have migrated data, which the good revision may be unable to read; see data_check.go.
 	dataMigrated noRollbackReason = "Data"
 	// underRepair means that the release begins or ends a repair. A rollback would start the server on half-repaired data, or would
 	// return to a container that only waits.

@@ -62,7 +62,7 @@ func (j *judge) rememberLateCrash() {
 }
 
 // dropFailedCandidate keeps a new release from making a candidate good that has failed. unreported is a failure that was still
-// waiting for its proof, or nil.
+// waiting for its check, or nil.
 func (j *judge) dropFailedCandidate(unreported *Failure) {
 	switch {
 	case j.Candidate == nil:

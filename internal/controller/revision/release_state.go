@@ -70,10 +70,10 @@ type ReleaseState struct {
 
 	// Unproven names the pods that run a revision with which no pod has been available.
 	Unproven []string `json:"onTrial,omitempty"`
-	// Migrated names the pods that must not go back without a proof, because they may have migrated their data.
+	// Migrated names the pods that must not go back without a check, because they may have migrated their data.
 	Migrated []string `json:"held,omitempty"`
-	// Halted has the names of the containers that are halted for that proof, by pod name.
-	Halted map[string][]string `json:"halted,omitempty"`
+	// Checking has the names of the containers that workers are asked to check, by pod name.
+	Checking map[string][]string `json:"halted,omitempty"`
 	// Outdated lists the IDs of the containers that must restart at once, because they did not start from the revision that their
 	// pod should run, or because their back-off stems from an earlier release.
 	Outdated []string `json:"outdated,omitempty"`
@@ -144,7 +144,7 @@ type observation struct {
 	// AvailableSince is when a pod was first available after the latest pod had got the revision. A later crash stops this timer
 	// only if the release has failed before. The trial period and the delay of a retry count from here.
 	AvailableSince pod.Timestamp `json:"availableSince,omitzero"`
-	// Unreported is the failure of a release that is waiting for the proof that decides about its rollback, and FailedSince is when
+	// Unreported is the failure of a release that is waiting for the check that decides about its rollback, and FailedSince is when
 	// that wait began. The state is still Trial or Retry.
 	Unreported  *Failure      `json:"unreported,omitempty"`
 	FailedSince pod.Timestamp `json:"failedSince,omitzero"`

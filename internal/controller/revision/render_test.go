@@ -120,8 +120,8 @@ func (s *scenario) describeAction(p *revision.Pod) string {
 	return list(
 		text+when(reached.From != action.From, " until the rollout brings "+s.Desired.Template),
 		when(action.Unproven || action.Directives.Unproven, "unproven"),
-		when(action.Directives.Guarded, "guarded"),
-		when(len(action.Directives.Halts) > 0, "halted"),
+		when(action.Directives.NeedsCheck, "guarded"),
+		when(len(action.Directives.Checks) > 0, "halted"),
 		when(action.RetriesSets, "retries its sets"),
 		when(slices.ContainsFunc(p.Containers, isOutdated), "restarts now"),
 	)

@@ -38,7 +38,7 @@ func (rs *ReleaseState) next(onFailure string, m Manifest) string {
 	case rs.State == Postponed:
 		return "pods start from the last good revision; the next try comes at " + clockTime(rs.Observed.Since.Add(rs.waitingTime()))
 	case rs.Observed.Unreported != nil:
-		return rs.Observed.Unreported.Summary() + "; before a rollback, " + searchingText
+		return rs.Observed.Unreported.Summary() + "; before a rollback, " + checkingText
 	case rs.Published() != nil:
 		return rs.Outlook(m).String()
 	case rs.Failure != nil:
@@ -70,7 +70,7 @@ func (rs *ReleaseState) howTrialFails(onFailure string) string {
 		return "if it fails before, it is not rolled back, because " + pod.OnFailureAnnotation + " is Hold"
 	case rs.goodIsWithdrawn(onFailure):
 		return "if it fails before, it is not rolled back, because " + withdrawnText
-	case len(rs.Migrated) > 0 && rs.LastGood().Trace.Exists(), rs.Repair.Exists() && onFailure != apps.OnFailureRollback:
+	case len(rs.Migrated) > 0 && rs.LastGood().Change.Exists(), rs.Repair.Exists() && onFailure != apps.OnFailureRollback:
 		return "if it fails before, it is not rolled back, because " + rs.describeRiskToData()
 	case len(rs.Migrated) > 0:
 		return "if it fails before, the last good revision serves instead, unless the new image may have changed data"

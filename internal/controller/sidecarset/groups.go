@@ -151,7 +151,7 @@ func mergeDirectives(
 		return out
 	}
 	whole := directivesOf(inj.Revision)
-	out.Mounted, out.Halts = whole.Mounted, whole.Halts
+	out.Mounted, out.Checks = whole.Mounted, whole.Checks
 	if !hotupgrade.InProgress(inj) { // during a hot upgrade the old slot serves, and only the state machine replaces containers
 		out.Outdated, out.Unproven = whole.Outdated, whole.Unproven
 	}

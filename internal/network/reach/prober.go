@@ -167,7 +167,7 @@ func clientOf(r *podsync.Report) (c client, isSuitable bool) {
 		return c, false
 	}
 	// The test's connection would count as a trace of the pod's release, and prevent its rollback.
-	if directives := pod.DirectivesOf(r.Pod); directives.Unproven || directives.Guarded {
+	if directives := pod.DirectivesOf(r.Pod); directives.Unproven || directives.NeedsCheck {
 		return c, false
 	}
 	c.report = r

@@ -16,49 +16,49 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file searches the volumes of a container for changes. It reads only metadata. A change that it cannot rule out is a trace too.
+// This file checks the volumes of a container for changes. It reads only metadata, and reports what it cannot rule out as a change.
 
 const (
-	// maxSearchTime limits the search of all volumes of a container.
-	maxSearchTime = time.Minute
-	// maxTracePath limits the bytes of a path that a trace names.
-	maxTracePath = 256
+	// maxCheckTime limits the check of all volumes of a container.
+	maxCheckTime = time.Minute
+	// maxChangePath limits the bytes of a path that a change names.
+	maxChangePath = 256
 	// zfsSuperMagic identifies OpenZFS, which is not part of the kernel.
 	zfsSuperMagic = 0x2fc12fc1
 )
 
-// FindChange returns the first trace in the volumes of a container since the given time.
-func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string, since time.Time) pod.Trace {
+// FindChange returns the first change in the volumes of a container since the given time.
+func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string, since time.Time) pod.DataChange {
 	c, _ := pod.Find(&p.Spec, container)
 	if len(c.VolumeDevices) > 0 {
-		return pod.Trace{Kind: pod.TraceSpecialFile, Name: c.VolumeDevices[0].Name}
+		return pod.DataChange{Kind: pod.HiddenBySpecialFile, Name: c.VolumeDevices[0].Name}
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxSearchTime)
+	ctx, cancel := context.WithTimeout(ctx, maxCheckTime)
 	defer cancel()
 	for _, mount := range c.VolumeMounts {
 		// A disk that hangs blocks the goroutine in the kernel, where no context reaches it.
-		found := make(chan pod.Trace, 1)
-		go func() { found <- searchMount(ctx, m, p, c, mount, since) }()
-		var trace pod.Trace
+		found := make(chan pod.DataChange, 1)
+		go func() { found <- checkMount(ctx, m, p, c, mount, since) }()
+		var change pod.DataChange
 		select {
-		case trace = <-found:
+		case change = <-found:
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
-			trace = pod.Trace{Kind: pod.TraceLongSearch}
+			change = pod.DataChange{Kind: pod.HiddenByTimeout}
 		}
-		if trace.Exists() {
-			trace.Name = mount.Name
-			return trace
+		if change.Exists() {
+			change.Name = mount.Name
+			return change
 		}
 	}
-	return pod.Trace{}
+	return pod.DataChange{}
 }
 
-// searchMount searches one mount. It searches the whole volume for a subPathExpr, whose value may have changed.
-func searchMount(
+// checkMount checks one mount. It checks the whole volume for a subPathExpr, whose value may have changed.
+func checkMount(
 	ctx context.Context, m Volumes, p *corev1.Pod, c *corev1.Container, mount corev1.VolumeMount, since time.Time,
-) pod.Trace {
+) pod.DataChange {
 	v, _ := pod.FindVolume(&p.Spec, mount.Name)
 	dir := m.HostPath(p, v.Name)
 	if pod.IsEmptyDir(v) {
@@ -66,83 +66,83 @@ func searchMount(
 	}
 	switch isLasting := !mount.ReadOnly && pod.DurableVolumeKind(v) != ""; {
 	case isLasting && dir == "": // NFS or CSI
-		return pod.Trace{Kind: pod.TraceFileSystem}
+		return pod.DataChange{Kind: pod.HiddenByFileSystem}
 	case isLasting:
-		return searchTree(ctx, filepath.Join(dir, mount.SubPath), since)
+		return checkTree(ctx, filepath.Join(dir, mount.SubPath), since)
 	case dir != "" && !pod.Injected(c):
 		return findSocket(ctx, filepath.Join(dir, mount.SubPath))
 	}
-	return pod.Trace{}
+	return pod.DataChange{}
 }
 
 // findSocket looks for a socket at the top of a mount. A database is reached through its socket also in an emptyDir, or in a
 // read-only mount, and the TCP counters do not show that.
-func findSocket(ctx context.Context, path string) (trace pod.Trace) {
+func findSocket(ctx context.Context, path string) (change pod.DataChange) {
 	info, err := os.Stat(path)
 	if err == nil && info.Mode().Type() == fs.ModeSocket {
-		return pod.Trace{Kind: pod.TraceSpecialFile}
+		return pod.DataChange{Kind: pod.HiddenBySpecialFile}
 	}
 	if err != nil || !info.IsDir() {
-		return traceOfError(err)
+		return changeOfError(err)
 	}
 	dir, err := os.Open(path)
 	if err != nil {
-		return traceOfError(err)
+		return changeOfError(err)
 	}
 	defer dir.Close() //nolint:errcheck // it was only read
 	err = filetree.EachName(ctx, dir, func(name string) error {
 		var st unix.Stat_t
 		if unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK {
-			return &traceError{pod.TraceSpecialFile, name}
+			return &changeError{pod.HiddenBySpecialFile, name}
 		}
 		return nil
 	})
-	return traceOfError(err)
+	return changeOfError(err)
 }
 
-// traceError ends a search at the file that is a trace.
-type traceError struct {
-	kind pod.TraceKind
+// changeError ends a check at the file that counts as a change.
+type changeError struct {
+	kind pod.ChangeKind
 	file string
 }
 
-func (e *traceError) Error() string { return string(e.kind) + ": " + e.file }
+func (e *changeError) Error() string { return string(e.kind) + ": " + e.file }
 
-func traceOfError(err error) pod.Trace {
-	if found, isTrace := errors.AsType[*traceError](err); isTrace {
-		return pod.Trace{Kind: found.kind, File: found.file[max(0, len(found.file)-maxTracePath):]}
+func changeOfError(err error) pod.DataChange {
+	if found, isChange := errors.AsType[*changeError](err); isChange {
+		return pod.DataChange{Kind: found.kind, File: found.file[max(0, len(found.file)-maxChangePath):]}
 	}
 	if err != nil {
-		return pod.Trace{Kind: pod.TraceUnreadable}
+		return pod.DataChange{Kind: pod.HiddenByReadError}
 	}
-	return pod.Trace{}
+	return pod.DataChange{}
 }
 
-// searchTree searches a file or a directory tree, including the file systems that are mounted in it. It follows no symlink in the
+// checkTree checks a file or a directory tree, including the file systems that are mounted in it. It follows no symlink in the
 // tree, because the container resolves those in its own mounts.
-func searchTree(ctx context.Context, path string, since time.Time) pod.Trace {
+func checkTree(ctx context.Context, path string, since time.Time) pod.DataChange {
 	path, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return pod.Trace{Kind: pod.TraceChangedFile} // it existed when the container started
+		return pod.DataChange{Kind: pod.ChangeInFile} // it existed when the container started
 	} else if err != nil {
-		return traceOfError(err)
+		return changeOfError(err)
 	}
-	search := changeSearch{since: since}
-	if isDir, kind := search.check(unix.AT_FDCWD, path); !isDir || kind != "" {
-		return pod.Trace{Kind: kind}
+	check := fileCheck{since: since}
+	if isDir, kind := check.classify(unix.AT_FDCWD, path); !isDir || kind != "" {
+		return pod.DataChange{Kind: kind}
 	}
 	root, err := filetree.OpenDir(path)
 	if err != nil {
-		return traceOfError(err)
+		return changeOfError(err)
 	}
 	defer root.Close() //nolint:errcheck // it was only read
 	var w filetree.Walker
 	w.Enter = func(dir *os.File) (subdirs []string, _ error) {
 		err := filetree.EachName(ctx, dir, func(name string) error {
-			isDir, kind := search.check(int(dir.Fd()), name)
+			isDir, kind := check.classify(int(dir.Fd()), name)
 			if kind != "" {
 				file, _ := filepath.Rel(path, w.Path(name)) // the walker's path begins with the root
-				return &traceError{kind, file}
+				return &changeError{kind, file}
 			}
 			if isDir {
 				subdirs = append(subdirs, name)
@@ -151,22 +151,22 @@ func searchTree(ctx context.Context, path string, since time.Time) pod.Trace {
 		})
 		return subdirs, err
 	}
-	return traceOfError(w.Walk(ctx, root))
+	return changeOfError(w.Walk(ctx, root))
 }
 
-// changeSearch compares files with a time.
-type changeSearch struct {
+// fileCheck compares files with a time.
+type fileCheck struct {
 	since   time.Time
 	trusted []uint64 // the devices whose file systems are known to stamp every change
 }
 
-// check returns the kind of trace that one file is, or "".
-func (s *changeSearch) check(dir int, name string) (isDir bool, _ pod.TraceKind) {
+// classify returns the kind of change that one file counts as, or "".
+func (s *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind) {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); filetree.Vanished(err) {
-		return false, pod.TraceChangedFile
+		return false, pod.ChangeInFile
 	} else if err != nil {
-		return false, pod.TraceUnreadable
+		return false, pod.HiddenByReadError
 	}
 	changed := st.Ctim
 	switch st.Mode & unix.S_IFMT {
@@ -174,17 +174,17 @@ func (s *changeSearch) check(dir int, name string) (isDir bool, _ pod.TraceKind)
 		isDir, changed = true, st.Mtim
 	case unix.S_IFREG, unix.S_IFLNK:
 	default:
-		return false, pod.TraceSpecialFile
+		return false, pod.HiddenBySpecialFile
 	}
 	if changed.Nsec == 0 { // the file system may store only seconds
 		changed.Sec++
 	}
 	if !time.Unix(changed.Unix()).Before(s.since) {
-		return false, pod.TraceChangedFile
+		return false, pod.ChangeInFile
 	}
 	if !slices.Contains(s.trusted, st.Dev) {
 		if !stampsEveryChange(dir, name) {
-			return false, pod.TraceFileSystem
+			return false, pod.HiddenByFileSystem
 		}
 		s.trusted = append(s.trusted, st.Dev)
 	}

@@ -21,8 +21,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// searchedVolume is a hostPath volume with the files db and sub/deep/log, which have not changed since the time since.
-type searchedVolume struct {
+// checkedVolume is a hostPath volume with the files db and sub/deep/log, which have not changed since the time since.
+type checkedVolume struct {
 	*testing.T
 	m     *volumes.Manager
 	pod   *corev1.Pod
@@ -30,12 +30,12 @@ type searchedVolume struct {
 	since time.Time
 }
 
-func newSearchedVolume(t *testing.T) *searchedVolume {
+func newCheckedVolume(t *testing.T) *checkedVolume {
 	t.Helper()
-	dir, err := os.MkdirTemp("/var/tmp", "volume") //nolint:usetesting // /tmp may be a tmpfs, which is a trace
+	dir, err := os.MkdirTemp("/var/tmp", "volume") //nolint:usetesting // /tmp may be a tmpfs, which hides changes
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	v := &searchedVolume{T: t, m: volumes.New(volumes.Options{Root: t.TempDir()}), dir: dir}
+	v := &checkedVolume{T: t, m: volumes.New(volumes.Options{Root: t.TempDir()}), dir: dir}
 	v.pod = &corev1.Pod{UID: "uid", Spec: corev1.PodSpec{
 		Volumes:    []corev1.Volume{{Name: "data", HostPath: &corev1.HostPathVolumeSource{Path: dir}}, {Name: "run", EmptyDir: &corev1.EmptyDirVolumeSource{}}},
 		Containers: []corev1.Container{{Name: "c", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}}},
@@ -48,77 +48,77 @@ func newSearchedVolume(t *testing.T) *searchedVolume {
 }
 
 // startImage waits for the next tick of the clock that stamps files.
-func (v *searchedVolume) startImage() {
+func (v *checkedVolume) startImage() {
 	v.since = time.Now()
 	time.Sleep(20 * time.Millisecond)
 }
 
-func (v *searchedVolume) path(name string) string { return filepath.Join(v.dir, name) }
-func (v *searchedVolume) write(name string) {
+func (v *checkedVolume) path(name string) string { return filepath.Join(v.dir, name) }
+func (v *checkedVolume) write(name string) {
 	require.NoError(v, os.WriteFile(v.path(name), []byte("data"), 0o644))
 }
 
-func (v *searchedVolume) mount() *corev1.VolumeMount {
+func (v *checkedVolume) mount() *corev1.VolumeMount {
 	return &v.pod.Spec.Containers[0].VolumeMounts[0]
 }
 
-func (v *searchedVolume) search(ctx context.Context) pod.Trace {
+func (v *checkedVolume) check(ctx context.Context) pod.DataChange {
 	return FindChange(ctx, v.m, v.pod, v.pod.Spec.Containers[0].Name, v.since)
 }
 
 // addSocket adds a socket that is older than the image.
-func (v *searchedVolume) addSocket(path string) {
+func (v *checkedVolume) addSocket(path string) {
 	require.NoError(v, unix.Mknod(path, unix.S_IFSOCK|0o644, 0))
 	v.startImage()
 }
 
-func (v *searchedVolume) mountEmptyDirWithSocket() {
+func (v *checkedVolume) mountEmptyDirWithSocket() {
 	require.NoError(v, os.MkdirAll(v.m.EmptyDir(v.pod.UID, "run"), 0o755))
 	v.addSocket(filepath.Join(v.m.EmptyDir(v.pod.UID, "run"), "db.sock"))
 	v.mount().Name = "run"
 }
 
-func TestWhatIsNoTrace(t *testing.T) {
-	for name, act := range map[string]func(v *searchedVolume){
-		"a read":                    func(v *searchedVolume) { _, err := os.ReadFile(v.path("db")); require.NoError(v, err) },
-		"the mode of a directory":   func(v *searchedVolume) { require.NoError(v, os.Chmod(v.dir, 0o700)) },
-		"a write to read-only data": func(v *searchedVolume) { v.mount().ReadOnly = true; v.write("db") },
-		"a write beside a subPath":  func(v *searchedVolume) { v.mount().SubPath = "sub"; v.write("db") },
-		"the target of a link": func(v *searchedVolume) {
+func TestWhatIsNoChange(t *testing.T) {
+	for name, act := range map[string]func(v *checkedVolume){
+		"a read":                    func(v *checkedVolume) { _, err := os.ReadFile(v.path("db")); require.NoError(v, err) },
+		"the mode of a directory":   func(v *checkedVolume) { require.NoError(v, os.Chmod(v.dir, 0o700)) },
+		"a write to read-only data": func(v *checkedVolume) { v.mount().ReadOnly = true; v.write("db") },
+		"a write beside a subPath":  func(v *checkedVolume) { v.mount().SubPath = "sub"; v.write("db") },
+		"the target of a link": func(v *checkedVolume) {
 			require.NoError(v, os.Symlink("../db", v.path("sub/link")))
 			v.mount().SubPath = "sub"
 			v.startImage()
 			v.write("db")
 		},
-		"a sidecar's shared socket": func(v *searchedVolume) {
+		"a sidecar's shared socket": func(v *checkedVolume) {
 			v.mountEmptyDirWithSocket()
 			v.pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "IS_INJECTED", Value: "true"}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := newSearchedVolume(t)
+			v := newCheckedVolume(t)
 			act(v)
-			require.Zero(t, v.search(t.Context()))
+			require.Zero(t, v.check(t.Context()))
 		})
 	}
 }
 
-func TestChangedFileIsATrace(t *testing.T) {
+func TestChangedFileIsFound(t *testing.T) {
 	for name, tt := range map[string]struct {
 		file string
-		act  func(v *searchedVolume)
+		act  func(v *checkedVolume)
 	}{
-		"a write":         {"sub/deep/log", func(v *searchedVolume) { v.write("sub/deep/log") }},
-		"a new file":      {"sub", func(v *searchedVolume) { v.write("sub/.lock") }},
-		"a deleted file":  {"", func(v *searchedVolume) { require.NoError(v, os.Remove(v.path("db"))) }},
-		"a mounted file":  {"", func(v *searchedVolume) { v.mount().SubPath = "db"; v.write("db") }},
-		"a subPathExpr":   {"db", func(v *searchedVolume) { v.mount().SubPathExpr = "$(NAME)"; v.write("db") }},
-		"a deleted mount": {"", func(v *searchedVolume) { v.mount().SubPath = "db"; require.NoError(v, os.Remove(v.path("db"))) }},
-		"a write with an old mtime": {"db", func(v *searchedVolume) {
+		"a write":         {"sub/deep/log", func(v *checkedVolume) { v.write("sub/deep/log") }},
+		"a new file":      {"sub", func(v *checkedVolume) { v.write("sub/.lock") }},
+		"a deleted file":  {"", func(v *checkedVolume) { require.NoError(v, os.Remove(v.path("db"))) }},
+		"a mounted file":  {"", func(v *checkedVolume) { v.mount().SubPath = "db"; v.write("db") }},
+		"a subPathExpr":   {"db", func(v *checkedVolume) { v.mount().SubPathExpr = "$(NAME)"; v.write("db") }},
+		"a deleted mount": {"", func(v *checkedVolume) { v.mount().SubPath = "db"; require.NoError(v, os.Remove(v.path("db"))) }},
+		"a write with an old mtime": {"db", func(v *checkedVolume) {
 			v.write("db")
 			require.NoError(v, os.Chtimes(v.path("db"), time.Time{}, v.since.Add(-time.Hour)))
 		}},
-		"a write through a memory map": {"db", func(v *searchedVolume) {
+		"a write through a memory map": {"db", func(v *checkedVolume) {
 			f, err := os.OpenFile(v.path("db"), os.O_RDWR, 0)
 			require.NoError(v, err)
 			data, err := unix.Mmap(int(f.Fd()), 0, 4, unix.PROT_WRITE, unix.MAP_SHARED)
@@ -129,29 +129,29 @@ func TestChangedFileIsATrace(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := newSearchedVolume(t)
+			v := newCheckedVolume(t)
 			tt.act(v)
-			require.Equal(t, pod.Trace{Kind: pod.TraceChangedFile, Name: "data", File: tt.file}, v.search(t.Context()))
+			require.Equal(t, pod.DataChange{Kind: pod.ChangeInFile, Name: "data", File: tt.file}, v.check(t.Context()))
 		})
 	}
 }
 
-func TestWhatMayHideAChangeIsATrace(t *testing.T) {
+func TestWhatMayHideAChangeCountsAsOne(t *testing.T) {
 	for name, tt := range map[string]struct {
-		want pod.TraceKind
-		act  func(v *searchedVolume)
+		want pod.ChangeKind
+		act  func(v *checkedVolume)
 	}{
-		"a socket":                      {pod.TraceSpecialFile, func(v *searchedVolume) { v.addSocket(v.path("sub/db.sock")) }},
-		"a socket in a read-only mount": {pod.TraceSpecialFile, func(v *searchedVolume) { v.mount().ReadOnly = true; v.addSocket(v.path("db.sock")) }},
-		"a socket in an emptyDir":       {pod.TraceSpecialFile, (*searchedVolume).mountEmptyDirWithSocket},
-		"a device":                      {pod.TraceSpecialFile, func(v *searchedVolume) { v.pod.Spec.Volumes[0].HostPath.Path = os.DevNull }},
-		"a block volume": {pod.TraceSpecialFile, func(v *searchedVolume) {
+		"a socket":                      {pod.HiddenBySpecialFile, func(v *checkedVolume) { v.addSocket(v.path("sub/db.sock")) }},
+		"a socket in a read-only mount": {pod.HiddenBySpecialFile, func(v *checkedVolume) { v.mount().ReadOnly = true; v.addSocket(v.path("db.sock")) }},
+		"a socket in an emptyDir":       {pod.HiddenBySpecialFile, (*checkedVolume).mountEmptyDirWithSocket},
+		"a device":                      {pod.HiddenBySpecialFile, func(v *checkedVolume) { v.pod.Spec.Volumes[0].HostPath.Path = os.DevNull }},
+		"a block volume": {pod.HiddenBySpecialFile, func(v *checkedVolume) {
 			v.pod.Spec.Containers[0].VolumeDevices = []corev1.VolumeDevice{{Name: "data"}}
 		}},
-		"NFS": {pod.TraceFileSystem, func(v *searchedVolume) {
+		"NFS": {pod.HiddenByFileSystem, func(v *checkedVolume) {
 			v.pod.Spec.Volumes[0].VolumeSource = corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}
 		}},
-		"a tmpfs in the volume": {pod.TraceFileSystem, func(v *searchedVolume) {
+		"a tmpfs in the volume": {pod.HiddenByFileSystem, func(v *checkedVolume) {
 			unshare.Require(v)
 			require.NoError(v, unix.Mount("tmpfs", v.path("sub"), "tmpfs", 0, ""))
 			v.Cleanup(func() { require.NoError(v, unix.Unmount(v.path("sub"), 0)) })
@@ -159,15 +159,15 @@ func TestWhatMayHideAChangeIsATrace(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := newSearchedVolume(t)
+			v := newCheckedVolume(t)
 			tt.act(v)
-			require.Equal(t, tt.want, v.search(t.Context()).Kind)
+			require.Equal(t, tt.want, v.check(t.Context()).Kind)
 		})
 	}
 }
 
-func TestSearchThatRunsOutOfTimeIsATrace(t *testing.T) {
+func TestTimeoutCountsAsAChange(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
-	require.Equal(t, pod.Trace{Kind: pod.TraceLongSearch, Name: "data"}, newSearchedVolume(t).search(ctx))
+	require.Equal(t, pod.DataChange{Kind: pod.HiddenByTimeout, Name: "data"}, newCheckedVolume(t).check(ctx))
 }

@@ -9,7 +9,7 @@ func (b *builder) computePodActions() {
 	sandbox, _ := b.Observed.Newest()
 	b.judgeStartsInPlace(sandbox)
 	changeReason := b.sandboxChangeReason(sandbox)
-	b.haltContainers(changeReason == "" && b.rec.Suspension == nil)
+	b.checkContainers(changeReason == "" && b.rec.Suspension == nil)
 
 	// Step 2: Kill the pod if it must not run, or if its sandbox must be replaced.
 	if b.killPod(sandbox, changeReason) {

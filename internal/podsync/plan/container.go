@@ -63,7 +63,7 @@ func (b *builder) syncContainer(c *corev1.Container) bool {
 		b.stopContainer(inst, seconds(pod.GracePeriod(b.Pod)), fmt.Sprintf("Container %s is in unknown state", c.Name))
 		return true
 	case pod.StateRunning:
-		if b.isHalted(c.Name) {
+		if b.isBeingChecked(c.Name) {
 			b.stopIfMarked(c, inst)
 		} else {
 			b.syncRunningContainer(c, inst)
@@ -164,7 +164,7 @@ func (b *builder) markForReplacement(c *corev1.Container, inst pod.Container) {
 // startCreated starts a created instance, or removes it if the runtime has lost it, or if the spec has changed since its
 // creation, for example while the agent was down.
 func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
-	if b.waitsWhileHalted(c) {
+	if b.waitsForCheck(c) {
 		b.retryAttempt(c, inst, "its release has failed")
 		return
 	}
@@ -200,7 +200,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	b.markPostStartPending(c, inst)
 	b.recordStartInPlace(c, inst)
 	reset := canPrecreate(&b.Pod.Spec, c) && inst.Matches(b.Pod, c) && b.shouldResetEmptyDirs(c)
-	countIn, countsAgain := b.watchStart(c, inst)
+	countIn, countsAgain := b.recordBaseline(c, inst)
 	b.addAction(Action{
 		Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.canFallBackToEntrypoint(c),
 		ResetHosts: b.shouldResetHosts(c), ResetResolvConf: b.shouldResetResolvConf(c, inst), CountIn: countIn, CountsAgain: countsAgain,
@@ -217,7 +217,7 @@ func (b *builder) startContainer(c *corev1.Container) bool {
 	if last := lastExit(cr); b.rec.SandboxBlocked && last != nil && last.Image != c.Image {
 		return true // the restored spec may be older than that instance
 	}
-	if b.hasLiveInstance(c.Name) || b.waitsWhileHalted(c) || b.restartWithPreviousImage(c) || !b.backoffExpired(c) {
+	if b.hasLiveInstance(c.Name) || b.waitsForCheck(c) || b.restartWithPreviousImage(c) || !b.backoffExpired(c) {
 		return true
 	}
 	b.createWhenReady(c)

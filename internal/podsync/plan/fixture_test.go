@@ -31,7 +31,7 @@ type fixture struct {
 	lastPrinted        map[string]string // the durable record as printed last
 	stopExitCode       int32             // exit code of stopped containers
 	configHashes       map[string]string
-	traces             fakeTraces
+	changes             fakeChanges
 	hideSandboxChanges bool // the next plan is the first after a "runtime" directive
 }
 
@@ -137,7 +137,7 @@ func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 			w.configHashes[a.Key] = a.Vals[0]
 		}
 	case "halt", "lift-halts", "write", "connect":
-		w.traceCommand(t, d)
+		w.changeCommand(t, d)
 	case "stop-code":
 		d.ScanArgs(t, "code", &w.stopExitCode)
 	case "observe": // plan without printing, and keep the record
@@ -151,7 +151,7 @@ func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 		w.run(t, d.Input)
 	case "status": // print the status after the last plan
 		return w.status()
-	case "answers": // print the answers to the halts
+	case "answers": // print the answers to the checks
 		return w.answers()
 	case "probes": // print the probes that should be running
 		return w.probes()

@@ -75,7 +75,7 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 	if found && (!exited || inst.Attempt >= cr.Exit.Attempt) {
 		switch inst.State {
 		case pod.StateRunning:
-			if b.isHalted(c.Name) {
+			if b.isBeingChecked(c.Name) {
 				b.stopIfMarked(c, inst)
 			} else {
 				b.resizeContainer(c, inst)
@@ -112,7 +112,7 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 }
 
 func (b *builder) startInitContainer(c *corev1.Container) {
-	if !b.hasLiveInstance(c.Name) && !b.waitsWhileHalted(c) && !b.restartWithPreviousImage(c) && b.mayRestart(c) {
+	if !b.hasLiveInstance(c.Name) && !b.waitsForCheck(c) && !b.restartWithPreviousImage(c) && b.mayRestart(c) {
 		b.createWhenReady(c)
 	}
 }

@@ -55,7 +55,7 @@ func DefaultLimits() Limits {
 // Op is the type of an [Action].
 type Op uint8
 
-// Each operation is one runtime call, volume operation, lifecycle hook or search.
+// Each operation is one runtime call, volume operation, lifecycle hook or check of data.
 const (
 	OpSetUpVolumes Op = iota + 1
 	OpCreateSandbox
@@ -77,8 +77,8 @@ const (
 	OpPostStart
 	OpPreStop
 	OpStopContainer
-	// OpSearchForTrace looks for data that the image of a halted container has changed.
-	OpSearchForTrace
+	// OpCheckData looks for data that the image of a container has changed.
+	OpCheckData
 )
 
 // String returns the name used in logs and test data.
@@ -121,11 +121,11 @@ type Action struct {
 	// ImageCommand creates it again with the image's own command.
 	TriesCommand, ImageCommand bool
 	// CountIn is the sandbox whose connections are counted before the start of a container, before the stop of that sandbox, or in
-	// a search. It is empty if no watch needs the counters.
+	// a check. It is empty if no baseline needs the counters.
 	CountIn string
 	// CountsAgain marks a start whose counters are a baseline only if the start succeeds.
 	CountsAgain bool
-	// Final marks a search that begins after its container has stopped.
+	// Final marks a check that begins after its container has stopped.
 	Final bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
@@ -203,7 +203,7 @@ type Plan struct {
 	// Wave is the batch of actions to run now. They run concurrently, except that containers start sequentially in the
 	// given order. After the batch, the worker inspects the pod and computes a new plan.
 	Wave []Action
-	// Background lists all pulls, hooks, stops and searches that should be in flight, at most one of each type per container.
+	// Background lists all pulls, hooks, stops and checks that should be in flight, at most one of each type per container.
 	// They run outside the batch, so that a slow one blocks nothing else. The worker cancels an in-flight action that
 	// is no longer listed, except a preStop hook while the stop of its container is listed.
 	Background []Action
@@ -224,9 +224,9 @@ type Result struct {
 	Err    error
 	// Image is the resolved reference of a pulled image.
 	Image string
-	// Connections has the counters of Action.CountIn, or is nil if they could not be read. Trace is what a search has found in volumes.
+	// Connections has the counters of Action.CountIn, or is nil if they could not be read. Change is what a check has found in volumes.
 	Connections *pod.Connections
-	Trace       pod.Trace
+	Change       pod.DataChange
 }
 
 // String returns one line per action, waiting reason and event, for tests and the state dump.

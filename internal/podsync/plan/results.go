@@ -60,8 +60,8 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 		applySandboxResize(rec, r, now)
 	case OpResizeContainer:
 		rec.SetContainer(r.Action.Container, applyResize(rec.Container(r.Action.Container), r, now))
-	case OpSearchForTrace:
-		rec.SetContainer(r.Action.Container, applySearch(rec.Container(r.Action.Container), r))
+	case OpCheckData:
+		rec.SetContainer(r.Action.Container, applyCheck(rec.Container(r.Action.Container), r))
 	case OpPostStart, OpPreStop:
 		rec.SetContainer(r.Action.Container, applyHook(rec.Container(r.Action.Container), r, now))
 	case OpPullImage, OpCreateContainer, OpStartContainer, OpStopContainer, OpKillContainer, OpRemoveContainer:

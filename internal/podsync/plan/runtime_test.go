@@ -225,7 +225,7 @@ func (w *fixture) execute(t rapid.TB, faults map[string]fault) {
 		if a.Op == plan.OpPullImage && r.Err == nil {
 			r.Image = "resolved/" + a.Image
 		}
-		results = append(results, w.traces.addTo(r))
+		results = append(results, w.changes.addTo(r))
 	}
 	w.rec = plan.ApplyResults(w.rec, results, plan.DefaultLimits(), w.now)
 	w.monotonicNow = w.monotonicNow.Add(1)
@@ -268,7 +268,7 @@ func (w *fixture) applyAction(t rapid.TB, a plan.Action) {
 	case plan.OpResizeContainer:
 		w.applyResize(t, a)
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes, plan.OpPullImage, plan.OpResizeSandbox, plan.OpPostStart, plan.OpPreStop,
-		plan.OpSearchForTrace:
+		plan.OpCheckData:
 	}
 }
 

@@ -392,8 +392,8 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 	case k.rec().Restart.InProgress(c.Name) && c.run.replaced.knownToAgent(t.w) && !c.run.probeFailed:
 		t.checkRestartRequest(k, p, a, c)
 		c.run.superseded = true
-	case k.isHalted(c.Name) && !c.run.stopping && !c.run.probeFailed:
-		t.checkHaltStop(k, a, c)
+	case k.isBeingChecked(c.Name) && !c.run.stopping && !c.run.probeFailed:
+		t.checkStopForDataCheck(k, a, c)
 		c.run.superseded = true
 	case c.run.replaced.knownToAgent(t.w), k.rec().Containers[c.Name].PreStop.ContainerID == c.ID:
 		// A stop that has begun continues, even if the spec was reverted.

@@ -120,7 +120,7 @@ func (w *simulation) killAgent() {
 		return
 	}
 	w.logf("agent %d is killed", w.agentGeneration)
-	w.traces.onAgentKilled(w.agent)
+	w.dataChanges.onAgentKilled(w.agent)
 	w.agent.scheduler.kill()
 	w.agent = nil
 	w.agentGeneration++ // invalidates the old process's pending callbacks

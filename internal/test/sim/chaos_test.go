@@ -157,7 +157,7 @@ func (c *chaos) killSandbox() {
 	sb := pick(c.w, m.sandboxes)
 	c.w.logf("sandbox %s dies", sb.ID)
 	c.w.oracle.recordFault(sb.UID, 0)
-	c.w.traces.hide(sb.UID, "a sandbox has died")
+	c.w.dataChanges.hide(sb.UID, "a sandbox has died")
 	if c.w.chance(0.6) {
 		for _, x := range m.containersIn(sb.ID) {
 			m.exit(x, 137, "")
@@ -238,7 +238,7 @@ func (c *chaos) reboot() {
 	w := c.w
 	w.killAgent()
 	w.logf("the node reboots")
-	w.traces.hide("", "the node has rebooted")
+	w.dataChanges.hide("", "the node has rebooted")
 	w.oracle.recordNodeFault(2 * time.Minute)
 	w.node.reboot(w.chance(0.5))
 	w.boots++
@@ -261,7 +261,7 @@ func (c *chaos) stepClockBy(by time.Duration) {
 	w.clockOffset += by
 	w.clockSteps = append(w.clockSteps, w.now)
 	w.logf("the wall clock steps by %v", by)
-	w.traces.onClockStep(by)
+	w.dataChanges.onClockStep(by)
 }
 
 // outage makes the runtime unavailable for a while. Some container states may be unknown afterwards.

@@ -43,7 +43,7 @@ func (m *claimModel) lastTryCovers(image string) bool {
 	last := beforeRelease[len(beforeRelease)-1]
 	goodHasServed := last.image() != image && m.wasReady(last) && m.readyAt(last)+stablePeriod < m.releasedAt
 	// A restart does not take back an update that the pod already has, and that only waits for a full disk.
-	hadUpdate := slices.ContainsFunc(m.w.traces.exposures, func(e *exposure) bool {
+	hadUpdate := slices.ContainsFunc(m.w.dataChanges.exposures, func(e *exposure) bool {
 		return e.uid == last.c.uid && e.image == image && last.at < e.createdAt && e.createdAt < m.releasedAt
 	})
 	return try.image == image && (!goodHasServed || hadUpdate && !try.succeeded)

@@ -44,8 +44,8 @@ type claimRound struct {
 	earlierWrites int
 	// restorable is the copy that the agent must restore before it starts another image, or nil.
 	restorable *directory
-	// inDoubt means that an event allows the agent to restore nothing. isObstructed means that an event can also prevent a copy.
-	inDoubt, isObstructed bool
+	// mayRestoreNothing means that an event allows the agent to restore nothing. isObstructed means that an event can also prevent a copy.
+	mayRestoreNothing, isObstructed bool
 	// restoredAt is when a restore last displaced the writes of the delivered image.
 	restoredAt simTime
 }
@@ -133,18 +133,18 @@ func (m *claimModel) beginRound(goodBuild string) {
 	m.faults, m.room = taskFaults{}, ampleRoom
 }
 
-func (m *claimModel) doubt() { m.inDoubt, m.restorable = true, nil }
+func (m *claimModel) allowNoRestore() { m.mayRestoreNothing, m.restorable = true, nil }
 
 // obstruct records an event that can prevent a copy without a failed task.
 func (m *claimModel) obstruct() {
 	m.isObstructed = true
-	m.doubt()
+	m.allowNoRestore()
 }
 
 // forget records that the agent may lose the workload's history, and with it the good revision and the list of copies.
 func (m *claimModel) forget() {
 	m.forgottenAt = m.w.now
-	m.doubt()
+	m.allowNoRestore()
 	for _, copied := range m.copies {
 		copied.isLeftToUser = true
 	}
@@ -165,7 +165,7 @@ func (m *claimModel) nextCopyIsRestorable() bool {
 	isMigration := func(x *write) bool { return x.build() != m.goodBuild }
 	hasGoodData := m.goodBuild != "" && !slices.ContainsFunc(m.dir.writes[m.earlierWrites:], isMigration)
 	returnsAfterRestore := m.restoredAt > m.releasedAt
-	return hasGoodData && !m.inDoubt && !returnsAfterRestore
+	return hasGoodData && !m.mayRestoreNothing && !returnsAfterRestore
 }
 
 func (m *claimModel) recordTry(succeeded bool) {
@@ -175,7 +175,7 @@ func (m *claimModel) recordTry(succeeded bool) {
 // fillDisk can prevent a copy or its record. Once the release has started, a full disk only delays the restore.
 func (m *claimModel) fillDisk() {
 	if m.restorable == nil || len(m.writtenSince(m.restorable)) == 0 {
-		m.doubt()
+		m.allowNoRestore()
 	}
 	m.isObstructed = true
 	m.w.chaos.fillDisk()
@@ -196,7 +196,7 @@ func (m *claimModel) mountedBy() *container {
 }
 
 func (m *claimModel) write(c *container) {
-	x := m.w.traces.newWrite(c)
+	x := m.w.dataChanges.newWrite(c)
 	m.w.logf("  %s writes to %s", x, m.dir.id)
 	m.dir.writes = append(m.dir.writes, x)
 }
@@ -259,7 +259,7 @@ func (m *claimModel) onEvent(e podmanager.RecordEvent) {
 		delete(m.faults.atEvent, e.Reason)
 	case e.Reason == "ClaimCopyFailed" && m.isObstructed && !strings.Contains(e.Message, noRoomText):
 		m.recordTry(false)
-		m.doubt()
+		m.allowNoRestore()
 	case e.Reason == "ClaimRestoreFailed" && len(m.copies) > 0:
 		m.copies[len(m.copies)-1].isLeftToUser = true
 	}

@@ -52,7 +52,7 @@ func (d *dataRollbacks) retryWithoutRestore() {
 	w := d.w
 	d.claim.faults.atEvent = map[string]func(){"ClaimCopied": d.runJob}
 	next := d.r.newBuild(qualityCrash)
-	w.traces.readingBuilds[next.build] = true
+	w.dataChanges.readingBuilds[next.build] = true
 	d.publish(next)
 	w.run(w.now + w.between(5*time.Minute, 15*time.Minute))
 	d.restart()
@@ -207,7 +207,7 @@ func (d *dataRollbacks) upgradeInTwoSteps() {
 		}
 	}
 	d.expectRestore(func() { d.setHold(false) })
-	if m.inDoubt {
+	if m.mayRestoreNothing {
 		d.passGoodRelease()
 	}
 }

@@ -147,7 +147,7 @@ func (m *claimModel) finish(t *claimTask, result claims.Result) {
 		m.finishCopy(m.beside[t.Copy], result)
 	} else if result.Failure != "" {
 		m.leaveToUser(t.Copy)
-		m.doubt()
+		m.allowNoRestore()
 	}
 	t.agent.handle(controller.ClaimTaskDone{Task: t.Task, Result: result})
 }
@@ -163,7 +163,7 @@ func (m *claimModel) finishCopy(copied *directory, result claims.Result) {
 	case result.LacksRoom && isRestorable && !wasRefused: // the release must not start
 	case result.Failure != "":
 		m.recordTry(false)
-		m.doubt()
+		m.allowNoRestore()
 	default:
 		m.recordTry(true)
 		copied.madeAt, copied.wasRestorable = m.w.now, isRestorable
@@ -191,7 +191,7 @@ func (m *claimModel) apply(t claims.Task) (result claims.Result) {
 
 func (m *claimModel) copy(t claims.Task) claims.Result {
 	if m.w.disk.full {
-		m.doubt() // the agent cannot record a refusal
+		m.allowNoRestore() // the agent cannot record a refusal
 	}
 	erasesSpare := m.room == roomOfSpare && m.beside[t.Spare] != nil
 	if m.w.disk.full || (m.room != ampleRoom && !erasesSpare) {

@@ -99,7 +99,7 @@ func (d *dataRollbacks) releaseGood() {
 	d.chooseFaults()
 	m.room = pick(d.w, []room{ampleRoom, roomOfSpare})
 	d.passGoodRelease()
-	if m.inDoubt {
+	if m.mayRestoreNothing {
 		return
 	}
 	kept := m.keptCopies()
@@ -142,10 +142,10 @@ func (d *dataRollbacks) releaseBad() {
 			d.publish(pick(w, []release{d.r.served, d.r.newBuild(pick(w, qualities))}))
 		}
 	})
-	if d.r.declared != d.r.served && !d.claim.inDoubt && w.chance(0.5) {
+	if d.r.declared != d.r.served && !d.claim.mayRestoreNothing && w.chance(0.5) {
 		d.expectRestore(d.restart)
 	}
-	if d.claim.inDoubt {
+	if d.claim.mayRestoreNothing {
 		d.passGoodRelease()
 	}
 }
@@ -180,7 +180,7 @@ func (d *dataRollbacks) expectRestore(fail func()) {
 	text := w.awaitStable(releaseBound+2*taskLimit, d.r.mismatch)
 	d.claim.faults.remaining = 0
 	w.run(w.now + 12*time.Minute) // beyond the second retry
-	if d.claim.inDoubt {
+	if d.claim.mayRestoreNothing {
 		return
 	}
 	if text != "" {

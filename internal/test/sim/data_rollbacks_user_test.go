@@ -71,7 +71,7 @@ func (d *dataRollbacks) repair() {
 		return
 	}
 	d.stopped = true
-	d.claim.doubt()
+	d.claim.allowNoRestore()
 	w.send(podmanager.Stop{Key: key, Stopped: record})
 	resume := func() bool {
 		if w.agent == nil || w.disk.SaveEntries(podmanager.ReasonStopped, nil, []string{key.String()}) != nil {
@@ -129,7 +129,7 @@ func (d *dataRollbacks) scaleToZero() {
 		d.r.app.replicas = replicas
 		d.w.user.notifyAgent()
 	}
-	d.claim.doubt()
+	d.claim.allowNoRestore()
 	scale(0)
 	d.w.after(d.w.between(0, time.Minute), func() { scale(1) })
 }

@@ -15,7 +15,7 @@ func TestSimulationIsDeterministic(t *testing.T) {
 	for name, with := range map[string]func(*simulation, uint64){
 		"pods": nil, "injections": withInjections, "rollouts": withRollouts, "workloads": withWorkloads, "updates": withUpdates(t),
 		"claims": withClaims(t), "csi": withCSI, "commands": withCommands, "cluster": withCluster, "releases": withReleases(t),
-		"data rollbacks": withDataRollbacks(t), "traces": withTraces(t),
+		"data rollbacks": withDataRollbacks(t), "data checks": withDataChecks(t),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -22,7 +22,7 @@
 //   - TestReleases: good and bad images, moved tags and edited values, for each kind of workload and a sidecar.
 //   - TestCorrectReleasesOutlastOutages, TestBadReleasesStayRolledBackAfterOutages: the same, while a dependency is away.
 //   - TestDataRollbacks: releases that migrate a claim, its copies and restores, with Jobs, repairs and a lack of room.
-//   - TestTraces, TestTraceCases: failing releases that change a claim or a database at some moment, or never.
+//   - TestDataChecks, TestDataCheckCases: failing releases that change a claim or a database at some moment, or never.
 //   - TestClaims, TestCSI: local claims, and an unreliable CSI driver.
 //   - TestCommands: stops, drains, shutdowns, evictions, restarts and the other commands.
 //   - TestCluster: pods of an API server.
@@ -33,8 +33,8 @@
 // mounted files, so it does not cover a program that reloads them, nor Secrets or the traffic of Services. By seed, the
 // workloads have no Service, sockets that cannot be read, or programs that listen some time after their start.
 //
-// The search for traces is modelled: a change gives a claim's file the time of the wall clock, or raises the TCP counters of a
-// sandbox. The model has no upgrade hooks, and a file system that hides changes appears only as a search that fails.
+// The check for changes is modelled: a change gives a claim's file the time of the wall clock, or raises the TCP counters of a
+// sandbox. The model has no upgrade hooks, and a file system that hides changes appears only as a check that fails.
 //
 // The sync loop's select statement, the API handlers, the sources, the evictor and the cluster reporter are modelled.
 // INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches. A probe's run is modelled too, but

@@ -171,7 +171,7 @@ func (m *nodeModel) createContainer(s *callScope, req runtime.ContainerRequest, 
 			m.reservedNames[name] = created.ID
 			m.containers = append(m.containers, created)
 			m.w.oracle.onCreate(created)
-			m.w.traces.onCreate(created)
+			m.w.dataChanges.onCreate(created)
 			finish(nil)
 		},
 		reply: reply,
@@ -232,7 +232,7 @@ func (m *nodeModel) startProcess(c *container) {
 	c.generation++
 	m.w.logf("  %s (%s of %s, attempt %d) runs", c.ID, c.Name, c.uid, c.Attempt)
 	m.w.oracle.onStart(c)
-	m.w.traces.onStart(c)
+	m.w.dataChanges.onStart(c)
 	m.w.logs.onStart(c)
 	m.w.rollouts.onStart(c)
 	m.w.workloads.onStart(c)

@@ -85,8 +85,8 @@ func (a application) hasData() bool {
 	return a.kind == claimDeployment || a.kind == statefulSet || a.sidecarHasData
 }
 
-// isGuarded reports whether a new build goes back only if it has left no trace.
-func (a application) isGuarded() bool { return a.hasData() || a.kind == recreateDeployment }
+// isChecked reports whether a new build goes back only if it has changed no data.
+func (a application) isChecked() bool { return a.hasData() || a.kind == recreateDeployment }
 
 func (a application) protectsData() bool { return a.hasData() && !a.forcesRollback }
 

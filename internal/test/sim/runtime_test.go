@@ -145,7 +145,7 @@ func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.Container
 }
 
 func (r modelRuntime) StartContainer(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.checkDecisionPersisted, r.t.checkMayStart, r.t.checkNotHalted, r.t.checkContainerObserved, r.t.checkStartContainer)
+	k := r.check(ctx, r.t.checkDecisionPersisted, r.t.checkMayStart, r.t.checkNoStartInDataCheck, r.t.checkContainerObserved, r.t.checkStartContainer)
 	defer func() { k.starts = k.starts[1:] }()
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
 }

@@ -45,7 +45,7 @@ type simulation struct {
 	user            *user
 	oracle          *oracle
 	chaos           *chaos
-	traces          *traceModel
+	dataChanges          *changeModel
 	logs            *logs       // nil in most runs
 	injector        *injector   // likewise
 	rollouts        *rollouts   // likewise
@@ -80,7 +80,7 @@ func newSimulation(seed uint64) *simulation {
 	w.user = newUser(w)
 	w.oracle = newOracle(w)
 	w.chaos = &chaos{w: w}
-	w.traces = newTraceModel(w, seed)
+	w.dataChanges = newChangeModel(w, seed)
 	return w
 }
 

@@ -387,7 +387,7 @@ func (k *updateChecks) checkAvailability() {
 
 // mayKeepRelease reports whether the agent cannot rule out that a new image has changed data. No program of TestUpdates does.
 func (k *updateChecks) mayKeepRelease(s *testWorkload) bool {
-	return slices.ContainsFunc(k.w.traces.exposures, func(e *exposure) bool {
+	return slices.ContainsFunc(k.w.dataChanges.exposures, func(e *exposure) bool {
 		isNew := k.workloadOf(e.podName) == s && e.image != s.lastGood.image
 		overlapsRelease := e.createdAt < s.releasedAt && (e.endedAt == 0 || e.endedAt >= s.releasedAt)
 		return isNew && (e.endedAt == 0 && e.blindSpot != "" || overlapsRelease)

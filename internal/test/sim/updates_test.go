@@ -40,7 +40,7 @@ func TestUpdates(t *testing.T) {
 	runSeed(t, t.Name(), 17916438, withUpdates(t))
 	// The crashes in a retry do not count while the database is starting, so the retry lasts until its progress deadline.
 	runSeed(t, t.Name(), 17916511, withUpdates(t))
-	// Two pods have an image when it fails, and the second pod is stored again for the proof.
+	// Two pods have an image when it fails, and the second pod is stored again for the check.
 	runSeed(t, t.Name(), 978769322, withUpdates(t))
 }
 

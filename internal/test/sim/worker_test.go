@@ -29,7 +29,7 @@ type worker struct {
 	starts             []plan.Action // the current batch's unfinished starts, in planned order
 	diskFailed         bool          // a flush has failed since the last plan that began with a working disk
 	flushErr           error         // of the last flush
-	hasReadCounters    bool          // whose loss would look like a trace
+	hasReadCounters    bool          // whose loss would look like a change
 
 	// The input and output of the last plan that had a fresh status.
 	input    plan.Input
@@ -60,7 +60,7 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 	var err error
 	o.Workers, err = podworkers.Open(context.Background(), podworkers.Config{
 		Plan: o.plan, Uses: a.w.objectNode.configHash, HostIPs: func() []string { return []string{"192.0.2.7"} },
-		Runtime: workerRuntime{rt}, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o, Traces: workerTraces{a, a.w.traces},
+		Runtime: workerRuntime{rt}, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o, DataChecker: workerDataChecker{a, a.w.dataChanges},
 		Scheduler: a.scheduler, Now: a.w.timestamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
 	})
 	if err != nil {
@@ -79,7 +79,7 @@ func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Re
 		delete(u.checks.replacements, p.Name)
 	}
 	o.w.oracle.onWorkerStart(k)
-	o.w.traces.onPodAssigned(p)
+	o.w.dataChanges.onPodAssigned(p)
 	o.a.scheduler.signals = nil
 	o.Workers.StartWorker(k.received, specHash, rec, observed)
 	k.wakeup = o.a.scheduler.signals[0]
@@ -88,7 +88,7 @@ func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Re
 func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 	k := o.a.workers[uid]
 	if u.Pod != nil {
-		o.w.traces.onPodAssigned(u.Pod)
+		o.w.dataChanges.onPodAssigned(u.Pod)
 		k.desired, u.Pod = u.Pod, o.w.injector.effective(u.Pod, k.rec().Stop != nil)
 	}
 	if u.Stop != nil {
@@ -114,7 +114,7 @@ func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
 	}
 	if req.Delete && !k.deleting {
 		k.deleting, k.deletedAt = true, o.w.now
-		o.w.traces.onPodDeleted(k.desired)
+		o.w.dataChanges.onPodDeleted(k.desired)
 		o.w.oracle.checkDeletionRequested(o.w.oracle.pod(k.uid))
 	}
 	if grace, requested := o.w.user.gracePeriods[pod.KeyOf(k.pod())]; requested {

@@ -393,88 +393,88 @@
   test: TestBadReleasesStayRolledBackAfterOutages
 
 - name: revision/migrated-data-ignored
-  file: internal/controller/revision/traces.go
-  old: 'return !c.HasData && !guardsOutsideData'
-  new: 'return true || !guardsOutsideData'
+  file: internal/controller/revision/data_check.go
+  old: 'return !c.HasData && !checksOutsideData'
+  new: 'return true || !checksOutsideData'
   test: TestReleases
 
-- name: traces/no-search-after-stop
-  file: internal/podsync/plan/halt.go
-  old: 'case !mayRun, cr.Search == pod.NotSearched:'
-  new: 'case !mayRun && cr.Search == pod.NoTraceYet: cr.Search = pod.NoTrace; case !mayRun, cr.Search == pod.NotSearched:'
-  test: TestTraceCases
+- name: data-checks/no-check-after-stop
+  file: internal/podsync/plan/data_check.go
+  old: 'case !mayRun, cr.Check == pod.NotChecked:'
+  new: 'case !mayRun && cr.Check == pod.NoChangeYet: cr.Check = pod.NoChange; case !mayRun, cr.Check == pod.NotChecked:'
+  test: TestDataCheckCases
 
-- name: traces/stop-before-search
-  file: internal/podsync/plan/halt.go
-  old: 'mayStop && inst.Live() && b.rec.Container(halt.Container).Search == pod.NoTraceYet'
+- name: data-checks/stop-before-check
+  file: internal/podsync/plan/data_check.go
+  old: 'mayStop && inst.Live() && b.rec.Container(check.Container).Check == pod.NoChangeYet'
   new: '(mayStop || true) && inst.Live()'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/halted-container-starts
-  file: internal/podsync/plan/halt.go
-  old: 'if !b.isHalted(c.Name) {'
+- name: data-checks/checked-container-starts
+  file: internal/podsync/plan/data_check.go
+  old: 'if !b.isBeingChecked(c.Name) {'
   new: 'if true {'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/watch-not-flushed
+- name: data-checks/baseline-not-flushed
   file: podworkers/checkpoint.go
-  old: ' || watchBegins(stored.Watch, c.Watch)'
+  old: ' || baselineBegins(stored.Baseline, c.Baseline)'
   new: ''
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/no-count-before-sandbox-stop
+- name: data-checks/no-count-before-sandbox-stop
   file: internal/podsync/plan/sandbox.go
   old: 'CountIn: b.countBeforeStop(s)'
   new: 'CountIn: ""'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/count-of-stopped-sandbox-ignored
-  file: internal/podsync/plan/watch.go
-  old: 'watch.Trace = cmp.Or(watch.Trace, connectionTrace(*watch, r.Connections))'
+- name: data-checks/count-of-stopped-sandbox-ignored
+  file: internal/podsync/plan/baseline.go
+  old: 'baseline.Change = cmp.Or(baseline.Change, connectionChange(*baseline, r.Connections))'
   new: ''
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/no-baseline
-  file: internal/podsync/plan/watch.go
+- name: data-checks/no-baseline
+  file: internal/podsync/plan/baseline.go
   old: '= *r.Connections, ""'
   new: '= pod.Connections{}, ""'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/baseline-not-read-again
-  file: internal/podsync/plan/watch.go
-  old: 'watch.BaselineBefore == inst.ID'
+- name: data-checks/baseline-not-read-again
+  file: internal/podsync/plan/baseline.go
+  old: 'baseline.CountBefore == inst.ID'
   new: 'false'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/deleted-pod-is-no-trace
-  file: internal/controller/revision/traces.go
-  old: 'Container{Trace: pod.Trace{Kind: pod.TraceOtherPod}}'
-  new: 'Container{HasNoTrace: true}'
-  test: TestTraceCases
+- name: data-checks/deleted-pod-is-no-change
+  file: internal/controller/revision/data_check.go
+  old: 'Container{Change: pod.DataChange{Kind: pod.HiddenByOtherPod}}'
+  new: 'Container{HasNoChange: true}'
+  test: TestDataCheckCases
 
-- name: traces/exclusive-workload-not-guarded
-  file: internal/controller/revision/traces.go
+- name: data-checks/exclusive-workload-not-checked
+  file: internal/controller/revision/data_check.go
   old: 'j.in.IsExclusive || '
   new: ''
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/clock-step-ignored
-  file: internal/podsync/plan/halt.go
-  old: 'case watch.Since.Stepped(b.Now) <= -pod.MinClockStep:'
+- name: data-checks/clock-step-ignored
+  file: internal/podsync/plan/data_check.go
+  old: 'case baseline.Since.Stepped(b.Now) <= -pod.MinClockStep:'
   new: 'case false:'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/answer-not-noticed
+- name: data-checks/answer-not-noticed
   file: internal/podmanager/instance_report.go
-  old: ' || searchAdvanced(old.Record, latest.Record)'
+  old: ' || checkAdvanced(old.Record, latest.Record)'
   new: ''
-  test: TestTraceCases
+  test: TestDataCheckCases
 
-- name: traces/failed-candidate-becomes-good
+- name: data-checks/failed-candidate-becomes-good
   file: internal/controller/revision/judge.go
   old: 'j.dropFailedCandidate(ended.Unreported)'
   new: 'j.dropFailedCandidate(nil)'
-  test: TestTraceCases
+  test: TestDataCheckCases
 
 - name: revision/earlier-container-ends-trial
   file: internal/controller/revision/good.go

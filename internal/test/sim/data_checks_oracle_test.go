@@ -35,13 +35,13 @@ func (o *buildOrder) isTooNew(build, other string) bool {
 	return isReleased && slices.Contains(o.builds[count:], build)
 }
 
-// guardedPlaces returns the data that no older build of a container may get. A rolling Deployment without a claim, and a sidecar, go
+// checkedPlaces returns the data that no older build of a container may get. A rolling Deployment without a claim, and a sidecar, go
 // back whatever they did to their database.
-func (r *releases) guardedPlaces(c *container) (places []string) {
+func (r *releases) checkedPlaces(c *container) (places []string) {
 	if mountsClaim(c) {
-		places = append(places, r.w.traces.claimOf(c.key.Name))
+		places = append(places, r.w.dataChanges.claimOf(c.key.Name))
 	}
-	if r.app.isGuarded() && r.app.kind != coldSidecar {
+	if r.app.isChecked() && r.app.kind != coldSidecar {
 		places = append(places, outsideDatabase)
 	}
 	return places
@@ -60,8 +60,8 @@ func (r *releases) checkStartOnData(c *container) {
 	if r.started = append(r.started, c); !goesBack && r.app.kind != recreateDeployment {
 		return
 	}
-	for _, place := range r.guardedPlaces(c) {
-		for _, x := range r.w.traces.changesIn(place) {
+	for _, place := range r.checkedPlaces(c) {
+		for _, x := range r.w.dataChanges.changesIn(place) {
 			if x.c != nil && isTooNew(x.c) && !r.w.exempts(limitClockBackAndForth, x.isBackdated) {
 				r.w.violate("INV-48", "%s of %s starts %s, although %s has changed %s at %.3fs",
 					c.ID, c.key.Name, c.build(), x, place, x.at.Seconds())
@@ -75,8 +75,8 @@ func (c *container) isOfApplication() bool { return strings.HasPrefix(c.key.Name
 
 // whyReleaseMayStay returns why the declared release need not go back after its failure, or "" if it must.
 func (r *releases) whyReleaseMayStay() string {
-	m, failed := r.w.traces, r.declared
-	if !r.failed || !r.app.isGuarded() || r.app.forcesRollback {
+	m, failed := r.w.dataChanges, r.declared
+	if !r.failed || !r.app.isChecked() || r.app.forcesRollback {
 		return ""
 	}
 	if change := r.findChangeByRelease(); change != "" {
@@ -105,8 +105,8 @@ func (r *releases) findChangeByRelease() string {
 		if !r.order.isTooNew(c.build(), r.served.build) {
 			continue
 		}
-		for _, place := range r.guardedPlaces(c) {
-			if slices.ContainsFunc(r.w.traces.changesIn(place), func(x *write) bool { return x.c == c }) {
+		for _, place := range r.checkedPlaces(c) {
+			if slices.ContainsFunc(r.w.dataChanges.changesIn(place), func(x *write) bool { return x.c == c }) {
 				return c.ID + " has changed " + place
 			}
 		}
@@ -128,33 +128,33 @@ func (r *releases) revertKeptRelease() bool {
 	return true
 }
 
-func (k *worker) isHalted(name string) bool {
-	return slices.ContainsFunc(pod.DirectivesOf(k.input.Pod).Halts, func(h pod.Halt) bool { return h.Container == name })
+func (k *worker) isBeingChecked(name string) bool {
+	return slices.ContainsFunc(pod.DirectivesOf(k.input.Pod).Checks, func(h pod.CheckRequest) bool { return h.Container == name })
 }
 
-// checkNotHalted checks that a halted container stays stopped, because the controller may have acted on the answer of its worker.
-func (t *oracle) checkNotHalted(k *worker, a plan.Action) {
-	if k.isHalted(a.Container) {
-		t.w.violate("INV-48", "%s: %v although the container is halted", k.uid, a)
+// checkNoStartInDataCheck checks that a checked container stays stopped, because the controller may have acted on the answer of its worker.
+func (t *oracle) checkNoStartInDataCheck(k *worker, a plan.Action) {
+	if k.isBeingChecked(a.Container) {
+		t.w.violate("INV-48", "%s: %v although the container is being checked", k.uid, a)
 	}
 }
 
-// checkHaltStop checks the stop of a halted container. A container that has left a trace may be migrating data, so the stop must
-// follow a search that began before any change.
-func (t *oracle) checkHaltStop(k *worker, a plan.Action, c *container) {
-	m, r := t.w.traces, t.w.releases
-	began, isSearched := m.searchedAt[podContainer{c.uid, c.Name}]
-	if !isSearched {
-		t.w.violate("INV-48", "%s: %v without a search", k.uid, a)
+// checkStopForDataCheck checks the stop of a checked container. A container that has changed data may be migrating data, so the stop must
+// follow a check that began before any change.
+func (t *oracle) checkStopForDataCheck(k *worker, a plan.Action, c *container) {
+	m, r := t.w.dataChanges, t.w.releases
+	began, wasChecked := m.checkedAt[podContainer{c.uid, c.Name}]
+	if !wasChecked {
+		t.w.violate("INV-48", "%s: %v without a check", k.uid, a)
 	}
 	if r == nil {
 		return
 	}
-	for _, place := range r.guardedPlaces(c) {
+	for _, place := range r.checkedPlaces(c) {
 		for _, x := range m.changesIn(place) {
 			if x.c != nil && x.c.uid == c.uid && x.c.build() == c.build() && x.at < began &&
 				!t.w.exempts(limitClockBackAndForth, x.isBackdated) {
-				t.w.violate("INV-48", "%s: %v although %s had changed %s before the search", k.uid, a, x, place)
+				t.w.violate("INV-48", "%s: %v although %s had changed %s before the check", k.uid, a, x, place)
 			}
 		}
 	}

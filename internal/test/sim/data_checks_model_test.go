@@ -21,15 +21,15 @@ const (
 	outsideDatabase = "the database"
 	// kernelTick is how far the time of a file can lag behind the wall clock.
 	kernelTick = 10 * time.Millisecond
-	// maxSearchTime is when the volume manager gives up a search.
-	maxSearchTime = time.Minute
+	// maxCheckTime is when the volume manager gives up a check.
+	maxCheckTime = time.Minute
 )
 
 var errNoCounters = errors.New("cannot read the counters of the sandbox")
 
-// traceModel models the data that programs change, and the events that keep an agent from ruling out a change. It has its own random
+// changeModel models the data that programs change, and the events that keep an agent from ruling out a change. It has its own random
 // source, so that it does not affect the other models.
-type traceModel struct {
+type changeModel struct {
 	w   *simulation
 	rng *rand.Rand
 	// changes has the changes by place. The claim of TestDataRollbacks is in claimModel instead.
@@ -38,13 +38,13 @@ type traceModel struct {
 	readingBuilds map[string]bool
 	// exposures has an entry for each container that was created, and for each image that a pod was given.
 	exposures []*exposure
-	// searchedAt is when the last search began that has found nothing.
-	searchedAt map[podContainer]simTime
-	// isSlow makes searches and readings of the counters take long, and failureRate makes them fail.
+	// checkedAt is when the last check began that has found nothing.
+	checkedAt map[podContainer]simTime
+	// isSlow makes checks and readings of the counters take long, and failureRate makes them fail.
 	isSlow      bool
 	failureRate float64
-	// onSearch is called when a search begins. It may be nil.
-	onSearch func()
+	// onCheck is called when a check begins. It may be nil.
+	onCheck func()
 }
 
 type podContainer struct {
@@ -63,15 +63,15 @@ type exposure struct {
 	blindSpot string
 }
 
-func newTraceModel(w *simulation, seed uint64) *traceModel {
-	return &traceModel{
-		w: w, rng: rand.New(rand.NewPCG(seed, 48)), changes: map[string][]*write{}, searchedAt: map[podContainer]simTime{},
+func newChangeModel(w *simulation, seed uint64) *changeModel {
+	return &changeModel{
+		w: w, rng: rand.New(rand.NewPCG(seed, 48)), changes: map[string][]*write{}, checkedAt: map[podContainer]simTime{},
 		readingBuilds: map[string]bool{},
 	}
 }
 
 // claimOf returns the place of a pod's data volume.
-func (m *traceModel) claimOf(podName string) string {
+func (m *changeModel) claimOf(podName string) string {
 	if r := m.w.releases; r != nil && r.app.kind == statefulSet {
 		return dataVolume + "-" + podName
 	}
@@ -79,7 +79,7 @@ func (m *traceModel) claimOf(podName string) string {
 }
 
 // changesIn returns the changes that a place has now. A restore takes changes away.
-func (m *traceModel) changesIn(place string) []*write {
+func (m *changeModel) changesIn(place string) []*write {
 	if m.w.claim != nil && place != outsideDatabase {
 		onlyReads := func(x *write) bool { return m.readingBuilds[x.build()] }
 		return slices.DeleteFunc(slices.Clone(m.w.claim.dir.writes), onlyReads)
@@ -88,12 +88,12 @@ func (m *traceModel) changesIn(place string) []*write {
 }
 
 // newWrite returns a change that happens now.
-func (m *traceModel) newWrite(c *container) *write {
+func (m *changeModel) newWrite(c *container) *write {
 	return &write{c: c, at: m.w.now, fileTime: m.w.wall().Truncate(kernelTick)}
 }
 
 // change makes a running container change the data in a place. The database is out of reach once the sandbox has ended.
-func (m *traceModel) change(c *container, place string) {
+func (m *changeModel) change(c *container, place string) {
 	if place == outsideDatabase {
 		sb := m.w.node.sandbox(c.SandboxID)
 		if sb == nil || !sb.Ready {
@@ -113,7 +113,7 @@ func (m *traceModel) change(c *container, place string) {
 }
 
 // hide records a blind spot for the containers that were created in a pod. An empty UID means all pods.
-func (m *traceModel) hide(uid types.UID, blindSpot string) {
+func (m *changeModel) hide(uid types.UID, blindSpot string) {
 	for _, e := range m.exposures {
 		if e.endedAt == 0 && e.build != "" && (uid == "" || e.uid == uid) {
 			e.blindSpot = cmp.Or(e.blindSpot, blindSpot)
@@ -122,7 +122,7 @@ func (m *traceModel) hide(uid types.UID, blindSpot string) {
 }
 
 // findBlindSpot returns why an agent cannot know that a build has changed nothing, or "".
-func (m *traceModel) findBlindSpot(image, build string) string {
+func (m *changeModel) findBlindSpot(image, build string) string {
 	for _, e := range m.exposures {
 		if e.endedAt == 0 && e.blindSpot != "" && (e.build == build || e.build == "" && e.image == image) {
 			return e.podName + ": " + e.blindSpot
@@ -131,7 +131,7 @@ func (m *traceModel) findBlindSpot(image, build string) string {
 	return ""
 }
 
-func (m *traceModel) onCreate(c *container) {
+func (m *changeModel) onCreate(c *container) {
 	e := &exposure{
 		podContainer: podContainer{c.uid, c.Name}, podName: c.key.Name, image: c.Image, build: c.build(),
 		createdAt: m.w.now, clockOffset: m.w.clockOffset,
@@ -143,7 +143,7 @@ func (m *traceModel) onCreate(c *container) {
 	m.exposures = append(m.exposures, e)
 }
 
-func (m *traceModel) onStart(c *container) {
+func (m *changeModel) onStart(c *container) {
 	for _, e := range m.exposures {
 		isSame := e.build == c.build() || e.build == "" && e.image == c.Image
 		if e.endedAt == 0 && e.podName == c.key.Name && e.name == c.Name && !isSame {
@@ -153,7 +153,7 @@ func (m *traceModel) onStart(c *container) {
 }
 
 // onPodAssigned records the images that a worker gets. It may start them at any time.
-func (m *traceModel) onPodAssigned(p *corev1.Pod) {
+func (m *changeModel) onPodAssigned(p *corev1.Pod) {
 	for _, c := range p.Spec.Containers {
 		key := podContainer{p.UID, c.Name}
 		isKnown := func(e *exposure) bool { return e.endedAt == 0 && e.podContainer == key && e.image == c.Image }
@@ -164,7 +164,7 @@ func (m *traceModel) onPodAssigned(p *corev1.Pod) {
 }
 
 // onPodDeleted records that the record of a pod is about to vanish. That also hides that an image has never started.
-func (m *traceModel) onPodDeleted(p *corev1.Pod) {
+func (m *changeModel) onPodDeleted(p *corev1.Pod) {
 	m.onPodAssigned(p)
 	for _, e := range m.exposures {
 		if e.endedAt == 0 && e.uid == p.UID {
@@ -174,7 +174,7 @@ func (m *traceModel) onPodDeleted(p *corev1.Pod) {
 }
 
 // onAgentKilled records the pods for which the agent may lose a reading of the counters.
-func (m *traceModel) onAgentKilled(a *agent) {
+func (m *changeModel) onAgentKilled(a *agent) {
 	for uid, k := range a.workers {
 		isStored := bytes.Equal(m.w.disk.pods[string(uid)].record, m.w.disk.durable[string(uid)].record)
 		if k.hasReadCounters && (k.operationsInFlight > 0 || !isStored) {
@@ -184,7 +184,7 @@ func (m *traceModel) onAgentKilled(a *agent) {
 }
 
 // onClockStep also marks the changes of the limit "clock set back and forth" in INVARIANTS.md.
-func (m *traceModel) onClockStep(by time.Duration) {
+func (m *changeModel) onClockStep(by time.Duration) {
 	if by < 0 {
 		m.hide("", "the clock was set back")
 		return
@@ -200,20 +200,20 @@ func (m *traceModel) onClockStep(by time.Duration) {
 	}
 }
 
-func (m *traceModel) fails() bool { return m.rng.Float64() < m.failureRate }
+func (m *changeModel) fails() bool { return m.rng.Float64() < m.failureRate }
 
-func (m *traceModel) upTo(limit time.Duration) time.Duration {
+func (m *changeModel) upTo(limit time.Duration) time.Duration {
 	return time.Duration(m.rng.Int64N(int64(limit))).Truncate(time.Microsecond)
 }
 
-// workerTraces implements podworkers.Traces.
-type workerTraces struct {
+// workerDataChecker implements podworkers.DataChecker.
+type workerDataChecker struct {
 	a *agent
-	m *traceModel
+	m *changeModel
 }
 
 // sleep blocks a task until the time has passed or ctx is done.
-func (t workerTraces) sleep(ctx context.Context, d time.Duration) {
+func (t workerDataChecker) sleep(ctx context.Context, d time.Duration) {
 	s := t.a.scheduler
 	sleeper, isAwake := s.current, false
 	wake := func() {
@@ -226,7 +226,7 @@ func (t workerTraces) sleep(ctx context.Context, d time.Duration) {
 	s.block(ctx, wake)
 }
 
-func (t workerTraces) CountConnections(ctx context.Context, sandboxID string) (pod.Connections, error) {
+func (t workerDataChecker) CountConnections(ctx context.Context, sandboxID string) (pod.Connections, error) {
 	m, node := t.m, t.m.w.node
 	if m.isSlow {
 		t.sleep(ctx, m.upTo(300*time.Millisecond))
@@ -248,15 +248,15 @@ func (t workerTraces) CountConnections(ctx context.Context, sandboxID string) (p
 	return sb.connections, nil
 }
 
-// FindChange reads the times of the files when it begins, and so misses every change during the search.
-func (t workerTraces) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) (trace pod.Trace) {
+// FindChange reads the times of the files when it begins, and so misses every change during the check.
+func (t workerDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) (change pod.DataChange) {
 	m, began, duration := t.m, t.m.w.now, t.m.upTo(50*time.Millisecond)
-	m.w.logf("%s: a search for changes of %s begins", p.UID, container)
-	if m.onSearch != nil {
-		m.onSearch()
+	m.w.logf("%s: a check for changes of %s begins", p.UID, container)
+	if m.onCheck != nil {
+		m.onCheck()
 	}
 	if m.isSlow {
-		duration = m.upTo(maxSearchTime / 2)
+		duration = m.upTo(maxCheckTime / 2)
 	}
 	c, _ := pod.Find(&p.Spec, container)
 	isChanged := func(x *write) bool { return !x.fileTime.Before(since) }
@@ -264,23 +264,23 @@ func (t workerTraces) FindChange(ctx context.Context, p *corev1.Pod, container s
 	case !slices.ContainsFunc(c.VolumeMounts, isWritableClaim):
 		duration = 0
 	case slices.ContainsFunc(m.changesIn(m.claimOf(p.Name)), isChanged):
-		trace = pod.Trace{Kind: pod.TraceChangedFile, Name: dataVolume}
+		change = pod.DataChange{Kind: pod.ChangeInFile, Name: dataVolume}
 	case m.fails():
-		trace = pod.Trace{Kind: pod.TraceUnreadable, Name: dataVolume}
+		change = pod.DataChange{Kind: pod.HiddenByReadError, Name: dataVolume}
 		if m.rng.IntN(2) == 0 {
-			trace.Kind, duration = pod.TraceLongSearch, maxSearchTime
+			change.Kind, duration = pod.HiddenByTimeout, maxCheckTime
 		}
 	}
 	if t.sleep(ctx, duration); ctx.Err() != nil {
-		return pod.Trace{Kind: pod.TraceLongSearch}
+		return pod.DataChange{Kind: pod.HiddenByTimeout}
 	}
-	m.w.logf("%s: the search for changes of %s finds %q", p.UID, container, trace.Kind)
-	if !trace.Exists() {
-		m.searchedAt[podContainer{p.UID, container}] = began
-	} else if trace.Kind != pod.TraceChangedFile {
-		m.hide(p.UID, "a search has failed")
+	m.w.logf("%s: the check for changes of %s finds %q", p.UID, container, change.Kind)
+	if !change.Exists() {
+		m.checkedAt[podContainer{p.UID, container}] = began
+	} else if change.Kind != pod.ChangeInFile {
+		m.hide(p.UID, "a check has failed")
 	}
-	return trace
+	return change
 }
 
 func isWritableClaim(mount corev1.VolumeMount) bool {

@@ -13,19 +13,19 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Traces implements podworkers.Traces.
-type Traces struct {
+// DataChecker implements podworkers.DataChecker.
+type DataChecker struct {
 	Volumes *volumes.Manager
 	Client  *runtime.Client
 }
 
 // FindChange searches the volumes of a container.
-func (t Traces) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.Trace {
+func (t DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
 	return volumecheck.FindChange(ctx, t.Volumes, p, container, since)
 }
 
 // CountConnections reads the TCP counters in the network namespace of a sandbox.
-func (t Traces) CountConnections(ctx context.Context, sandboxID string) (counters pod.Connections, _ error) {
+func (t DataChecker) CountConnections(ctx context.Context, sandboxID string) (counters pod.Connections, _ error) {
 	pid, err := t.Client.SandboxPID(ctx, sandboxID)
 	if err == nil {
 		counters.Opened, counters.Segments, err = hostnet.TCPCounters(pid)

@@ -18,21 +18,21 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fakeTraces stands for the volumes and the TCP counters of all pods. Real files do not follow the virtual clock, and the sandboxes of
+// fakeDataChecker stands for the volumes and the TCP counters of all pods. Real files do not follow the virtual clock, and the sandboxes of
 // the fake runtime have no network.
-type fakeTraces struct {
+type fakeDataChecker struct {
 	mu          sync.Mutex
 	changedAt   time.Time
 	connections map[string]int64 // by sandbox ID
-	searches    int
-	searchTime  time.Duration
+	checks    int
+	checkTime  time.Duration
 }
 
 // changeFile changes a file in every lasting volume.
-func (f *fakeTraces) changeFile() { f.changeFileIn(0) }
+func (f *fakeDataChecker) changeFile() { f.changeFileIn(0) }
 
 // changeFileIn schedules that change, in place of any earlier change.
-func (f *fakeTraces) changeFileIn(d time.Duration) {
+func (f *fakeDataChecker) changeFileIn(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.changedAt = time.Now().Add(d)
@@ -47,57 +47,57 @@ func (s *testAgent) sandboxID(name string) string {
 // connect opens a connection from a pod.
 func (s *testAgent) connect(name string) {
 	id := s.sandboxID(name)
-	s.traces.mu.Lock()
-	defer s.traces.mu.Unlock()
-	if s.traces.connections == nil {
-		s.traces.connections = map[string]int64{}
+	s.dataChecker.mu.Lock()
+	defer s.dataChecker.mu.Unlock()
+	if s.dataChecker.connections == nil {
+		s.dataChecker.connections = map[string]int64{}
 	}
-	s.traces.connections[id]++
+	s.dataChecker.connections[id]++
 }
 
-func (f *fakeTraces) searchCount() int {
+func (f *fakeDataChecker) checkCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.searches
+	return f.checks
 }
 
-// delaySearches makes each search take some time. A search misses the changes of that time, as a real search may.
-func (f *fakeTraces) delaySearches(d time.Duration) {
+// delayChecks makes each check take some time. A check misses the changes of that time, as a real check may.
+func (f *fakeDataChecker) delayChecks(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.searchTime = d
+	f.checkTime = d
 }
 
-func (f *fakeTraces) CountConnections(_ context.Context, sandboxID string) (pod.Connections, error) {
+func (f *fakeDataChecker) CountConnections(_ context.Context, sandboxID string) (pod.Connections, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return pod.Connections{Opened: f.connections[sandboxID], Segments: f.connections[sandboxID]}, nil
 }
 
-func (f *fakeTraces) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.Trace {
+func (f *fakeDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
 	f.mu.Lock()
-	f.searches++
-	hasChanged, searchTime := !f.changedAt.Before(since) && !f.changedAt.After(time.Now()), f.searchTime
+	f.checks++
+	hasChanged, checkTime := !f.changedAt.Before(since) && !f.changedAt.After(time.Now()), f.checkTime
 	f.mu.Unlock()
 	select {
 	case <-ctx.Done():
-	case <-time.After(searchTime):
+	case <-time.After(checkTime):
 	}
 	c, _ := pod.Find(&p.Spec, container)
 	if !hasChanged || !pod.WritesDurableVolume(&p.Spec, c) {
-		return pod.Trace{}
+		return pod.DataChange{}
 	}
-	return pod.Trace{Kind: pod.TraceChangedFile, Name: pod.WrittenDurableVolumes(&p.Spec)[0].Name, File: "private.db"}
+	return pod.DataChange{Kind: pod.ChangeInFile, Name: pod.WrittenDurableVolumes(&p.Spec)[0].Name, File: "private.db"}
 }
 
-// traceFixture runs web with the good image app:1, and releases one of these images:
+// checkFixture runs web with the good image app:1, and releases one of these images:
 //
 //	new:crash  exits after two seconds
 //	new:hang   runs until it is stopped, and never passes its readiness probe
 //
 // Both call onStart after a second, and new:hang calls onTerm when it gets the stop signal. The image task:1 completes after
 // 15 seconds.
-type traceFixture struct {
+type checkFixture struct {
 	*rolloutFixture
 	isStatefulSet   bool // send web as a StatefulSet
 	onStart, onTerm func(p *fakecri.Process)
@@ -105,10 +105,10 @@ type traceFixture struct {
 	hanging         atomic.Int32 // the running instances of new:hang
 }
 
-// withTraces runs a test on a Deployment with one pod, which has no volume and is updated in place. web is not installed yet.
-func withTraces(t *testing.T, test func(f *traceFixture)) {
+// withDataChecker runs a test on a Deployment with one pod, which has no volume and is updated in place. web is not installed yet.
+func withDataChecker(t *testing.T, test func(f *checkFixture)) {
 	t.Helper()
-	f := &traceFixture{onStart: func(*fakecri.Process) {}, onTerm: func(*fakecri.Process) {}}
+	f := &checkFixture{onStart: func(*fakecri.Process) {}, onTerm: func(*fakecri.Process) {}}
 	r := &rolloutFixture{web: deploymentOf(1, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
 	programs := map[string]fakecri.Program{
 		"app:1": f.version("1"), "app:2": r.program("2"), "new:crash": f.version("crash"), "new:hang": f.version("hang"),
@@ -122,7 +122,7 @@ func withTraces(t *testing.T, test func(f *traceFixture)) {
 	})
 }
 
-func (f *traceFixture) version(tag string) fakecri.Program {
+func (f *checkFixture) version(tag string) fakecri.Program {
 	return func(ctx context.Context, p *fakecri.Process) int {
 		f.mu.Lock()
 		f.starts = append(f.starts, tag)
@@ -149,7 +149,7 @@ func (f *traceFixture) version(tag string) fakecri.Program {
 }
 
 // started returns the tags of the images that have started since the last call.
-func (f *traceFixture) started() string {
+func (f *checkFixture) started() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	tags := strings.Join(f.starts, ",")
@@ -158,7 +158,7 @@ func (f *traceFixture) started() string {
 }
 
 // deliver sends the manifests, and waits.
-func (f *traceFixture) deliver(wait time.Duration) {
+func (f *checkFixture) deliver(wait time.Duration) {
 	if !f.isStatefulSet {
 		f.applyFor(wait)
 		return
@@ -171,14 +171,14 @@ func (f *traceFixture) deliver(wait time.Duration) {
 	f.advance(wait)
 }
 
-func (f *traceFixture) install() {
+func (f *checkFixture) install() {
 	f.deliver(time.Minute)
 	require.Equal(f, apps.ReasonAvailable, f.rollout("web").Reason)
 	f.started()
 }
 
 // release gives the container main a new image, and waits.
-func (f *traceFixture) release(tag string, wait time.Duration) {
+func (f *checkFixture) release(tag string, wait time.Duration) {
 	f.mainContainer().Image = "new:" + tag
 	if tag == "hang" {
 		f.useProbe()
@@ -187,13 +187,13 @@ func (f *traceFixture) release(tag string, wait time.Duration) {
 }
 
 // useProbe adds a readiness probe that only new:hang fails. A release that adds the probe replaces the pod.
-func (f *traceFixture) useProbe() {
+func (f *checkFixture) useProbe() {
 	f.mainContainer().ReadinessProbe = execProbe("is-ready")
 	f.mainContainer().ReadinessProbe.PeriodSeconds = 10
 }
 
 // exec runs the command of that probe.
-func (f *traceFixture) exec(_ context.Context, _ string, command []string) (result fakecri.ExecResult, handled bool) {
+func (f *checkFixture) exec(_ context.Context, _ string, command []string) (result fakecri.ExecResult, handled bool) {
 	if f.hanging.Load() > 0 {
 		result = fakecri.ExecResult{ExitCode: 1, Stdout: "migrating"}
 	}
@@ -215,37 +215,37 @@ func (s *testAgent) awaitVerdict(name string) {
 	s.advance(20 * time.Second)
 }
 
-// expectOutcome requires that the release of web fails, and then stays because of a trace. Without a trace, web-0 must go back.
-func (r *rolloutFixture) expectOutcome(trace string) {
+// expectOutcome requires that the release of web fails, and then stays because of a change. Without a change, web-0 must go back.
+func (r *rolloutFixture) expectOutcome(change string) {
 	r.Helper()
 	r.awaitVerdict("web")
 	rollout, image := r.rollout("web"), r.getPod("web-0").Spec.Containers[0].Image
-	if trace == "" {
+	if change == "" {
 		require.Equal(r, apps.ReasonRolledBack, rollout.Reason, rollout.Message)
 		require.Contains(r, r.images("web-0"), "main=app:1")
 		require.True(r, r.ready("web-0"))
 		return
 	}
-	require.Contains(r, rollout.Verdict.Line(), "not rolled back, because it may have migrated data: "+trace)
+	require.Contains(r, rollout.Verdict.Line(), "not rolled back, because it may have migrated data: "+change)
 	require.Equal(r, isHeld, rollout.Reason)
 	require.Contains(r, []string{r.mainContainer().Image, newBuild}, image)
 	require.NotContains(r, strings.Fields(r.images("web-0")), "main=app:1")
 }
 
-// The traces, as a verdict names them.
+// The changes, as a verdict names them.
 const (
-	fileTrace       = "a file in volume data has changed"
-	connectionTrace = "the pod has opened a TCP connection"
+	fileChange       = "a file in volume data has changed"
+	connectionChange = "the pod has opened a TCP connection"
 )
 
-func (f *traceFixture) writesFile(*fakecri.Process) { f.traces.changeFile() }
+func (f *checkFixture) writesFile(*fakecri.Process) { f.dataChecker.changeFile() }
 
-func (f *traceFixture) connects(p *fakecri.Process) { f.connect(p.Pod) }
+func (f *checkFixture) connects(p *fakecri.Process) { f.connect(p.Pod) }
 
-func (f *traceFixture) useRecreate() {
+func (f *checkFixture) useRecreate() {
 	f.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 }
 
-func (f *traceFixture) useClaim() { f.mountClaim("data") }
+func (f *checkFixture) useClaim() { f.mountClaim("data") }
 
-func (f *traceFixture) useStatefulSet() { f.isStatefulSet = true }
+func (f *checkFixture) useStatefulSet() { f.isStatefulSet = true }

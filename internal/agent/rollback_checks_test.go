@@ -16,54 +16,54 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// These tests cover the steps between the failure of a guarded pod and its rollback: a search, a stop, and a second search.
+// These tests cover the steps between the failure of a checked pod and its rollback: a check, a stop, and a second check.
 
-// withGuardedPod is withTraces with an installed pod that writes to a claim.
-func withGuardedPod(t *testing.T, test func(f *traceFixture)) {
+// withCheckedPod is withDataChecker with an installed pod that writes to a claim.
+func withCheckedPod(t *testing.T, test func(f *checkFixture)) {
 	t.Helper()
-	withTraces(t, func(f *traceFixture) {
+	withDataChecker(t, func(f *checkFixture) {
 		f.useClaim()
 		f.install()
 		test(f)
 	})
 }
 
-func (f *traceFixture) awaitSearch(n int) {
+func (f *checkFixture) awaitCheck(n int) {
 	f.Helper()
-	f.await("a search", func() bool { return f.traces.searchCount() >= n })
+	f.await("a check", func() bool { return f.dataChecker.checkCount() >= n })
 }
 
-func TestReleaseThatPassesIsNeverSearched(t *testing.T) {
-	withGuardedPod(t, func(f *traceFixture) {
+func TestReleaseThatPassesIsNeverChecked(t *testing.T) {
+	withCheckedPod(t, func(f *checkFixture) {
 		f.applyImage("2")
 		f.crash("web-0")
 		f.advance(11 * time.Minute)
 		require.Equal(f, "Settled", f.a.Status(f.Context()).Workloads[0].Status.Rollback.State)
-		require.Zero(f, f.traces.searchCount())
+		require.Zero(f, f.dataChecker.checkCount())
 	})
 }
 
-func TestRunningContainerIsSearchedBeforeAndAfterItsStop(t *testing.T) {
-	withGuardedPod(t, func(f *traceFixture) {
-		searchesAtStop := make(chan int, 1)
-		f.onTerm = func(*fakecri.Process) { searchesAtStop <- f.traces.searchCount() }
+func TestRunningContainerIsCheckedBeforeAndAfterItsStop(t *testing.T) {
+	withCheckedPod(t, func(f *checkFixture) {
+		checksAtStop := make(chan int, 1)
+		f.onTerm = func(*fakecri.Process) { checksAtStop <- f.dataChecker.checkCount() }
 		f.release("hang", 55*time.Second)
-		require.Zero(f, f.traces.searchCount(), "the release has not failed yet")
+		require.Zero(f, f.dataChecker.checkCount(), "the release has not failed yet")
 		f.expectOutcome("")
-		require.Equal(f, []int{1, 2}, []int{<-searchesAtStop, f.traces.searchCount()})
+		require.Equal(f, []int{1, 2}, []int{<-checksAtStop, f.dataChecker.checkCount()})
 		require.Equal(f, "hang,1", f.started())
 	})
 }
 
-// The status of a halted pod does not change with the result of a search, which must reach the controller all the same.
-func TestVerdictFollowsTheSearchAtOnce(t *testing.T) {
+// The status of a checked pod does not change with the result of a check, which must reach the controller all the same.
+func TestVerdictFollowsTheCheckAtOnce(t *testing.T) {
 	for _, writes := range []bool{false, true} {
-		withGuardedPod(t, func(f *traceFixture) {
-			if f.traces.delaySearches(5 * time.Second); writes {
+		withCheckedPod(t, func(f *checkFixture) {
+			if f.dataChecker.delayChecks(5 * time.Second); writes {
 				f.onStart = f.writesFile
 			}
 			f.release("crash", 0)
-			f.awaitSearch(1)
+			f.awaitCheck(1)
 			require.Nil(f, f.rollout("web").Verdict)
 			f.advance(6 * time.Second)
 			require.NotNil(f, f.rollout("web").Verdict)
@@ -71,32 +71,32 @@ func TestVerdictFollowsTheSearchAtOnce(t *testing.T) {
 	}
 }
 
-func TestContainerWithATraceIsNotStopped(t *testing.T) {
-	withGuardedPod(t, func(f *traceFixture) {
+func TestContainerWithAChangeIsNotStopped(t *testing.T) {
+	withCheckedPod(t, func(f *checkFixture) {
 		f.onStart = f.writesFile
 		f.release("hang", 10*time.Second)
 		id := f.containerID("web-0", "main")
-		f.expectOutcome(fileTrace)
+		f.expectOutcome(fileChange)
 		f.restart()
 		f.deliver(5 * time.Minute)
-		f.expectOutcome(fileTrace)
+		f.expectOutcome(fileChange)
 		require.Equal(f, id, f.containerID("web-0", "main"))
-		require.Equal(f, 1, f.traces.searchCount())
+		require.Equal(f, 1, f.dataChecker.checkCount())
 	})
 }
 
-func TestSecondSearchFindsALateTrace(t *testing.T) {
-	for _, trace := range []string{fileTrace, connectionTrace} {
-		withGuardedPod(t, func(f *traceFixture) {
+func TestSecondCheckFindsALateChange(t *testing.T) {
+	for _, change := range []string{fileChange, connectionChange} {
+		withCheckedPod(t, func(f *checkFixture) {
 			f.onTerm = func(p *fakecri.Process) {
-				if time.Sleep(5 * time.Second); trace == fileTrace {
+				if time.Sleep(5 * time.Second); change == fileChange {
 					f.writesFile(p)
 				} else {
 					f.connects(p)
 				}
 			}
 			f.release("hang", 0)
-			f.expectOutcome(trace)
+			f.expectOutcome(change)
 			require.Equal(f, "hang,hang", f.started())
 			require.Equal(f, "main=new:hang", f.images("web-0"))
 			f.onTerm = func(*fakecri.Process) {}
@@ -104,59 +104,59 @@ func TestSecondSearchFindsALateTrace(t *testing.T) {
 	}
 }
 
-func TestRunningInitContainerIsGuarded(t *testing.T) {
+func TestRunningInitContainerIsChecked(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		prepare       func(f *traceFixture)
-		trace, starts string
+		prepare       func(f *checkFixture)
+		change, starts string
 	}{
-		"no trace":            {func(*traceFixture) {}, "", "hang,1"},
-		"writes":              {func(f *traceFixture) { f.onStart = f.writesFile }, fileTrace, "hang"},
-		"writes when stopped": {func(f *traceFixture) { f.onTerm = f.writesFile }, fileTrace, "hang,hang"}, // it exits with code 0
+		"no change":            {func(*checkFixture) {}, "", "hang,1"},
+		"writes":              {func(f *checkFixture) { f.onStart = f.writesFile }, fileChange, "hang"},
+		"writes when stopped": {func(f *checkFixture) { f.onTerm = f.writesFile }, fileChange, "hang,hang"}, // it exits with code 0
 	} {
 		t.Run(name, func(t *testing.T) {
-			withGuardedPod(t, func(f *traceFixture) {
+			withCheckedPod(t, func(f *checkFixture) {
 				c.prepare(f)
 				f.web.Spec.Template.Spec.InitContainers = []corev1.Container{
 					{Name: "migrate", Image: "new:hang", VolumeMounts: f.mainContainer().VolumeMounts},
 				}
 				f.deliver(0)
-				f.expectOutcome(c.trace)
+				f.expectOutcome(c.change)
 				require.Equal(f, c.starts, f.started())
 			})
 		})
 	}
 }
 
-func TestCompletedInitContainerNeedsATraceToKeepThePod(t *testing.T) {
-	for _, trace := range []string{"", fileTrace} {
-		withGuardedPod(t, func(f *traceFixture) {
+func TestCompletedInitContainerNeedsAChangeToKeepThePod(t *testing.T) {
+	for _, change := range []string{"", fileChange} {
+		withCheckedPod(t, func(f *checkFixture) {
 			f.web.Spec.Template.Spec.InitContainers = []corev1.Container{
 				{Name: "migrate", Image: "task:1", VolumeMounts: f.mainContainer().VolumeMounts},
 			}
 			f.release("crash", 10*time.Second)
-			if trace != "" {
-				f.traces.changeFile()
+			if change != "" {
+				f.dataChecker.changeFile()
 			}
-			f.expectOutcome(trace)
+			f.expectOutcome(change)
 		})
 	}
 }
 
-func TestProofSurvivesARestartOfTheAgent(t *testing.T) {
+func TestCheckSurvivesARestartOfTheAgent(t *testing.T) {
 	needs.Long(t)
-	for step, reach := range map[string]func(f *traceFixture){
-		"trial":         func(f *traceFixture) { f.advance(10 * time.Second) },
-		"first search":  func(f *traceFixture) { f.awaitSearch(1) },
-		"grace period":  func(f *traceFixture) { f.awaitSearch(1); f.advance(12 * time.Second) },
-		"second search": func(f *traceFixture) { f.awaitSearch(2) },
+	for step, reach := range map[string]func(f *checkFixture){
+		"trial":         func(f *checkFixture) { f.advance(10 * time.Second) },
+		"first check":  func(f *checkFixture) { f.awaitCheck(1) },
+		"grace period":  func(f *checkFixture) { f.awaitCheck(1); f.advance(12 * time.Second) },
+		"second check": func(f *checkFixture) { f.awaitCheck(2) },
 	} {
-		for _, trace := range []string{"", fileTrace} {
-			t.Run(step+"/"+trace, func(t *testing.T) {
-				withGuardedPod(t, func(f *traceFixture) {
-					f.traces.delaySearches(10 * time.Second)
+		for _, change := range []string{"", fileChange} {
+			t.Run(step+"/"+change, func(t *testing.T) {
+				withCheckedPod(t, func(f *checkFixture) {
+					f.dataChecker.delayChecks(10 * time.Second)
 					f.onTerm = func(p *fakecri.Process) {
-						if p.Sleep(5 * time.Second); trace != "" {
+						if p.Sleep(5 * time.Second); change != "" {
 							f.writesFile(p)
 						}
 					}
@@ -164,8 +164,8 @@ func TestProofSurvivesARestartOfTheAgent(t *testing.T) {
 					reach(f)
 					f.restart()
 					f.deliver(0)
-					f.expectOutcome(trace)
-					require.Equal(f, map[string]string{"": "hang,1", fileTrace: "hang,hang"}[trace], f.started())
+					f.expectOutcome(change)
+					require.Equal(f, map[string]string{"": "hang,1", fileChange: "hang,hang"}[change], f.started())
 				})
 			})
 		}
@@ -173,13 +173,13 @@ func TestProofSurvivesARestartOfTheAgent(t *testing.T) {
 }
 
 func TestFailureIsReportedDuringALongGracePeriod(t *testing.T) {
-	withTraces(t, func(f *traceFixture) {
+	withDataChecker(t, func(f *checkFixture) {
 		f.useClaim()
 		f.web.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(600))
 		f.install()
 		f.onTerm = func(*fakecri.Process) { time.Sleep(5 * time.Minute) }
 		f.release("hang", 0)
-		f.awaitSearch(1)
+		f.awaitCheck(1)
 		f.advance(3*time.Minute - 5*time.Second)
 		require.Nil(f, f.rollout("web").Verdict)
 		f.advance(10 * time.Second)
@@ -192,15 +192,15 @@ func TestFailureIsReportedDuringALongGracePeriod(t *testing.T) {
 	})
 }
 
-func TestVerdictKeepsTheEvidenceOfAHaltedContainer(t *testing.T) {
+func TestVerdictKeepsTheEvidenceOfAStoppedContainer(t *testing.T) {
 	needs.Long(t)
 	for _, tag := range []string{"hang", "crash"} {
 		for _, restarts := range []bool{false, true} {
 			t.Run(fmt.Sprint(tag, "/restart of the agent=", restarts), func(t *testing.T) {
-				withGuardedPod(t, func(f *traceFixture) {
-					f.traces.delaySearches(10 * time.Second)
+				withCheckedPod(t, func(f *checkFixture) {
+					f.dataChecker.delayChecks(10 * time.Second)
 					f.release(tag, 0)
-					if f.awaitSearch(1); restarts {
+					if f.awaitCheck(1); restarts {
 						f.restart()
 						f.deliver(0)
 					}
@@ -215,9 +215,9 @@ func TestVerdictKeepsTheEvidenceOfAHaltedContainer(t *testing.T) {
 	}
 }
 
-func TestOnFailureNeedsNoSearch(t *testing.T) {
+func TestOnFailureNeedsNoCheck(t *testing.T) {
 	for policy, want := range map[string]string{apps.OnFailureRollback: "hang,1", apps.OnFailureHold: "hang"} {
-		withGuardedPod(t, func(f *traceFixture) {
+		withCheckedPod(t, func(f *checkFixture) {
 			f.onFailure(policy)
 			if policy == apps.OnFailureRollback {
 				f.onStart = f.writesFile
@@ -226,17 +226,17 @@ func TestOnFailureNeedsNoSearch(t *testing.T) {
 			f.awaitVerdict("web")
 			require.Equal(f, want, f.started())
 			require.NotEmpty(f, f.images("web-0"))
-			require.Zero(f, f.traces.searchCount())
+			require.Zero(f, f.dataChecker.checkCount())
 		})
 	}
 }
 
-func TestOnFailureEndsAProof(t *testing.T) {
+func TestOnFailureEndsACheck(t *testing.T) {
 	for policy, want := range map[string]string{apps.OnFailureRollback: "main=app:1", apps.OnFailureHold: "main=new:hang"} {
-		withGuardedPod(t, func(f *traceFixture) {
-			f.traces.delaySearches(50 * time.Second)
+		withCheckedPod(t, func(f *checkFixture) {
+			f.dataChecker.delayChecks(50 * time.Second)
 			f.release("hang", 0)
-			f.awaitSearch(2)
+			f.awaitCheck(2)
 			f.onFailure(policy)
 			f.deliver(20 * time.Second)
 			require.Equal(f, want, f.images("web-0"))
@@ -244,12 +244,12 @@ func TestOnFailureEndsAProof(t *testing.T) {
 	}
 }
 
-func TestCorrectionEndsAProof(t *testing.T) {
+func TestCorrectionEndsACheck(t *testing.T) {
 	for _, tag := range []string{"1", "2"} {
-		withGuardedPod(t, func(f *traceFixture) {
-			f.traces.delaySearches(50 * time.Second)
+		withCheckedPod(t, func(f *checkFixture) {
+			f.dataChecker.delayChecks(50 * time.Second)
 			f.release("hang", 0)
-			f.awaitSearch(2)
+			f.awaitCheck(2)
 			f.mainContainer().ReadinessProbe = nil
 			f.applyImage(tag)
 			require.Equal(f, "main=app:"+tag, f.images("web-0"))
@@ -258,23 +258,23 @@ func TestCorrectionEndsAProof(t *testing.T) {
 	}
 }
 
-func TestRestorableCopyNeedsNoSearch(t *testing.T) {
+func TestRestorableCopyNeedsNoCheck(t *testing.T) {
 	withData(t, func(d *dataFixture) {
 		d.release("half", failureTime)
 		d.expectData(apps.ReasonRolledBack, "Bound=1, Displaced=half")
-		require.Zero(d, d.traces.searchCount())
+		require.Zero(d, d.dataChecker.checkCount())
 	})
 }
 
-func TestGuardedReleaseThatCannotStartIsPostponed(t *testing.T) {
+func TestReleaseWithDataThatCannotStartIsPostponed(t *testing.T) {
 	needs.Long(t)
-	for name, prepare := range map[string]func(f *traceFixture){
-		"claim":        (*traceFixture).useClaim,
-		"Recreate":     (*traceFixture).useRecreate,
-		"host network": func(f *traceFixture) { f.useClaim(); f.web.Spec.Template.Spec.HostNetwork = true },
+	for name, prepare := range map[string]func(f *checkFixture){
+		"claim":        (*checkFixture).useClaim,
+		"Recreate":     (*checkFixture).useRecreate,
+		"host network": func(f *checkFixture) { f.useClaim(); f.web.Spec.Template.Spec.HostNetwork = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTraces(t, func(f *traceFixture) {
+			withDataChecker(t, func(f *checkFixture) {
 				prepare(f)
 				f.install()
 				f.web.Spec.Replicas = new(int32(0)) // a running pod would wait for the image
@@ -284,7 +284,7 @@ func TestGuardedReleaseThatCannotStartIsPostponed(t *testing.T) {
 				f.deliver(25 * time.Second)
 				require.Len(f, f.eventsWithReason("web", "RolloutPostponed"), 1)
 				require.Equal(f, "main=app:1", f.images("web-0"))
-				require.Zero(f, f.traces.searchCount(), "the new image has never started")
+				require.Zero(f, f.dataChecker.checkCount(), "the new image has never started")
 
 				f.cri.SetImage(fakecri.Image{Ref: "app:2", Present: true})
 				f.advance(3 * time.Minute)
@@ -294,42 +294,42 @@ func TestGuardedReleaseThatCannotStartIsPostponed(t *testing.T) {
 	}
 }
 
-func TestTraceInOnePodKeepsAllGuardedPods(t *testing.T) {
+func TestChangeInOnePodKeepsAllCheckedPods(t *testing.T) {
 	needs.Long(t)
-	for _, trace := range []string{"", connectionTrace} {
-		withTraces(t, func(f *traceFixture) {
+	for _, change := range []string{"", connectionChange} {
+		withDataChecker(t, func(f *checkFixture) {
 			f.useRecreate()
 			f.web.Spec.Replicas = new(int32(3))
 			f.install()
 			f.release("hang", 10*time.Second)
-			if trace != "" {
+			if change != "" {
 				f.connect("web-2")
 			}
-			f.expectOutcome(trace)
-			image := map[string]string{"": "main=app:1", connectionTrace: "main=new:hang"}[trace]
+			f.expectOutcome(change)
+			image := map[string]string{"": "main=app:1", connectionChange: "main=new:hang"}[change]
 			require.Equal(f, []string{image, image, image}, []string{f.images("web-0"), f.images("web-1"), f.images("web-2")})
-			require.Equal(f, trace == "", strings.Contains(f.started(), "1"), "whether the good image has started")
+			require.Equal(f, change == "", strings.Contains(f.started(), "1"), "whether the good image has started")
 		})
 	}
 }
 
-func TestProofLeavesOldPodsAlone(t *testing.T) {
+func TestCheckLeavesOldPodsAlone(t *testing.T) {
 	needs.Long(t)
-	for _, trace := range []string{"", fileTrace} {
-		withTraces(t, func(f *traceFixture) {
+	for _, change := range []string{"", fileChange} {
+		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			f.web.Spec.Replicas, f.web.Spec.Strategy.RollingUpdate.MaxSurge = new(int32(3)), new(intstr.FromInt32(0))
 			f.install()
 			old := func() []string { return []string{f.containerID("web-0", "main"), f.containerID("web-1", "main")} }
 			before := old()
 			f.connect("web-0")
-			if trace != "" {
+			if change != "" {
 				f.onStart = f.writesFile
 			}
 			f.release("hang", 0)
 			f.awaitVerdict("web")
-			require.Contains(f, f.rollout("web").Message, trace)
-			require.Equal(f, map[string]string{"": "hang,1", fileTrace: "hang"}[trace], f.started())
+			require.Contains(f, f.rollout("web").Message, change)
+			require.Equal(f, map[string]string{"": "hang,1", fileChange: "hang"}[change], f.started())
 			require.Equal(f, before, old())
 		})
 	}

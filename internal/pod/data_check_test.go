@@ -10,10 +10,10 @@ import (
 )
 
 func TestEarliestFileTimeFollowsASmallStepBack(t *testing.T) {
-	watch := pod.Watch{Since: pod.Timestamp{Wall: time.Unix(1000, 0), Boot: time.Hour, BootID: "boot"}}
+	baseline := pod.Baseline{Since: pod.Timestamp{Wall: time.Unix(1000, 0), Boot: time.Hour, BootID: "boot"}}
 	for step, want := range map[time.Duration]int64{0: 10, time.Hour: 10, -500 * time.Millisecond: 510} {
-		now := watch.Since.Add(time.Minute)
+		now := baseline.Since.Add(time.Minute)
 		now.Wall = now.Wall.Add(step)
-		require.Equal(t, want, watch.Since.Wall.Sub(watch.EarliestFileTime(now)).Milliseconds(), step)
+		require.Equal(t, want, baseline.Since.Wall.Sub(baseline.EarliestFileTime(now)).Milliseconds(), step)
 	}
 }

@@ -18,26 +18,26 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// These tests cover which containers are guarded, and what counts as a trace. rollback_proofs_test.go covers the steps of the proof.
+// These tests cover which containers are checked, and what counts as a change. rollback_checks_test.go covers the steps of the check.
 
-func TestGuardedPodGoesBackOnlyWithoutATrace(t *testing.T) {
+func TestCheckedPodGoesBackOnlyWithoutAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		prepare               func(f *traceFixture)
+		prepare               func(f *checkFixture)
 		afterFile, afterQuery string
 	}{
-		"claim":       {(*traceFixture).useClaim, fileTrace, connectionTrace},
-		"Recreate":    {(*traceFixture).useRecreate, "", connectionTrace},
-		"StatefulSet": {(*traceFixture).useStatefulSet, "", connectionTrace},
-		"rolling":     {func(*traceFixture) {}, "", ""},
-		"read-only claim": {func(f *traceFixture) {
+		"claim":       {(*checkFixture).useClaim, fileChange, connectionChange},
+		"Recreate":    {(*checkFixture).useRecreate, "", connectionChange},
+		"StatefulSet": {(*checkFixture).useStatefulSet, "", connectionChange},
+		"rolling":     {func(*checkFixture) {}, "", ""},
+		"read-only claim": {func(f *checkFixture) {
 			f.useClaim()
 			f.mainContainer().VolumeMounts[0].ReadOnly = true
 		}, "", ""},
 	} {
 		for action, want := range map[string]string{"nothing": "", "file": c.afterFile, "connection": c.afterQuery} {
 			t.Run(name+"/"+action, func(t *testing.T) {
-				withTraces(t, func(f *traceFixture) {
+				withDataChecker(t, func(f *checkFixture) {
 					c.prepare(f)
 					f.install()
 					switch action {
@@ -49,56 +49,56 @@ func TestGuardedPodGoesBackOnlyWithoutATrace(t *testing.T) {
 					f.release("crash", 0)
 					f.expectOutcome(want)
 					require.Equal(f, want == "", strings.Contains(f.started(), "1"), "whether the good image has started")
-					require.Equal(f, c.afterQuery != "", f.traces.searchCount() > 0 || want != "", "only a guarded pod is searched")
+					require.Equal(f, c.afterQuery != "", f.dataChecker.checkCount() > 0 || want != "", "only a pod with lasting data is checked")
 				})
 			})
 		}
 	}
 }
 
-func TestReleaseWithTheGoodImageIsNotGuarded(t *testing.T) {
+func TestReleaseWithTheGoodImageIsNotChecked(t *testing.T) {
 	withRecreatedPod(t, nil, func(r *rolloutFixture) {
 		r.mountClaim("data")
 		r.apply()
 		r.setEnvValue("bad")
 		r.applyFor(8 * time.Second)
-		r.traces.changeFile()
+		r.dataChecker.changeFile()
 		r.connect("web-0")
 		r.expectOutcome("")
-		require.Zero(r, r.traces.searchCount())
+		require.Zero(r, r.dataChecker.checkCount())
 	})
 }
 
-func TestNotificationNamesTheTraceButNoFile(t *testing.T) {
+func TestNotificationNamesTheChangeButNoFile(t *testing.T) {
 	needs.Long(t)
-	for _, trace := range []string{fileTrace, connectionTrace} {
-		withTraces(t, func(f *traceFixture) {
+	for _, change := range []string{fileChange, connectionChange} {
+		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			inbox := f.openInbox()
-			if f.onStart = f.connects; trace == fileTrace {
+			if f.onStart = f.connects; change == fileChange {
 				f.onStart = f.writesFile
 			}
 			f.release("crash", 5*time.Minute)
 			texts := strings.Join(inbox.take("chat"), "\n")
-			require.Contains(f, texts, trace)
+			require.Contains(f, texts, change)
 			require.NotContains(f, texts, "private.db")
 			events := strings.Join(f.eventsWithReason("web-0", "TraceFound"), "\n")
-			require.Contains(f, events, trace)
-			require.Equal(f, trace == fileTrace, strings.Contains(events, "private.db"), events)
+			require.Contains(f, events, change)
+			require.Equal(f, change == fileChange, strings.Contains(events, "private.db"), events)
 		})
 	}
 }
 
-func TestWorkOfTheGoodImageIsNoTrace(t *testing.T) {
+func TestWorkOfTheGoodImageIsNoChange(t *testing.T) {
 	for _, tag := range []string{"hang", "crash"} { // a crash gives up the sandbox
-		withTraces(t, func(f *traceFixture) {
+		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			if tag == "hang" {
 				f.useProbe()
 			}
 			f.install()
 			f.connect("web-0")
-			f.traces.changeFile()
+			f.dataChecker.changeFile()
 			f.advance(time.Second)
 			f.release(tag, time.Second)
 			require.Len(f, f.calls("RunPodSandbox", "web-0"), 1, "the new image starts in place")
@@ -108,17 +108,17 @@ func TestWorkOfTheGoodImageIsNoTrace(t *testing.T) {
 }
 
 // Only the first start of the release, or of its retry, connects. That start fails in place, so the pod gets a new sandbox.
-func TestConnectionInAnAbandonedSandboxIsATrace(t *testing.T) {
+func TestConnectionInAnAbandonedSandboxIsAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
 		inRetry bool
-		trace   string
+		change   string
 	}{
-		"trial": {false, ""}, "trial that connects": {false, connectionTrace},
-		"retry": {true, ""}, "retry that connects": {true, connectionTrace},
+		"trial": {false, ""}, "trial that connects": {false, connectionChange},
+		"retry": {true, ""}, "retry that connects": {true, connectionChange},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTraces(t, func(f *traceFixture) {
+			withDataChecker(t, func(f *checkFixture) {
 				delaySandboxes(f.testAgent)
 				f.useClaim()
 				f.install()
@@ -132,64 +132,64 @@ func TestConnectionInAnAbandonedSandboxIsATrace(t *testing.T) {
 					f.release("crash", 0)
 				}
 				sandboxes := len(f.calls("RunPodSandbox", "web-0"))
-				if c.trace != "" {
+				if c.change != "" {
 					f.connect("web-0")
 				}
 				f.advance(10 * time.Second)
-				f.expectOutcome(c.trace)
+				f.expectOutcome(c.change)
 				require.Greater(f, len(f.calls("RunPodSandbox", "web-0")), sandboxes)
-				require.Equal(f, c.trace == "", strings.Contains(f.started(), "1"), "whether the good image has started")
+				require.Equal(f, c.change == "", strings.Contains(f.started(), "1"), "whether the good image has started")
 			})
 		})
 	}
 }
 
-func TestWhatNodeletCannotSeeIsATrace(t *testing.T) {
+func TestWhatNodeletCannotSeeIsAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		prepare, disturb func(f *traceFixture)
-		trace            string
+		prepare, disturb func(f *checkFixture)
+		change            string
 	}{
 		"host network": {
-			prepare: func(f *traceFixture) { f.web.Spec.Template.Spec.HostNetwork = true },
-			trace:   "the host network hides the pod's connections",
+			prepare: func(f *checkFixture) { f.web.Spec.Template.Spec.HostNetwork = true },
+			change:   "the host network hides the pod's connections",
 		},
 		"runtime class": {
-			prepare: func(f *traceFixture) {
+			prepare: func(f *checkFixture) {
 				f.cfg.RuntimeClasses = []config.RuntimeClass{{Name: "vm", Handler: "other"}}
 				f.restart()
 				f.web.Spec.Template.Spec.RuntimeClassName = new("vm")
 			},
-			trace: "the pod's runtime class may hide its changes",
+			change: "the pod's runtime class may hide its changes",
 		},
 		"reboot": {
-			disturb: func(f *traceFixture) { f.bootAgain(); f.deliver(0) },
-			trace:   "the node has rebooted since the new image started",
+			disturb: func(f *checkFixture) { f.bootAgain(); f.deliver(0) },
+			change:   "the node has rebooted since the new image started",
 		},
 		"dead sandbox": {
-			disturb: func(f *traceFixture) { require.NoError(f, f.cri.KillSandbox(f.sandboxID("web-0"))) },
-			trace:   "the pod's connections could not be counted",
+			disturb: func(f *checkFixture) { require.NoError(f, f.cri.KillSandbox(f.sandboxID("web-0"))) },
+			change:   "the pod's connections could not be counted",
 		},
 		"deleted pod": {
-			disturb: func(f *traceFixture) {
+			disturb: func(f *checkFixture) {
 				for _, replicas := range []int32{0, 1} {
 					f.web.Spec.Replicas = &replicas
 					f.deliver(10 * time.Second)
 				}
 			},
-			trace: "a pod that had the new image is gone",
+			change: "a pod that had the new image is gone",
 		},
 		"second release": {
-			disturb: func(f *traceFixture) { f.release("crash", 0) },
-			trace:   "another release or a restart has begun since a new image started",
+			disturb: func(f *checkFixture) { f.release("crash", 0) },
+			change:   "another release or a restart has begun since a new image started",
 		},
 		"clock set back": {
-			disturb: (*traceFixture).setClockBack,
-			trace:   "the clock was set back after the new image started",
+			disturb: (*checkFixture).setClockBack,
+			change:   "the clock was set back after the new image started",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTraces(t, func(f *traceFixture) {
+			withDataChecker(t, func(f *checkFixture) {
 				f.useClaim()
 				if c.prepare != nil {
 					c.prepare(f)
@@ -199,7 +199,7 @@ func TestWhatNodeletCannotSeeIsATrace(t *testing.T) {
 				if c.disturb != nil {
 					c.disturb(f)
 				}
-				f.expectOutcome(c.trace)
+				f.expectOutcome(c.change)
 				require.NotContains(f, f.started(), "1")
 			})
 		})
@@ -208,7 +208,7 @@ func TestWhatNodeletCannotSeeIsATrace(t *testing.T) {
 
 // setClockBack restarts the agent as if the wall clock had been set back by ten seconds. The virtual clock only moves forward, so
 // the stored readings of the boot clock move instead.
-func (f *traceFixture) setClockBack() {
+func (f *checkFixture) setClockBack() {
 	f.stop()
 	rewriteState(f, filepath.Join(f.cfg.RootDirectory, stateFile), func(text string) string { return shiftBootClock(f, text, -10*time.Second) })
 	f.start()
@@ -216,12 +216,12 @@ func (f *traceFixture) setClockBack() {
 }
 
 // withSidecar runs a test on a pod whose sidecar log has the image app:1, and writes to a volume. upgrade gives it another image.
-func withSidecar(t *testing.T, fields string, test func(f *traceFixture, upgrade func(image string))) {
+func withSidecar(t *testing.T, fields string, test func(f *checkFixture, upgrade func(image string))) {
 	t.Helper()
 	const spec = selectsWeb + "volumes: [{name: data, hostPath: {path: %s}}]\n" +
 		"containers: [{name: log, image: '%s', %svolumeMounts: [{name: data, mountPath: /data}],\n" +
 		"  readinessProbe: {exec: {command: ['true']}, initialDelaySeconds: 5}}]"
-	withTraces(t, func(f *traceFixture) {
+	withDataChecker(t, func(f *checkFixture) {
 		dir := f.TempDir()
 		f.mainContainer().Image = "other:1"
 		f.setSidecarSet("logs", fmt.Sprintf(spec, dir, "app:1", fields))
@@ -233,17 +233,17 @@ func withSidecar(t *testing.T, fields string, test func(f *traceFixture, upgrade
 	})
 }
 
-func TestOnlyFilesAreATraceOfASidecar(t *testing.T) {
+func TestOnlyFilesAreAChangeOfASidecar(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct{ fields, container string }{"cold": {"", "log"}, "hot": {hotProxy, "log-2"}} {
-		for _, trace := range []string{"", fileTrace} {
-			t.Run(name+"/"+trace, func(t *testing.T) {
-				withSidecar(t, c.fields, func(f *traceFixture, upgrade func(string)) {
+		for _, change := range []string{"", fileChange} {
+			t.Run(name+"/"+change, func(t *testing.T) {
+				withSidecar(t, c.fields, func(f *checkFixture, upgrade func(string)) {
 					upgrade("new:hang")
 					f.advance(time.Minute)
 					require.NotContains(f, f.images("web-0"), "app:1")
-					if f.connect("web-0"); trace != "" {
-						f.traces.changeFile()
+					if f.connect("web-0"); change != "" {
+						f.dataChecker.changeFile()
 					}
 					f.await("the verdict", func() bool {
 						if strings.Contains(f.images("web-0"), c.container+"=new:hang") {
@@ -253,10 +253,10 @@ func TestOnlyFilesAreATraceOfASidecar(t *testing.T) {
 					})
 					rollout := f.rollout("logs")
 					f.advance(30 * time.Second)
-					require.Equal(f, trace == "", strings.Contains(f.started(), "1"), rollout.Message)
-					require.Contains(f, rollout.Message, trace)
+					require.Equal(f, change == "", strings.Contains(f.started(), "1"), rollout.Message)
+					require.Contains(f, rollout.Message, change)
 					require.Equal(f, []string{"cannot open the database"}, rollout.Failure.Log)
-					require.Equal(f, trace == "", strings.Contains(f.images("web-0"), "=app:1"))
+					require.Equal(f, change == "", strings.Contains(f.images("web-0"), "=app:1"))
 					require.Len(f, f.calls("RunPodSandbox", "web-0"), 1)
 				})
 			})
@@ -265,8 +265,8 @@ func TestOnlyFilesAreATraceOfASidecar(t *testing.T) {
 }
 
 // The old slot has served all the time, so no older image starts.
-func TestHotUpgradeThatFailsBeforeItsHandoverNeedsNoProof(t *testing.T) {
-	withSidecar(t, hotProxy, func(f *traceFixture, upgrade func(string)) {
+func TestHotUpgradeThatFailsBeforeItsHandoverNeedsNoCheck(t *testing.T) {
+	withSidecar(t, hotProxy, func(f *checkFixture, upgrade func(string)) {
 		f.onStart = f.writesFile
 		upgrade("new:crash")
 		f.awaitVerdict("logs")
@@ -275,17 +275,17 @@ func TestHotUpgradeThatFailsBeforeItsHandoverNeedsNoProof(t *testing.T) {
 	})
 }
 
-func TestUpgradeHookIsATrace(t *testing.T) {
+func TestUpgradeHookIsAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
 		event    string
 		hasClaim bool
-		trace    string
+		change    string
 	}{
 		"pre-upgrade":                 {"pre-upgrade", true, "the hook shop/job/migrate has started"},
-		"pre-upgrade without a guard": {"pre-upgrade", false, ""},
+		"pre-upgrade without a check": {"pre-upgrade", false, ""},
 		"post-upgrade":                {"post-upgrade", true, "the hook shop/job/migrate has started"},
-		"post-upgrade as the guard":   {"post-upgrade", false, "the hook shop/job/migrate has started"},
+		"post-upgrade as the reason for a check":   {"post-upgrade", false, "the hook shop/job/migrate has started"},
 		"post-install":                {"post-install", true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -298,12 +298,12 @@ func TestUpgradeHookIsATrace(t *testing.T) {
 				chart.mainContainer().Image = "app:2"
 				chart.applyFor(2 * time.Minute)
 				chart.crashUntilFailure()
-				chart.expectOutcome(c.trace)
-				if c.trace != "" {
+				chart.expectOutcome(c.change)
+				if c.change != "" {
 					chart.crashUntilFailure() // a release that has recovered is not announced
 					chart.crashUntilFailure()
-					require.Contains(chart, strings.Join(inbox.take("chat"), "\n"), c.trace)
-					require.Zero(chart, chart.traces.searchCount())
+					require.Contains(chart, strings.Join(inbox.take("chat"), "\n"), c.change)
+					require.Zero(chart, chart.dataChecker.checkCount())
 				}
 			})
 		})
@@ -318,7 +318,7 @@ func (c chartFixture) crashUntilFailure() {
 	}
 }
 
-func TestWaitingPostUpgradeHookIsNoTrace(t *testing.T) {
+func TestWaitingPostUpgradeHookIsNoChange(t *testing.T) {
 	withChart(t, func(c chartFixture) {
 		c.mountClaim("data")
 		c.setHook("post", "post-upgrade", 0, "post")
@@ -329,11 +329,11 @@ func TestWaitingPostUpgradeHookIsNoTrace(t *testing.T) {
 	})
 }
 
-func TestHookOfASettledReleaseIsNoTrace(t *testing.T) {
+func TestHookOfASettledReleaseIsNoChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
 		start func(c chartFixture)
-		trace string
+		change string
 	}{
 		"crash": {start: func(c chartFixture) { c.crash("web-0") }},
 		"restart": {start: func(c chartFixture) {
@@ -355,13 +355,13 @@ func TestHookOfASettledReleaseIsNoTrace(t *testing.T) {
 				chart.crashUntilFailure()
 				chart.awaitVerdict("web")
 				require.Equal(chart, apps.ReasonRolledBack, chart.rollout("web").Reason, chart.rollout("web").Message)
-				require.Positive(chart, chart.traces.searchCount(), "the new build is guarded")
+				require.Positive(chart, chart.dataChecker.checkCount(), "the new build is checked")
 			})
 		})
 	}
 }
 
-func TestHookOfAFollowedBuildIsATrace(t *testing.T) {
+func TestHookOfAFollowedBuildIsAChange(t *testing.T) {
 	withChart(t, func(c chartFixture) {
 		c.mountClaim("data")
 		c.web.Annotations[pod.FollowTagsAnnotation] = rarely
@@ -375,9 +375,9 @@ func TestHookOfAFollowedBuildIsATrace(t *testing.T) {
 }
 
 // The new image changes the claim in another workload first, and then only crashes in web.
-func TestChangeByTheSameImageInAnotherWorkloadIsATrace(t *testing.T) {
-	for image, trace := range map[string]string{"new:crash": fileTrace, "app:2": ""} {
-		withTraces(t, func(f *traceFixture) {
+func TestChangeByTheSameImageInAnotherWorkloadCounts(t *testing.T) {
+	for image, change := range map[string]string{"new:crash": fileChange, "app:2": ""} {
+		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			f.install()
 			other := f.web.DeepCopy()
@@ -385,10 +385,10 @@ func TestChangeByTheSameImageInAnotherWorkloadIsATrace(t *testing.T) {
 			other.Spec.Template.Labels = map[string]string{"app": "other"}
 			f.set.Workloads = append(f.set.Workloads, apis.DefaultWorkload(other))
 			f.deliver(5 * time.Second)
-			f.traces.changeFile()
+			f.dataChecker.changeFile()
 			f.advance(5 * time.Second)
 			f.release("crash", 0)
-			f.expectOutcome(trace)
+			f.expectOutcome(change)
 		})
 	}
 }

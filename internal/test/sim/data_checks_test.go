@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// TestTraces releases failing builds of guarded containers, which change their data at some moment or never. The good build must not
+// TestDataChecks releases failing builds of checked containers, which change their data at some moment or never. The good build must not
 // start on changed data (INV-48). It must serve again if nothing was changed, and nothing could have hidden a change.
-func TestTraces(t *testing.T) {
-	runSeeds(t, defaultSeeds/5, withTraces(t))
-	runSeed(t, t.Name(), 1173, withTraces(t)) // the plan that first starts the new image is dropped, because an inspection hangs
+func TestDataChecks(t *testing.T) {
+	runSeeds(t, defaultSeeds/5, withDataChecks(t))
+	runSeed(t, t.Name(), 1173, withDataChecks(t)) // the plan that first starts the new image is dropped, because an inspection hangs
 }
 
-func withTraces(t *testing.T) func(*simulation, uint64) {
+func withDataChecks(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
 	return func(w *simulation, seed uint64) {
 		withReleases(t)(w, seed)
@@ -24,7 +24,7 @@ func withTraces(t *testing.T) func(*simulation, uint64) {
 		r.app.backendStartup, r.app.forcesRollback, r.app.sidecarHasData = 0, false, r.app.kind == coldSidecar
 		r.app.migratesInInit = r.app.hasData() && !r.app.sidecarHasData && w.chance(0.3)
 		r.programs.writesWhileServing, r.releasesInHaste = true, true
-		r.round = (*releases).releaseGuarded
+		r.round = (*releases).releaseChecked
 	}
 }
 
@@ -36,7 +36,7 @@ const (
 	late      moment = "late"
 	atRestart moment = "at a restart"
 	atStop    moment = "in the handler of the stop signal"
-	atSearch  moment = "during a search"
+	atCheck  moment = "during a check"
 )
 
 // migration is how a build changes data.
@@ -62,7 +62,7 @@ func (r *releases) changeDataAtStart(c *container) {
 	r.writeWhileServing(c)
 	r.migrate(c, atStart)
 	isEarlierRun := func(other *container) bool { return other != c && other.key == c.key && other.build() == c.build() }
-	if slices.ContainsFunc(r.started, isEarlierRun) && w.traces.rng.IntN(2) == 0 {
+	if slices.ContainsFunc(r.started, isEarlierRun) && w.dataChanges.rng.IntN(2) == 0 {
 		r.migrate(c, atRestart)
 	}
 	if r.programs.migrations[c.build()].moment == late {
@@ -83,15 +83,15 @@ func (r *releases) onSignal(c *container) {
 
 func (r *releases) writeWhileServing(c *container) {
 	if r.programs.writesWhileServing && c.Name == releasedContainer && strings.HasPrefix(c.build(), qualityGood) {
-		for _, place := range r.guardedPlaces(c) {
-			r.w.traces.change(c, place)
+		for _, place := range r.checkedPlaces(c) {
+			r.w.dataChanges.change(c, place)
 		}
 	}
 }
 
 // migrate makes a container migrate its data, if this is the moment of its build.
 func (r *releases) migrate(c *container, now moment) {
-	m, how := r.w.traces, r.programs.migrations[c.build()]
+	m, how := r.w.dataChanges, r.programs.migrations[c.build()]
 	place := m.claimOf(c.key.Name)
 	if how.inDatabase {
 		place = outsideDatabase
@@ -111,7 +111,7 @@ func (r *releases) newMigratingBuild() release {
 	}
 	if w.chance(0.6) {
 		r.programs.migrations[next.build] = migration{
-			moment:     pick(w, []moment{atStart, atStart, late, atRestart, atStop, atStop, atSearch}),
+			moment:     pick(w, []moment{atStart, atStart, late, atRestart, atStop, atStop, atCheck}),
 			inDatabase: !r.app.hasData() || !r.app.sidecarHasData && w.chance(0.3),
 		}
 	}
@@ -119,9 +119,9 @@ func (r *releases) newMigratingBuild() release {
 	return next
 }
 
-// releaseGuarded plays a failing release. Its disturbances come at random times, after the start of the new build, or with a search.
-func (r *releases) releaseGuarded() {
-	w, m := r.w, r.w.traces
+// releaseChecked plays a failing release. Its disturbances come at random times, after the start of the new build, or with a check.
+func (r *releases) releaseChecked() {
+	w, m := r.w, r.w.dataChanges
 	w.run(w.now + pick(w, []time.Duration{0, 11 * time.Minute})) // during or after the trial of the last release
 	m.isSlow, m.failureRate = w.chance(0.5), pick(w, []float64{0, 0, 0, 0.1})
 	steps, remaining := r.disturbances(), w.rng.IntN(4)
@@ -132,10 +132,10 @@ func (r *releases) releaseGuarded() {
 		}
 	}
 	r.programs.onNewBuild = disturbSoon
-	m.onSearch = func() {
+	m.onCheck = func() {
 		disturbSoon()
 		for _, c := range w.chaos.runningContainers() {
-			w.after(time.Microsecond, func() { r.migrate(c, atSearch) })
+			w.after(time.Microsecond, func() { r.migrate(c, atCheck) })
 		}
 	}
 	if next := r.newMigratingBuild(); w.chance(0.5) {

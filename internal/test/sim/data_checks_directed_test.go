@@ -11,8 +11,8 @@ import (
 // defaultDeadline is when a release fails that runs, but is never ready.
 const defaultDeadline = 10 * time.Minute
 
-// TestTraceCases has one scripted case for each way in which a search could miss a change, or could find one that is not there.
-func TestTraceCases(t *testing.T) {
+// TestDataCheckCases has one scripted case for each way in which a check could miss a change, or could find one that is not there.
+func TestDataCheckCases(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]func(*releases){
 		"no change":                   (*releases).goBackWithoutChange,
@@ -24,7 +24,7 @@ func TestTraceCases(t *testing.T) {
 		"change before a deletion":    (*releases).changeBeforeDeletion,
 		"connection before eviction":  (*releases).connectBeforeEviction,
 		"change with an earlier time": func(r *releases) { r.changeBetweenClockSteps(-time.Hour, time.Hour/2) },
-		"release during a search":     (*releases).releaseDuringSearch,
+		"release during a check":     (*releases).releaseDuringCheck,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -62,8 +62,8 @@ func (r *releases) evict() {
 func (r *releases) goBackWithoutChange() {
 	r.programs.writesWhileServing = true
 	r.startUnready(claimDeployment, migration{})
-	r.w.traces.isSlow = true
-	r.w.run(r.w.now + defaultDeadline + 2*maxSearchTime)
+	r.w.dataChanges.isSlow = true
+	r.w.run(r.w.now + defaultDeadline + 2*maxCheckTime)
 	r.expectServingNow("INV-48")
 }
 
@@ -91,7 +91,7 @@ func (r *releases) goBackAfterEviction() {
 func (r *releases) changeAtStart() {
 	c := r.startUnready(statefulSet, migration{moment: atStart})
 	if r.expectKept(); !c.alive {
-		r.w.violate("INV-48", "%s was stopped, although it had left a trace", c.ID)
+		r.w.violate("INV-48", "%s was stopped, although it had changed data", c.ID)
 	}
 }
 
@@ -100,7 +100,7 @@ func (r *releases) changeAtStop() {
 	r.expectKept()
 }
 
-// A container starts from a moved tag after a reboot, so only its watch needs a flush. The agent crashes before the store would commit
+// A container starts from a moved tag after a reboot, so only its baseline needs a flush. The agent crashes before the store would commit
 // the record by itself.
 func (r *releases) changeBeforeCrash() {
 	w := r.w
@@ -134,19 +134,19 @@ func (r *releases) connectBeforeEviction() {
 func (r *releases) changeBetweenClockSteps(first, second time.Duration) {
 	c := r.startUnready(claimDeployment, migration{})
 	r.w.chaos.stepClockBy(first)
-	r.w.traces.change(c, dataVolume)
+	r.w.dataChanges.change(c, dataVolume)
 	r.w.chaos.stepClockBy(second)
 	r.expectKept()
 }
 
-// A release crashes after it was available, and the next release arrives before the search has ended. The first release has failed,
+// A release crashes after it was available, and the next release arrives before the check has ended. The first release has failed,
 // so it must not become the good revision.
-func (r *releases) releaseDuringSearch() {
+func (r *releases) releaseDuringCheck() {
 	w := r.w
 	r.installSettled(application{kind: claimDeployment})
 	first, second := r.newBuild(qualityLate), r.newBuild(qualityCrash)
-	w.traces.isSlow = true
-	w.traces.onSearch = func() {
+	w.dataChanges.isSlow = true
+	w.dataChanges.onCheck = func() {
 		if r.declared == first {
 			r.publishWithoutFaults(second)
 		}
