@@ -2,8 +2,10 @@ package agent
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,6 +87,32 @@ func TestInstalledApplicationsCanBeReleasedAgain(t *testing.T) {
 		"one-pod-replicas", "one-pod-a", "one-pod-b", "read-only", "mount-option", "image-volume", "chart", "claim-renamed", "claim-dropped",
 		"balancer-ip", "balancer-class", "policy", "policy-typo", "policy-invalid",
 	}, released, "%v", manifests.Problems)
+}
+
+// A later version may refuse the manifests that 0.6.0 has accepted. Each installed Deployment must still get its next image.
+func TestAllInstalledDeploymentsCanBeReleasedAgain(t *testing.T) {
+	var recorded recordedRuntime
+	require.NoError(t, json.Unmarshal(gunzipFile(t, "testdata/v0.6.0/applications.runtime.json.gz"), &recorded))
+	state := unpackReleaseFixture(t, "v0.6.0", "applications")
+	text, err := os.ReadFile("testdata/v0.6.0/applications.yaml")
+	require.NoError(t, err)
+	nextRelease := strings.NewReplacer(
+		`"app:1"`, "next:1", `"app:2"`, "next:1", `"server:1"`, "next:1", `"db:1"`, "next:1", "chart-2.0.0", "chart-3.0.0")
+	next := filepath.Join(t.TempDir(), "next.yaml")
+	require.NoError(t, os.WriteFile(next, []byte(nextRelease.Replace(string(text))), 0o600))
+	dir := unpackManifests(t, next)
+	rewriteState(t, state, strings.NewReplacer(recorded.ManifestDir, dir).Replace)
+
+	manifests := readManifests(t, dir, state)
+	var released []string
+	for _, w := range manifests.Workloads {
+		if apis.TemplateOf(w).Spec.Containers[0].Image == "next:1" {
+			released = append(released, "shop/"+w.GetName())
+		}
+	}
+	installed := slices.Collect(maps.Keys(dumpState(t, state)["Deployment"]))
+	require.NotEmpty(t, installed)
+	require.Subset(t, released, installed, "%v", manifests.Problems)
 }
 
 // Nodelet 0.5.0 deleted the interrupted pod of a Job and stored no result, even with backoffLimit 0. Such a run looks like a run that

@@ -146,21 +146,23 @@ func storedProgress(t *testing.T, db *store.Store) map[string]releaseProgress {
 }
 
 func TestReleasedStateHasEveryStateAndStage(t *testing.T) {
-	states, stages := sets.New[revision.State](), sets.New[revision.CopyStage]()
-	for file := range situationsOf("v0.5.0") {
-		db, _, _ := openReleaseFixture(t, "v0.5.0", file)
-		for _, progress := range storedProgress(t, db) {
-			states.Insert(progress.state)
-			stages.Insert(progress.stage)
+	for release, files := range map[string]map[string]string{"v0.5.0": situationsOf("v0.5.0"), "v0.6.0": situationsOfV060()} {
+		states, stages := sets.New[revision.State](), sets.New[revision.CopyStage]()
+		for file := range files {
+			db, _, _ := openReleaseFixture(t, release, file)
+			for _, progress := range storedProgress(t, db) {
+				states.Insert(progress.state)
+				stages.Insert(progress.stage)
+			}
 		}
+		require.ElementsMatch(t, []revision.State{
+			revision.Settled, revision.Trial, revision.NoRollback, revision.Restored, revision.Retry, revision.Postponed,
+		}, sets.List(states), release)
+		require.ElementsMatch(t, []revision.CopyStage{
+			"", revision.Copying, revision.Restorable, revision.Restoring, revision.DataRestored, revision.Abandoned, revision.CopyFailed,
+			revision.RestoreFailed,
+		}, sets.List(stages), release)
 	}
-	require.ElementsMatch(t, []revision.State{
-		revision.Settled, revision.Trial, revision.NoRollback, revision.Restored, revision.Retry, revision.Postponed,
-	}, sets.List(states))
-	require.ElementsMatch(t, []revision.CopyStage{
-		"", revision.Copying, revision.Restorable, revision.Restoring, revision.DataRestored, revision.Abandoned, revision.CopyFailed,
-		revision.RestoreFailed,
-	}, sets.List(stages))
 }
 
 // The upgraded agent continues each release where it was, and adopts each running container. TestUpgradeKeepsReleasedContainers
