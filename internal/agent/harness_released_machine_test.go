@@ -2,9 +2,12 @@ package agent
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -28,6 +31,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
@@ -52,6 +56,8 @@ type recordedRuntime struct {
 	Steps      []runtimeStep     `json:"steps"`
 	// ClaimDirs has the identity of the directory of each claim and each copy, by NAMESPACE/NAME.
 	ClaimDirs map[string]string `json:"claimDirs,omitempty"`
+
+	imageVolumes map[string]map[string]string // see releasedImageVolumes
 }
 
 // runtimeStep starts or stops the sandbox or container ID. A step without a configuration and an exit code stops a sandbox.
@@ -62,6 +68,61 @@ type runtimeStep struct {
 	Container *runtimeapi.ContainerConfig  `json:"container,omitempty"`
 	SandboxID string                       `json:"sandboxID,omitempty"` // of Container
 	ExitCode  *int32                       `json:"exitCode,omitempty"`
+}
+
+// recordedFile is an entry of NAME.files.json.gz: a file or a directory below the root directory of the agent that wrote NAME.db.gz.
+type recordedFile struct {
+	Path    string      `json:"path"`
+	Mode    fs.FileMode `json:"mode"`
+	GID     int         `json:"gid"`
+	Content string      `json:"content"`
+}
+
+// recordedFiles returns nil for the releases before v0.6.0, whose recordings have no files.
+func recordedFiles(t *testing.T, release, name string) (files []recordedFile) {
+	t.Helper()
+	if path := filepath.Join("testdata", release, name+".files.json.gz"); filetree.Exists(path) {
+		require.NoError(t, json.Unmarshal(gunzipFile(t, path), &files))
+	}
+	return files
+}
+
+// releasedDigest returns the name that v0.6.0 gives a claim's path, and a pod's key, in the marker of a claim that is set up. The
+// format is repeated here, because later versions must recognize the markers.
+func releasedDigest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
+
+// restoreFiles creates the recorded files. It does not restore their groups, which a user namespace may lack.
+func (s *testAgent) restoreFiles(recorded recordedRuntime, files []recordedFile) {
+	s.Helper()
+	var moves []string
+	for claim := range recorded.ClaimDirs {
+		moves = append(moves, releasedDigest(filepath.Join(recorded.AgentDir, "root/claims", claim)),
+			releasedDigest(filepath.Join(s.cfg.RootDirectory, "claims", claim)))
+	}
+	move := strings.NewReplacer(moves...)
+	for _, f := range files {
+		path := filepath.Join(s.cfg.RootDirectory, move.Replace(f.Path))
+		if f.Mode.IsDir() {
+			require.NoError(s, os.MkdirAll(path, 0o700))
+		} else {
+			require.NoError(s, os.WriteFile(path, []byte(f.Content), 0o600))
+		}
+		require.NoError(s, os.Chmod(path, f.Mode))
+	}
+}
+
+// releasedImageVolumes returns the VOLUMEs of the recorded images, by image.
+func releasedImageVolumes(t *testing.T, release string) map[string]map[string]string {
+	t.Helper()
+	if release != "v0.6.0" {
+		return nil
+	}
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "seed"), nil, 0o600))
+	return map[string]map[string]string{"docker.io/library/db:1": {"/data/db": dir}}
 }
 
 // releasedPrograms returns the programs of the recorded images that end by themselves. All others run until they are stopped.
@@ -129,20 +190,22 @@ func storedClusterPods(t *testing.T, state string) (pods []*corev1.Pod) {
 }
 
 // withUpgradedMachine runs a test against today's agent as it takes over from a release, without a reboot. The agent finds
-// the state file, the containers and the manifests that the release left. It has just received those manifests, which are
+// the state file, the containers, the files and the manifests that the release left. It has just received those manifests, which are
 // passed to the test, and s.calls has only its own calls. The node of a cluster has also received the same pods again.
 func withUpgradedMachine(t *testing.T, release, name string, test func(s *testAgent, manifests objects.Set)) {
 	t.Helper()
 	unshare.Require(t)
 	var recorded recordedRuntime
 	require.NoError(t, json.Unmarshal(gunzipFile(t, filepath.Join("testdata", release, name+".runtime.json.gz")), &recorded))
-	state := unpackReleaseFixture(t, release, name)
+	recorded.imageVolumes = releasedImageVolumes(t, release)
+	state, files := unpackReleaseFixture(t, release, name), recordedFiles(t, release, name)
 	dir := unpackManifests(t, filepath.Join("testdata", release, name+".yaml"))
 	rewriteState(t, state, strings.NewReplacer(recorded.ManifestDir, dir).Replace)
 	manifests, clusterPods := readManifests(t, dir, state), storedClusterPods(t, state)
 
 	withAgent(t, fakecri.Options{Programs: releasedPrograms()}, fileSource, func(s *testAgent) {
 		s.stop()
+		s.restoreFiles(recorded, files)
 		moves := []string{recorded.AgentDir, filepath.Dir(s.cfg.RootDirectory), recorded.StoppedAt.BootID, s.clock.Now().BootID}
 		ids := s.replay(recorded, strings.NewReplacer(append(moves, recorded.ManifestDir, dir)...))
 		for recordedID, id := range ids {
@@ -188,7 +251,7 @@ func (s *testAgent) replay(recorded recordedRuntime, move *strings.Replacer) map
 	s.Helper()
 	ctx, ids := s.Context(), map[string]string{}
 	for _, image := range recorded.Images {
-		s.cri.SetImage(fakecri.Image{Ref: image, Present: true})
+		s.cri.SetImage(fakecri.Image{Ref: image, Present: true, Volumes: recorded.imageVolumes[image]})
 	}
 	for image, answer := range recorded.PullErrors {
 		s.cri.SetImage(fakecri.Image{Ref: image, Present: slices.Contains(recorded.Images, image), PullError: errors.New(answer)})

@@ -462,6 +462,8 @@ func situationsOf(version string) map[string]string {
 				cluster/Secret:/variables  data.WORD
 				cluster/Secret::3600:      data.token`,
 		}
+	case "v0.6.0":
+		return situationsOfV060()
 	}
 	panic("no situations are listed for " + version)
 }

@@ -92,7 +92,7 @@ func releases() []nodeletRelease {
 			Application Event RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems user.drained
 			user.keptObjectsHash user.omissions/file user.unownedObjects`, false},
-		{"v0.6.0", "2", slices.Collect(maps.Keys(situationsOfV060())), `instances records
+		{"v0.6.0", "2", slices.Collect(maps.Keys(situationsOf("v0.6.0"))), `instances records
 			Secret Service PersistentVolumeClaim SidecarSet Passive Deployment Job
 			Application Event Stopped RetiredObject ConfigMapVersion WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.servicesActive user.problems user.keptObjectsHash`, false},

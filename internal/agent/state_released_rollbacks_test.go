@@ -146,9 +146,9 @@ func storedProgress(t *testing.T, db *store.Store) map[string]releaseProgress {
 }
 
 func TestReleasedStateHasEveryStateAndStage(t *testing.T) {
-	for release, files := range map[string]map[string]string{"v0.5.0": situationsOf("v0.5.0"), "v0.6.0": situationsOfV060()} {
+	for _, release := range []string{"v0.5.0", "v0.6.0"} {
 		states, stages := sets.New[revision.State](), sets.New[revision.CopyStage]()
-		for file := range files {
+		for file := range situationsOf(release) {
 			db, _, _ := openReleaseFixture(t, release, file)
 			for _, progress := range storedProgress(t, db) {
 				states.Insert(progress.state)

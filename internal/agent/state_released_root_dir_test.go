@@ -1,9 +1,6 @@
 package agent
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"io/fs"
 	"maps"
 	"os"
@@ -14,102 +11,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/test/needs"
-	"nodelet.dev/nodelet/internal/test/unshare"
-	"nodelet.dev/nodelet/runtime/fakecri"
 )
-
-// recordedFile is an entry of NAME.files.json.gz: a file or a directory below the root directory of the agent that wrote NAME.db.gz.
-type recordedFile struct {
-	Path    string      `json:"path"`
-	Mode    fs.FileMode `json:"mode"`
-	GID     int         `json:"gid"`
-	Content string      `json:"content"`
-}
-
-func recordedFiles(t *testing.T, name string) (files []recordedFile) {
-	t.Helper()
-	require.NoError(t, json.Unmarshal(gunzipFile(t, "testdata/v0.6.0/"+name+".files.json.gz"), &files))
-	return files
-}
-
-// releasedDigest returns the name that v0.6.0 gives a claim's path, and a pod's key, in the marker of a claim that is set up. The
-// format is repeated here, because later versions must recognize the markers.
-func releasedDigest(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:8])
-}
-
-// restoreFiles creates the recorded files. It does not restore their groups, which a user namespace may lack.
-func restoreFiles(s *testAgent, files []recordedFile, move *strings.Replacer) {
-	s.Helper()
-	for _, f := range files {
-		path := filepath.Join(s.cfg.RootDirectory, move.Replace(f.Path))
-		if f.Mode.IsDir() {
-			require.NoError(s, os.MkdirAll(path, 0o700))
-		} else {
-			require.NoError(s, os.WriteFile(path, []byte(f.Content), 0o600))
-		}
-		require.NoError(s, os.Chmod(path, f.Mode))
-	}
-}
-
-// withUpgradedRootDir is withUpgradedMachine for v0.6.0, whose recordings also have the files below the agent's root directory, and an
-// image with a VOLUME.
-func withUpgradedRootDir(t *testing.T, name string, test func(s *testAgent, manifests objects.Set)) {
-	t.Helper()
-	unshare.Require(t)
-	var recorded recordedRuntime
-	require.NoError(t, json.Unmarshal(gunzipFile(t, "testdata/v0.6.0/"+name+".runtime.json.gz"), &recorded))
-	state, dir := unpackReleaseFixture(t, "v0.6.0", name), unpackManifests(t, "testdata/v0.6.0/"+name+".yaml")
-	rewriteState(t, state, strings.NewReplacer(recorded.ManifestDir, dir).Replace)
-	manifests, files := readManifests(t, dir, state), recordedFiles(t, name)
-
-	volume := filepath.Join(t.TempDir(), "image")
-	require.NoError(t, os.Mkdir(volume, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(volume, "seed"), nil, 0o600))
-	database := fakecri.Image{Ref: "docker.io/library/db:1", Present: true, Volumes: map[string]string{"/data/db": volume}}
-	recorded.Images = slices.DeleteFunc(recorded.Images, func(ref string) bool { return ref == database.Ref }) // replay drops Volumes
-
-	withAgent(t, fakecri.Options{Programs: releasedPrograms(), Images: []fakecri.Image{database}}, fileSource, func(s *testAgent) {
-		s.stop()
-		moves := []string{recorded.AgentDir, filepath.Dir(s.cfg.RootDirectory), recorded.StoppedAt.BootID, s.clock.Now().BootID}
-		claimDir := func(claim string) string { return filepath.Join(s.cfg.RootDirectory, "claims", claim) }
-		for claim := range recorded.ClaimDirs {
-			moves = append(moves, releasedDigest(filepath.Join(recorded.AgentDir, "root/claims", claim)), releasedDigest(claimDir(claim)))
-		}
-		restoreFiles(s, files, strings.NewReplacer(moves...))
-		for claim, recordedID := range recorded.ClaimDirs {
-			moves = append(moves, recordedID, releasedDirIdentity(s, claimDir(claim)))
-		}
-		ids := s.replay(recorded, strings.NewReplacer(append(moves, recorded.ManifestDir, dir)...))
-		replayed := map[string]*runtimeapi.ContainerConfig{}
-		for _, step := range recorded.Steps {
-			moves = append(moves, step.ID, ids[step.ID])
-			if step.Container != nil {
-				replayed[ids[step.ID]] = step.Container
-			}
-		}
-		move, shift := strings.NewReplacer(moves...), s.clock.Now().Boot-recorded.StoppedAt.Boot
-		rewriteState(s, state, func(text string) string { return shiftBootClock(s, move.Replace(text), shift) })
-		require.NoError(s, os.Rename(state, filepath.Join(s.cfg.RootDirectory, stateFile)))
-
-		s.listeners = s.releasedListeners(replayed)
-		s.start()
-		s.sendSet(manifests)
-		test(s, manifests)
-		s.removeAllPods()
-	})
-}
 
 func TestReleasedFilesHoldTheirSituations(t *testing.T) {
 	files := map[string]recordedFile{}
 	var markers []string
-	for _, f := range recordedFiles(t, "claims") {
+	for _, f := range recordedFiles(t, "v0.6.0", "claims") {
 		files[f.Path] = f
 		if isMarker, _ := filepath.Match("pods/*/claim-marks/data/*/*", f.Path); isMarker {
 			markers = append(markers, filepath.Base(f.Path))
@@ -124,7 +35,7 @@ func TestReleasedFilesHoldTheirSituations(t *testing.T) {
 		require.Equal(t, recordedFile{Path: rows, Mode: 0o600, Content: "backup\n"}, files[rows], "restored, and without an fsGroup")
 	}
 
-	require.True(t, slices.ContainsFunc(recordedFiles(t, "applications"), func(f recordedFile) bool {
+	require.True(t, slices.ContainsFunc(recordedFiles(t, "v0.6.0", "applications"), func(f recordedFile) bool {
 		return strings.Contains(f.Content, "\tdns-0\n") && strings.Contains(f.Content, "\tbalancer-pool\n")
 	}), "the hosts file of the DNS server has the names of Services")
 	require.FileExists(t, filepath.Join(unpackManifests(t, "testdata/v0.6.0/applications.yaml"), "kustomization.yaml"))
@@ -160,7 +71,7 @@ func TestUpgradeKeepsTheWholeMachine(t *testing.T) {
 			db, _, _ := openReleaseFixture(t, "v0.6.0", file)
 			want := storedProgress(t, db)
 			maps.Copy(want, c.resumed)
-			withUpgradedRootDir(t, file, func(s *testAgent, manifests objects.Set) {
+			withUpgradedMachine(t, "v0.6.0", file, func(s *testAgent, manifests objects.Set) {
 				for _, p := range manifests.Problems {
 					require.True(s, p.IsInformational(), "a manifest that was in force is rejected: %v", p)
 				}

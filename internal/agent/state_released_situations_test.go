@@ -17,10 +17,9 @@ import (
 // The facts are read without today's types, so that they describe the files whatever becomes of those.
 func TestReleasedStateHoldsItsSituations(t *testing.T) {
 	needs.Long(t)
-	for _, release := range []string{"v0.1.0-1", "v0.1.0-2", "v0.3.0", "v0.4.0", "v0.5.0"} {
+	for _, release := range []string{"v0.1.0-1", "v0.1.0-2", "v0.3.0", "v0.4.0", "v0.5.0", "v0.6.0"} {
 		requireSituations(t, release, situationsOf(release))
 	}
-	requireSituations(t, "v0.6.0", situationsOfV060())
 }
 
 func requireSituations(t *testing.T, release string, files map[string]string) {
@@ -132,7 +131,7 @@ func appendPaths(facts []string, path string, value any) []string {
 	return facts
 }
 
-// situationsOfV060 returns the facts of testdata/v0.6.0, in the notation of situationsOf.
+// situationsOfV060 is the part of situationsOf for v0.6.0.
 func situationsOfV060() map[string]string {
 	return map[string]string{
 		"revisions": `
