@@ -13,8 +13,6 @@ type Change struct {
 	Field string
 	// Old and New are the values as JSON, or empty if unset. Secrets are redacted.
 	Old, New string
-	// Live is set if the change applies without a restart.
-	Live bool
 }
 
 // Changes returns the fields that differ, in the order of their names.
@@ -35,7 +33,7 @@ func Changes(before, after Configuration) ([]Change, error) {
 		if a[field] == b[field] {
 			continue
 		}
-		c := Change{Field: field, Old: a[field], New: b[field], Live: nodeletSchema.at(field).live}
+		c := Change{Field: field, Old: a[field], New: b[field]}
 		if slices.ContainsFunc(after.urlSettings(), func(s urlSetting) bool { return s.field == strings.TrimSuffix(field, headerSuffix) }) {
 			c.Old, c.New = redact(c.Old), redact(c.New)
 		}

@@ -12,12 +12,10 @@ func WithLiveFields(running, next Configuration) Configuration {
 func applyLive(to, from reflect.Value) {
 	for f, v := range from.Fields() {
 		switch {
-		case isLive(f):
+		case f.Tag.Get("live") == "true":
 			to.FieldByIndex(f.Index).Set(v)
 		case v.Kind() == reflect.Struct:
 			applyLive(to.FieldByIndex(f.Index), v)
 		}
 	}
 }
-
-func isLive(f reflect.StructField) bool { return f.Tag.Get("live") == "true" }

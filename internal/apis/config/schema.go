@@ -51,7 +51,6 @@ type schema struct {
 	names  []string // field names in declaration order
 	fields map[string]*schema
 	item   *schema // of a list or mapping
-	live   bool    // applies without a restart
 	// isSecret means that the value may be a token, which no error may quote. isHeader marks the values of one HTTP header.
 	isSecret, isHeader bool
 	// zeroTurnsOff marks a duration or a size that may be written as a plain 0.
@@ -121,9 +120,7 @@ func schemaOf(t reflect.Type) *schema {
 		s := &schema{kind: kindObject}
 		for f := range t.Fields() {
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
-				field := schemaOf(f.Type)
-				field.live = isLive(f)
-				s.add(name, field)
+				s.add(name, schemaOf(f.Type))
 			}
 		}
 		return s

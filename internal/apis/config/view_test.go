@@ -120,17 +120,35 @@ crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 	require.NoError(t, err)
 	require.Equal(t, []config.Change{
 		{Field: "clusterDNS", Old: `["10.0.0.1","10.0.0.2"]`, New: `["10.0.0.1"]`},
-		{Field: "crashLoopBackOff.maxContainerRestartPeriod", New: `"10s"`, Live: true},
+		{Field: "crashLoopBackOff.maxContainerRestartPeriod", New: `"10s"`},
 		{Field: "enableStateDump", Old: "true"},
-		{Field: "logging.verbosity", New: "2", Live: true},
+		{Field: "logging.verbosity", New: "2"},
 		{Field: "staticPodURL", Old: "REDACTED", New: "REDACTED"},
-		{Field: "staticPodURLHeader", Old: "REDACTED", New: "REDACTED", Live: true},
+		{Field: "staticPodURLHeader", Old: "REDACTED", New: "REDACTED"},
 		{Field: "tracing.endpoint", Old: `"localhost:4317"`},
 		{Field: "tracing.samplingRatePerMillion", Old: "100"},
 	}, changes)
 	changes, err = config.Changes(before, before)
 	require.NoError(t, err)
 	require.Empty(t, changes)
+}
+
+// isTaggedLive reports whether the field at a dotted path has the tag live.
+func isTaggedLive(parent reflect.Type, path string) bool {
+	if parent.Kind() == reflect.Pointer {
+		parent = parent.Elem()
+	}
+	first, rest, isNested := strings.Cut(path, ".")
+	for _, f := range reflect.VisibleFields(parent) {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
+		case name == first && isNested:
+			return isTaggedLive(f.Type, rest)
+		case name == first:
+			return f.Tag.Get("live") == "true"
+		}
+	}
+	return false
 }
 
 // A reload applies exactly the fields tagged live.
@@ -192,7 +210,7 @@ func TestReloadAppliesOnlyLiveFields(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(all, after.Redacted()), "TOKEN")
 	changed := map[string]bool{} // field -> whether it applies without a restart
 	for _, c := range all {
-		changed[c.Field] = c.Live
+		changed[c.Field] = isTaggedLive(reflect.TypeFor[config.Configuration](), c.Field)
 	}
 	configType := reflect.TypeFor[config.Configuration]()
 	for f := range configType.Fields() {

@@ -31,7 +31,7 @@ func (r *reconciler) judgeRevisions() {
 
 	result := revision.Judge(rollout.ReleaseState, r.judgeInput(), &r.out.Requeue)
 	rollout.ReleaseState = result.ReleaseState
-	r.out.Failed, r.out.Evidence, r.isUnsteady = result.Failed, result.Evidence, len(result.Unsteady) > 0
+	r.out.Evidence, r.isUnsteady = result.Evidence, len(result.Unsteady) > 0
 	r.keepGoodTemplates()
 	if followed := &r.out.State.Followed; len(followed.Builds) > 0 {
 		followed.Failed = followed.FailedIDs(tags.KnownOf(rollout.ReleaseState))

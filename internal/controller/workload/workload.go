@@ -144,8 +144,6 @@ type Decision struct {
 	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
-	// Failed means that the desired revision has failed in this reconcile.
-	Failed bool
 	// Evidence is [revision.Result.Evidence].
 	Evidence revision.Evidence
 	// WaitingVersion identifies the manifest's version of the workload while that version waits for a Helm hook or, if the workload

@@ -17,8 +17,6 @@ type Changed struct {
 	Names []string
 	// Image is the state before the change.
 	Image Image
-	// Gone means that the last name was removed, and with it the image.
-	Gone bool
 	// InUse means that a running container keeps the files of the removed image.
 	InUse bool
 }
@@ -88,7 +86,7 @@ func (c *Client) Remove(ctx context.Context, nameOrID string, force bool) (Chang
 		}
 	}
 	toDelete, gone := image.recordsToDelete(name)
-	changed := Changed{Image: *image, Gone: gone}
+	changed := Changed{Image: *image}
 	if gone {
 		if changed.InUse, err = c.removeExitedContainers(ctx, image); err != nil {
 			return changed, err
