@@ -59,7 +59,8 @@ func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash strin
 // is done. Actions use ctx.
 func (w *podWorker) run(workerCtx, ctx context.Context) {
 	for {
-		if w.updates.wakeup.Wait(workerCtx, w.untilResync()); workerCtx.Err() != nil {
+		w.updates.wakeup.Wait(workerCtx, w.untilResync())
+		if workerCtx.Err() != nil {
 			break
 		}
 		changed := w.applyPendingWork()

@@ -151,7 +151,8 @@ func (s *execSession) killOrphans() int {
 		}
 		maps.Copy(leaderless, s.orphans)
 		killed := s.killSessions(all, leaderless)
-		if total += killed; killed == 0 {
+		total += killed
+		if killed == 0 {
 			break
 		}
 	}

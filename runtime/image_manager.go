@@ -109,7 +109,8 @@ func (m *imageManager) fallBackToLocal(
 	}
 	class, reason, cause := pod.ClassOf(failure), pod.ReasonOf(failure, ReasonPull), failure
 	if reason != ReasonRegistry && class != pod.ClassDeadline { // such as a full disk, or a tag that has moved to another architecture
-		if image.Instead = failure; r.FallbackLocal {
+		image.Instead = failure
+		if r.FallbackLocal {
 			return image, nil
 		}
 		return Image{}, failure

@@ -70,7 +70,8 @@ func (t *transport) connect(ctx context.Context) error {
 			close(t.connected)
 			return true, nil
 		}
-		if cause := explainDialError(t.runtimeEndpoint, err); ctx.Err() == nil {
+		cause := explainDialError(t.runtimeEndpoint, err)
+		if ctx.Err() == nil {
 			t.dialErr.Store(&cause)
 		}
 		attempted()

@@ -41,7 +41,8 @@ func reportStatus(ctx, running context.Context, n *systemd.Notifier, line func(c
 	defer tick.Stop()
 	for {
 		// During shutdown the runtime call is canceled, so the line could wrongly report the runtime as unavailable.
-		if text := line(ctx); ctx.Err() == nil {
+		text := line(ctx)
+		if ctx.Err() == nil {
 			n.Status(text)
 		}
 		select {

@@ -179,7 +179,8 @@ func TestUnreliableCluster(t *testing.T) {
 		time.Sleep(time.Duration(random.IntN(800)) * time.Millisecond)
 		if len(existing) > 0 && random.IntN(2) == 0 {
 			i := random.IntN(len(existing))
-			if p := existing[i]; random.IntN(3) == 0 {
+			p := existing[i]
+			if random.IntN(3) == 0 {
 				m.api.DeleteNow(p)
 				p = p.DeepCopy() // as a StatefulSet does
 				p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}

@@ -24,8 +24,8 @@ type fakeDataChecker struct {
 	mu          sync.Mutex
 	changedAt   time.Time
 	connections map[string]int64 // by sandbox ID
-	checks    int
-	checkTime  time.Duration
+	checks      int
+	checkTime   time.Duration
 }
 
 // changeFile changes a file in every lasting volume.
@@ -141,7 +141,8 @@ func (f *checkFixture) version(tag string) fakecri.Program {
 			p.Sleep(time.Second)
 			return 1
 		}
-		if idle(ctx, p); ctx.Err() == nil {
+		idle(ctx, p)
+		if ctx.Err() == nil {
 			f.onTerm(p)
 		}
 		return 0

@@ -52,7 +52,8 @@ func forbidIO() {
 	if err == nil {
 		err = unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(program)), 0, 0)
 	}
-	if goruntime.KeepAlive(program); err != nil {
+	goruntime.KeepAlive(program)
+	if err != nil {
 		panic(err)
 	}
 }

@@ -32,7 +32,8 @@ func withServer(t *testing.T, replicas int32, test func(f *serverFixture)) {
 	withRolloutsOf(t, replicas, programs, func(r *rolloutFixture) {
 		f.rolloutFixture = r
 		r.listeners = func(_ context.Context, id string) ([]netip.AddrPort, error) {
-			if f.reads.Add(1); f.hidden.Load() {
+			f.reads.Add(1)
+			if f.hidden.Load() {
 				return nil, listeners.ErrHidden
 			}
 			return f.socketsOf(id), nil

@@ -100,7 +100,8 @@ func (f *keptFile) open(db *store.Store) (restored objects.Backup) {
 		klog.ErrorS(err, "Cannot load the hash of the kept objects")
 	}
 	f.db = db
-	if b := f.read(); hashOfKeptFile(f.content) != f.hash {
+	b := f.read()
+	if hashOfKeptFile(f.content) != f.hash {
 		return b
 	}
 	return objects.Backup{} // the state has everything, and may have deleted some of these objects just before a crash
@@ -288,7 +289,8 @@ func (f *keptFile) write(b objects.Backup) (err error) {
 func (f *keptFile) moveUnusableAside(next []byte) error {
 	if f.unusable == nil && f.wasTouched() {
 		if data, err := readlimit.File(f.path, checkpoint.BackupBytesMax); err == nil && !bytes.Equal(data, f.content) {
-			if f.content = data; !bytes.Equal(data, next) {
+			f.content = data
+			if !bytes.Equal(data, next) {
 				f.unusable = errors.New("it was replaced while the agent was running; stop the agent before you restore a backup")
 			}
 		}

@@ -227,7 +227,8 @@ func TestEvictionLimits(t *testing.T) {
 		s.advance(15 * time.Second)
 		require.Contains(s, s.getPod("fills").Status.Message, "back-off of 10s")
 		for range 600 {
-			if s.advance(time.Second); strings.Contains(s.getPod("fills").Status.Message, "5m0s") {
+			s.advance(time.Second)
+			if strings.Contains(s.getPod("fills").Status.Message, "5m0s") {
 				break
 			}
 		}

@@ -59,7 +59,8 @@ func TestNoContainerStartsBeforeItsRules(t *testing.T) {
 		deliver()
 		require.Empty(s, s.running(), "also a pod that no policy selects may have got the address of a peer")
 		for range 30 {
-			if s.advance(time.Second); len(s.running()) > 0 {
+			s.advance(time.Second)
+			if len(s.running()) > 0 {
 				break
 			}
 		}

@@ -75,7 +75,8 @@ func TestNotificationNamesTheChangeButNoFile(t *testing.T) {
 		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			inbox := f.openInbox()
-			if f.onStart = f.connects; change == fileChange {
+			f.onStart = f.connects
+			if change == fileChange {
 				f.onStart = f.writesFile
 			}
 			f.release("crash", 5*time.Minute)
@@ -112,7 +113,7 @@ func TestConnectionInAnAbandonedSandboxIsAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
 		inRetry bool
-		change   string
+		change  string
 	}{
 		"trial": {false, ""}, "trial that connects": {false, connectionChange},
 		"retry": {true, ""}, "retry that connects": {true, connectionChange},
@@ -148,11 +149,11 @@ func TestWhatNodeletCannotSeeIsAChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
 		prepare, disturb func(f *checkFixture)
-		change            string
+		change           string
 	}{
 		"host network": {
 			prepare: func(f *checkFixture) { f.web.Spec.Template.Spec.HostNetwork = true },
-			change:   "the host network hides the pod's connections",
+			change:  "the host network hides the pod's connections",
 		},
 		"runtime class": {
 			prepare: func(f *checkFixture) {
@@ -164,11 +165,11 @@ func TestWhatNodeletCannotSeeIsAChange(t *testing.T) {
 		},
 		"reboot": {
 			disturb: func(f *checkFixture) { f.bootAgain(); f.deliver(0) },
-			change:   "the node has rebooted since the new image started",
+			change:  "the node has rebooted since the new image started",
 		},
 		"dead sandbox": {
 			disturb: func(f *checkFixture) { require.NoError(f, f.cri.KillSandbox(f.sandboxID("web-0"))) },
-			change:   "the pod's connections could not be counted",
+			change:  "the pod's connections could not be counted",
 		},
 		"deleted pod": {
 			disturb: func(f *checkFixture) {
@@ -181,11 +182,11 @@ func TestWhatNodeletCannotSeeIsAChange(t *testing.T) {
 		},
 		"second release": {
 			disturb: func(f *checkFixture) { f.release("crash", 0) },
-			change:   "another release or a restart has begun since a new image started",
+			change:  "another release or a restart has begun since a new image started",
 		},
 		"clock set back": {
 			disturb: (*checkFixture).setClockBack,
-			change:   "the clock was set back after the new image started",
+			change:  "the clock was set back after the new image started",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -242,7 +243,8 @@ func TestOnlyFilesAreAChangeOfASidecar(t *testing.T) {
 					upgrade("new:hang")
 					f.advance(time.Minute)
 					require.NotContains(f, f.images("web-0"), "app:1")
-					if f.connect("web-0"); change != "" {
+					f.connect("web-0")
+					if change != "" {
 						f.dataChecker.changeFile()
 					}
 					f.await("the verdict", func() bool {
@@ -280,13 +282,13 @@ func TestUpgradeHookIsAChange(t *testing.T) {
 	for name, c := range map[string]struct {
 		event    string
 		hasClaim bool
-		change    string
+		change   string
 	}{
-		"pre-upgrade":                 {"pre-upgrade", true, "the hook shop/job/migrate has started"},
-		"pre-upgrade without a check": {"pre-upgrade", false, ""},
-		"post-upgrade":                {"post-upgrade", true, "the hook shop/job/migrate has started"},
-		"post-upgrade as the reason for a check":   {"post-upgrade", false, "the hook shop/job/migrate has started"},
-		"post-install":                {"post-install", true, ""},
+		"pre-upgrade":                            {"pre-upgrade", true, "the hook shop/job/migrate has started"},
+		"pre-upgrade without a check":            {"pre-upgrade", false, ""},
+		"post-upgrade":                           {"post-upgrade", true, "the hook shop/job/migrate has started"},
+		"post-upgrade as the reason for a check": {"post-upgrade", false, "the hook shop/job/migrate has started"},
+		"post-install":                           {"post-install", true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withChart(t, func(chart chartFixture) {
@@ -332,7 +334,7 @@ func TestWaitingPostUpgradeHookIsNoChange(t *testing.T) {
 func TestHookOfASettledReleaseIsNoChange(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		start func(c chartFixture)
+		start  func(c chartFixture)
 		change string
 	}{
 		"crash": {start: func(c chartFixture) { c.crash("web-0") }},

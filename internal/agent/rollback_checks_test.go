@@ -59,7 +59,8 @@ func TestRunningContainerIsCheckedBeforeAndAfterItsStop(t *testing.T) {
 func TestVerdictFollowsTheCheckAtOnce(t *testing.T) {
 	for _, writes := range []bool{false, true} {
 		withCheckedPod(t, func(f *checkFixture) {
-			if f.dataChecker.delayChecks(5 * time.Second); writes {
+			f.dataChecker.delayChecks(5 * time.Second)
+			if writes {
 				f.onStart = f.writesFile
 			}
 			f.release("crash", 0)
@@ -89,7 +90,8 @@ func TestSecondCheckFindsALateChange(t *testing.T) {
 	for _, change := range []string{fileChange, connectionChange} {
 		withCheckedPod(t, func(f *checkFixture) {
 			f.onTerm = func(p *fakecri.Process) {
-				if time.Sleep(5 * time.Second); change == fileChange {
+				time.Sleep(5 * time.Second)
+				if change == fileChange {
 					f.writesFile(p)
 				} else {
 					f.connects(p)
@@ -107,10 +109,10 @@ func TestSecondCheckFindsALateChange(t *testing.T) {
 func TestRunningInitContainerIsChecked(t *testing.T) {
 	needs.Long(t)
 	for name, c := range map[string]struct {
-		prepare       func(f *checkFixture)
+		prepare        func(f *checkFixture)
 		change, starts string
 	}{
-		"no change":            {func(*checkFixture) {}, "", "hang,1"},
+		"no change":           {func(*checkFixture) {}, "", "hang,1"},
 		"writes":              {func(f *checkFixture) { f.onStart = f.writesFile }, fileChange, "hang"},
 		"writes when stopped": {func(f *checkFixture) { f.onTerm = f.writesFile }, fileChange, "hang,hang"}, // it exits with code 0
 	} {
@@ -146,9 +148,9 @@ func TestCompletedInitContainerNeedsAChangeToKeepThePod(t *testing.T) {
 func TestCheckSurvivesARestartOfTheAgent(t *testing.T) {
 	needs.Long(t)
 	for step, reach := range map[string]func(f *checkFixture){
-		"trial":         func(f *checkFixture) { f.advance(10 * time.Second) },
+		"trial":        func(f *checkFixture) { f.advance(10 * time.Second) },
 		"first check":  func(f *checkFixture) { f.awaitCheck(1) },
-		"grace period":  func(f *checkFixture) { f.awaitCheck(1); f.advance(12 * time.Second) },
+		"grace period": func(f *checkFixture) { f.awaitCheck(1); f.advance(12 * time.Second) },
 		"second check": func(f *checkFixture) { f.awaitCheck(2) },
 	} {
 		for _, change := range []string{"", fileChange} {
@@ -156,7 +158,8 @@ func TestCheckSurvivesARestartOfTheAgent(t *testing.T) {
 				withCheckedPod(t, func(f *checkFixture) {
 					f.dataChecker.delayChecks(10 * time.Second)
 					f.onTerm = func(p *fakecri.Process) {
-						if p.Sleep(5 * time.Second); change != "" {
+						p.Sleep(5 * time.Second)
+						if change != "" {
 							f.writesFile(p)
 						}
 					}
@@ -200,7 +203,8 @@ func TestVerdictKeepsTheEvidenceOfAStoppedContainer(t *testing.T) {
 				withCheckedPod(t, func(f *checkFixture) {
 					f.dataChecker.delayChecks(10 * time.Second)
 					f.release(tag, 0)
-					if f.awaitCheck(1); restarts {
+					f.awaitCheck(1)
+					if restarts {
 						f.restart()
 						f.deliver(0)
 					}

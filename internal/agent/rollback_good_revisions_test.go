@@ -176,7 +176,8 @@ func TestSidecarAnswersOnlyForPodsThatItBreaks(t *testing.T) {
 
 func TestRecreateWaitsForSlowOldPod(t *testing.T) {
 	slow := func(_ context.Context, p *fakecri.Process) int {
-		if <-p.Terminated(); p.Pod == "web-0" {
+		<-p.Terminated()
+		if p.Pod == "web-0" {
 			p.Sleep(25 * time.Second)
 		}
 		return 0

@@ -30,7 +30,8 @@ func TestManifestThatComesBackKeepsItsGoodRevision(t *testing.T) {
 					r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 					r.setSidecarSet("logs", coldUpgradeSpec("log:1"))
 					r.applyFor(15 * time.Minute)
-					if release(r); arrives == "before" {
+					release(r)
+					if arrives == "before" {
 						r.applyFor(2 * time.Minute)
 					}
 					r.removeManifestFor(25 * time.Minute)

@@ -68,7 +68,8 @@ func TestReleaseThatFailsWithinAProbePeriodStopsNoServingPod(t *testing.T) {
 				r.advance(time.Minute)
 
 				c.Command = []string{"sh", "-c", starts + tt.then}
-				if r.applyFor(6 * time.Second); tt.then == crashes {
+				r.applyFor(6 * time.Second)
+				if tt.then == crashes {
 					r.restart() // the test's length is stored
 				}
 				r.applyFor(2 * time.Minute)

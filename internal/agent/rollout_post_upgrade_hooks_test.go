@@ -102,7 +102,8 @@ func TestHeldBackWorkloadsDoNotDelayAPostUpgradeHook(t *testing.T) {
 			c.mainContainer().Image, c.web.Spec.Paused = image, image == "app:2"
 		},
 		"stopped": func(c chartFixture, image string) {
-			if c.mainContainer().Image = image; image == "app:2" {
+			c.mainContainer().Image = image
+			if image == "app:2" {
 				require.NoError(c, c.a.StopPod(c.Context(), "shop", "web-0", nil))
 			}
 		},

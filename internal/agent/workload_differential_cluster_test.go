@@ -183,7 +183,8 @@ func (c *clusterRun) record(e watch.Event) {
 	p, ok := e.Object.(*corev1.Pod)
 	require.True(c, ok, "the watch ended: %v", e)
 	c.revision++
-	if c.watched[p.UID] = p.ResourceVersion; e.Type == watch.Deleted {
+	c.watched[p.UID] = p.ResourceVersion
+	if e.Type == watch.Deleted {
 		delete(c.watched, p.UID)
 	}
 	if p.Spec.NodeName == "" {
@@ -343,7 +344,8 @@ func (o *workloadObject) statusMatches(kind string, pods []corev1.Pod) bool {
 		if podutil.IsPodTerminal(&p) || p.DeletionTimestamp != nil && !countsTerminating || kind != "Deployment" && !metav1.IsControlledBy(&p, o) {
 			continue
 		}
-		if active++; podutil.IsPodReady(&p) {
+		active++
+		if podutil.IsPodReady(&p) {
 			ready++
 		}
 	}

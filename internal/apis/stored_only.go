@@ -159,7 +159,8 @@ func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) 
 
 func (d *decoder) decodeStoredOnly(n *yaml3.Node, kind schema.GroupVersionKind, o *StoredOnlyObject) []Error {
 	var raw bytes.Buffer
-	if d.tree.json(&raw, n, 0); d.tree.syntaxErr != nil {
+	d.tree.json(&raw, n, 0)
+	if d.tree.syntaxErr != nil {
 		return nil
 	}
 	// The items of a typed list have no kind of their own.

@@ -95,7 +95,8 @@ func (c *fetchCache[V]) applyResults(now time.Time) {
 		if i == nil {
 			continue
 		}
-		if i.failure = a.err; a.err != nil {
+		i.failure = a.err
+		if a.err != nil {
 			if i.failures++; i.failures == failureThreshold {
 				klog.ErrorS(a.err, "Cannot fetch an object that a pod needs; retrying")
 			}

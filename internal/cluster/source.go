@@ -253,7 +253,8 @@ func (b *setBuilder) publish(list []object, synced bool, failure error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.problems = problems; synced {
+	b.problems = problems
+	if synced {
 		b.pods = pods
 	}
 }

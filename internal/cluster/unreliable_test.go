@@ -46,7 +46,8 @@ func TestUnreliable(t *testing.T) {
 				for _, p := range s.lastUpdate().Pods {
 					s.reportPhase(p, corev1.PodRunning)
 				}
-				if old := newPod(fmt.Sprint("pod-", random.IntN(i+1))); random.IntN(3) == 0 {
+				old := newPod(fmt.Sprint("pod-", random.IntN(i+1)))
+				if random.IntN(3) == 0 {
 					s.api.DeleteNow(old)
 				}
 			}

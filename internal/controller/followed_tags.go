@@ -179,7 +179,8 @@ func (m *Manager) NewBuilds(e TagsChecked) (origin string, builds map[string]str
 	_, updated := state.Next(e.Builds, known)
 	builds = map[string]string{}
 	for _, tag := range updated {
-		if builds[tag] = e.Builds[tag].Name; e.Builds[tag].ID == known.Good[tag].ID {
+		builds[tag] = e.Builds[tag].Name
+		if e.Builds[tag].ID == known.Good[tag].ID {
 			builds[tag] = ""
 		}
 	}

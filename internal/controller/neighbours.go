@@ -22,7 +22,8 @@ func (w *workloads) neighbours(key types.NamespacedName) (out revision.Neighbour
 		if sameOwner || e.LastDesired() == nil || pod.Origin(e.LastDesired()) != pod.Origin(of.Desired) {
 			continue
 		}
-		if name := "pod " + e.Key.String(); w.hasCrashed(e) {
+		name := "pod " + e.Key.String()
+		if w.hasCrashed(e) {
 			out.Crashed = append(out.Crashed, name)
 		} else if isStarting(e) || w.copyOf(e.Owner()).IsBusy() {
 			out.Starting = min(cmp.Or(out.Starting, name), name)

@@ -197,7 +197,8 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.OtherWriter = pl.otherWriterOfRelease(p)
 	in.ClaimContent = pl.takeClaimContent(p.key)
 	in.Hooks = pl.hooksOf(p)
-	if p.hooks = in.Hooks; in.Hooks.IsHook {
+	p.hooks = in.Hooks
+	if in.Hooks.IsHook {
 		in.HookBuilds = pl.buildsOf(pl.charts[p.origin()])
 	}
 	decision := workload.Decide(in)

@@ -123,7 +123,8 @@ func (g *diskGuard) undo(ctx context.Context, c downloadStore, image string, beg
 		klog.ErrorS(err, "Cannot remove an image that does not fit", "image", image)
 	}
 	room, _ := g.headroom(ctx)
-	if build.bytes = room - with; !complete {
+	build.bytes = room - with
+	if !complete {
 		// The rest is stored packed and unpacked. Without a margin, each byte that becomes free would repeat the download.
 		build.bytes += max(2*remaining, build.bytes/4)
 	}
@@ -202,7 +203,8 @@ func (g *diskGuard) lookup(image string) oversized {
 func (g *diskGuard) remember(image string, build oversized) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.oversized[fullName(image)] = build; build.bytes <= 0 {
+	g.oversized[fullName(image)] = build
+	if build.bytes <= 0 {
 		delete(g.oversized, fullName(image))
 	}
 }

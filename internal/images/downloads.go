@@ -63,7 +63,8 @@ func (d *Downloads) count(image string, delta int) (running int) {
 	}
 	image = fullName(image) // all spellings share one lease
 	running = d.running[image] + delta
-	if d.running[image] = running; running == 0 {
+	d.running[image] = running
+	if running == 0 {
 		delete(d.running, image)
 	}
 	return running

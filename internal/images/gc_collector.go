@@ -128,7 +128,8 @@ func (c *garbageCollector) Collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.dropDownloads(ctx, false); snapshot.Limits.Disabled() {
+	c.dropDownloads(ctx, false)
+	if snapshot.Limits.Disabled() {
 		return nil
 	}
 	removed := &removal{c: c}
@@ -342,7 +343,8 @@ func (r *removal) remove(ctx context.Context, images []runtime.StoredImage, reas
 		}
 		r.count++
 		r.c.Removed(reason)
-		if r.names = append(r.names, i.ID); len(i.Names) > 0 {
+		r.names = append(r.names, i.ID)
+		if len(i.Names) > 0 {
 			r.names[len(r.names)-1] = i.Names[0]
 		}
 	}

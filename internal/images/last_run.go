@@ -66,7 +66,8 @@ func (l *lastRuns) update(p *corev1.Pod, image string, edit func(*lastRun)) {
 	defer l.mu.Unlock()
 	before := cmp.Or(l.entries[empty.key()], empty)
 	after := before
-	if edit(&after); after == before {
+	edit(&after)
+	if after == before {
 		return
 	}
 	l.entries[after.key()] = after

@@ -86,7 +86,8 @@ func hashedSpecOf(c *corev1.Container) *hashedSpec {
 	d.Container.Resources.Limits, d.Container.Resources.Requests = nil, nil
 	for kind, list := range map[string]corev1.ResourceList{"limits.": c.Resources.Limits, "requests.": c.Resources.Requests} {
 		for name, q := range list {
-			if n := q.AsApproximateFloat64(); name != corev1.ResourceCPU && name != corev1.ResourceMemory {
+			n := q.AsApproximateFloat64()
+			if name != corev1.ResourceCPU && name != corev1.ResourceMemory {
 				d.Numbers[kind+string(name)] = n
 			} else if n != 0 {
 				d.Numbers[kind+string(name)] = 1

@@ -58,7 +58,8 @@ func (n *Node) checkDependencies(next *corev1.Pod, images []string, now pod.Time
 		return missing
 	}
 	paths, err := n.CheckObjects(next)
-	if missing.objectErr = err; err == nil {
+	missing.objectErr = err
+	if err == nil {
 		missing.pathWait, missing.objectErr = n.paths.check(paths, now)
 	}
 	return missing

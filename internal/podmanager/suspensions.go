@@ -123,7 +123,8 @@ func (e Eviction) request() *pod.SuspendRequest {
 // reason returns why a pod must not run, or nil. instance may be nil. The pod's own reason takes precedence,
 // but a node-wide suspension can shorten the grace period.
 func (s *suspensions) reason(p *corev1.Pod, instance *Instance) (why *pod.SuspendRequest) {
-	if key := pod.ScopedKey(p); pod.Stopped(p) {
+	key := pod.ScopedKey(p)
+	if pod.Stopped(p) {
 		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Pod is stopped by the annotation " + pod.StoppedAnnotation}
 	} else if stopped, ok := s.stopped[key]; ok {
 		why = stopped.request(key)

@@ -40,7 +40,8 @@ func logHistory(a Agent) http.HandlerFunc {
 			err = agentapi.NewStatusError(http.StatusBadRequest, "invalid query: the history supports neither follow nor previous")
 		}
 		var stream agentapi.LogStream
-		if query := r.URL.Query(); err == nil {
+		if err == nil {
+			query := r.URL.Query()
 			q.Options.Container = query.Get("container")
 			stream, err = a.LogHistory(agentapi.LogHistoryRequest{
 				Kind: query.Get("kind"), Namespace: query.Get("namespace"), Name: query.Get("name"), Options: q.Options,

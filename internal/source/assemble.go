@@ -41,7 +41,8 @@ func (s *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s.pruneVanished()
 	set := objects.Set{Source: s.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(s.withProblems)) {
-		if set.Problems = append(set.Problems, s.withProblems[name].problems...); s.withProblems[name].incomplete {
+		set.Problems = append(set.Problems, s.withProblems[name].problems...)
+		if s.withProblems[name].incomplete {
 			set.IncompleteOrigins = append(set.IncompleteOrigins, name)
 		}
 	}
@@ -115,7 +116,8 @@ func (b *setBuilder) apply(next map[id][]objects.Object) {
 		if !slices.Equal(b.byID[i], copies) {
 			removed, added = append(removed, b.byID[i]...), append(added, copies...)
 		}
-		if b.byID[i] = copies; len(copies) == 0 {
+		b.byID[i] = copies
+		if len(copies) == 0 {
 			delete(b.byID, i)
 		}
 	}

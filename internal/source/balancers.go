@@ -19,7 +19,8 @@ func (s *lastGoodStore) unpublishChanged(content *parsedManifest, r Ratcheted) {
 	var published objects.Object
 	installed, _ := s.installedVersion(r.id).(*corev1.Service)
 	if installed != nil && installed.Spec.Type == corev1.ServiceTypeLoadBalancer && installed.Annotations[pod.UnpublishedAnnotation] == "" {
-		if published = installed; content.isRestored {
+		published = installed
+		if content.isRestored {
 			published = r.Object
 		}
 	}

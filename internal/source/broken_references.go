@@ -102,7 +102,8 @@ func (s *lastGoodStore) brokenAmong(names []string, scope []item, dropped sets.S
 	}
 	for _, it := range scope {
 		if o, ok := it.value.(objects.Object); ok {
-			if before = append(before, o); !slices.Contains(names, s.usedOrigin(it.id)) && !dropped.Has(it.id) {
+			before = append(before, o)
+			if !slices.Contains(names, s.usedOrigin(it.id)) && !dropped.Has(it.id) {
 				after = append(after, o)
 			}
 		}

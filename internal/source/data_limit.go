@@ -60,7 +60,8 @@ func (o *origin) dataSizes() dataSizes {
 // dataSize returns the size of the largest definition of an object outside one origin.
 func (s *lastGoodStore) dataSize(i id, except string) (largest int) {
 	for _, name := range s.definedIn[i] {
-		if n, _ := dataOf(s.origins[name].items[i].value); name != except {
+		if name != except {
+			n, _ := dataOf(s.origins[name].items[i].value)
 			largest = max(largest, n)
 		}
 	}

@@ -61,7 +61,8 @@ func scanAll(t *testing.T, s *scanner) objects.Set {
 	for range 1000 {
 		settled, err := s.scan(time.Now())
 		require.NoError(t, err)
-		if set := s.lastGood.buildSet(); settled {
+		set := s.lastGood.buildSet()
+		if settled {
 			return set
 		}
 		time.Sleep(minScanInterval)

@@ -19,7 +19,8 @@ func (s *lastGoodStore) droppedClaims(names []string) sets.Set[id] {
 	replaced, edited := sets.New(names...), sets.New[id]()
 	for _, name := range names {
 		for i := range s.pendingEdits[name].items {
-			if edited.Insert(i); kindFamily(i.Kind) == apis.KindPod && s.owner[i] != "" {
+			edited.Insert(i)
+			if kindFamily(i.Kind) == apis.KindPod && s.owner[i] != "" {
 				replaced.Insert(s.owner[i])
 			}
 		}

@@ -226,7 +226,8 @@ func (s *lastGoodStore) put(name string, next *origin) {
 		s.skipped[i]++
 	}
 	s.origins[name] = next
-	if delete(s.withProblems, name); len(next.problems) > 0 || next.incomplete {
+	delete(s.withProblems, name)
+	if len(next.problems) > 0 || next.incomplete {
 		s.withProblems[name] = next
 	}
 }

@@ -84,7 +84,8 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		maps.DeleteFunc(own, func(name string, _ bool) bool { return name != s.path && filepath.Dir(name) != s.path })
 		// A removed object may have moved to a file whose event is still to come.
 		if l, err := listEntries(own); err == nil {
-			if settled := s.read(l, maps.Keys(names), now); !s.lastGood.anyRemoved && !s.relist {
+			settled := s.read(l, maps.Keys(names), now)
+			if !s.lastGood.anyRemoved && !s.relist {
 				return settled, nil
 			}
 		}
@@ -133,7 +134,8 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 			return false
 		default:
 			delete(s.files, name)
-			if s.lastGood.forget(name); state.byCommand {
+			s.lastGood.forget(name)
+			if state.byCommand {
 				s.lastGood.confirmRemovals(name)
 			}
 		}
@@ -184,7 +186,8 @@ func (s *scanner) applyEdits(names []string, others scanProgress) (all bool) {
 			s.unsettled[name] = true
 			continue
 		}
-		if s.lastGood.replace(name, *state.edit); state.byCommand {
+		s.lastGood.replace(name, *state.edit)
+		if state.byCommand {
 			s.lastGood.confirmRemovals(name)
 		}
 		state.edit, state.dropsSince, state.byCommand = nil, time.Time{}, false

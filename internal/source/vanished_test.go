@@ -28,7 +28,8 @@ func TestFileThatComesBackInvalidHasItsLastGoodVersion(t *testing.T) {
 		h := newLastGoodStore(objects.FileSource, nil)
 		deliver(h, files{"f": "a=1 b=1"}, 0)
 		require.Empty(t, deliver(h, nil, 0).Pods)
-		if h.now = h.now.Add(c.absence); c.command {
+		h.now = h.now.Add(c.absence)
+		if c.command {
 			h.confirmRemovals("f")
 		}
 		require.Equal(t, c.want, podsOf(deliver(h, c.returns, 0)), name)

@@ -225,7 +225,8 @@ func (f *file) all(bucket, kind string) (map[string][]byte, error) {
 		if p.bucket != bucket || p.kind != kind {
 			continue
 		}
-		if found[p.key] = v.data; v.data == nil {
+		found[p.key] = v.data
+		if v.data == nil {
 			delete(found, p.key)
 		}
 	}

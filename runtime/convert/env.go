@@ -37,7 +37,8 @@ func Env(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 		if err != nil {
 			return nil, err
 		}
-		if name := in.Container.Env[i].Name; set {
+		if set {
+			name := in.Container.Env[i].Name
 			values[name] = value
 			all = append(all, &runtimeapi.KeyValue{Key: name, Value: []byte(value)})
 		}

@@ -16,7 +16,8 @@ func (x podIndex[T]) add(labels map[string]string, id string, item *T) {
 
 func (x podIndex[T]) remove(labels map[string]string, id string) {
 	uid := labels[podUIDLabel]
-	if delete(x[uid], id); len(x[uid]) == 0 {
+	delete(x[uid], id)
+	if len(x[uid]) == 0 {
 		delete(x, uid)
 	}
 }

@@ -56,7 +56,8 @@ func (c *traffic) request(ctx context.Context, address string) error {
 			return fmt.Errorf("after %d requests: %w", c.requests.Load(), err)
 		}
 		text, err := io.ReadAll(resp.Body)
-		if closeErr := resp.Body.Close(); err == nil {
+		closeErr := resp.Body.Close()
+		if err == nil {
 			err = closeErr
 		}
 		if err != nil || resp.StatusCode != http.StatusOK || string(text) != "page" {

@@ -55,7 +55,8 @@ func (t *Tracker) RecordProbe(uid types.UID, container string, kind pod.ProbeKin
 // RecordProbeEvent adds the output to a failed run. What a program has written is kept as it is.
 func (t *Tracker) RecordProbeEvent(p *corev1.Pod, e probes.Event) {
 	output := cmp.Or(strings.TrimSpace(e.Output), "no output")
-	if spec, _ := pod.Find(&p.Spec, e.Container); e.Err != nil {
+	spec, _ := pod.Find(&p.Spec, e.Container)
+	if e.Err != nil {
 		output = pod.CauseOf(e.Err).String()
 	} else if spec != nil && reportsNetworkErrors(pod.ProbeOf(spec, e.Kind)) {
 		output = pod.ShortenRuntimeMessage(output)
@@ -89,7 +90,8 @@ func (t *Tracker) recordStop(p *corev1.Pod, container string, exit *pod.Exit) {
 				answer = run.output
 			}
 		}
-		if *f = (containerFailures{probes: map[pod.ProbeKind]probeRun{}}); exit.Unhealthy {
+		*f = containerFailures{probes: map[pod.ProbeKind]probeRun{}}
+		if exit.Unhealthy {
 			f.lastStop, f.stopAnswer = stop, answer
 		}
 	})

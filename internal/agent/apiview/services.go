@@ -61,7 +61,8 @@ func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 		for i := range s.Spec.Ports {
 			port := &s.Spec.Ports[i]
 			number := int32(services.TargetPort(m.Pod, port))
-			if key += fmt.Sprint(number, ","); number != 0 {
+			key += fmt.Sprint(number, ",")
+			if number != 0 {
 				slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{
 					Name: &port.Name, Protocol: &port.Protocol, Port: &number, AppProtocol: port.AppProtocol,
 				})

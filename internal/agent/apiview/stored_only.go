@@ -34,7 +34,8 @@ func (p *projection) addStoredOnly() {
 			o.Fields = map[string]json.RawMessage{"spec": o.DefaultedSpec}
 		}
 		p.add(o.APIVersion, o.Kind, o)
-		if m := p.historyOf(o.UID); o.Fields["spec"] != nil { // controllers skip updates that keep the generation
+		m := p.historyOf(o.UID)
+		if o.Fields["spec"] != nil { // controllers skip updates that keep the generation
 			if old, _ := m.spec.(json.RawMessage); !bytes.Equal(old, o.Fields["spec"]) {
 				m.generation++
 			}

@@ -215,7 +215,8 @@ func (p *projection) addClaims() {
 		c = objects.Copy(c)
 		p.add("v1", apis.KindPersistentVolumeClaim, c)
 		binding := p.Binding(pod.KeyOf(c))
-		if c.Status.Phase = corev1.ClaimPending; binding.Pending != "" {
+		c.Status.Phase = corev1.ClaimPending
+		if binding.Pending != "" {
 			continue
 		}
 		c.Spec.VolumeName = binding.Volume.Name
@@ -238,7 +239,8 @@ func (p *projection) addVolumes() {
 	}
 	for _, v := range objects.OfType[*corev1.PersistentVolume](p.Objects) {
 		v = objects.Copy(v)
-		if v.Status.Phase = corev1.VolumeAvailable; claimOf[v.Name] != nil {
+		v.Status.Phase = corev1.VolumeAvailable
+		if claimOf[v.Name] != nil {
 			v.Status.Phase, v.Spec.ClaimRef = corev1.VolumeBound, claimOf[v.Name]
 		}
 		p.add("v1", apis.KindPersistentVolume, v)

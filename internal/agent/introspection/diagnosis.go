@@ -77,7 +77,8 @@ func (v *View) addDiagnoses(p *corev1.Pod, report *podsync.Report, ofPod diagnos
 	add("", ofPod)
 	for _, s := range pod.Statuses(p) {
 		diagnosis, logPath := v.diagnose(report, s.Name)
-		if diagnosis.Wait = waits[s.Name]; logPath != "" {
+		diagnosis.Wait = waits[s.Name]
+		if logPath != "" {
 			diagnosis.LastLine = lastLine(logPath)
 		}
 		add(s.Name, diagnosis)

@@ -13,7 +13,8 @@ import (
 // SetReleases publishes the releases of an origin. Only the sync loop calls it.
 func (v *View) SetReleases(origin string, releases []apps.Release) {
 	all := maps.Clone(*v.releases.Load())
-	if all[origin] = slices.Clone(releases); releases == nil {
+	all[origin] = slices.Clone(releases)
+	if releases == nil {
 		delete(all, origin)
 	}
 	v.releases.Store(&all)

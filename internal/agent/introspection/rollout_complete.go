@@ -26,7 +26,8 @@ type runningPods map[apps.Key][]*podsync.Report
 func runningPodsOf(reports []*podsync.Report) runningPods {
 	out := runningPods{}
 	for _, report := range reports {
-		if owner := objects.OwnerOf(report.Pod); report.Deletion == nil && report.Status != nil {
+		if report.Deletion == nil && report.Status != nil {
+			owner := objects.OwnerOf(report.Pod)
 			out[owner] = append(out[owner], report)
 		}
 	}

@@ -66,7 +66,8 @@ func (v *View) RolloutsOf(ctx context.Context, snapshot *Snapshot) []agentapi.Ro
 	}
 	for _, w := range snapshot.Workloads {
 		r := workloadRollout(w, pods, failures)
-		if release := &w.State.Rollout.ReleaseState; w.Status.Reason == apps.ReasonAvailable {
+		if w.Status.Reason == apps.ReasonAvailable {
+			release := &w.State.Rollout.ReleaseState
 			running.confirm(&r, w.Key, release, state.Now)
 			addRestartedPod(&r, w.Key, pods, release.StateSince)
 		}

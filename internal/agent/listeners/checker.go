@@ -55,7 +55,8 @@ func (c *Checker) Check(ctx context.Context) (closed []problems.ClosedService) {
 				klog.V(2).InfoS("Cannot list the sockets of a Service's pods", "service", key, "err", err)
 			}
 		}
-		if results[key] = last; last.isClosed {
+		results[key] = last
+		if last.isClosed {
 			closed = append(closed, problems.ClosedService{Service: s.Service.Service, Listening: last.listening, CheckedAt: time.Now()})
 		}
 	}

@@ -61,7 +61,8 @@ func newMessage(node string, n news, now time.Time) Message {
 	for _, p := range n.unchanged {
 		t.addOrCount(shortLine(p, now))
 	}
-	if m.Text = t.content; t.omitted > 0 {
+	m.Text = t.content
+	if t.omitted > 0 {
 		m.Text += fmt.Sprintf("\n- and %d more; see nodelet status --problems", t.omitted)
 	}
 	return m

@@ -83,7 +83,8 @@ func (s *Sender) Run(ctx context.Context) error {
 			to, known, isDue, failures, delay = next, nil, true, 0, 0
 			s.delivery.Store(nil)
 		}
-		if timer = nil; to.URL == "" {
+		timer = nil
+		if to.URL == "" {
 			continue
 		}
 		n := known.compare(s.Problems())

@@ -35,7 +35,8 @@ func (f *findings) addMissingObjects(s subject, owner objects.Object, pods []*co
 			}
 		}
 	}
-	if slices.Sort(names); len(names) > 0 {
+	slices.Sort(names)
+	if len(names) > 0 {
 		f.add(grace, agentapi.Problem{
 			Kind: apps.ProblemMissingObject, Object: s.name,
 			Cause:  "its next start will fail, because no manifest has " + printable.List(slices.Compact(names), ", ", missingNamesMax),

@@ -58,7 +58,8 @@ func (s *State) newAttempts() map[string]apps.Key {
 		}
 	}
 	for _, set := range s.SidecarSets {
-		if key := objects.RefOf(set.Set); set.Progress.State == sidecarset.StateUpdating {
+		if set.Progress.State == sidecarset.StateUpdating {
+			key := objects.RefOf(set.Set)
 			byName[key.String()] = key
 		}
 	}

@@ -149,7 +149,8 @@ func classify(p *corev1.Pod, spec *corev1.Container, mounts runtime.ContainerMou
 	out, byPath := container{uid: p.UID}, map[string]corev1.VolumeMount{}
 	for _, m := range spec.VolumeMounts {
 		at := path.Join("/", m.MountPath)
-		if byPath[at] = m; isDurable(p, m) {
+		byPath[at] = m
+		if isDurable(p, m) {
 			out.durable = append(out.durable, problems.Mount{Container: spec.Name, Volume: m.Name, Path: at, HostPath: mounts.Requested[at]})
 		}
 	}

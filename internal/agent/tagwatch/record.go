@@ -28,7 +28,8 @@ type record struct {
 
 // afterCheck returns the record after a check that began at a time. A download that has advanced has not failed yet.
 func (r record) afterCheck(began time.Time, err error, advanced bool) record {
-	if r.Problem = ""; err != nil {
+	r.Problem = ""
+	if err != nil {
 		r.Problem = err.Error()
 	}
 	if err == nil || advanced {

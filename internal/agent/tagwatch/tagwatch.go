@@ -146,7 +146,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 			if e == nil || e.cancel != nil {
 				continue
 			}
-			if w.resume(ctx, f, e); e.untilDue(now) > 0 {
+			w.resume(ctx, f, e)
+			if e.untilDue(now) > 0 {
 				wait = min(wait, e.untilDue(now))
 				continue
 			}
@@ -158,7 +159,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 				}
 			})
 		}
-		if w.publish(followers); len(w.entries) > 0 {
+		w.publish(followers)
+		if len(w.entries) > 0 {
 			timer = time.After(wait)
 		}
 		select {

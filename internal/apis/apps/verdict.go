@@ -93,7 +93,8 @@ func (v *Verdict) DescribeFailure(cause string, changesLimit int) string {
 // ChangeNames names the changes. A new image gets imagePrefix, and no note: the history of releases has the previous image.
 func (v *Verdict) ChangeNames(imagePrefix string) (names []string) {
 	for _, c := range v.Changes {
-		if c.Name = printable.Image(c.Name); c.What == ChangedImage {
+		c.Name = printable.Image(c.Name)
+		if c.What == ChangedImage {
 			names = append(names, imagePrefix+c.Name)
 		} else {
 			names = append(names, c.String())

@@ -76,7 +76,8 @@ func parseExpression(expression, variable string, value resource.Quantity) (numb
 	if err != nil {
 		return number{}, err
 	}
-	if p.skipSpace(); p.rest != "" {
+	p.skipSpace()
+	if p.rest != "" {
 		return number{}, fmt.Errorf("unexpected %q", p.rest)
 	}
 	return n, nil

@@ -48,7 +48,8 @@ type Upgraded[T any] struct {
 func (u Upgrade[T]) Decide() (out Upgraded[T]) {
 	declared, upgradeHooks := sets.New[Ref](), sets.New[Ref]()
 	for _, m := range u.Next {
-		if declared.Insert(m.Ref); apis.IsUpgradeHook(m.Annotations) {
+		declared.Insert(m.Ref)
+		if apis.IsUpgradeHook(m.Annotations) {
 			upgradeHooks.Insert(m.Ref)
 		}
 	}
@@ -93,7 +94,8 @@ func (u Upgrade[T]) skippedAdditions(installed map[Ref]Member[T], declared sets.
 	// the order of their names, so the first new names stand for those hooks.
 	succeeded := map[apis.Hook]int{}
 	for _, m := range u.Installed {
-		if hook, _ := apis.HookOf(m.Annotations); !declared.Has(m.Ref) && !m.IsPending && apis.IsTask(m.Kind) {
+		if !declared.Has(m.Ref) && !m.IsPending && apis.IsTask(m.Kind) {
+			hook, _ := apis.HookOf(m.Annotations)
 			succeeded[hook]++
 		}
 	}

@@ -169,7 +169,8 @@ func (c *Controller) Run(ctx context.Context) error {
 		if err == nil {
 			errorBackoff = newBackoff()
 		}
-		if flushes = c.wait(ctx, pause); ctx.Err() != nil {
+		flushes = c.wait(ctx, pause)
+		if ctx.Err() != nil {
 			return nil
 		}
 	}

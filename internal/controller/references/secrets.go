@@ -44,7 +44,8 @@ func (e edit) checkRemovedValues(owner objects.Ref) (warnings []objects.BrokenRe
 	}
 	for _, required := range values.Required(&e.podsAfter(owner)[0].Spec) {
 		ref := owner
-		if ref.Kind, ref.Name = required.Kind, required.Name; e.removed[ref] {
+		ref.Kind, ref.Name = required.Kind, required.Name
+		if e.removed[ref] {
 			warnings = append(warnings, objects.BrokenReference{From: owner, To: ref, IsWarning: true, Message: fmt.Sprintf(
 				"%s is deleted, but %s still requires it, and cannot start a container without it", ref, owner)})
 		}

@@ -45,7 +45,8 @@ func (s *Stage) jobsForBackup(installed []objects.Object, succeeded map[objects.
 	// hook, or has replaced it by an upgrade hook of the same name.
 	for _, app := range s.apps {
 		for _, hook := range app.InstallTasks {
-			if ref := (objects.Ref{Kind: "Job", NamespacedName: hook.NamespacedName}); !app.isRemoved() && !app.isDeletedRef(hook) {
+			if !app.isRemoved() && !app.isDeletedRef(hook) {
+				ref := objects.Ref{Kind: "Job", NamespacedName: hook.NamespacedName}
 				jobs[ref] = objects.SucceededJob{Ref: ref}
 			}
 		}

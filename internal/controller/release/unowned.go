@@ -36,7 +36,8 @@ func SeparateUnowned(records []Unowned, stored map[string]map[string][]objects.O
 		for origin, list := range byOrigin {
 			byOrigin[origin] = slices.DeleteFunc(list, func(o objects.Object) bool {
 				u, isUnowned := byRef[objects.RefOf(o)]
-				if u.Object = o; isUnowned {
+				u.Object = o
+				if isUnowned {
 					complete = append(complete, u)
 				}
 				return isUnowned

@@ -21,7 +21,8 @@ func (s *Stage) unusedHooks(installed, inForce []objects.Object) []objects.Ref {
 	for _, o := range slices.Concat(installed, inForce) {
 		if t := templateOf(o); t != nil {
 			refs := objects.ReferencesOf(&corev1.Pod{Namespace: o.GetNamespace(), Spec: t.Spec})
-			if referenced.Insert(refs...); s.mayHaveData(o) {
+			referenced.Insert(refs...)
+			if s.mayHaveData(o) {
 				used.Insert(refs...).Insert(objects.RefOf(o))
 			}
 		}

@@ -125,7 +125,8 @@ func (j *judge) stopAndCheckContainers() (waits bool) {
 	if good.Change.Exists() {
 		return false
 	}
-	if j.Checking = checking; !waits {
+	j.Checking = checking
+	if !waits {
 		good.MigratedIn = nil
 	}
 	return waits

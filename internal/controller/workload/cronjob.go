@@ -40,7 +40,8 @@ func decideCronJob(in Input, object *batchv1.CronJob) Decision {
 		j.decide()
 		out.State.Runs[name] = j.run
 		if run.Result == nil && j.run.Result != nil {
-			if out.State.LastFailure = ""; j.run.hasFailed() {
+			out.State.LastFailure = ""
+			if j.run.hasFailed() {
 				out.State.LastFailure = j.run.Result.Reason
 			} else {
 				out.State.Missed.recordSuccess(in.Now)

@@ -20,7 +20,8 @@ func (r *reconciler) recordEvents() {
 	rollout := r.rollout
 	status := &r.out.Status
 	if r.failed() {
-		if report := r.report(); rollout.ReleaseState.HasStopped() {
+		report := r.report()
+		if rollout.ReleaseState.HasStopped() {
 			r.recordOnce(corev1.EventTypeWarning, report.EventReason, "Revision %s: %s", r.declared.hash, report.Message)
 		} else {
 			r.recordOnce(corev1.EventTypeNormal, eventStarted, "Trying revision %s again", r.declared.hash)

@@ -212,7 +212,8 @@ func TestIntervalScheduleCountsFromLastScheduledTime(t *testing.T) {
 			w.now += c.downtime
 			var runs [][2]int
 			for range 400 {
-				if now := w.now; strings.Contains(w.run(1), "SuccessfulCreate") {
+				now := w.now
+				if strings.Contains(w.run(1), "SuccessfulCreate") {
 					runs = append(runs, [2]int{int(w.status.LastScheduleTime.Sub(epoch).Seconds()), int(now.Seconds())})
 				}
 			}

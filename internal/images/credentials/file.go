@@ -82,7 +82,8 @@ func parseDocker(path string, text []byte) (entries []entry, problems []string, 
 			continue
 		}
 		// docker leaves empty entries when it uses a credential helper.
-		if e.auth.Source = fmt.Sprintf("%s (entry %q)", path, key); !e.auth.empty() {
+		e.auth.Source = fmt.Sprintf("%s (entry %q)", path, key)
+		if !e.auth.empty() {
 			entries = append(entries, e)
 		}
 	}

@@ -296,7 +296,8 @@ func (d *Directory) load(ctx context.Context, client Store, pending []Archive) e
 			if ctx.Err() != nil || isUnavailable(err) {
 				return cmp.Or(ctx.Err(), err)
 			}
-			if failures[a.Name] = err; err != nil {
+			failures[a.Name] = err
+			if err != nil {
 				d.fail(a, err, time.Now())
 			}
 		}

@@ -39,7 +39,8 @@ func (c *Client) register(ctx context.Context, batch []candidate) (imported []Im
 	}
 	for _, name := range names {
 		done, err := c.registerName(ctx, name, byName[name])
-		if imported = append(imported, done...); err != nil {
+		imported = append(imported, done...)
+		if err != nil {
 			return imported, err
 		}
 	}

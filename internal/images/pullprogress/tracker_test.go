@@ -91,7 +91,8 @@ func TestTrackerBounds(t *testing.T) {
 		for range 500 {
 			now = now.Add(time.Duration(random.IntN(120)) * time.Second)
 			s := Sample{TotalBytes: 10 * mib, Receiving: random.IntN(3) > 0}
-			if s.DoneBytes = before; random.IntN(3) == 0 {
+			s.DoneBytes = before
+			if random.IntN(3) == 0 {
 				s.DoneBytes = random.Int64N(12 * mib)
 			}
 			var out []Notice

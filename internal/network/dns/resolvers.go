@@ -72,7 +72,8 @@ func (r *Resolvers) prefer(server netip.Addr) {
 
 func (r *Resolvers) refresh() {
 	conf := r.source()
-	if r.parsed = conf; conf.Path == "" || conf.Problem != "" && len(r.servers) > 0 {
+	r.parsed = conf
+	if conf.Path == "" || conf.Problem != "" && len(r.servers) > 0 {
 		return // without the file, the last servers are the best available
 	}
 	r.servers = r.parse(conf.Text)

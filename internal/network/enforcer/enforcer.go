@@ -94,7 +94,8 @@ func New(o Options) *Enforcer {
 func (e *Enforcer) Set(set policies.Set) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.declared = set.Policies; !e.Config.Load().JoinsCluster() {
+	e.declared = set.Policies
+	if !e.Config.Load().JoinsCluster() {
 		e.set = set
 		host.Notify(e.wake)
 	}
@@ -229,7 +230,8 @@ func (e *Enforcer) sync(ctx context.Context, hadRules bool) (hasRules, isDone bo
 		hasRules = true
 	default:
 		err := e.Filter.Remove(limited, endpointsOf(e.Pods.Started(), starts))
-		if hasRules, isDone = err != nil, err == nil; err != nil {
+		hasRules, isDone = err != nil, err == nil
+		if err != nil {
 			klog.ErrorS(err, "Cannot remove the rules of deleted NetworkPolicies")
 		}
 	}

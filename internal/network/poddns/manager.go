@@ -63,7 +63,8 @@ func (m *Manager) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (
 	if err != nil {
 		return "", nil, err
 	}
-	if s.id = id; before == m.desiredResolvConf(r, nil) {
+	s.id = id
+	if before == m.desiredResolvConf(r, nil) {
 		s.applied = before
 	}
 	m.mu.Lock()

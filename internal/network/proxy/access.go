@@ -57,7 +57,8 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 			a.LocalNetworks = append(a.LocalNetworks, n.Masked())
 		}
 	}
-	if a.ClosedUplinks = p.closedUplinks; !p.isolatesPods() {
+	a.ClosedUplinks = p.closedUplinks
+	if !p.isolatesPods() {
 		a.OpenPodNetworks = pods
 	}
 	if len(pods) == 0 || !p.restrictsAccess() || p.snapshot.Load().otherProxy.Exists() {

@@ -178,7 +178,8 @@ func (n *nameserver) setAddress(address netip.Addr) {
 // store persists the address, or deletes the stored one if there is none.
 func (n *nameserver) store() {
 	var err error
-	if db := n.proxy.Store.Async(); n.route.Address.IsValid() {
+	db := n.proxy.Store.Async()
+	if n.route.Address.IsValid() {
 		err = metaDNS.Save(db, storedDNSAddress{n.route.Address, n.proxy.DNS.BootID})
 	} else {
 		err = metaDNS.Delete(db)
@@ -227,7 +228,8 @@ func (n *nameserver) prepare(ctx context.Context, podIPs []netip.Addr, states []
 		n.podNetworks = nil
 	}
 	n.podNetworks = clientNetworks(n.podNetworks, podIPs, p.Host.Addresses(), currentNetworks)
-	if n.listenErr = nil; !n.needed(podIPs) || p.snapshot.Load().otherProxy.Exists() {
+	n.listenErr = nil
+	if !n.needed(podIPs) || p.snapshot.Load().otherProxy.Exists() {
 		n.stop()
 		n.releaseAddress()
 		return

@@ -18,7 +18,8 @@ func (b *fixture) startWithStandby() {
 	b.setPodStatus("b", corev1.ConditionTrue, nil)
 	b.waitForEndpoints("ab")
 	for _, r := range b.Pods.Started() {
-		if next := *r; r.Pod.Name == "b" {
+		next := *r
+		if r.Pod.Name == "b" {
 			next.Pod = pod.WithDirectives(r.Pod, pod.Directives{Unproven: true})
 			b.PodChanged(b.Pods.Put(next), next)
 		}

@@ -153,7 +153,8 @@ func (m *Manager) Close() {
 			continue // the next agent cleans up
 		}
 		for _, dir := range dirs {
-			if name := class.Child(dir); isPod(class, dir, d) {
+			if isPod(class, dir, d) {
+				name := class.Child(dir)
 				if pids, err := m.kernel.pids(name, d); err == nil && len(pids) == 0 {
 					_ = m.kernel.remove(name, d) // likewise
 				}

@@ -156,7 +156,8 @@ func diskStats(s *cgroups.BlkioStats) map[Device]DiskStats {
 	out := map[Device]DiskStats{}
 	add := func(entries []cgroups.BlkioStatEntry, op string, set func(*DiskStats, uint64)) {
 		for _, e := range entries {
-			if device := (Device{e.Major, e.Minor}); e.Op == op {
+			if e.Op == op {
+				device := Device{e.Major, e.Minor}
 				disk := out[device]
 				set(&disk, e.Value)
 				out[device] = disk

@@ -163,7 +163,8 @@ func TestImageVolumeMustBeADirectoryInTheVolume(t *testing.T) {
 		require.NoError(t, os.Mkdir(filepath.Join(s.disk, "real"), 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(s.disk, "file"), nil, 0o600))
 		require.NoError(t, os.Symlink(target, filepath.Join(s.disk, "data")))
-		if _, err := s.replace(); isValid {
+		_, err := s.replace()
+		if isValid {
 			s.requireAccess(target, access{70, 71, 0o710})
 		} else {
 			require.ErrorContains(t, err, "make that path a directory in the volume", target)

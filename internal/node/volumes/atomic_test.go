@@ -148,7 +148,8 @@ func TestWriterIsAtomic(t *testing.T) {
 		plain, err := openVolumeFS(dir)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, plain.Close()) }()
-		if group = nil; rapid.Bool().Draw(t, "with a group") {
+		group = nil
+		if rapid.Bool().Draw(t, "with a group") {
 			group = new(int64(4242))
 		}
 		clock := time.Unix(0, 0)

@@ -61,7 +61,8 @@ func (k Key) StartupHash(p *corev1.Pod, container *corev1.Container, objects Obj
 		return ""
 	}
 	hash := k.hashData(once.used, previous)
-	if maps.DeleteFunc(mounted.used, func(path string, _ []byte) bool { return strings.HasPrefix(path, KindSecret) }); len(mounted.used) > 0 {
+	maps.DeleteFunc(mounted.used, func(path string, _ []byte) bool { return strings.HasPrefix(path, KindSecret) })
+	if len(mounted.used) > 0 {
 		hash = pod.WithMountedFiles(hash, filesPrefix+shortHex(digest(mounted.used)))
 	}
 	return hash

@@ -109,7 +109,8 @@ func podFaults(p *corev1.Pod, d Diagnosis) (faults Faults) {
 func containerFaults(p *corev1.Pod, s *corev1.ContainerStatus, d Diagnosis) (faults Faults) {
 	f := Fault{Container: s.Name, Diagnosis: d, Exit: cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated)}
 	addIf := func(holds bool, kind FaultKind) {
-		if f.Kind = kind; holds {
+		f.Kind = kind
+		if holds {
 			faults = append(faults, f)
 		}
 	}

@@ -79,8 +79,8 @@ func (g *generator) setContainerResources(s *corev1.ContainerStatus, inst pod.Co
 		s.Resources = inst.Resources
 		return
 	}
-	if containerLevel := pod.ResourcesOf(&spec.Resources); actual == pod.ResourcesOfContainer(&g.Pod.Spec, spec) {
-		actual = containerLevel // omit inherited pod-level limits
+	if actual == pod.ResourcesOfContainer(&g.Pod.Spec, spec) {
+		actual = pod.ResourcesOf(&spec.Resources) // omit inherited pod-level limits
 	}
 	out := corev1.ResourceRequirements{
 		Requests: withCPUAndMemory(spec.Resources.Requests, actual.CPURequest, actual.MemoryRequest),

@@ -106,7 +106,8 @@ func (h *handler) serve(w *response, r *http.Request) error {
 		if q.resource.Empty() {
 			return h.servePath(w, q, c)
 		}
-		if q.kind = c.find(q.resource); !q.fitsKind() {
+		q.kind = c.find(q.resource)
+		if !q.fitsKind() {
 			return errNoRoute()
 		}
 		return h.serveResource(w, q)

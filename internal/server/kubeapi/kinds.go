@@ -117,7 +117,8 @@ func kinds() []*kind {
 func group(version schema.GroupVersion, list ...*kind) []*kind {
 	for _, k := range list {
 		k.version, k.id = version, cmp.Or(k.id, k.name)
-		if plural, _ := meta.UnsafeGuessKindToResource(version.WithKind(k.name)); k.resource == "" {
+		if k.resource == "" {
+			plural, _ := meta.UnsafeGuessKindToResource(version.WithKind(k.name))
 			k.resource = plural.Resource
 		}
 		if k.verbs == nil {

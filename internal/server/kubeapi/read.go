@@ -169,7 +169,8 @@ func (h *handler) streamEvents(ctx context.Context, q request, out watcher, st *
 			for _, c := range changes {
 				out.sendChange(c)
 			}
-			if seen = st.version; !out.wait(ctx, st, bookmarks.C) {
+			seen = st.version
+			if !out.wait(ctx, st, bookmarks.C) {
 				return
 			}
 			st, err = h.store.state(ctx, watchBatchInterval, bookmarkPeriod-time.Second)

@@ -140,7 +140,8 @@ func (s *state) next(snapshot Snapshot) *state {
 			before = nil
 		}
 		if before != nil {
-			if o.SetResourceVersion(before.GetResourceVersion()); reflect.DeepEqual(before, o) {
+			o.SetResourceVersion(before.GetResourceVersion())
+			if reflect.DeepEqual(before, o) {
 				out.objects[k] = before
 				continue
 			}

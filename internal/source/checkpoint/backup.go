@@ -158,7 +158,8 @@ func newStored(kind string) runtime.Object {
 func Restore(disk *store.Store, list []objects.Object) error {
 	for _, o := range list {
 		raw, err := json.Marshal(o)
-		if kind, key := storedKey(o); err == nil {
+		if err == nil {
+			kind, key := storedKey(o)
 			err = disk.UpdateObjects(kind, o.GetAnnotations()[pod.SourceAnnotation], map[string][]byte{key: raw}, nil)
 		}
 		if err != nil {

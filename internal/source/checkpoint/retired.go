@@ -80,7 +80,8 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 				continue
 			}
 		}
-		if r.Served = visibleToPods(users, r.Served); r != s.retired[ref] {
+		r.Served = visibleToPods(users, r.Served)
+		if r != s.retired[ref] {
 			s.putRetired(ref, r)
 		}
 	}

@@ -71,7 +71,8 @@ func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 		if current[source] == nil {
 			current[source] = map[int]objects.Object{}
 		}
-		if delete(current[source], n); random.IntN(3) > 0 {
+		delete(current[source], n)
+		if random.IntN(3) > 0 {
 			o := newObject(kinds[n%2], source)
 			o.SetName(strconv.Itoa(n / 2))
 			o.SetLabels(map[string]string{"version": strconv.Itoa(random.IntN(2))})

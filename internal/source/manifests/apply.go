@@ -332,7 +332,8 @@ func (a *applier) compare(plan *Plan) error {
 					}
 					unchanged = equalIgnoringOrigin(before, after)
 				}
-				if result = "configured"; unchanged {
+				result = "configured"
+				if unchanged {
 					result = Unchanged
 				}
 			}

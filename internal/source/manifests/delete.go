@@ -181,7 +181,8 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	rest := f
 	for len(refs) > 0 {
 		for _, ref := range refs {
-			if gone[ref] = true; !slices.Contains(p.Survivors, ref) {
+			gone[ref] = true
+			if !slices.Contains(p.Survivors, ref) {
 				p.recordRemoval(f, ref)
 			}
 		}

@@ -57,7 +57,8 @@ func TestPlugins(t *testing.T) {
 			step.run()
 			s.requireNoViolation()
 		})
-		if s.T = t; !passed {
+		s.T = t
+		if !passed {
 			return
 		}
 	}

@@ -107,7 +107,8 @@ func (s *suspensions) resumeAll() {
 		s.toggleShutdown()
 	}
 	s.w.converge(func() string {
-		if s.resumeEvicted(); len(s.evicted) > 0 {
+		s.resumeEvicted()
+		if len(s.evicted) > 0 {
 			return fmt.Sprintf("%v are not resumed", sortedKeys(s.evicted))
 		}
 		if s.w.runningLocal("web-0", "mesh") == nil || s.w.runningLocal("web-1", "mesh") == nil {
@@ -220,7 +221,8 @@ func (s *suspensions) emptyVolumes() {
 			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.volumesCleared[p.Name])
 		}
 		why, _ := w.agent.manager.Eviction(pod.KeyOf(p))
-		if why.Emptied = true; w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
+		why.Emptied = true
+		if w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
 			s.volumesCleared[p.Name] = true
 			w.send(podmanager.VolumesEmptied{Key: pod.KeyOf(p), Volumes: []string{"scratch"}})
 		}

@@ -207,7 +207,8 @@ func (c *commands) shortenGrace() {
 	w.chaos.crashKeepingState()
 	w.run(w.now + time.Minute)
 	w.send(e)
-	if w.run(w.now + time.Minute); runs(false)() != "" {
+	w.run(w.now + time.Minute)
+	if runs(false)() != "" {
 		w.violate("INV-5", "%s runs a minute after its grace period was shortened", p.Name)
 	}
 	w.converge(runs(false))
@@ -352,7 +353,8 @@ func (c *commands) bindClaim() {
 	c.expectUnblocked(p, func() {
 		c.claimBound = true
 		c.w.send(podmanager.ObjectsChanged{Changed: []objects.Ref{{Kind: objects.Claim, NamespacedName: defaultKey("data")}}})
-		if c.w.run(c.w.now + 100*time.Millisecond); !c.claimMounted {
+		c.w.run(c.w.now + 100*time.Millisecond)
+		if !c.claimMounted {
 			c.w.violate("INV-22", "the claim is bound, and its pod waits for the next retry")
 		}
 	})
@@ -386,7 +388,8 @@ func (c *commands) expectUnblocked(p *corev1.Pod, unblock func()) {
 	w.chaos.crashKeepingState()
 	w.converge(absent)
 	unblock()
-	if w.run(w.now + startBound); w.runningLocal(p.Name, "main") == nil {
+	w.run(w.now + startBound)
+	if w.runningLocal(p.Name, "main") == nil {
 		w.violate("INV-22", "%s does not run %v after it was unblocked", p.Name, startBound)
 	}
 	w.user.remove(pod.KeyOf(p), nil)

@@ -162,7 +162,8 @@ func (n *csiNode) tearDown(s *callScope, uid types.UID, done func(error)) {
 
 func (n *csiNode) setUp(s *callScope, uid types.UID, done func(error)) {
 	v, u := n.publicationOf(uid)
-	if handle := handleOf(uid); v == nil {
+	handle := handleOf(uid)
+	if v == nil {
 		v = &csiVolume{Handle: handle, Boot: n.w.timestamp().BootID, Staging: lifecycle.Mount{Path: handle}}
 		n.volumes[handle] = v
 	}
@@ -207,8 +208,10 @@ func (n *csiNode) reconcile(v *csiVolume) {
 	}
 	driver := lifecycle.Capabilities{Registered: n.registered, Stage: n.registered && n.driver.stages}
 	s, wake := v.Next(n.w.monotonic(), driver)
-	if v.timer++; s.Op == lifecycle.None {
-		if timer := v.timer; !wake.IsZero() {
+	v.timer++
+	if s.Op == lifecycle.None {
+		timer := v.timer
+		if !wake.IsZero() {
 			n.afterIfAlive(wake.Sub(n.w.monotonic()), func() {
 				if timer == v.timer {
 					n.w.countWakeup()

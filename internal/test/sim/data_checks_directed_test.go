@@ -24,7 +24,7 @@ func TestDataCheckCases(t *testing.T) {
 		"change before a deletion":    (*releases).changeBeforeDeletion,
 		"connection before eviction":  (*releases).connectBeforeEviction,
 		"change with an earlier time": func(r *releases) { r.changeBetweenClockSteps(-time.Hour, time.Hour/2) },
-		"release during a check":     (*releases).releaseDuringCheck,
+		"release during a check":      (*releases).releaseDuringCheck,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -90,7 +90,8 @@ func (r *releases) goBackAfterEviction() {
 
 func (r *releases) changeAtStart() {
 	c := r.startUnready(statefulSet, migration{moment: atStart})
-	if r.expectKept(); !c.alive {
+	r.expectKept()
+	if !c.alive {
 		r.w.violate("INV-48", "%s was stopped, although it had changed data", c.ID)
 	}
 }

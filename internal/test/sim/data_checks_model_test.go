@@ -271,7 +271,8 @@ func (t workerDataChecker) FindChange(ctx context.Context, p *corev1.Pod, contai
 			change.Kind, duration = pod.HiddenByTimeout, maxCheckTime
 		}
 	}
-	if t.sleep(ctx, duration); ctx.Err() != nil {
+	t.sleep(ctx, duration)
+	if ctx.Err() != nil {
 		return pod.DataChange{Kind: pod.HiddenByTimeout}
 	}
 	m.w.logf("%s: the check for changes of %s finds %q", p.UID, container, change.Kind)

@@ -57,7 +57,8 @@ func (r *releases) checkStartOnData(c *container) {
 		return other.isOfApplication() && r.order.isTooNew(other.build(), c.build())
 	}
 	goesBack := slices.ContainsFunc(r.started, func(other *container) bool { return other.key == c.key && isTooNew(other) })
-	if r.started = append(r.started, c); !goesBack && r.app.kind != recreateDeployment {
+	r.started = append(r.started, c)
+	if !goesBack && r.app.kind != recreateDeployment {
 		return
 	}
 	for _, place := range r.checkedPlaces(c) {

@@ -36,7 +36,7 @@ const (
 	late      moment = "late"
 	atRestart moment = "at a restart"
 	atStop    moment = "in the handler of the stop signal"
-	atCheck  moment = "during a check"
+	atCheck   moment = "during a check"
 )
 
 // migration is how a build changes data.
@@ -138,7 +138,8 @@ func (r *releases) releaseChecked() {
 			w.after(time.Microsecond, func() { r.migrate(c, atCheck) })
 		}
 	}
-	if next := r.newMigratingBuild(); w.chance(0.5) {
+	next := r.newMigratingBuild()
+	if w.chance(0.5) {
 		r.publish(next)
 	} else {
 		r.publishWithoutFaults(next)

@@ -43,7 +43,8 @@ func (d *dataRollbacks) runOutOfRoom() { d.claim.room = pick(d.w, []room{noRoom,
 func (d *dataRollbacks) beginOutage() { d.r.beginOutage(d.r.served.build) }
 
 func (d *dataRollbacks) restart() {
-	if d.commands++; d.w.agent == nil {
+	d.commands++
+	if d.w.agent == nil {
 		return
 	}
 	d.r.trials.releasedAt, d.claim.releasedAt = d.w.now, d.w.now
@@ -52,7 +53,8 @@ func (d *dataRollbacks) restart() {
 
 // runJob models `nodelet create job`.
 func (d *dataRollbacks) runJob() {
-	if d.commands++; d.w.agent == nil {
+	d.commands++
+	if d.w.agent == nil {
 		return
 	}
 	e := controller.RunCommand{From: d.key, Job: fmt.Sprint("job-", d.commands), Container: releasedContainer, Command: []string{"repair"}}

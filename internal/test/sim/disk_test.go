@@ -100,7 +100,8 @@ func (d *disk) scheduleCommit(after time.Duration) {
 		if gen != d.w.agentGeneration {
 			return
 		}
-		if d.commitScheduled = false; d.commit() != nil {
+		d.commitScheduled = false
+		if d.commit() != nil {
 			d.scheduleCommit(storeRetry)
 		}
 	})
@@ -119,7 +120,8 @@ func (d *disk) sync(done func(error)) {
 }
 
 func (d *disk) commit() error {
-	if d.failing = d.full; d.full {
+	d.failing = d.full
+	if d.full {
 		return errDiskFull
 	}
 	d.durable = maps.Clone(d.pods)

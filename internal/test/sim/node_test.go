@@ -248,7 +248,8 @@ func (m *nodeModel) startProcess(c *container) {
 		u.checks.onStart(c)
 	}
 	m.notifyChange(c.uid)
-	if generation := c.generation; !c.script.forever {
+	generation := c.generation
+	if !c.script.forever {
 		m.w.after(c.script.after, func() {
 			if c.generation == generation {
 				c.run.selfExited = true

@@ -179,7 +179,8 @@ func (r *releases) trialWasStalled() bool {
 			if before := last[name]; before != nil && before.exitedAt < r.disturbedUntil && next.startedAt-before.exitedAt >= trialPeriod {
 				return true
 			}
-			if last[name] = next; next.selfExited {
+			last[name] = next
+			if next.selfExited {
 				crashes[name]++
 			}
 		}

@@ -328,7 +328,8 @@ func (r *rollouts) fixManifests() {
 	keepsBrokenImages := r.chance(0.6)
 	for _, s := range r.sets {
 		for i := range s.containers {
-			if c := &s.containers[i]; r.manifestsFixed {
+			c := &s.containers[i]
+			if r.manifestsFixed {
 				c.Image = "good-9"
 			} else if !keepsBrokenImages && !strings.HasPrefix(c.Image, "good") {
 				c.Image = "good-8"

@@ -179,7 +179,8 @@ func (g *signal) wake() {
 func (g *signal) Wait(ctx context.Context, timeout time.Duration) (notified bool) {
 	g.waiter = g.s.current
 	g.waits++
-	if wait := g.waits; g.notified {
+	wait := g.waits
+	if g.notified {
 		g.wake()
 	} else if timeout != sched.Forever {
 		g.s.w.after(timeout, func() {

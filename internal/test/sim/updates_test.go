@@ -203,7 +203,8 @@ func (u *updates) editUnderFaults() {
 		faults = append(faults, u.node.restoreBackup, u.node.backUp)
 	}
 	for range 3 + w.rng.IntN(12) {
-		if s := pick(w, []*testWorkload{u.app, u.app, u.db}); w.chance(0.45) {
+		s := pick(w, []*testWorkload{u.app, u.app, u.db})
+		if w.chance(0.45) {
 			pick(w, edits)(s)
 			u.apply(s)
 		} else {
@@ -271,7 +272,8 @@ func (u *updates) declareBadVersion(s *testWorkload) {
 }
 
 func (u *updates) scale(s *testWorkload) {
-	if s.replicas = 1 + u.w.rng.IntN(maxReplicas); s.stateful {
+	s.replicas = 1 + u.w.rng.IntN(maxReplicas)
+	if s.stateful {
 		s.replicas = min(s.replicas, 2)
 	}
 	s.minReplicas = min(s.minReplicas, s.replicas)
@@ -303,9 +305,12 @@ func (u *updates) repair() {
 		if w.chance(0.4) {
 			u.declareGoodVersion(s)
 			s.declared.image = u.unique("good")
-		} else if s.declared = s.lastGood; s.onlyBadVersions && !u.node.backupRestored {
-			u.node.evictFailing(s)
-			w.after(revertBound, func() { u.checks.checkReverted(s) })
+		} else {
+			s.declared = s.lastGood
+			if s.onlyBadVersions && !u.node.backupRestored {
+				u.node.evictFailing(s)
+				w.after(revertBound, func() { u.checks.checkReverted(s) })
+			}
 		}
 		u.apply(s)
 	}

@@ -269,7 +269,8 @@ func (u *workloads) onStop(c *container) {
 		return
 	}
 	tooMany := func(name string, _ bool) bool { return int32(name[len("web-")]-'0') >= *u.web.Spec.Replicas }
-	if maps.DeleteFunc(u.down, tooMany); tooMany(c.key.Name, true) {
+	maps.DeleteFunc(u.down, tooMany)
+	if tooMany(c.key.Name, true) {
 		return
 	}
 	if u.stateLostAt > 0 && u.w.now-u.stateLostAt < 10*time.Minute {

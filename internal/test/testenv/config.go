@@ -151,7 +151,8 @@ func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
 		cniPluginDir(), l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime, s.StatsPeriod)
-	if plugin := "io.containerd.grpc.v1.cri"; s.HostsDir != "" {
+	plugin := "io.containerd.grpc.v1.cri"
+	if s.HostsDir != "" {
 		if flavor == V2 {
 			plugin = "io.containerd.cri.v1.images"
 		}

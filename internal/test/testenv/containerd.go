@@ -218,7 +218,8 @@ func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
 	if err := writeConfig(c.layout, c.saved.Flavor, c.saved.Binaries.Runc, s); err != nil {
 		return err
 	}
-	if c.env = s.Env; !s.DisableCRI {
+	c.env = s.Env
+	if !s.DisableCRI {
 		return c.Restart(ctx)
 	}
 	if err := c.daemon.terminate(ctx); err != nil {

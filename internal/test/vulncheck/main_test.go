@@ -37,7 +37,8 @@ func TestOnlyExemptAndUnreachedFindingsPass(t *testing.T) {
 			scanner := filepath.Join(t.TempDir(), "govulncheck")
 			require.NoError(t, os.WriteFile(scanner, fmt.Appendf(nil, "#!/bin/sh\necho '%s'\nexit %d\n", tt.stream, tt.exitCode), 0o755))
 			var out strings.Builder
-			if err := run(t.Context(), []string{scanner, "./..."}, &out); tt.wantErr == "" {
+			err := run(t.Context(), []string{scanner, "./..."}, &out)
+			if tt.wantErr == "" {
 				require.NoError(t, err)
 			} else {
 				require.ErrorContains(t, err, tt.wantErr)

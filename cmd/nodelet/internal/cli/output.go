@@ -57,7 +57,8 @@ func (o *Output) Print(w io.Writer, value any) error {
 	if err != nil {
 		return fmt.Errorf("cannot encode the output: %w", err)
 	}
-	if text = escapeControls(text); o.Format == outputYAML {
+	text = escapeControls(text)
+	if o.Format == outputYAML {
 		if text, err = yaml.JSONToYAML(text); err != nil {
 			return fmt.Errorf("cannot encode the output: %w", err)
 		}

@@ -34,7 +34,8 @@ func (f *TargetFlags) Add(cmd *cobra.Command) {
 	}
 	cmd.Flags().StringVarP(&f.Namespace, "namespace", "n", "", "namespace (default: "+scope+")")
 	AddSelector(cmd, &f.Selector)
-	if cmd.Long += targetHelp; f.SidecarSets {
+	cmd.Long += targetHelp
+	if f.SidecarSets {
 		cmd.Long += " TARGET may also be sidecarset/NAME."
 	}
 	if f.Applications {

@@ -38,7 +38,8 @@ func init() { //nolint:gochecknoinits // package initialization alone would trig
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(startupPercent)
 		afterNextGC(func() {
-			if debug.SetGCPercent(defaultPercent); isAgent.Load() { // in this order, so that Run's setting is never undone
+			debug.SetGCPercent(defaultPercent)
+			if isAgent.Load() { // in this order, so that Run's setting is never undone
 				debug.SetGCPercent(agentPercent)
 			}
 		})

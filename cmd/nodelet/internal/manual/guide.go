@@ -22,7 +22,8 @@ func guidePage(g Guide) string {
 		nesting := strings.Repeat("  ", b.Indent) // md2man needs at least four spaces per level
 		switch b.Kind {
 		case markdown.Heading:
-			if title := markdown.Man.Plain(b.Spans); len(b.Marker) > 2 {
+			title := markdown.Man.Plain(b.Spans)
+			if len(b.Marker) > 2 {
 				p.Paragraph("### " + Escape(title))
 			} else {
 				p.Section(strings.ToUpper(title))

@@ -144,7 +144,8 @@ func (app *Application) countPods(c contents, usage *statsapi.Summary) {
 	}
 	for i := range c.pods {
 		if p := &c.pods[i]; !pod.FromWorkload(p) && !pod.RunsToCompletion(&p.Spec) && p.DeletionTimestamp == nil {
-			if app.DesiredPods++; podutil.IsPodReady(p) {
+			app.DesiredPods++
+			if podutil.IsPodReady(p) {
 				app.ReadyPods++
 			}
 		}

@@ -69,7 +69,8 @@ func healthyHost() files {
 // with returns the machine with some files changed; an empty value removes one.
 func (f files) with(changes files) files {
 	for path, text := range changes {
-		if delete(f, path); text != "" {
+		delete(f, path)
+		if text != "" {
 			f[path] = text
 		}
 	}

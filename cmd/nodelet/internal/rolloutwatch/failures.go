@@ -90,7 +90,8 @@ func (w *Waiter) errorsOfFailed(ctx context.Context) (all error) {
 		}
 		message, hook := r.state.Message, r.verdict().Hook
 		isRepeated := message != "" && message == lastMessage
-		if lastMessage = message; isRepeated && (r.state.Verdict != nil || r.state.IsRejected) {
+		lastMessage = message
+		if isRepeated && (r.state.Verdict != nil || r.state.IsRejected) {
 			r.state.Message = "see above"
 		}
 		err := w.errorOf(ctx, r, failed)

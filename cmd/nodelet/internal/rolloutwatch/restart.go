@@ -33,7 +33,8 @@ func (w *Waiter) AwaitRestart(ctx context.Context, q target.Query, token string,
 			r.state.Phase = apps.RolloutComplete
 			return true, "", nil
 		}
-		if w.observeRestart(ctx, r, &s); r.state.Phase == apps.RolloutProgressing {
+		w.observeRestart(ctx, r, &s)
+		if r.state.Phase == apps.RolloutProgressing {
 			w.printFaults(r)
 		}
 		return r.state.Phase != apps.RolloutProgressing, s.Message, nil

@@ -101,7 +101,8 @@ func (w *Waiter) poll(ctx context.Context) (done bool, err error) {
 		return false, w.reportPending(list.Pending)
 	}
 	states := client.RolloutsByRef(list.Items)
-	if w.latest = states; !w.synced {
+	w.latest = states
+	if !w.synced {
 		w.watchDependents(list.Items) // a rollout that starts later has another cause
 		w.skipComplete(states)
 	}

@@ -40,7 +40,8 @@ func (t *Target) Sidecars(p *corev1.Pod, all bool) ([]string, error) {
 	var names []string
 	for _, name := range sidecars {
 		active, hotUpgradePair := injection.ServingContainer(p, name), kruise.SlotNames(name)
-		if names = append(names, active); all && active != name {
+		names = append(names, active)
+		if all && active != name {
 			names = append(names, hotUpgradePair[:]...)
 		}
 	}

@@ -55,7 +55,8 @@ func TestRandomMessages(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		pieces := make([]string, 1+rng.IntN(30))
 		for i := range pieces {
-			if pieces[i] = prose[rng.IntN(len(prose))]; rng.IntN(5) == 0 {
+			pieces[i] = prose[rng.IntN(len(prose))]
+			if rng.IntN(5) == 0 {
 				pieces[i] = commands[rng.IntN(len(commands))]
 			}
 		}

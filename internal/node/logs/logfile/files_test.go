@@ -44,7 +44,8 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 			c.write(10)
 			r := c.rotator(rotationTime(i))
 			r.afterStep = func(step string) error {
-				if temp := c.path + ".20260203-040500" + tempSuffix; i == 1 && step == "expired" {
+				temp := c.path + ".20260203-040500" + tempSuffix
+				if i == 1 && step == "expired" {
 					return os.Symlink(secret, temp)
 				}
 				return nil

@@ -33,7 +33,8 @@ func TestKubeletMetadata(t *testing.T) {
 					require.NoError(n.t, errors.Join(err, os.Remove(path)))
 					require.JSONEq(n.t, "{"+want+"}", string(text))
 				}
-				if link := n.root + "/pods/a/volumeDevices/kubernetes.io~csi/pv-1"; mode == corev1.PersistentVolumeBlock {
+				link := n.root + "/pods/a/volumeDevices/kubernetes.io~csi/pv-1"
+				if mode == corev1.PersistentVolumeBlock {
 					device, err := os.Readlink(link)
 					require.NoError(n.t, errors.Join(err, os.Remove(link)))
 					require.Equal(n.t, n.root+"/plugins/kubernetes.io/csi/volumeDevices/publish/pv-1/a", device)

@@ -67,7 +67,8 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 		verified, _ = o.step, m.verifyMounts(v, o.step.Publication)
 		o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
 	}
-	if o.volume = v.Volume; o.step.Publication != nil {
+	o.volume = v.Volume
+	if o.step.Publication != nil {
 		o.publication = *o.step.Publication
 	}
 	if !o.driver.Registered {

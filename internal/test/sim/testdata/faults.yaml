@@ -304,8 +304,8 @@
 
 - name: request/stop-annotation-ignored
   file: internal/podmanager/suspensions.go
-  old: 'key := pod.ScopedKey(p); pod.Stopped(p)'
-  new: 'key := pod.ScopedKey(p); false && pod.Stopped(p)'
+  old: 'if pod.Stopped(p) {'
+  new: 'if false && pod.Stopped(p) {'
   test: TestDirected
 
 - name: request/image-edit-dropped

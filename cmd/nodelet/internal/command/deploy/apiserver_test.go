@@ -64,7 +64,8 @@ func recordedAPIVerdicts(t *testing.T) map[string]string {
 	require.NoError(t, err)
 	verdicts := map[string]string{}
 	for line := range strings.Lines(string(text)) {
-		if columns := strings.Split(strings.TrimSpace(line), "\t"); !strings.HasPrefix(line, "#") {
+		columns := strings.Split(strings.TrimSpace(line), "\t")
+		if !strings.HasPrefix(line, "#") {
 			verdicts[columns[0]+"\t"+columns[1]] = columns[2]
 		}
 	}

@@ -67,7 +67,8 @@ func TestPipedInputIsRefusedIfStandardErrorHasLostItsReader(t *testing.T) {
 			cmd := applyCommand()
 			cmd.SetIn(stdin)
 			r := inputReader{cmd: cmd, stderr: stderr, seen: map[string]bool{}}
-			if err := r.read("-"); c.isAccepted {
+			err = r.read("-")
+			if c.isAccepted {
 				require.NoError(t, err)
 				require.Equal(t, manifest, string(r.inputs[0].data))
 			} else {

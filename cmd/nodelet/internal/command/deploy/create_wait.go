@@ -61,7 +61,8 @@ func (w commandWaiter) wait(startTimeout time.Duration) error {
 func (w commandWaiter) failure(p *corev1.Pod) error {
 	code, why := cli.ExitFailure, describePodState(p) // a command that was stopped has failed even if it exits with 0
 	if exit := target.StatusOf(p, p.Spec.Containers[0].Name).State.Terminated; exit != nil && exit.ExitCode > 0 {
-		if code = int(exit.ExitCode); diagnosis.RowOf(p).Status == "Error" {
+		code = int(exit.ExitCode)
+		if diagnosis.RowOf(p).Status == "Error" {
 			why = fmt.Sprintf("exit code %d", code) // the pod's state would repeat the last line of the log
 		}
 	}

@@ -42,7 +42,8 @@ func newDeletion(plan *manifests.Plan, owned []apps.Key) deletion {
 		d.refs.Insert(manifests.Ref(workloadKeyOf(o)))
 	}
 	for _, key := range owned {
-		if d.refs.Insert(manifests.Ref(key)); key.Kind == apis.KindPod {
+		d.refs.Insert(manifests.Ref(key))
+		if key.Kind == apis.KindPod {
 			d.recreated.Insert(manifests.Ref(key))
 		}
 	}

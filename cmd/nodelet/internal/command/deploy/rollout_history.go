@@ -56,7 +56,8 @@ The last line of an application names the releases that rollout undo --to-revisi
 func historiesOf(cmd *cobra.Command, q target.Query) (agentapi.HistoryList, error) {
 	c, name := cli.ClientFor(cmd), q.Name
 	list, err := c.Releases(cmd.Context())
-	if list.Items = append([]apps.History{}, list.Items...); err != nil || q.Kind == "" {
+	list.Items = append([]apps.History{}, list.Items...)
+	if err != nil || q.Kind == "" {
 		return list, err
 	}
 	if !q.KindOmitted {

@@ -71,7 +71,8 @@ the problems that need a person, if there are any; see nodelet help monitoring.`
 		case err != nil:
 			return withConfigError(cmd, err)
 		case watch:
-			if err := watchStatus(cmd.Context(), cmd.OutOrStdout(), c, out, s); cmd.Context().Err() == nil {
+			err := watchStatus(cmd.Context(), cmd.OutOrStdout(), c, out, s)
+			if cmd.Context().Err() == nil {
 				return err
 			}
 			return nil

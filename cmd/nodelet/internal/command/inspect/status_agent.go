@@ -19,7 +19,8 @@ import (
 
 // printStatus prints the agent's summary and the pod table.
 func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTable) error {
-	if printActiveProblems(w, st.ActiveProblems, table.now); len(st.ActiveProblems) > 0 {
+	printActiveProblems(w, st.ActiveProblems, table.now)
+	if len(st.ActiveProblems) > 0 {
 		fmt.Fprintln(w)
 	}
 	cli.PrintSentence(w, fmt.Sprintf("nodelet %s on node %s, up %s", st.Version, st.Node, duration.HumanDuration(table.now.Sub(st.Started))))
@@ -131,7 +132,8 @@ func printListener(w io.Writer, clients string, l agentapi.ListenerState) {
 // printDevices prints a line for each resource of a device plug-in.
 func printDevices(w io.Writer, st agentapi.Status) {
 	for _, name := range slices.Sorted(maps.Keys(st.Capacity)) {
-		if capacity, allocatable := st.Capacity[name], st.Allocatable[name]; pod.ExtendedResource(name) {
+		if pod.ExtendedResource(name) {
+			capacity, allocatable := st.Capacity[name], st.Allocatable[name]
 			cli.PrintField(w, "devices", fmt.Sprintf("%s: %d of %d allocatable", name, allocatable.Value(), capacity.Value()))
 		}
 	}

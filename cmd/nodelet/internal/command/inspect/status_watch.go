@@ -49,7 +49,8 @@ func watchStatus(ctx context.Context, w io.Writer, c *client.Client, out *cli.Ou
 		default:
 			err = out.PrintDocument(w, s.document())
 		}
-		if before = rows; err != nil || !host.Sleep(ctx, watchPeriod) {
+		before = rows
+		if err != nil || !host.Sleep(ctx, watchPeriod) {
 			return err
 		}
 		if s, err = takeSnapshot(ctx, c, q); err != nil && !target.IsNotFound(err) {

@@ -200,7 +200,8 @@ func checkCommandJobs(cmd *cobra.Command, selected []corev1.Pod) error {
 	owners := map[string]bool{}
 	for i := range selected {
 		p := &selected[i]
-		if job, _ := apps.OwnerOf(p); p.Annotations[pod.CommandOfAnnotation] != "" && len(selected) == 1 {
+		if p.Annotations[pod.CommandOfAnnotation] != "" && len(selected) == 1 {
+			job, _ := apps.OwnerOf(p)
 			return fmt.Errorf("%s runs its command only once; nodelet delete %[1]s cancels it", job)
 		}
 		owners[p.Namespace+"/"+p.Annotations[apps.Annotation]] = true

@@ -25,7 +25,8 @@ func TestFSGroupPolicy(t *testing.T) {
 		{policy: storagev1.NoneFSGroupPolicy, fsType: "ext4", access: corev1.ReadWriteOnce},
 	} {
 		u := Publication{Inline: c.inline, Spec: Spec{FSGroup: new(int64(1)), AccessModes: []corev1.PersistentVolumeAccessMode{c.access}}}
-		if u.Spec.CSI.FSType = c.fsType; c.policy != "" {
+		u.Spec.CSI.FSType = c.fsType
+		if c.policy != "" {
 			u.Spec.Driver.FSGroupPolicy = &c.policy
 		}
 		require.Equal(t, c.want, u.NeedsFSGroupChange(Capabilities{}), "%+v", c)
