@@ -83,7 +83,7 @@ func TestRealCheck(t *testing.T) {
 				require.Equal(t, preflight.Result{Name: name, Status: preflight.OK, Message: want}, got[name])
 			}
 			if c.Flavor() == testenv.V2 {
-				require.Equal(t, "containerd 2.4.2+unknown, CRI v1", got["runtime"].Message)
+				require.Equal(t, "containerd 2.4.4+unknown, CRI v1", got["runtime"].Message)
 				require.Equal(t, "from CRI", got["events"].Message)
 			} else {
 				require.Regexp(t, `^containerd 1\.6\.\S+, CRI v1; containerd 1\.6 has had no upstream fixes since August 2025$`, got["runtime"].Message)

@@ -14,7 +14,7 @@ type Flavor string
 const (
 	// Debian is the containerd on PATH, 1.6.20 on Debian 12.
 	Debian Flavor = "debian"
-	// V2 is containerd 2.4.4, built into bin/containerd-2.4.2 of the repository.
+	// V2 is containerd 2.4.4, built into bin/containerd-2.4.4 of the repository.
 	V2 Flavor = "v2"
 )
 
