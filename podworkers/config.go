@@ -25,6 +25,8 @@ import (
 //	no pull secrets    imagePullSecrets; see Credentials in [runtime.Options]
 //	annotations        nodelet.dev/stopped, pull-fallback and, without Uses, restart-on-change
 //
+// The annotations of workloads, such as nodelet.dev/on-failure, cause a warning with the reason UnknownAnnotation.
+//
 // Some fields need a setting in [runtime.Options]. Without ResolvConf, dnsPolicy gets the IgnoredField warning.
 // runtimeClassName needs RuntimeHandler, hostUsers needs Users, and a local seccomp profile must exist (see
 // Node.SeccompDir). Otherwise the pod waits, and its status says why. Every sysctl and privilege is allowed.

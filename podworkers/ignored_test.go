@@ -95,6 +95,8 @@ var agentFields = []struct{ field, pod, want string }{
 	{"ObjectMeta.annotations", "metadata: {annotations: {nodelet.dev/pull-fallback: local}}", "Warning metadata.annotations[nodelet.dev/pull-fallback] is ignored"},
 	{"ObjectMeta.annotations", "metadata: {annotations: {nodelet.dev/restart-on-change: main}}", "Warning metadata.annotations[nodelet.dev/restart-on-change] is ignored"},
 	{"ObjectMeta.annotations", "metadata: {annotations: {nodelet.dev/follow-tags: '@daily'}}", "Warning metadata.annotations[nodelet.dev/follow-tags] has no effect"},
+	{"ObjectMeta.annotations", "metadata: {annotations: {nodelet.dev/on-failure: Hold}}", "Warning metadata.annotations[nodelet.dev/on-failure] has no effect without the nodelet agent"},
+	{"ObjectMeta.annotations", "metadata: {annotations: {nodelet.dev/pull-falback: local}}", "Warning metadata.annotations[nodelet.dev/pull-falback] has no effect; did you mean"},
 	{"EmptyDirVolumeSource.sizeLimit", "spec: {volumes: [{name: data, emptyDir: {sizeLimit: 1Mi}}]}", "Warning spec.volumes[0].emptyDir.sizeLimit is ignored"},
 	{"Volume.persistentVolumeClaim", "spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: a}}]}", "Warning spec.volumes[0].persistentVolumeClaim is ignored"},
 	{"ResourceRequirements.requests", "spec: {containers: [{resources: {requests: {ephemeral-storage: 1Gi}}}]}", "Warning container main: resources.requests[ephemeral-storage] is ignored"},

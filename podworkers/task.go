@@ -37,7 +37,7 @@ type task struct {
 	// The results besides the error.
 	image       runtime.Image
 	connections *pod.Connections
-	change       pod.DataChange
+	change      pod.DataChange
 }
 
 func (t *task) result(err error) ActionResult {

@@ -36,7 +36,7 @@ type testAgent struct {
 	statsSource    pressure.StatsSource            // nil unless the test simulates node pressure
 	checkPath      func(prereq.RequiredPath) error // nil for the real check
 	listeners      func(ctx context.Context, containerID string) ([]netip.AddrPort, error)
-	dataChecker         fakeDataChecker
+	dataChecker    fakeDataChecker
 	filter         fakeFilter
 	httpTransport  http.RoundTripper
 	serviceRules   proxy.Rules // nil unless the test simulates another Service proxy

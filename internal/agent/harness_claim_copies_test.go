@@ -111,7 +111,7 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 	}
 }
 
-// storeSchema writes the schema, and so leaves a trace.
+// storeSchema writes the schema, and so changes data.
 func (d *dataFixture) storeSchema(schema string) error {
 	d.dataChecker.changeFile()
 	return os.WriteFile(d.path(d.claim, "schema"), []byte(schema), 0o600)

@@ -177,9 +177,9 @@ func TestRollbackIsCancelledIfANewBuildMigratesBeforeItGoesBack(t *testing.T) {
 		g.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:new", Present: true, Command: []string{"stubborn", "--after-term"}})
 		require.NoError(g, g.cri.ExitNamed(containerKey(g.testAgent, "web-0", "main"), 1, "Error"))
 		g.advance(9 * time.Second)
-		require.Contains(g, g.status().Rollback.Next, "before a rollback", "the first search has found no trace")
+		require.Contains(g, g.status().Rollback.Next, "before a rollback", "the first check has found no change")
 
-		// The build migrates during its grace period. The second search finds that in a stopped pod too.
+		// The build migrates during its grace period. The second check finds that in a stopped pod too.
 		g.whileStopped(func() { g.advance(30 * time.Second) })
 		g.requireOldImageSawOnlyItsSchema()
 		g.expectData(isHeld, "Bound=stubborn")

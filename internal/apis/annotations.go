@@ -61,7 +61,7 @@ func ignoredAnnotations(object runtime.Object) (out []support.IgnoredField) {
 	return out
 }
 
-// whyTagsAreNotFollowed completes the warning about an [pod.FollowTagsAnnotation] that has no effect, or returns "".
+// whyTagsAreNotFollowed completes the warning about a [pod.FollowTagsAnnotation] that has no effect, or returns "".
 func whyTagsAreNotFollowed(object runtime.Object) string {
 	o, ok := object.(metav1.Object)
 	if !ok {
@@ -80,7 +80,7 @@ func whyTagsAreNotFollowed(object runtime.Object) string {
 	return ""
 }
 
-// whyVolumeIsNotRolledBack completes the warning about an [pod.RollbackVolumeAnnotation] that has no effect, or returns "".
+// whyVolumeIsNotRolledBack completes the warning about a [pod.RollbackVolumeAnnotation] that has no effect, or returns "".
 func whyVolumeIsNotRolledBack(object runtime.Object) string {
 	o, ok := object.(apps.Object)
 	switch kind := KindOf(object); {
@@ -95,7 +95,7 @@ func whyVolumeIsNotRolledBack(object runtime.Object) string {
 	return ""
 }
 
-// whyProblemsAreNotIgnored completes the warning about an [pod.IgnoreProblemsAnnotation] that has no effect, or returns "".
+// whyProblemsAreNotIgnored completes the warning about a [pod.IgnoreProblemsAnnotation] that has no effect, or returns "".
 func whyProblemsAreNotIgnored(object runtime.Object) string {
 	o, ok := object.(metav1.Object)
 	if !ok || o.GetAnnotations()[pod.IgnoreProblemsAnnotation] == "" {

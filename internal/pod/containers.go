@@ -115,7 +115,7 @@ func MatchRule(c *corev1.Container, exitCode int32) (corev1.ContainerRestartRule
 	return "", false
 }
 
-// ShouldRestart reports whether a container that exited with repair.exitCode should be restarted. Restart rules take
+// ShouldRestart reports whether a container that exited with exitCode should be restarted. Restart rules take
 // precedence over the restart policy.
 func ShouldRestart(spec *corev1.PodSpec, c *corev1.Container, exitCode int32) bool {
 	if action, ok := MatchRule(c, exitCode); ok {

@@ -15,26 +15,26 @@ type ChangeKind string
 
 // The changes that nodelet can find.
 const (
-	ChangeInFile ChangeKind = "ChangedFile"
-	ChangeByConnection  ChangeKind = "Connection"
-	ChangeByHook        ChangeKind = "Hook"
+	ChangeInFile       ChangeKind = "ChangedFile"
+	ChangeByConnection ChangeKind = "Connection"
+	ChangeByHook       ChangeKind = "Hook"
 )
 
 // The things that may hide a change.
 const (
-	HiddenByFileSystem   ChangeKind = "FileSystem"
-	HiddenBySpecialFile  ChangeKind = "SpecialFile"
-	HiddenByReadError   ChangeKind = "Unreadable"
-	HiddenByTimeout   ChangeKind = "LongSearch"
-	HiddenByRuntimeClass ChangeKind = "RuntimeClass"
-	HiddenByHostNetwork  ChangeKind = "HostNetwork"
-	HiddenByLostCounters ChangeKind = "LostCounters"
-	HiddenByClockStep ChangeKind = "ClockSetBack"
-	HiddenByReboot       ChangeKind = "Reboot"
-	HiddenByOtherPod     ChangeKind = "OtherPod"
-	HiddenByOtherRelease ChangeKind = "OtherRelease"
-	HiddenByOtherImage   ChangeKind = "OtherImage"
-	HiddenByMissingBaseline    ChangeKind = "Unwatched"
+	HiddenByFileSystem      ChangeKind = "FileSystem"
+	HiddenBySpecialFile     ChangeKind = "SpecialFile"
+	HiddenByReadError       ChangeKind = "Unreadable"
+	HiddenByTimeout         ChangeKind = "LongSearch"
+	HiddenByRuntimeClass    ChangeKind = "RuntimeClass"
+	HiddenByHostNetwork     ChangeKind = "HostNetwork"
+	HiddenByLostCounters    ChangeKind = "LostCounters"
+	HiddenByClockStep       ChangeKind = "ClockSetBack"
+	HiddenByReboot          ChangeKind = "Reboot"
+	HiddenByOtherPod        ChangeKind = "OtherPod"
+	HiddenByOtherRelease    ChangeKind = "OtherRelease"
+	HiddenByOtherImage      ChangeKind = "OtherImage"
+	HiddenByMissingBaseline ChangeKind = "Unwatched"
 )
 
 // Exists reports whether there is a change.

@@ -191,8 +191,8 @@ type ContainerRecord struct {
 	// StartInPlace is set from a start in place of a workload's container until that start is known to have succeeded.
 	StartInPlace StartInPlace `json:"startInPlace,omitzero"`
 	// Baseline covers the runs of the container's latest image. Check is the answer to a [CheckRequest], which a restarted agent finds again.
-	Baseline  Baseline        `json:"watch,omitzero"`
-	Check CheckResult `json:"-"`
+	Baseline Baseline    `json:"watch,omitzero"`
+	Check    CheckResult `json:"-"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`
 	// PostStart and PreStop are the hook states of the newest instance.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -57,17 +58,19 @@ func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 		if !m.Address.IsValid() {
 			continue
 		}
-		slice, key := &discoveryv1.EndpointSlice{}, ""
+		slice := &discoveryv1.EndpointSlice{}
+		var numbers strings.Builder
 		for i := range s.Spec.Ports {
 			port := &s.Spec.Ports[i]
 			number := int32(services.TargetPort(m.Pod, port))
-			key += fmt.Sprint(number, ",")
+			fmt.Fprint(&numbers, number, ",")
 			if number != 0 {
 				slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{
 					Name: &port.Name, Protocol: &port.Protocol, Port: &number, AppProtocol: port.AppProtocol,
 				})
 			}
 		}
+		key := numbers.String()
 		if byPorts[key] == nil {
 			byPorts[key] = slice
 		}

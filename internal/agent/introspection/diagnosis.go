@@ -42,7 +42,8 @@ func (v *View) podsWithLogs(ctx context.Context, s *Snapshot) *corev1.PodList {
 	for i, report := range reports {
 		p := &list.Items[i]
 		lastLine := func(path string) string { return v.lastLine(path, deadline) }
-		v.addDiagnoses(p, report, diagnosis.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}, lastLine)
+		ofPod := diagnosis.Diagnosis{UpdateCause: s.Pods.UpdateCause(p.UID), FullVolume: v.Volumes.FullMemoryVolume(p)}
+		v.addDiagnoses(p, report, ofPod, lastLine)
 		if !podutil.IsPodReady(p) && !status.Terminal(p.Status.Phase) && p.Status.Message == "" {
 			p.Status.Message = runtimeProblem()
 		}

@@ -170,7 +170,8 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 		grace = onlyIfListed // the pods start one after the other, and each pod gets the whole time
 	}
 	row, faults := diagnosis.RowOf(p), diagnosis.FaultsOf(p)
-	if exited, found := faults.First(diagnosis.Exited); found && exited.Exit.Reason == "Error" && exited.ExitMessage()+exited.StoppedFor == "" {
+	exited, found := faults.First(diagnosis.Exited)
+	if found && exited.Exit.Reason == "Error" && exited.ExitMessage()+exited.StoppedFor == "" {
 		row.Why = "" // it would only repeat the exit code
 	}
 	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name

@@ -19,7 +19,7 @@ type DataChecker struct {
 	Client  *runtime.Client
 }
 
-// FindChange searches the volumes of a container.
+// FindChange checks the volumes of a container.
 func (t DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
 	return volumecheck.FindChange(ctx, t.Volumes, p, container, since)
 }

@@ -56,7 +56,8 @@ func (rs *ReleaseState) ActionFor(podName, template string, progress Progress) A
 	a.Unproven = slices.Contains(rs.Unproven, podName)
 	a.OnTrial = a.Unproven || rs.Candidate != nil
 	a.Directives = pod.Directives{Outdated: rs.Outdated, Unproven: len(rs.Good) > 0 && (a.Unproven || !rs.IsProven(template))}
-	a.Directives.NeedsCheck, a.Directives.Checks = slices.Contains(rs.Migrated, podName) && !rs.LastGood().Change.Exists(), rs.checkRequestsOf(podName)
+	a.Directives.NeedsCheck = slices.Contains(rs.Migrated, podName) && !rs.LastGood().Change.Exists()
+	a.Directives.Checks = rs.checkRequestsOf(podName)
 	if f := rs.Failure; f != nil && !rs.HasStopped() && progress == Reached {
 		a.RetriesSets = f.Pod == podName && len(f.SetVersions) > 0
 	}

@@ -55,7 +55,8 @@ func (j *judge) trackPendingChecks() {
 	if j.State == Settled && !j.AwaitsHook {
 		good.HookRelease = j.in.Hooks.Release
 	}
-	good.PendingChecks = slices.DeleteFunc(slices.Clone(good.PendingChecks), func(check pendingCheck) bool { return !slices.Contains(good.MigratedIn, check.Pod) })
+	isDropped := func(check pendingCheck) bool { return !slices.Contains(good.MigratedIn, check.Pod) }
+	good.PendingChecks = slices.DeleteFunc(slices.Clone(good.PendingChecks), isDropped)
 	if len(good.MigratedIn) == 0 {
 		good.PendingChecks, good.Change = nil, pod.DataChange{}
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	withdrawnText = "the version before it was undone while the pods were stopped"
 	migratedText  = "it may have migrated data"
-	checkingText = "nodelet is checking whether it has changed data"
+	checkingText  = "nodelet is checking whether it has changed data"
 	orSetRollback = ", or set " + pod.OnFailureAnnotation + ": Rollback"
 )
 

@@ -34,7 +34,7 @@ type fakeNode struct {
 	starting    string
 	crashed     []string
 	// changes has what a check would find, by pod name. No check ends while checkHangs is set.
-	changes      map[string]pod.DataChange
+	changes    map[string]pod.DataChange
 	checkHangs bool
 	// afterJudge may be nil.
 	afterJudge func()

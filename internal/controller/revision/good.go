@@ -31,9 +31,9 @@ type Revision struct {
 	Mounted pod.ConfigVersions `json:"mounted,omitempty"`
 	// MigratedIn names the pods whose data a later image may have migrated; see data_check.go. PendingChecks describes those
 	// pods. Change is set once their check can no longer pass.
-	MigratedIn []string  `json:"migratedIn,omitempty"`
-	PendingChecks     []pendingCheck   `json:"guards,omitempty"`
-	Change      pod.DataChange `json:"trace,omitzero"`
+	MigratedIn    []string       `json:"migratedIn,omitempty"`
+	PendingChecks []pendingCheck `json:"guards,omitempty"`
+	Change        pod.DataChange `json:"trace,omitzero"`
 	// HookRelease is the last [Hooks.Release] with which the revision has served. The hooks up to that release are no change.
 	HookRelease int `json:"hookRelease,omitempty"`
 	// LaterImageRan means that a later image may have run on the data, however briefly, and that no pod has been available with this

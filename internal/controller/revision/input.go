@@ -21,7 +21,7 @@ type Input struct {
 	// Withdrawn is set for a SidecarSet whose new configuration reached the pods together with a release of their workload, when that
 	// release has failed. The pods then lose the set's new configuration too.
 	Withdrawn bool
-	// OnFailure is the value of the annotation [apps.OnFailureAnnotation]: "Hold" forbids a rollback, and "Rollback" allows it even
+	// OnFailure is the value of the annotation [pod.OnFailureAnnotation]: "Hold" forbids a rollback, and "Rollback" allows it even
 	// after a migration of data. It is "" by default.
 	OnFailure string
 	// Deadline is how long a revision may take to become available. Zero means no limit, as for a paused workload.

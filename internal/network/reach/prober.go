@@ -166,7 +166,7 @@ func clientOf(r *podsync.Report) (c client, isSuitable bool) {
 	if !isRunning || r.Deletion != nil || !hasOrdinaryNetwork(r) {
 		return c, false
 	}
-	// The test's connection would count as a trace of the pod's release, and prevent its rollback.
+	// The test's connection would count as a change by the pod's release, and prevent its rollback.
 	if directives := pod.DirectivesOf(r.Pod); directives.Unproven || directives.NeedsCheck {
 		return c, false
 	}

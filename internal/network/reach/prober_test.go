@@ -184,7 +184,7 @@ func TestUnsuitablePodsAreSkipped(t *testing.T) {
 			r.Pod.Spec.EphemeralContainers[0].SecurityContext = netAdmin
 		},
 		"unproven":        func(r *podsync.Report) { r.Pod = pod.WithDirectives(r.Pod, pod.Directives{Unproven: true}) },
-		"guarded":         func(r *podsync.Report) { r.Pod = pod.WithDirectives(r.Pod, pod.Directives{NeedsCheck: true}) },
+		"needs a check":   func(r *podsync.Report) { r.Pod = pod.WithDirectives(r.Pod, pod.Directives{NeedsCheck: true}) },
 		"terminating":     func(r *podsync.Report) { r.Deletion = &pod.Stop{} },
 		"not inspected":   func(r *podsync.Report) { r.Observed = pod.Observation{} },
 		"stopped sandbox": func(r *podsync.Report) { r.Observed.Sandboxes[0].Ready = false },

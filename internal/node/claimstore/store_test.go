@@ -76,7 +76,7 @@ func TestClaimsWaitOnlyForTheirOwnPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, answer := newClaimStore(root), make(chan struct{})
 		defer close(answer)
-		hang := func(path string) { s.answers.Calls.Start(path, func() error { <-answer; return nil }) }
+		hang := func(path string) { s.prober.Calls.Start(path, func() error { <-answer; return nil }) }
 		var declared claims.Manifests
 		bind := func(name string) pv.Claim {
 			declared.Claims = append(declared.Claims, &corev1.PersistentVolumeClaim{Namespace: "n", Name: name})

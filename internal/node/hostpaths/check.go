@@ -41,7 +41,8 @@ func CheckVolume(name string, v pv.Volume) error {
 			"mount it on the node and use that directory", v.Path)
 	}
 	if v.Type == pv.TypeLocal && !info.IsDir() {
-		return pod.VolumeErrorf(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, filetree.DescribeType(info.Mode()))
+		return pod.VolumeErrorf(name, "path %q of its local PersistentVolume must be a directory, but is %s",
+			v.Path, filetree.DescribeType(info.Mode()))
 	}
 	return nil
 }
@@ -62,7 +63,8 @@ func Check(volume string, h *corev1.HostPathVolumeSource) error {
 		case corev1.HostPathFileOrCreate:
 			return createFile(volume, h.Path)
 		default:
-			return awaitingPath(h.Path, pod.VolumeErrorf(volume, "host path %s must be %s, but does not exist", h.Path, describeHostPathType(*h.Type)))
+			return awaitingPath(h.Path,
+				pod.VolumeErrorf(volume, "host path %s must be %s, but does not exist", h.Path, describeHostPathType(*h.Type)))
 		}
 	}
 	if err != nil {

@@ -33,7 +33,7 @@ func CheckSources(m Volumes, p *corev1.Pod) (paths []prereq.RequiredPath, err er
 
 // CheckPath returns why a pod could not use a path. It changes nothing, and blocks for as long as the file system does not answer.
 func CheckPath(p prereq.RequiredPath) error {
-	hostpaths.Touch(p.Path)
+	hostpaths.Probe(p.Path)
 	if err := (hostpaths.Records{Dir: p.RecordsDir}).Check(p.Path); err != nil {
 		return pod.MissingVolumeError(p.Volume, err)
 	}

@@ -17,7 +17,7 @@ type builder struct {
 	plan            Plan
 	// postStartBlocker is the container whose postStart hook must finish before another one starts, or "".
 	postStartBlocker string
-	checks            []pod.CheckRequest
+	checks           []pod.CheckRequest
 }
 
 // addAction adds an action to Wave, the batch that runs now.

@@ -31,7 +31,7 @@ type fixture struct {
 	lastPrinted        map[string]string // the durable record as printed last
 	stopExitCode       int32             // exit code of stopped containers
 	configHashes       map[string]string
-	changes             fakeChanges
+	changes            fakeChanges
 	hideSandboxChanges bool // the next plan is the first after a "runtime" directive
 }
 

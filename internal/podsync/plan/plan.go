@@ -226,7 +226,7 @@ type Result struct {
 	Image string
 	// Connections has the counters of Action.CountIn, or is nil if they could not be read. Change is what a check has found in volumes.
 	Connections *pod.Connections
-	Change       pod.DataChange
+	Change      pod.DataChange
 }
 
 // String returns one line per action, waiting reason and event, for tests and the state dump.

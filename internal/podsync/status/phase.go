@@ -95,7 +95,6 @@ func (counts *phaseCounts) addNormal(spec *corev1.PodSpec, c *corev1.Container, 
 }
 
 // LastTermination returns the latest termination state of a container that is not running, or nil.
-// LastTermination returns the last exit of a container that is not running, or nil.
 func LastTermination(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	switch {
 	case s == nil:

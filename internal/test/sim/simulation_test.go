@@ -45,7 +45,7 @@ type simulation struct {
 	user            *user
 	oracle          *oracle
 	chaos           *chaos
-	dataChanges          *changeModel
+	dataChanges     *changeModel
 	logs            *logs       // nil in most runs
 	injector        *injector   // likewise
 	rollouts        *rollouts   // likewise
