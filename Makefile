@@ -59,9 +59,10 @@ FULL     ?=
 FUZZTIME ?= 30s
 
 # The demo and the short tests spend most of their time in the compiler. Without FULL=1, they share a build that inlines only in the
-# standard library, which compiles about a quarter faster.
+# standard library, which compiles about a quarter faster. The patterns name domains, because the go command does not match `std` to a
+# package that only tests import. Flags that differ between two commands would compile everything twice.
 ifneq ($(FULL),1)
-demo-build test unit test-integration smoke: GOFLAGS += '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false
+demo-build test unit test-integration smoke: GOFLAGS += $(foreach domain,com dev in io net org,'-gcflags=....$(domain)/...=-dwarf=false -l')
 endif
 
 # CRUN=1 runs test-real and bench on crun instead of runc.

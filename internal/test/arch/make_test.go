@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -106,6 +108,23 @@ func TestMakeTestAnnouncesAndInstallsOnlyPackagesOfItsScenarios(t *testing.T) {
 			==> unpacking nginx
 			apt-get download -q nginx
 		END`)
+}
+
+// The package e2e has only test files, so -gcflags=std does not apply to its dependencies. If its standard library has other flags
+// than the program's, make test compiles every package twice.
+func TestScenariosCompileWithTheFlagsOfTheProgram(t *testing.T) {
+	needs.Program(t, "make", "make")
+	cmd := exec.CommandContext(t.Context(), "make", "-C", "../../..", "smoke", "FULL=", "GO_TEST=go test -vet=off -n -a")
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	compilations := regexp.MustCompile(`/compile .* -p (\S+) (.*) -importcfg `).FindAllStringSubmatch(string(out), -1)
+	require.NotEmpty(t, compilations)
+	for _, match := range compilations {
+		path, flags := match[1], strings.Fields(match[2])
+		domain, _, _ := strings.Cut(path, "/")
+		inModule := path == "main" || strings.Contains(domain, ".")
+		require.Equal(t, inModule, slices.Contains(flags, "-l"), "exactly the packages of modules need -l, but %s has %s", path, flags)
+	}
 }
 
 // The tests would otherwise keep running the containerd of an earlier build.
