@@ -61,8 +61,11 @@ FUZZTIME ?= 30s
 # The demo and the short tests spend most of their time in the compiler. Without FULL=1, they share a build that inlines only in the
 # standard library, which compiles about a quarter faster. The patterns name domains, because the go command does not match `std` to a
 # package that only tests import. Flags that differ between two commands would compile everything twice.
+# gcstart delays the compiler's first garbage collection, which saves another eighth. The largest package then needs about 1 GB.
 ifneq ($(FULL),1)
-demo-build test unit test-integration smoke: GOFLAGS += $(foreach domain,com dev in io net org,'-gcflags=....$(domain)/...=-dwarf=false -l')
+QUICK_GCFLAGS := -dwarf=false -d=gcstart=2000
+demo-build test unit test-integration smoke: GOFLAGS += '-gcflags=all=$(QUICK_GCFLAGS)' \
+	$(foreach domain,com dev in io net org,'-gcflags=....$(domain)/...=$(QUICK_GCFLAGS) -l')
 endif
 
 # CRUN=1 runs test-real and bench on crun instead of runc.
