@@ -203,7 +203,8 @@ golist = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error 
 INTEGRATION = ./cmd/nodelet ./cmd/nodelet/e2e
 # go test starts packages in this order, so the slow ones come first.
 SLOW = ./internal/agent ./internal/test/sim
-UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION) $(ARCH),$(call golist))
+# The short tests omit the packages of the test tools, which are not shipped. FULL=1 compiles and tests them.
+UNIT = $(SLOW) $(filter-out $(SLOW) $(INTEGRATION) $(ARCH) $(if $(SHORT),./internal/test/%),$(call golist))
 
 SHORT = $(if $(filter 1,$(FULL)),,-short)
 # The timeout only catches a hang. In CI the slow packages get only the CPU time that the real tests leave, so they end after those
