@@ -19,6 +19,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/internal/test/clitest"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
@@ -32,6 +33,9 @@ func TestScreens(t *testing.T) {
 	t.Parallel()
 	for _, width := range []int{80, 120} {
 		t.Run(strconv.Itoa(width), func(t *testing.T) {
+			if width != 80 {
+				needs.Long(t)
+			}
 			t.Parallel()
 			params := scriptParams(t, "screens")
 			setup := params.Setup

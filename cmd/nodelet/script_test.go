@@ -63,6 +63,9 @@ func TestMain(m *testing.M) {
 //	spans REGEXP                  wait for a matching span
 //
 // and $SHORT, a directory whose path is short enough for sockets.
+//
+// Each script with an agent takes seconds of CPU time. The main script of each command always runs, and the long scripts
+// of its special cases begin with `[short] skip`.
 func TestScripts(t *testing.T) {
 	unshare.Require(t)
 	t.Parallel()
@@ -87,6 +90,9 @@ func scriptParams(t *testing.T, dir string) testscript.Params {
 					t.Error(err)
 				}
 			})
+			if testing.Short() {
+				e.Setenv("GOGC", "400") // by default, an agent spends CPU time to keep its heap small
+			}
 			e.Setenv("SHORT", short)
 			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.PrivateBusAddress(short)) // keeps test agents off the host's D-Bus
 			e.Values[listenerKey{}], e.Values[collectorKey{}] = new(net.Listener), &fakeCollector{}
