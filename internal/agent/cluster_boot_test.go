@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/diagnosis"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -67,6 +68,7 @@ func TestStatefulSetPodWaitsForTheAPIServerAfterBoot(t *testing.T) {
 
 // The other sources have not synced, which must not let the stored pod start in place of its replacement.
 func TestStatefulSetPodStaysDownUnlessTheListConfirmsIt(t *testing.T) {
+	needs.Long(t)
 	for name, edit := range map[string]func(db *corev1.Pod, set *objects.Set){
 		"removed":     func(_ *corev1.Pod, set *objects.Set) { set.Pods = nil },
 		"replaced":    func(db *corev1.Pod, _ *objects.Set) { db.UID = "replacement" },

@@ -48,6 +48,7 @@ func TestClusterNodeKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 }
 
 func TestClusterNodePassesPodCIDRsToRuntime(t *testing.T) {
+	needs.Long(t)
 	m := newClusterNode(t)
 	m.api.Create(&corev1.Node{
 		Name: m.cfg.NodeName, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},

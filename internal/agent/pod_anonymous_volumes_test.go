@@ -12,6 +12,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -88,6 +89,7 @@ func TestImageVolumeOfAClusterPodStaysAnonymous(t *testing.T) {
 
 // The draft has the anonymous volume, and outlives an agent that dies or a call that fails.
 func TestDraftIsNeverStarted(t *testing.T) {
+	needs.Long(t)
 	for faultName, fault := range map[string]fakecri.Fault{
 		"lost response":  {RPC: "CreateContainer", Mode: fakecri.FailAfter},
 		"failed status":  {RPC: "ContainerStatus"},

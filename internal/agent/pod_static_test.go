@@ -94,6 +94,7 @@ func TestStaticPodPreemptsLocalWorkload(t *testing.T) {
 }
 
 func TestAnnotationEditRestartsOnlyStaticPods(t *testing.T) {
+	needs.Long(t)
 	type annotations = map[string]string
 	first := annotations{"checksum": "1"}
 	for name, c := range map[string]struct {
@@ -124,6 +125,7 @@ func TestAnnotationEditRestartsOnlyStaticPods(t *testing.T) {
 // A standalone agent records a pod as older releases did in either role. A change of the role also changes the root directory, so
 // the next agent has no state.
 func TestAnnotationEditWhileTheAgentIsDown(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct{ wasKubelet, isKubelet, losesState, restartsIfEdited bool }{
 		"restart":               {wasKubelet: true, isKubelet: true, restartsIfEdited: true},
 		"lost state":            {wasKubelet: true, isKubelet: true, losesState: true, restartsIfEdited: true},

@@ -173,6 +173,7 @@ func TestAnnotationIgnoresOnlyTheListedProblems(t *testing.T) {
 }
 
 func TestRunsDoNotPileUpWhileADiskIsMissing(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		disk := filepath.Join(c.TempDir(), "disk")
 		backup := &batchv1.CronJob{ObjectMeta: metaOf("backup"), Spec: batchv1.CronJobSpec{

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/network/reach"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestServiceWithoutItsPortIsAProblemWhileItHasPods(t *testing.T) {
@@ -61,6 +62,7 @@ func (f *fakeForwarding) connect(s *testAgent) {
 }
 
 func TestDeadPodNetworkIsAnnouncedWithinThreeMinutes(t *testing.T) {
+	needs.Long(t)
 	for delay := time.Second; delay < 80*time.Second; delay += monitorPeriod { // each phase of the probe's period
 		withRollouts(t, 2, func(r *rolloutFixture) {
 			var network fakeForwarding

@@ -72,6 +72,7 @@ func TestFixThatIsNeverReadyBringsNoGoodNews(t *testing.T) {
 }
 
 func TestReleaseThatIsReadyInItsRetriesIsOneMessage(t *testing.T) {
+	needs.Long(t)
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:slow": crashAfter(100*time.Second, 1)}, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		chat := r.openInbox()
@@ -118,6 +119,7 @@ func TestRebootAfterARecoveryReportsNoOutage(t *testing.T) {
 }
 
 func TestSlowStartsRaiseNoProblem(t *testing.T) {
+	needs.Long(t)
 	probe := corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:init": crashAfter(7*time.Minute, 0)}, func(r *rolloutFixture) {
 		ordered := &appsv1.StatefulSet{ObjectMeta: metaOf("ordered"), Spec: appsv1.StatefulSetSpec{
@@ -153,6 +155,7 @@ func TestRetriesOfASlowApplicationSendNoMessage(t *testing.T) {
 }
 
 func TestMessageSaysThatAHeldReleaseIsDown(t *testing.T) {
+	needs.Long(t)
 	withRolloutsOf(t, 1, map[string]fakecri.Program{"app:migrates": crashAfter(12*time.Second, 1)}, func(r *rolloutFixture) {
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{

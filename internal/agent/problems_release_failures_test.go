@@ -98,6 +98,7 @@ func TestCrashIsNotBlamedOnAProbe(t *testing.T) {
 }
 
 func TestFailedPlainRestartIsNotAdvisedToRevert(t *testing.T) {
+	needs.Long(t)
 	restartWorkload := func(r *rolloutFixture) (string, error) {
 		return r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
 	}

@@ -22,6 +22,7 @@ import (
 )
 
 func TestFailedReleaseIsAnnouncedOnce(t *testing.T) {
+	needs.Long(t)
 	const failed = "ReleaseFailed shop/deployment/web"
 	withChart(t, func(c chartFixture) {
 		c.apply()
@@ -42,6 +43,7 @@ func TestFailedReleaseIsAnnouncedOnce(t *testing.T) {
 }
 
 func TestOrdinaryEventsAreNoProblems(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		for name, event := range map[string]func(){
 			"rollout": func() { c.release("1", "m1"); c.release("2", "m2") },

@@ -97,6 +97,7 @@ func TestBadSidecarGoesBackWithoutTheApplication(t *testing.T) {
 }
 
 func TestOldPodsNeverGetSidecarConfigurationOfGoodRelease(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 3, func(r *rolloutFixture) {
 		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 		for _, version := range []string{"1", "2"} {
@@ -196,6 +197,7 @@ func TestSidecarStaysUntilItsRenamedSetCanBeInjected(t *testing.T) {
 
 // A set that works beside one application is still a trial beside the next.
 func TestSetThatWorksElsewhereTakesDownOnePod(t *testing.T) {
+	needs.Long(t)
 	var mu sync.Mutex
 	tried := map[string]bool{}
 	onlyBesideDB := func(ctx context.Context, p *fakecri.Process) int {

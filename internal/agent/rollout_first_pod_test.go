@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -47,6 +48,7 @@ func TestFirstPodIsTestedForThreeWholeSeconds(t *testing.T) {
 
 // The repetitions of its probe find the program ready, although no regular run would.
 func TestReleaseThatFailsWithinAProbePeriodStopsNoServingPod(t *testing.T) {
+	needs.Long(t)
 	isStarted := &corev1.Probe{Exec: &corev1.ExecAction{Command: []string{"cat", "/started"}}}
 	const starts, crashes, sickens = "sleep 1; touch /started; ", "sleep 8; exit 1", "sleep 3; rm /started; sleep 9999"
 	for name, tt := range map[string]struct {

@@ -28,6 +28,7 @@ func (f *serverFixture) expectNoFailedRequest(period time.Duration) {
 }
 
 func TestTrafficFollowsThePodThatListens(t *testing.T) {
+	needs.Long(t)
 	for name, c := range map[string]struct {
 		replicas int32
 		served   time.Duration

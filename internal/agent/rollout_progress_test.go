@@ -149,6 +149,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 }
 
 func TestRestartOnChangeRespectsMaxUnavailable(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 3, func(r *rolloutFixture) {
 		r.onFailure(apps.OnFailureHold)
 		value := func(v string) string { r.setConfig("env", v); return r.apply() }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -46,6 +47,7 @@ func TestRuntimeOutageDoesNotMakeSidecarAvailable(t *testing.T) {
 }
 
 func TestFailedSidecarRevisionStaysBlockedAfterPodDeletion(t *testing.T) {
+	needs.Long(t)
 	withCrashingSidecar(t, coldUpgradeSpec, func(s *testAgent, apply func(string, ...string)) {
 		s.advance(11 * time.Minute)
 		for _, pods := range [][]string{{"b", "c"}, {"b", "c", "d"}} {

@@ -122,6 +122,7 @@ func TestFailedConfigStaysBlockedAfterPodDeletion(t *testing.T) {
 }
 
 func TestFailedHotUpgradeWithRebootAndNewPod(t *testing.T) {
+	needs.Long(t)
 	withProxies(t, &proxyFixture{fields: hotProxy + "readiness" + proxyProbe}, func(f *proxyFixture) {
 		f.apply("hang", "good", 4*time.Second)
 		f.powerCycle()

@@ -76,6 +76,7 @@ func withSeeds(t *testing.T, test func(b backupFixture, form string)) {
 }
 
 func TestRestoredJobRunsOnlyOnRequest(t *testing.T) {
+	needs.Long(t)
 	withSeeds(t, func(b backupFixture, _ string) {
 		require.ErrorContains(b, b.restartSeed(), "cannot be restarted")
 		backup := b.keptContent()
@@ -104,6 +105,7 @@ func TestRestoredJobRunsOnlyOnRequest(t *testing.T) {
 }
 
 func TestNewTemplateAfterRestoreRunsOnlyAnOrdinaryJob(t *testing.T) {
+	needs.Long(t)
 	withSeeds(t, func(b backupFixture, form string) {
 		b.restoreOnNewMachine(b.keptContent())
 		b.setSeed(form, "task2")
@@ -132,6 +134,7 @@ func TestRestoreRunsFailedJobsAndUpgradeHooksAgain(t *testing.T) {
 
 // The restored manifest is a first install, although Helm's rules have kept some of its install hooks from ever running.
 func TestRestoreRunsNoInstallHookThatAnUpgradeHasBrought(t *testing.T) {
+	needs.Long(t)
 	for name, upgrade := range map[string]func(b backupFixture){
 		"renamed": func(b backupFixture) { b.remove("seed"); b.setHook("seed-2", "post-install", 0, "task2") },
 		"added":   func(b backupFixture) { b.setHook("other", "pre-install", 0, "task2") },
@@ -159,6 +162,7 @@ func TestRestoreRunsNoInstallHookThatAnUpgradeHasBrought(t *testing.T) {
 }
 
 func TestDeletedJobLeavesTheKeptFile(t *testing.T) {
+	needs.Long(t)
 	forget := map[string]func(b backupFixture){
 		"running agent": func(b backupFixture) {
 			b.send(objects.FileSource)
