@@ -24,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 const commandSeeds = defaultSeeds / 5
@@ -32,8 +33,12 @@ const commandSeeds = defaultSeeds / 5
 // the running containers. See TestSimulator.
 func TestCommands(t *testing.T) {
 	runSeeds(t, commandSeeds, withCommands)
-	runSeed(t, t.Name(), 589465611, withCommands) // the pull for the debug container fails
-	runSeed(t, t.Name(), 17916562, withCommands)  // a rollback replaces an evicted pod
+	test := t.Name()
+	t.Run("regressions", func(t *testing.T) {
+		needs.Long(t)
+		runSeed(t, test, 589465611, withCommands) // the pull for the debug container fails
+		runSeed(t, test, 17916562, withCommands)  // a rollback replaces an evicted pod
+	})
 }
 
 func withCommands(w *simulation, _ uint64) {
