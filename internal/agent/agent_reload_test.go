@@ -80,6 +80,7 @@ func TestReloadBackoff(t *testing.T) {
 
 // A reload changes the pull rate limit.
 func TestReloadPullRate(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.RegistryPullQPS, c.RegistryBurst = new(int32(1)), 1 })
 		var pods []*corev1.Pod

@@ -15,12 +15,14 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 const webDeploymentPath = "/apis/apps/v1/namespaces/shop/deployments/web"
 
 func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		api, mostPods := r.a.newKubeAPI(r.Context()), 0
 		for _, image := range []string{"app:1", "app:2"} {

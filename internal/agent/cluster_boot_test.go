@@ -51,6 +51,7 @@ func TestClusterPodsStartOfflineAMinuteAfterBoot(t *testing.T) {
 }
 
 func TestStatefulSetPodWaitsForTheAPIServerAfterBoot(t *testing.T) {
+	needs.Long(t)
 	withStoredClusterPods(t, func(s *testAgent, daemon, db, web *corev1.Pod) {
 		s.bootAgain()
 		for range 2 {
@@ -102,6 +103,7 @@ func TestRunningStatefulSetPodIsLeftAloneAfterAgentRestart(t *testing.T) {
 }
 
 func TestReplacedClusterPodStaysDownAfterBoot(t *testing.T) {
+	needs.Long(t)
 	for name, listed := range map[string]func(db *corev1.Pod) []*corev1.Pod{
 		"removed": func(*corev1.Pod) []*corev1.Pod { return nil },
 		"terminating": func(db *corev1.Pod) []*corev1.Pod {

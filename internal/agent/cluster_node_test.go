@@ -84,6 +84,7 @@ func TestClusterNodeReportsDrainImmediately(t *testing.T) {
 
 // The first status of a restarted agent must list a staged volume, although its driver has not registered.
 func TestClusterNodeKeepsVolumesInUseAfterRestart(t *testing.T) {
+	needs.Long(t)
 	const name = "kubernetes.io/csi/d^h"
 	m := newClusterNode(t)
 	record := filepath.Join(m.cfg.RootDirectory, "csi-volumes", fmt.Sprintf("%x.json", sha256.Sum256([]byte(name))))

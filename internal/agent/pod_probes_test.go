@@ -59,6 +59,7 @@ func TestProbes(t *testing.T) {
 // A restarted agent reports the stored probe results immediately and does not repeat startup probes. It still detects
 // failures that began while it was down (INV-10).
 func TestProbesAcrossRestarts(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		pods := []*corev1.Pod{probedPod("healthy"), probedPod("unready"), probedPod("starting")}
 		s.send("file", pods...)

@@ -21,6 +21,7 @@ func annotatedProxy(annotations map[string]string) *corev1.Pod {
 }
 
 func TestStaticPodsRunDuringNodePressure(t *testing.T) {
+	needs.Long(t)
 	for _, signal := range []eviction.Signal{eviction.Memory, eviction.NodeFS, eviction.PIDs} {
 		t.Run(string(signal), func(t *testing.T) {
 			withPressure(t, func(s *testAgent, g *fakeStats) {

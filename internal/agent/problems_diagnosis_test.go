@@ -12,10 +12,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestReasonNamesTheCause(t *testing.T) {
+	needs.Long(t)
 	failing := execProbe("sh", "-c", "echo no database; exit 1")
 	for want, edit := range map[string]func(spec *corev1.PodSpec, c *corev1.Container){
 		"^liveness probe failed: no database, so main was stopped$": func(_ *corev1.PodSpec, c *corev1.Container) { c.LivenessProbe = failing },

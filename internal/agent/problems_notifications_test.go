@@ -206,6 +206,7 @@ func TestPreviousVersionIsNotServingIfItsServiceHasMovedOn(t *testing.T) {
 }
 
 func TestFailedSidecarSetSaysWhatIsServing(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 		for _, image := range []string{"side:1", "app:bad"} {

@@ -70,6 +70,7 @@ func TestFailedReleaseNamesOnlySecretsWithWhichNothingHasWorked(t *testing.T) {
 }
 
 func TestWrongSecretInTheSurgePodAnnouncesTheOutage(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.mainContainer().ReadinessProbe = readyAfter(1)
@@ -148,6 +149,7 @@ func TestPreviousVersionThatExitsBeforeItListensIsNotServing(t *testing.T) {
 }
 
 func TestAdviceForAFailedBuildIsToPinTheEarlierBuild(t *testing.T) {
+	needs.Long(t)
 	withFollower(t, "bad", func(r *rolloutFixture) {
 		chat := r.openInbox()
 		r.findBuild(apps.KeyOf(r.web))

@@ -62,6 +62,7 @@ func TestFailedReleaseNamesWhatHasChanged(t *testing.T) {
 }
 
 func TestFailedReleaseNamesItsProbe(t *testing.T) {
+	needs.Long(t)
 	probe := execProbe("sh", "-c", "echo hunter2; false")
 	probe.PeriodSeconds = 5
 	for want, edit := range map[string]func(c *corev1.Container){

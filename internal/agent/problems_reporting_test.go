@@ -113,6 +113,7 @@ func TestBarePodThatServesIsNotUnavailableWhileItsUpdateWaits(t *testing.T) {
 }
 
 func TestSidecarUpdateThatWaitsIsAProblem(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.cri.SetImage(fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")})
 		r.web.Spec.Template.Labels = map[string]string{"app": "web"}
@@ -152,6 +153,7 @@ func TestFailedJobsAreProblems(t *testing.T) {
 }
 
 func TestJobThatCannotStartIsAProblem(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.cri.SetImage(fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")})
 		for name, image := range map[string]string{"stuck": "typo:1", "long": "app:1"} {
@@ -165,6 +167,7 @@ func TestJobThatCannotStartIsAProblem(t *testing.T) {
 }
 
 func TestStartupProbeAllowsASlowStart(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.set.Pods = []*corev1.Pod{editedPod(newPod("slow"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].StartupProbe = &corev1.Probe{
@@ -232,6 +235,7 @@ func TestUnavailableNamesTheFailingProbe(t *testing.T) {
 }
 
 func TestUnavailablePodsAreProblems(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.applyFor(time.Hour)
 		r.set.Pods = []*corev1.Pod{editedPod(newPod("bare"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:bad" })}
@@ -245,6 +249,7 @@ func TestUnavailablePodsAreProblems(t *testing.T) {
 }
 
 func TestOldValuesAreAProblemUntilARestart(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setConfig("env", "a")
 		r.setEnvFrom("env")

@@ -151,6 +151,7 @@ func TestHealthyRunDoesNotReviveJobFailed(t *testing.T) {
 }
 
 func TestHealthyReleaseRevivesNoProblem(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.mainContainer().ReadinessProbe = readyAfter(20)
 		c.mainContainer().Image = "app:bad"

@@ -378,6 +378,7 @@ func TestHookOfAFollowedBuildIsAChange(t *testing.T) {
 
 // The new image changes the claim in another workload first, and then only crashes in web.
 func TestChangeByTheSameImageInAnotherWorkloadCounts(t *testing.T) {
+	needs.Long(t)
 	for image, change := range map[string]string{"new:crash": fileChange, "app:2": ""} {
 		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()

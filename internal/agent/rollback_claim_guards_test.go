@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -275,6 +276,7 @@ func TestOldStateFileDoesNotDisplaceWhatTheEarlierImageHasWrittenSince(t *testin
 }
 
 func TestWritesOfAPodThatAdmissionHasNotSeenSurviveAFailedRelease(t *testing.T) {
+	needs.Long(t)
 	for name, startWriter := range map[string]func(g *guardFixture){
 		"a sidecar is injected into a reader": func(g *guardFixture) {
 			g.addOtherPod("tool:1", true)

@@ -131,6 +131,7 @@ func TestEditedValueBecomesGoodAtNextStart(t *testing.T) {
 }
 
 func TestWorkloadAndSidecarSetShareOneBudget(t *testing.T) {
+	needs.Long(t)
 	for _, image := range []string{"app:1", "app:2"} {
 		withRollouts(t, 3, func(r *rolloutFixture) {
 			setSidecar := func(image string) {

@@ -9,9 +9,11 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 func TestGoodRevisionStartsWithoutItsTag(t *testing.T) {
+	needs.Long(t)
 	for _, policy := range []corev1.PullPolicy{corev1.PullNever, corev1.PullIfNotPresent} {
 		t.Run(string(policy), func(t *testing.T) {
 			withRollouts(t, 2, func(r *rolloutFixture) {

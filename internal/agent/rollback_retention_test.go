@@ -22,6 +22,7 @@ import (
 )
 
 func TestImageGCKeepsReferencedImages(t *testing.T) {
+	needs.Long(t)
 	referenced := []string{"cronjob:1", "scaled:1", "suspended:1", "mesh:1", "empty:1"}
 	present := []fakecri.Image{{Ref: "pause:1", Present: true, Pinned: true}} // nothing is removed while the sandbox image is unknown
 	for _, ref := range slices.Concat(referenced, []string{"unused:1"}) {

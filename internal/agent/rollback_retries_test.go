@@ -129,6 +129,7 @@ func TestWrongLivenessProbeIsRolledBack(t *testing.T) {
 }
 
 func TestOnlyAStartingNeighbourOfTheSameFileExcusesCrashes(t *testing.T) {
+	needs.Long(t)
 	healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
 	never := &corev1.ExecAction{Command: []string{"false"}}
 	for name, c := range map[string]struct {
@@ -190,6 +191,7 @@ func TestHeldSurgePodDoesNotBlockSidecarUpdates(t *testing.T) {
 }
 
 func TestNewSidecarSetGetsOnlyTwoRetries(t *testing.T) {
+	needs.Long(t)
 	var starts atomic.Int32
 	programs := map[string]fakecri.Program{"log:2": serveIf(func(*fakecri.Process) bool { starts.Add(1); return false })}
 	withRecreatedPod(t, programs, func(r *rolloutFixture) {
@@ -203,6 +205,7 @@ func TestNewSidecarSetGetsOnlyTwoRetries(t *testing.T) {
 }
 
 func TestRetryReplacesPodForSetThatOnlyNewPodsGet(t *testing.T) {
+	needs.Long(t)
 	var up atomic.Bool
 	programs := map[string]fakecri.Program{"log:2": serveIf(func(*fakecri.Process) bool { return up.Load() })}
 	withRecreatedPod(t, programs, func(r *rolloutFixture) {

@@ -14,6 +14,7 @@ import (
 
 // A rollout that begins late in a second must not lose that second, although a status cuts its times to whole seconds.
 func TestFirstPodIsTestedForThreeWholeSeconds(t *testing.T) {
+	needs.Long(t)
 	crashesAfter := func(d time.Duration) fakecri.Program {
 		return func(_ context.Context, p *fakecri.Process) int { p.Sleep(d); return 1 }
 	}

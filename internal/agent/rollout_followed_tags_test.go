@@ -17,10 +17,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestEditDoesNotRetryFailedBuild(t *testing.T) {
+	needs.Long(t)
 	for name, edit := range map[string]func(r *rolloutFixture){
 		"template": func(r *rolloutFixture) { r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: "b"}} },
 		"value":    func(r *rolloutFixture) { r.setConfig("env", "b") },

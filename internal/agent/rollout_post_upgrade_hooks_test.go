@@ -33,6 +33,7 @@ func TestPostUpgradeHookDoesNotRunForAFailingRelease(t *testing.T) {
 }
 
 func TestPostUpgradeHookRunsAfterARetryThatSucceeds(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		setSecret := func(value string) {
 			c.setConfig("env", "")
@@ -88,6 +89,7 @@ func TestHookThatIsAlsoPostInstall(t *testing.T) {
 }
 
 func TestHeldBackWorkloadsDoNotDelayAPostUpgradeHook(t *testing.T) {
+	needs.Long(t)
 	setStatefulSet := func(strategy appsv1.StatefulSetUpdateStrategy) func(c chartFixture, image string) {
 		return func(c chartFixture, image string) {
 			set := &appsv1.StatefulSet{ObjectMeta: metaOf("other"), Spec: appsv1.StatefulSetSpec{

@@ -122,6 +122,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 }
 
 func TestTemplateAnnotationReplacesPods(t *testing.T) {
+	needs.Long(t)
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: succeedSoon()}}
 		r.setEnvFrom("env")

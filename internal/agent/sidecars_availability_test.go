@@ -66,6 +66,7 @@ func TestFailedSidecarRevisionStaysBlockedAfterPodDeletion(t *testing.T) {
 
 // The first restart has no back-off, so the new hot-upgrade container might never be reported as unready.
 func TestQuickRestartDoesNotCompleteHotUpgrade(t *testing.T) {
+	needs.Long(t)
 	withCrashingSidecar(t, hotUpgradeSpec, func(s *testAgent, _ func(string, ...string)) {
 		s.advance(5 * time.Minute)
 		require.Contains(s, s.images("a"), "=log:1", "the old container keeps serving")

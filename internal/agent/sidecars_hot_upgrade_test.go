@@ -43,6 +43,7 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 }
 
 func TestOldSlotKeepsServingWhenNewVersionCrashes(t *testing.T) {
+	needs.Long(t)
 	withProxies(t, &proxyFixture{fields: hotProxy, annotations: []string{"nodelet.dev/on-failure: Hold"}}, func(f *proxyFixture) {
 		f.apply("crash", "good", 30*time.Second)
 		require.Equal(f, "Failed,Old,Old", f.states())
@@ -107,6 +108,7 @@ func TestSidecarConfigurationRollsOut(t *testing.T) {
 }
 
 func TestFailedConfigStaysBlockedAfterPodDeletion(t *testing.T) {
+	needs.Long(t)
 	withProxies(t, &proxyFixture{}, func(f *proxyFixture) {
 		f.apply("1", "crash", 20*time.Second)
 		f.pods = f.pods[1:]

@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -155,6 +156,7 @@ func TestUnreadableManifestAfterStateLoss(t *testing.T) {
 
 // The file of a pod may have been renamed since the pod started, so the sandbox's manifest path is not enough.
 func TestRejectedManifestUnderAnotherNameAfterStateLoss(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("web-0"), newPod("webmail"))
 		s.stop()

@@ -190,6 +190,7 @@ func TestDeletedJobLeavesTheKeptFile(t *testing.T) {
 }
 
 func TestDeletionWithoutAnAgentRemovesOnlyItsOwnJobs(t *testing.T) {
+	needs.Long(t)
 	withSeeds(t, func(b backupFixture, _ string) {
 		b.setHook("ignored", "post-install", 0, "task2")
 		require.Empty(b, b.tasks())
@@ -207,6 +208,7 @@ func TestDeletionWithoutAnAgentRemovesOnlyItsOwnJobs(t *testing.T) {
 }
 
 func TestDeletionWithoutAnAgentLeavesRestoredJobsForTheAgent(t *testing.T) {
+	needs.Long(t)
 	withSeeds(t, func(b backupFixture, _ string) {
 		backup := b.keptContent()
 		b.restoreOnNewMachine(nil)

@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // beginRollout sends the manifests with another image, and does not wait for the rollout.
@@ -63,6 +64,7 @@ func TestSurgePodIsRemovedWithoutManifest(t *testing.T) {
 }
 
 func TestOutdatedStoredWorkloadDowngradesNothing(t *testing.T) {
+	needs.Long(t)
 	for name, hostname := range map[string]string{"updated in place": "", "replaced": "other"} {
 		t.Run(name, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {

@@ -94,6 +94,7 @@ func TestEditDuringInPlaceUpdate(t *testing.T) {
 }
 
 func TestInPlaceUpdateKeepsEmptyDirs(t *testing.T) {
+	needs.Long(t)
 	const setup = "mount main disk-main, mount main disk, mount helper disk"
 	for name, app := range map[string]*webApp{
 		"annotation": newWebApp("Deployment").edit(setup + ", annotate " + pod.KeepEmptyDirsAnnotation + " true"),
@@ -197,6 +198,7 @@ func TestUpgradeRestartsNoWorkload(t *testing.T) {
 }
 
 func TestUpgradeRemembersRollback(t *testing.T) {
+	needs.Long(t)
 	app := newWebApp("Deployment")
 	app.Spec.HostNetwork = true // no surge pod
 	withWebApp(t, app, func(r *webFixture) {

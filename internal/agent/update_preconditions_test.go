@@ -354,6 +354,7 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 }
 
 func TestSidecarUpdateWaitsUntilReplacementCanStart(t *testing.T) {
+	needs.Long(t)
 	for why, next := range map[string]string{
 		"no route": `image: "log:late"`,
 		"Secret":   `image: "log:2", envFrom: [{secretRef: {name: late}}]`,
@@ -386,6 +387,7 @@ func TestSidecarUpdateWaitsUntilReplacementCanStart(t *testing.T) {
 }
 
 func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
+	needs.Long(t)
 	for _, strategy := range []appsv1.DeploymentStrategyType{"RollingUpdate", "Recreate"} {
 		t.Run(string(strategy), func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {

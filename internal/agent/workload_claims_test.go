@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -28,6 +29,7 @@ func claimStates(s *testAgent) map[string]string {
 
 // Housekeeping must not delete a claim's data after any of these user mistakes (INV-25, INV-31).
 func TestOnlyCommandDeletesClaims(t *testing.T) {
+	needs.Long(t)
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		// A backup is restored before its manifest exists, next to other copies of the data.
 		files := []string{writeClaimFile(s, "data/rows"), writeClaimFile(s, "data.bak/rows"), writeClaimFile(s, "data.tgz")}

@@ -46,6 +46,7 @@ func TestReturnEndsTheProblemOfAFailedHook(t *testing.T) {
 }
 
 func TestReturnLetsOnlyTheRunningHookFinish(t *testing.T) {
+	needs.Long(t)
 	for _, name := range []string{"migrate", "migrate-2"} { // the return removes the second name
 		withChart(t, func(c chartFixture) {
 			c.deliver("1")
@@ -89,6 +90,7 @@ func TestReturnEndsAHookThatCannotStart(t *testing.T) {
 }
 
 func TestReturnWithANewHookIsAnUpgrade(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.deliver("1")
 		c.deliver("2")
@@ -139,6 +141,7 @@ func TestVersionThatWasTakenBackNeedsItsHooksAfterAHotfix(t *testing.T) {
 }
 
 func TestBackupWaitsForTheMigrationOfAnEarlierRelease(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.deliver("1")
 		c.setVersion("2")

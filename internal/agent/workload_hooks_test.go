@@ -101,6 +101,7 @@ func TestFailedHookRunsAgainWithCorrectedRelease(t *testing.T) {
 }
 
 func TestHookDelaysNoUndoAndNoRollback(t *testing.T) {
+	needs.Long(t)
 	withChart(t, func(c chartFixture) {
 		c.release("1", "m1")
 		require.Equal(c, "m2 -web-0 +web-0=1", c.release("bad", "m2"))

@@ -64,6 +64,7 @@ func TestFailedJobKeepsItsLogs(t *testing.T) {
 
 // The program takes 30 seconds to stop.
 func TestNextRunWaitsUntilOldPodsHaveStopped(t *testing.T) {
+	needs.Long(t)
 	const job = `{activeDeadlineSeconds: 60, template: {spec: {restartPolicy: Never, terminationGracePeriodSeconds: 40,
   containers: [{name: main, image: "app:%d"}]}}}`
 	const cronJob = `{schedule: "* * * * *", concurrencyPolicy: Forbid, jobTemplate: {spec: ` + job + `}`

@@ -244,6 +244,7 @@ func TestDrainOfClusterPodsThatRunToCompletion(t *testing.T) {
 }
 
 func TestDrainedHookWithoutRetriesNeedsRestart(t *testing.T) {
+	needs.Long(t)
 	for _, kind := range []string{"Job", "Pod"} {
 		t.Run(kind, func(t *testing.T) {
 			withChart(t, func(c chartFixture) {

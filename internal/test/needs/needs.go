@@ -55,7 +55,7 @@ func Program(tb testing.TB, program, debianPackage string) {
 	}
 }
 
-// Long skips a long test under -short, and so in make test without FULL=1. Call it in a test that takes more than about half a
+// Long skips a long test under -short, and so in make test without FULL=1. Call it in a test that takes more than about a quarter of a
 // second of CPU time, usually because it repeats a scenario with many inputs or for hours of virtual time. make test-race needs -short
 // for other reductions, and sets TEST_LONG=1 to keep these tests.
 func Long(tb testing.TB) {

@@ -5,11 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestDataChecks releases failing builds of checked containers, which change their data at some moment or never. The good build must not
 // start on changed data (INV-48). It must serve again if nothing was changed, and nothing could have hidden a change.
 func TestDataChecks(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds/5, withDataChecks(t))
 	runSeed(t, t.Name(), 1173, withDataChecks(t)) // the plan that first starts the new image is dropped, because an inspection hangs
 }

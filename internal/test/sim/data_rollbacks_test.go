@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/test/needs"
 )
 
 // TestDataRollbacks releases builds of an application whose claim is copied before a release, and restored after a failure.
 // Every container writes to the claim when it starts, so every new build migrates the data. claimModel checks INV-47.
 func TestDataRollbacks(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds/3, withDataRollbacks(t))
 	// The migrating release is postponed before it was ready, and its claim is restored.
 	runSeed(t, t.Name(), 1460, withDataRound(t, func(*dataRollbacks) {}))

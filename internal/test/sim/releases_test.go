@@ -16,6 +16,7 @@ import (
 // TestReleases releases images, moved tags and ConfigMap values for one application, under reboots, agent kills, failing calls
 // and lost events. What served before a bad release must serve again, and a good release must end up running.
 func TestReleases(t *testing.T) {
+	needs.Long(t)
 	runSeeds(t, defaultSeeds/2, withReleases(t))
 	runSeed(t, t.Name(), 9049, withReleases(t))
 	runSeed(t, t.Name(), 9185, withReleases(t))
