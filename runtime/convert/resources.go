@@ -179,8 +179,12 @@ func PodResources(p *corev1.Pod, desired Resources, cpu CPUPolicy) (resources, o
 	if len(p.Spec.Overhead) > 0 {
 		overhead = linuxResources(pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead, Limits: p.Spec.Overhead}), cpu)
 	}
-	limits := resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{ExcludeOverhead: true})
-	total := pod.ResourcesOf(&corev1.ResourceRequirements{Limits: limits})
+	limits := map[string]corev1.ResourceList{}
+	for c := range pod.Containers(&p.Spec) {
+		limits[c.Name] = c.Resources.Limits
+	}
+	// PodLimits would omit a limit that some container lacks.
+	total := pod.ResourcesOf(&corev1.ResourceRequirements{Limits: resourcehelper.AggregateContainerRequestsFromSource(p, limits)})
 	desired.CPULimit, desired.MemoryLimit = cmp.Or(desired.CPULimit, total.CPULimit), cmp.Or(desired.MemoryLimit, total.MemoryLimit)
 	return linuxResources(desired, cpu), overhead
 }

@@ -22,7 +22,8 @@ func workloadTable() map[string]Rules {
 		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
 			supportsWithDifference("adds or keeps old pods until the release is available", "replicas"),
 			supportsWithDifference("starts its pods even if created paused", "paused"),
-			supportsWithDifference("rolls back a failed revision", "progressDeadlineSeconds")),
+			supportsWithDifference("rolls back a failed revision", "progressDeadlineSeconds"),
+			rejects("scheduling groups", "scheduling")),
 		"DeploymentStrategy": supports("type", "rollingUpdate"),
 		"RollingUpdateDeployment": merge(supports("maxUnavailable"),
 			supportsWithDifference("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+

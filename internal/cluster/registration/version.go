@@ -21,7 +21,7 @@ import (
 
 const (
 	// kubernetesVersion is the Kubernetes release whose node API nodelet implements. It follows go.mod.
-	kubernetesVersion = "v1.37.4"
+	kubernetesVersion = "v1.38.0"
 	// VersionFile is the file in the root directory that holds the cluster's version for kubelet --version and the next start.
 	VersionFile = "cluster-version"
 	// versionTimeout limits one query of kubeadm or the API server.

@@ -39,6 +39,8 @@ func TestEnvFileSyntax(t *testing.T) {
 		"no quotes":                         {"V=1\n", "", "line 1"},
 		"double quotes":                     {"V=\"1\"\n", "", "line 1"},
 		"two quoted parts":                  {"V='a''b'\n", "", "line 1"},
+		"a space after the equals sign":     {"V= '1'\n", "", "line 1"},
+		"a comment without a space":         {"V='1'# why\n", "", "line 1"},
 		"text after the quotes":             {"V='a'b\n", "", "line 1"},
 		"unterminated quote":                {"V='a\nX=1\n", "", "quote"},
 		"later syntax errors are ignored":   {"V='1'\nnonsense\n", "1", ""},
@@ -53,7 +55,7 @@ func TestEnvFileSyntax(t *testing.T) {
 			}
 			require.NoError(t, err)
 			require.Equal(t, c.want, got)
-			require.Equal(t, c.want != "", found)
+			require.Equal(t, name != "missing key", found)
 		})
 	}
 }

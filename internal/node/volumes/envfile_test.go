@@ -42,7 +42,7 @@ func TestEnvValue(t *testing.T) {
 		{"e", "link", "A", "one", true, ""},
 		{"e", "env", "B", "two\nlines", true, ""},
 		{"e", "env", "C", "", false, ""},
-		{"e", "env", "EMPTY", "", false, ""},
+		{"e", "env", "EMPTY", "", true, ""},
 		{"e", "none", "A", "", false, ""},
 		{"e", "bad", "A", "", false, "cannot read file bad of volume"},
 		{"e", "large", "A", "", false, "larger than"},

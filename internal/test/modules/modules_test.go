@@ -16,6 +16,7 @@ import (
 	_ "k8s.io/endpointslice/util"
 	_ "k8s.io/externaljwt"
 	_ "k8s.io/kms"
+	_ "k8s.io/ktesting/initoption"
 	_ "k8s.io/kube-controller-manager"
 	_ "k8s.io/kube-proxy"
 	_ "k8s.io/kube-scheduler"
