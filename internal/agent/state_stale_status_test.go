@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -67,7 +68,13 @@ func TestStatusWaitsForFirstInspection(t *testing.T) {
 		// The first inspection is slow, and the response waits for it.
 		s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", Mode: fakecri.Slow, Delay: 2 * time.Second, Times: -1})
 		s.start()
-		require.False(s, s.ready("a"))
+		a := s.getPod("a")
+		main := a.Status.ContainerStatuses[0]
+		exit := cmp.Or(main.State.Terminated, main.LastTerminationState.Terminated)
+		require.NotNil(s, exit, "the stored status has no exit")
+		require.EqualValues(s, 1, exit.ExitCode)
+		// Pod a may restart while pod b is still being inspected.
+		require.Equal(s, main.State.Running != nil && main.RestartCount == 1, readyCondition(a).Status == corev1.ConditionTrue)
 		require.True(s, s.ready("b"))
 		require.Less(s, time.Since(s.a.Status(s.Context()).Started), 5*time.Second)
 	})
