@@ -54,7 +54,7 @@ func portOfURL(t *testing.T, address string) intstr.IntOrString {
 	require.NoError(t, err)
 	n, err := strconv.Atoi(text)
 	require.NoError(t, err)
-	return intstr.FromInt(n)
+	return intstr.FromInt32(int32(n))
 }
 
 func TestHTTPStatus(t *testing.T) {
@@ -221,7 +221,7 @@ func TestHTTPSAndLimits(t *testing.T) {
 func TestTCP(t *testing.T) {
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	port := intstr.FromInt(listener.Addr().(*net.TCPAddr).Port)
+	port := intstr.FromInt32(int32(listener.Addr().(*net.TCPAddr).Port))
 	named := func(t *pod.ProbeTarget) {
 		t.Container.Ports = []corev1.ContainerPort{{Name: "other", ContainerPort: 1}, {Name: "web", ContainerPort: port.IntVal}}
 	}
@@ -333,10 +333,10 @@ func TestBadProbes(t *testing.T) {
 	m := New(t.Context(), Options{})
 	for want, one := range map[string]*pod.ProbeTarget{
 		"the probe has no handler":                                   target(corev1.ProbeHandler{}),
-		"the pod has no IP address":                                  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(1)}}, func(t *pod.ProbeTarget) { t.IP = "" }),
+		"the pod has no IP address":                                  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}}, func(t *pod.ProbeTarget) { t.IP = "" }),
 		`container main has no port named "web"`:                     target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("web")}}),
 		"invalid port 70000":                                         target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 70000}}),
-		"cannot build the HTTP request: parse \"http://a%20b:80/x\"": target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Host: "a b", Path: "/x", Port: intstr.FromInt(80)}}),
+		"cannot build the HTTP request: parse \"http://a%20b:80/x\"": target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Host: "a b", Path: "/x", Port: intstr.FromInt32(80)}}),
 	} {
 		_, err := m.newProber(one, oneSecond)
 		require.ErrorContains(t, err, want)

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -26,7 +26,7 @@ func (c *Client) SetDefaultOwner(name string) (string, error) {
 }
 
 func validateOwner(name string) error {
-	problems := validation.IsValidLabelValue(name)
+	problems := content.IsLabelValue(name)
 	if name == pod.SharedOwnerLabel {
 		problems = []string{"it is reserved for the nodelet agent"}
 	}

@@ -106,7 +106,7 @@ func aggregateResource(targets []*corev1.Container, mode string, name corev1.Res
 		case mode == kruise.ModeSum:
 			total.Add(q)
 		case q.Cmp(total) > 0:
-			total = q.DeepCopy()
+			total = q
 		}
 	}
 	return total, true

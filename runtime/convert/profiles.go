@@ -34,8 +34,9 @@ func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.Sec
 			path = filepath.Join(in.Node.SeccompDir, path)
 		}
 		return &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_Localhost, LocalhostRef: path}, nil
+	default:
+		return nil, in.invalid("securityContext.seccompProfile.type", "has the unknown value %q", profile.Type)
 	}
-	return nil, in.invalid("securityContext.seccompProfile.type", "has the unknown value %q", profile.Type)
 }
 
 // appArmor returns a container's profile. If no profile is specified or the container is privileged, it returns nil, which

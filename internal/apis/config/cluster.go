@@ -10,8 +10,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // Taint is a taint with which the node registers.
@@ -90,10 +90,10 @@ func (c *Configuration) checkCluster(l *errorList) {
 	effects := []string{string(corev1.TaintEffectNoSchedule), string(corev1.TaintEffectPreferNoSchedule), string(corev1.TaintEffectNoExecute)}
 	for i, t := range c.RegisterWithTaints {
 		field := fmt.Sprintf("registerWithTaints[%d]", i)
-		for _, message := range validation.IsQualifiedName(t.Key) {
+		for _, message := range content.IsLabelKey(t.Key) {
 			l.check(false, field+".key", "%s", message)
 		}
-		for _, message := range validation.IsValidLabelValue(t.Value) {
+		for _, message := range content.IsLabelValue(t.Value) {
 			l.check(false, field+".value", "%s", message)
 		}
 		l.check(slices.Contains(effects, t.Effect), field+".effect", "%q is not one of %s", t.Effect, strings.Join(effects, ", "))

@@ -5,16 +5,17 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // checkLabels checks the names and the values of labels.
 func (l *errorList) checkLabels(field string, labels map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		for _, message := range validation.IsQualifiedName(key) {
+		for _, message := range content.IsLabelKey(key) {
 			l.check(false, field+"."+key, "the name of the label: %s", message)
 		}
-		for _, message := range validation.IsValidLabelValue(labels[key]) {
+		for _, message := range content.IsLabelValue(labels[key]) {
 			l.check(false, field+"."+key, "its value: %s", message)
 		}
 	}

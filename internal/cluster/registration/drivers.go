@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
@@ -43,7 +44,7 @@ func CheckDriver(d csi.DriverInfo, node *corev1.Node) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(d.Topology)) {
 		value := d.Topology[key]
-		why := strings.Join(append(validation.IsQualifiedName(key), validation.IsValidLabelValue(value)...), "; ")
+		why := strings.Join(append(content.IsLabelKey(key), content.IsLabelValue(value)...), "; ")
 		switch current, exists := labels[key]; {
 		case why != "":
 		case exists && current != value:

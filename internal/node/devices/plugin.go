@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
 	"nodelet.dev/nodelet/internal/host"
@@ -45,7 +45,7 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 		return nil, fmt.Errorf("device plug-in %.256q supports API versions %.64q; nodelet needs %s", name, versions, pluginapi.Version)
 	}
 	if !pod.ExtendedResource(corev1.ResourceName(name)) || strings.HasPrefix(name, corev1.DefaultResourceRequestsPrefix) ||
-		len(validation.IsQualifiedName(corev1.DefaultResourceRequestsPrefix+name)) > 0 {
+		len(content.IsLabelKey(corev1.DefaultResourceRequestsPrefix+name)) > 0 {
 		return nil, fmt.Errorf("resource name %.256q must be an extended resource name, such as example.com/gpu", name)
 	}
 	p, err := m.dial(ctx, corev1.ResourceName(name), socket)

@@ -356,7 +356,7 @@ func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object)
 	}
 	t.Spec.Volumes = []corev1.Volume{{Name: v.claim}}
 	t.Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.claim}
-	rolling := &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt(s.maxUnavailable))}
+	rolling := &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt32(int32(s.maxUnavailable)))}
 	return &appsv1.Deployment{ObjectMeta: fileMeta(s.name), Spec: appsv1.DeploymentSpec{
 		Replicas: replicas, Template: t, MinReadySeconds: minReady, ProgressDeadlineSeconds: new(int32(progressDeadline.Seconds())),
 		Strategy: appsv1.DeploymentStrategy{RollingUpdate: rolling},
