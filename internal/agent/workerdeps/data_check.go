@@ -20,13 +20,13 @@ type DataChecker struct {
 }
 
 // FindChange checks the volumes of a container.
-func (t DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
-	return volumecheck.FindChange(ctx, t.Volumes, p, container, since)
+func (d DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
+	return volumecheck.FindChange(ctx, d.Volumes, p, container, since)
 }
 
 // CountConnections reads the TCP counters in the network namespace of a sandbox.
-func (t DataChecker) CountConnections(ctx context.Context, sandboxID string) (counters pod.Connections, _ error) {
-	pid, err := t.Client.SandboxPID(ctx, sandboxID)
+func (d DataChecker) CountConnections(ctx context.Context, sandboxID string) (counters pod.Connections, _ error) {
+	pid, err := d.Client.SandboxPID(ctx, sandboxID)
 	if err == nil {
 		counters.Opened, counters.Segments, err = hostnet.TCPCounters(pid)
 	}

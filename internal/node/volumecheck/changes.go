@@ -161,7 +161,7 @@ type fileCheck struct {
 }
 
 // classify returns the kind of change that one file counts as, or "".
-func (s *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind) {
+func (c *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind) {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); filetree.Vanished(err) {
 		return false, pod.ChangeInFile
@@ -179,14 +179,14 @@ func (s *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind
 	if changed.Nsec == 0 { // the file system may store only seconds
 		changed.Sec++
 	}
-	if !time.Unix(changed.Unix()).Before(s.since) {
+	if !time.Unix(changed.Unix()).Before(c.since) {
 		return false, pod.ChangeInFile
 	}
-	if !slices.Contains(s.trusted, st.Dev) {
+	if !slices.Contains(c.trusted, st.Dev) {
 		if !stampsEveryChange(dir, name) {
 			return false, pod.HiddenByFileSystem
 		}
-		s.trusted = append(s.trusted, st.Dev)
+		c.trusted = append(c.trusted, st.Dev)
 	}
 	return isDir, ""
 }
