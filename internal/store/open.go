@@ -165,14 +165,15 @@ func lockHolder(name string) int {
 	return pid
 }
 
-// alive reports whether a process exists and is not a zombie.
+// alive reports whether a process exists and is not exiting.
 func alive(pid int) bool {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return false
 	}
 	stat, err := p.Stat()
-	return err == nil && stat.State != "Z"
+	const exiting = 0x4 // the kernel's PF_EXITING, which a killed process has before it is a zombie, and keeps afterwards
+	return err == nil && stat.Flags&exiting == 0
 }
 
 // openFile opens and validates the database. bbolt panics or faults on a damaged or truncated file, so both become a
