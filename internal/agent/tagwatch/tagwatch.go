@@ -4,7 +4,6 @@ package tagwatch
 
 import (
 	"context"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/robfig/cron/v3"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
@@ -24,7 +22,7 @@ import (
 )
 
 const (
-	// minInterval separates two checks of one object. It is also the window over which the checks of a schedule are spread.
+	// minInterval separates two checks of one object.
 	minInterval = time.Minute
 	// refreshPeriod is how often the tags on the node, the running digests and the clock are read, while any object follows its tags.
 	refreshPeriod = 5 * time.Second
@@ -187,7 +185,8 @@ func (w *Watcher) refresh(followers []controller.Follower, now time.Time) {
 			e = &entry{}
 		}
 		// An earlier time means that the clock was set back.
-		if due := w.nextTime(f.Key, schedule, now); e.due.IsZero() || e.schedule != f.Schedule || due.Before(e.due) {
+		due := apps.NextCheck(schedule, w.Node+" "+f.Key.String(), now)
+		if e.due.IsZero() || e.schedule != f.Schedule || due.Before(e.due) {
 			e.schedule, e.due = f.Schedule, due
 		}
 		next[f.Key] = e
@@ -198,14 +197,6 @@ func (w *Watcher) refresh(followers []controller.Follower, now time.Time) {
 		}
 	}
 	w.entries = next
-}
-
-// nextTime returns the next scheduled time, delayed by an offset that is fixed for the node and the object.
-func (w *Watcher) nextTime(key apps.Key, schedule cron.Schedule, now time.Time) time.Time {
-	h := fnv.New32a()
-	h.Write([]byte(w.Node + " " + key.String()))
-	offset := time.Duration(h.Sum32()) * time.Second % minInterval
-	return schedule.Next(now.Add(-offset)).Add(offset).Round(0) // without the monotonic reading, it follows the wall clock
 }
 
 func (e *entry) untilDue(now time.Time) time.Duration {

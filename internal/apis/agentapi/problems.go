@@ -9,7 +9,7 @@ import (
 // Problem is something that needs a person. There is at most one of each kind for an object.
 type Problem struct {
 	Kind string `json:"kind"`
-	// Object is a name that commands accept, such as shop/deployment/web, or else a path, "url", "node" or "notificationURL".
+	// Object is a name that commands accept, such as shop/deployment/web, or else a path, "url", "git", "node" or "notificationURL".
 	Object string `json:"object"`
 	// Cause and Remedy consist of nodelet's own words and the names of objects and images, so they may leave the machine.
 	Cause  string    `json:"cause"`

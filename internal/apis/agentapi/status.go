@@ -142,6 +142,10 @@ type SourceState struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Notes name the subdirectories whose manifests are not read.
 	Notes []string `json:"notes,omitempty"`
+	// Git is set if a repository is delivered into the source's directory.
+	Git *GitState `json:"git,omitempty"`
+	// ETag is that of the latest release from the source's URL.
+	ETag string `json:"etag,omitempty"`
 }
 
 // WorkloadState is the status of a workload, such as a Deployment.

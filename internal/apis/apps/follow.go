@@ -2,6 +2,7 @@ package apps
 
 import (
 	"errors"
+	"hash/fnv"
 	"strings"
 	"time"
 
@@ -25,4 +26,13 @@ func ParseFollowSchedule(text string) (cron.Schedule, error) {
 		return nil, errors.New("no date matches it")
 	}
 	return schedule, err
+}
+
+// NextCheck returns the next time of a schedule, delayed by less than a minute. That offset is fixed for an identity, so that the
+// machines of a fleet do not all ask their server at once. The result follows the wall clock.
+func NextCheck(schedule cron.Schedule, identity string, now time.Time) time.Time {
+	h := fnv.New32a()
+	h.Write([]byte(identity))
+	offset := time.Duration(h.Sum32()) * time.Second % time.Minute
+	return schedule.Next(now.Add(-offset)).Add(offset).Round(0)
 }

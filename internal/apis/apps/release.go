@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"fmt"
 	"path"
 	"strconv"
 	"strings"
@@ -22,8 +23,31 @@ type Release struct {
 	// ManifestDigest identifies the manifest of the release. It is empty for a new build of a followed tag, and for a release that was
 	// replaced under nodelet 0.3.0 or earlier.
 	ManifestDigest string `json:"manifestDigest,omitempty"`
+	Provenance
 	Outcome
 }
+
+// Provenance identifies the delivery that has brought a manifest. It is zero for a file that was applied or copied.
+type Provenance struct {
+	// Commit is the ID of a git commit.
+	Commit string `json:"commit,omitempty"`
+	// ETag is that of the manifest URL's response, without its quotes.
+	ETag string `json:"etag,omitempty"`
+}
+
+// Label returns a text such as "commit 4f2a9c1d07be", or "".
+func (p Provenance) Label() string {
+	switch {
+	case p.Commit != "":
+		return "commit " + ShortCommit(p.Commit)
+	case p.ETag != "":
+		return "ETag " + p.ETag
+	}
+	return ""
+}
+
+// ShortCommit abbreviates the ID of a commit.
+func ShortCommit(id string) string { return fmt.Sprintf("%.12s", id) }
 
 // Outcome is how the rollouts of a release have ended.
 type Outcome struct {

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,8 @@ type Verdict struct {
 	Serving Serving `json:"serving,omitzero"`
 	// Release is the number of the release, or 0 if the history of releases no longer has the release.
 	Release int `json:"release,omitempty"`
+	// Provenance is that of the release, or of a later edit among its Changes that another file has brought.
+	Provenance Provenance `json:"provenance,omitzero"`
 	// Changes lists how the release differs from the last good revision.
 	Changes []Change `json:"changes,omitempty"`
 	// Cause is a sentence that says where and how the release has failed. ShortCause leaves out the name of the pod, and the name of a
@@ -80,14 +83,23 @@ func (v *Verdict) Line() string {
 
 // DescribeFailure returns a sentence such as "release 3 (image notes:3) has failed: CAUSE", with at most changesLimit changes.
 func (v *Verdict) DescribeFailure(cause string, changesLimit int) string {
-	release := "its release"
-	if v.Release > 0 {
-		release = fmt.Sprintf("release %d", v.Release)
-	}
+	release := cmp.Or(v.ReleaseName(), "its release")
 	if names := v.ChangeNames(ChangedImage + " "); len(names) > 0 {
 		release += " (" + printable.List(names, ", ", changesLimit) + ")"
 	}
 	return release + " has failed: " + cause
+}
+
+// ReleaseName returns a text such as "release 3 from commit 4f2a9c1d07be", or "" if the release is unknown.
+func (v *Verdict) ReleaseName() string {
+	if v.Release == 0 {
+		return ""
+	}
+	name := fmt.Sprintf("release %d", v.Release)
+	if from := v.Provenance.Label(); from != "" {
+		name += " from " + from
+	}
+	return name
 }
 
 // ChangeNames names the changes. A new image gets imagePrefix, and no note: the history of releases has the previous image.

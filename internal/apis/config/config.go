@@ -34,6 +34,8 @@ type Configuration struct {
 	StaticPodURL string `json:"staticPodURL,omitempty"`
 	// StaticPodURLHeader holds the HTTP headers for requests to StaticPodURL. A value may also be a single string.
 	StaticPodURLHeader map[string][]string `json:"staticPodURLHeader,omitempty" live:"true"`
+	// Git names a repository whose manifests the agent delivers into staticPodPath.
+	Git Git `json:"git,omitzero"`
 	// FileCheckFrequency is the interval between full scans of staticPodPath, which find the changes that inotify
 	// misses. It must be positive.
 	FileCheckFrequency metav1.Duration `json:"fileCheckFrequency,omitzero" live:"true"`
@@ -419,6 +421,7 @@ func Default() Configuration {
 		ImageGCLowThresholdPercent:  &low,
 		ImageMinimumGCAge:           metav1.Duration{Duration: 2 * time.Minute},
 
+		Git:          Git{Interval: metav1.Duration{Duration: time.Minute}},
 		Services:     Services{ClusterIPRange: "10.96.0.0/12"},
 		RoutedAccess: RoutedNone,
 

@@ -30,6 +30,7 @@ func (c *Configuration) errs() []*FieldError {
 	var all errorList
 	c.checkPaths(&all)
 	c.checkEndpoints(&all)
+	c.checkGit(&all)
 	c.checkNumbers(&all)
 	c.checkPulls(&all)
 	c.checkContainerLogs(&all)

@@ -43,6 +43,8 @@ staticPodURL: https://user:xxxxx@example.com/pods # c.yaml:6
 staticPodURLHeader:
   Authorization: # c.yaml:8
     - REDACTED # c.yaml:8
+git:
+  interval: 1m0s # default
 fileCheckFrequency: 20s # default
 httpCheckFrequency: 20s # default
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock # default
@@ -204,6 +206,7 @@ func TestReloadAppliesOnlyLiveFields(t *testing.T) {
 	after.NotificationURL, after.NotificationURLHeader = "https://ak/TOKEN", map[string][]string{"Al": {"TOKEN"}}
 	after.HeartbeatURL, after.HeartbeatURLHeader = "https://am/TOKEN", map[string][]string{"An": {"TOKEN"}}
 	after.KeptLogsMaxAge.Duration, after.KeptLogsMaxSize = time.Hour, "1M"
+	after.Git = config.Git{URL: "ao", Ref: "ap", Path: "aq", Interval: metav1.Duration{Duration: time.Hour}, Schedule: "@daily", Render: "ar"}
 
 	all, err := config.Changes(before, after)
 	require.NoError(t, err)

@@ -57,7 +57,9 @@ func configFields(source string) ([]field, error) {
 func withYAMLNames(fields []field) []field {
 	keys := map[string]string{}
 	for _, f := range fields {
-		keys[f.name] = f.path[strings.LastIndexByte(f.path, '.')+1:]
+		if f.name != strings.ToUpper(f.name) { // URL is also a word
+			keys[f.name] = f.path[strings.LastIndexByte(f.path, '.')+1:]
+		}
 	}
 	for i := range fields {
 		words := strings.Fields(fields[i].doc)
