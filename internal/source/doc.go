@@ -6,5 +6,6 @@
 // A source that was never read sends nothing, which is not the same as an empty set.
 //
 //   - checkpoint keeps the delivered objects in memory and in the state file.
+//   - git delivers the commits of a repository into the manifest directory.
 //   - manifests edits the manifest directory for apply and delete.
 package source

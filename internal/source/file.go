@@ -141,12 +141,16 @@ func (f *File) scan(s *scanner, w *watchSet, o *outbox) time.Duration {
 	}
 	links := s.links
 	settled, err := s.scan(time.Now())
-	o.recordScan(s.listedAt, settled, err)
 	if !slices.Equal(links, s.links) {
 		w.update(s.path, s.links)
 		s.recentlyModified = true // a target may have changed before it was watched
 	}
+	if s.awaitsSwitch(settled) {
+		return minScanInterval
+	}
+	o.recordScan(s.listedAt, settled, err)
 	set := s.lastGood.buildSet(s.pathProblems(w, err, o.offered)...)
+	set.Commit, set.Provenance = s.commit.ID, s.provenance()
 	f.newest.Store(&set.Problems)
 	switch {
 	case err != nil && !o.offered:

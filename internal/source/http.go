@@ -11,9 +11,11 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -31,6 +33,8 @@ const (
 	fetchTimeout = 30 * time.Minute
 	// etagLifetime limits the trust in an ETag. Many servers derive it from size and time, which two releases can share.
 	etagLifetime = time.Hour
+	// etagLengthMax limits how much of an ETag a release records.
+	etagLengthMax = 80
 )
 
 // HTTP is a source that fetches manifests from a URL.
@@ -92,6 +96,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		case <-timer.C:
 		}
 		set, deliver := f.poll(ctx, o.offered)
+		set.Provenance = f.provenance()
 		h.newest.Store(&set.Problems)
 		if deliver {
 			o.offer(set)
@@ -163,6 +168,15 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 	set := f.lastGood.buildSet()
 	o := f.lastGood.origin(f.origin)
 	return set, delivered || !o.incomplete || len(o.items) > 0
+}
+
+// provenance returns [objects.Set.Provenance].
+func (f *fetcher) provenance() map[string]apps.Provenance {
+	etag := strings.Trim(strings.TrimPrefix(f.cached.etag, "W/"), `"`)
+	if etag == "" || !f.lastGood.isAccepted(f.origin) {
+		return nil
+	}
+	return map[string]apps.Provenance{f.origin: {ETag: fmt.Sprintf("%.*s", etagLengthMax, printable.Line(etag))}}
 }
 
 // redirect drops the configured headers on a redirect to another host, because they may contain a token.

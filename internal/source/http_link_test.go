@@ -108,6 +108,7 @@ func TestUnchangedContentIsNotDownloaded(t *testing.T) {
 			require.Equal(t, wantDownloads, downloads)
 		}
 		expect(0, "a=one", 1)
+		require.Equal(t, "ETag a", f.provenance()[f.origin].Label())
 		body = manifest("a", "two") // under the same ETag
 		expect(59*time.Minute, "a=one", 1)
 		expect(time.Minute, "a=two", 2)
@@ -116,6 +117,7 @@ func TestUnchangedContentIsNotDownloaded(t *testing.T) {
 		etag, body = `"b"`, "{broken"
 		expect(time.Minute, "a=six !Syntax(kept)", 4)
 		expect(time.Minute, "a=six !Syntax(kept)", 4)
+		require.Empty(t, f.provenance(), "the objects in force are not those of the response")
 	})
 }
 

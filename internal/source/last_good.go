@@ -123,6 +123,12 @@ func (s *lastGoodStore) lastGood(i id) runtime.Object {
 	return nil
 }
 
+// isAccepted reports whether the latest content of an origin is in force.
+func (s *lastGoodStore) isAccepted(name string) bool {
+	o := s.origins[name]
+	return o != nil && o.invalid == nil
+}
+
 // isDefined reports whether some origin has a version of an object.
 func (s *lastGoodStore) isDefined(it item) bool {
 	if it.isUpgradeHook() {

@@ -31,6 +31,8 @@ type listing struct {
 	links []string
 	// ignored are the files that ignoreReason excludes.
 	ignored []string
+	// commit is read only if a link from git leads to nothing.
+	commit *GitCommit
 }
 
 // listedFile is the metadata fingerprint of a manifest, or the reason why it is unreadable.
@@ -93,7 +95,20 @@ func (l *listing) addEntry(name string, mode fs.FileMode) {
 	if errors.Is(err, fs.ErrNotExist) && !isLink || err == nil && info.IsDir() { // removed meanwhile, or a directory
 		return
 	}
+	if errors.Is(err, fs.ErrNotExist) && l.isUnusedGitLink(name) {
+		return
+	}
 	l.add(name, info, err)
+}
+
+func (l *listing) isUnusedGitLink(path string) bool {
+	if !IsGitLink(path) {
+		return false
+	}
+	if l.commit == nil {
+		l.commit = new(ReadGitCommit(filepath.Dir(path)))
+	}
+	return l.commit.Lacks(filepath.Base(path))
 }
 
 func (l *listing) add(path string, info fs.FileInfo, err error) {
@@ -138,6 +153,9 @@ func ignoreReason(name string) string {
 	}
 	return ""
 }
+
+// ReadsName reports whether the manifest directory's file of this name is read.
+func ReadsName(name string) bool { return !strings.HasPrefix(name, ".") && ignoreReason(name) == "" }
 
 func ignoredFileProblem(path, why string) objects.Problem {
 	return objects.Problem{Origin: path, Reason: objects.ReasonIgnored, Message: "ignoring " + path + ": " + why}

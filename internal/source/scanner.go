@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
@@ -35,6 +36,11 @@ type scanner struct {
 	relist             bool
 	listedAt           time.Time // when the whole path was last listed
 	listingTook        time.Duration
+	// targets are the directories to which the path and its links lead, and isSwitching is set while the files of a new one are
+	// read; see switches.go.
+	targets     sets.Set[string]
+	isSwitching bool
+	commit      GitCommit // as of the last switch
 	// parsers run concurrently, so that a large file does not delay the others.
 	parsers errgroup.Group
 	parse   func(source, origin string, data []byte) parsedManifest
@@ -63,6 +69,7 @@ func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
 		path: path, lastGood: newLastGoodStore(objects.FileSource, lastGood), files: map[string]*fileState{}, parse: parse,
 		changed: map[string]bool{}, unsettled: map[string]bool{}, relist: true,
 	}
+	s.targets = s.resolveTargets()
 	for origin := range lastGood {
 		s.files[origin] = &fileState{}
 	}
@@ -101,7 +108,8 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 	}
 	settled = s.read(l, maps.Keys(s.files), now)
 	s.lastGood.retryClaimEdits()
-	s.relist, s.notes = l.missing, append(SubdirectoryNotes(s.path), s.lastGood.exposedSecrets()...)
+	s.relist = l.missing
+	s.notes = slices.Concat(SubdirectoryNotes(s.path), SubdirectoryNotes(filepath.Join(s.path, GitFiles)), s.lastGood.exposedSecrets())
 	return settled, nil
 }
 

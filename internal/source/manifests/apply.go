@@ -62,7 +62,7 @@ type applier struct {
 // Apply plans the installation of inputs. They replace the files that hold their objects.
 func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	a := applier{ApplyOptions: o, dir: d, inputs: inputs, versions: map[*Manifest][]*Manifest{}}
-	plan := &Plan{dir: d.path}
+	plan := &Plan{dir: d}
 	if err := a.index(plan); err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ type Selection struct {
 
 // Delete plans the removal of objects from their files. A file is removed with its last object.
 func (d *Dir) Delete(s Selection) (*Plan, error) {
-	plan := &Plan{dir: d.path}
+	plan := &Plan{dir: d}
 	targets, missing := d.locate(s)
 	missing = d.addTerminating(plan, s, plan.addKept(s, missing))
 	for f := range targets {

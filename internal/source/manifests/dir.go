@@ -19,6 +19,9 @@ import (
 
 // Dir is a snapshot of a manifest directory.
 type Dir struct {
+	// FollowsGit means that the agent delivers a repository into the directory, and so owns the files that it has delivered.
+	FollowsGit bool
+
 	path          string
 	files         []*Manifest     // ordered by path
 	existingPaths map[string]bool // paths of all entries, including those that are not manifests

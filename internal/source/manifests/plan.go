@@ -56,7 +56,7 @@ type Plan struct {
 	// Unsupported is [Unsupported] for the inputs.
 	Unsupported error
 
-	dir         string
+	dir         *Dir
 	edits       []edit // ordered so that an interruption never leaves a retained object without a file
 	deletedRefs map[Ref]bool
 }
@@ -107,6 +107,9 @@ var ErrUnchanged = errors.New("nothing was changed")
 // Commit changes the files. The caller has held the lock since before Open. All content is staged before the first file
 // is replaced, so a full disk or a cancellation changes nothing.
 func (p *Plan) Commit(ctx context.Context) error {
+	if err := p.dir.checkNotDelivered(p.edits); err != nil {
+		return err
+	}
 	p.removeStaged() // leftovers from a killed command
 	defer p.removeStaged()
 	staged := make([]string, len(p.edits))
@@ -126,7 +129,7 @@ func (p *Plan) Commit(ctx context.Context) error {
 		var err error
 		if e.after != nil {
 			err = os.Rename(staged[i], e.path)
-		} else if err = atomicfile.SyncDir(p.dir); err == nil { // the new file of a moved object must survive a power failure
+		} else if err = atomicfile.SyncDir(p.dir.path); err == nil { // the new file of a moved object must survive a power failure
 			if err = os.Rename(e.path, atomicfile.DeletedName(e.path)); errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, syscall.ENOSPC) {
 				err = os.Remove(e.path)
 			}
@@ -135,14 +138,14 @@ func (p *Plan) Commit(ctx context.Context) error {
 			return fmt.Errorf("%d of %d files were changed: cannot change %s: %w", i, len(p.edits), e.path, err)
 		}
 	}
-	return atomicfile.SyncDir(p.dir)
+	return atomicfile.SyncDir(p.dir.path)
 }
 
 // removeStaged ignores errors: the agent does not read hidden files, and the next command tries again.
 func (p *Plan) removeStaged() {
-	names, _ := fs.Glob(os.DirFS(p.dir), atomicfile.StagedPattern)
+	names, _ := fs.Glob(os.DirFS(p.dir.path), atomicfile.StagedPattern)
 	for _, name := range names {
-		_ = os.Remove(filepath.Join(p.dir, name))
+		_ = os.Remove(filepath.Join(p.dir.path, name))
 	}
 }
 
