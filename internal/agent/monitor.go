@@ -67,7 +67,7 @@ func newMonitor(view *introspection.View, c *components, overrides hostOverrides
 		settings := view.Current.Load()
 		return notify.Receiver{URL: settings.HeartbeatURL, Header: settings.HeartbeatURLHeader}
 	})
-	heartbeats.Period = notify.HeartbeatPeriod
+	heartbeats.Period, heartbeats.Inventory = notify.HeartbeatPeriod, view.Inventory
 
 	checker := &listeners.Checker{
 		Services: c.Services.States, RunningContainers: c.runningContainers, Listeners: c.Listeners.Listeners, Watcher: c.Listeners,

@@ -52,6 +52,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	l.resumeReleases() // hooks that have just succeeded still count for the release that this set replaces
 	l.applyReleases(l.releases.Accept(set, l.Now().Wall)...)
 	l.resumeReleases()
+	l.view.SetDelivery(&set)
 }
 
 // handleTagsChecked makes new builds a release. Their workload and its hooks must learn of it in one plan: the workload has to wait,

@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source/git"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/runtime"
@@ -39,6 +40,8 @@ type Source struct {
 	Problems func() []objects.Problem
 	// Sync, if set, waits until all earlier changes are delivered.
 	Sync func(context.Context) error
+	// Git is set for the manifest directory, into which a repository may be delivered.
+	Git *git.Follower
 }
 
 // HealthOptions are the dependencies of Health.

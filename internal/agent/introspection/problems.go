@@ -54,6 +54,7 @@ func (v *View) Problems() []agentapi.Problem {
 	}
 	for _, source := range v.Sources {
 		s.Sources = append(s.Sources, problems.Source{Name: source.Name, Origin: source.Origin, Problems: source.Problems()})
+		s.AwaitsFirstFetch = s.AwaitsFirstFetch || v.awaitsFirstFetch(&source)
 	}
 	for _, r := range snapshot.Pods.Started {
 		if names := v.outdatedContainers(r); len(names) > 0 {

@@ -76,6 +76,7 @@ type View struct {
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 
 	releases       atomic.Pointer[map[string][]apps.Release]
+	deliveries     atomic.Pointer[map[string]delivery] // by source
 	removedOrigins atomic.Pointer[[]string]
 	closedServices atomic.Pointer[[]problems.ClosedService]
 	networkFaults  atomic.Pointer[problems.Network]
@@ -101,6 +102,7 @@ type ReloadResult struct {
 func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o, tracker: problems.NewTracker(nil, time.Time{})}
 	v.releases.Store(&map[string][]apps.Release{})
+	v.deliveries.Store(&map[string]delivery{})
 	v.SetRemovedOrigins(nil)
 	v.SetClosedServices(nil)
 	v.SetNetworkFaults(problems.Network{})
@@ -254,6 +256,7 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 				state.Problems = append(state.Problems, p.Message)
 			}
 		}
+		state.Git, state.ETag = v.gitState(&s, (*v.deliveries.Load())[s.Name]), latestOf(snapshot.Releases[s.Origin]).ETag
 		state.Problems = append(state.Problems, known.Rejections[s.Name]...)
 		list = append(list, state)
 	}

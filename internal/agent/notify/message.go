@@ -32,6 +32,8 @@ type Message struct {
 	Total    int                `json:"total"`
 	// Text says the same for people, beginning with what has changed.
 	Text string `json:"text"`
+	// Inventory is set in a heartbeat.
+	Inventory *agentapi.Inventory `json:"inventory,omitempty"`
 }
 
 func newMessage(node string, n news, now time.Time) Message {

@@ -17,6 +17,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/agent/problems"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/host/printable"
@@ -50,6 +51,8 @@ type Sender struct {
 	Receiver func() Receiver
 	Problems func() []problems.Notice
 	Changed  chan struct{}
+	// Inventory, if set, is part of each message, and its change cuts Period short.
+	Inventory func() agentapi.Inventory
 	// Transport may be nil.
 	Transport http.RoundTripper
 
@@ -71,6 +74,7 @@ func (s *Sender) Run(ctx context.Context) error {
 		delay    time.Duration
 		failures int
 		timer    <-chan time.Time
+		sent     *agentapi.Inventory // in the last request
 	)
 	for {
 		select {
@@ -87,7 +91,10 @@ func (s *Sender) Run(ctx context.Context) error {
 		if to.URL == "" {
 			continue
 		}
-		n := known.compare(s.Problems())
+		n, inventory := known.compare(s.Problems()), s.currentInventory()
+		if failures == 0 && sent != nil && !isSameInventory(sent, inventory) {
+			delay = min(delay, minInterval)
+		}
 		wait := delay - time.Since(sentAt)
 		if !isDue && !n.isDue {
 			if len(n.unchanged)+len(n.changed) == 0 {
@@ -96,7 +103,11 @@ func (s *Sender) Run(ctx context.Context) error {
 			wait = reminderPeriod - time.Since(sentAt)
 		}
 		if wait <= 0 {
-			retryAfter, err := s.post(ctx, to, newMessage(s.Node, n, time.Now()))
+			m := newMessage(s.Node, n, time.Now())
+			if sent = inventory; sent != nil {
+				m.addInventory(sent)
+			}
+			retryAfter, err := s.post(ctx, to, m)
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // the agent is stopping, which is no failure of the receiver
 			}
@@ -110,6 +121,13 @@ func (s *Sender) Run(ctx context.Context) error {
 		}
 		timer = time.After(wait)
 	}
+}
+
+func (s *Sender) currentInventory() *agentapi.Inventory {
+	if s.Inventory == nil {
+		return nil
+	}
+	return new(s.Inventory())
 }
 
 // count returns the number of failures in a row, and logs the first failure.

@@ -79,6 +79,8 @@ type State struct {
 	KeptFile KeptFile
 
 	Sources []Source
+	// AwaitsFirstFetch means that git is configured, and that no fetch has succeeded since the agent started.
+	AwaitsFirstFetch bool
 	// RemovedOrigins are the files that were in force and are gone.
 	RemovedOrigins []string
 	FollowedTags   []agentapi.FollowedTag
@@ -240,6 +242,16 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 				Remedy: "move it back; if its pods should stay stopped, delete it or begin the directory's name with a dot",
 			})
 		}
+	case p.Reason == objects.ReasonFetchFailed:
+		f.add(unreadableGrace, agentapi.Problem{
+			Kind: apps.ProblemSourceUnreadable, Object: p.Origin, Cause: "the repository cannot be fetched, so no release arrives",
+			Remedy: "check the server, the ref and root's credentials; nodelet status shows the error", Detail: p.Message,
+		})
+	case p.Reason == objects.ReasonUnusableCommit:
+		f.add(0, agentapi.Problem{
+			Kind: apps.ProblemInvalidManifest, Object: p.Origin, Cause: "the newest commit cannot be used, so nothing of it is applied",
+			Remedy: "correct the commit or the machine; nodelet status shows the error", Detail: p.Message,
+		})
 	case p.IsInformational(), p.Reason == objects.ReasonMissing, p.Reason == objects.ReasonNoEvents:
 	case source.Name == pod.ClusterSource, p.Reason == objects.ReasonUnreachable,
 		p.Reason == objects.ReasonUnreadable && p.Origin == source.Origin:

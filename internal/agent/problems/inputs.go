@@ -20,7 +20,10 @@ import (
 // the ConfigMaps.
 
 // lastEdit is when a release has last added an object, and when a release has last changed it.
-type lastEdit struct{ added, changed time.Time }
+type lastEdit struct {
+	added, changed time.Time
+	changedBy      apps.Provenance
+}
 
 // lastEditsOf covers all manifests, because Secrets often have their own file.
 func lastEditsOf(releases map[string][]apps.Release) map[string]lastEdit {
@@ -29,14 +32,31 @@ func lastEditsOf(releases map[string][]apps.Release) map[string]lastEdit {
 		for i := range history {
 			r := &history[i]
 			for _, name := range r.Added {
-				edits[name] = lastEdit{added: pod.Latest(edits[name].added, r.Time), changed: edits[name].changed}
+				edit := edits[name]
+				edit.added = pod.Latest(edit.added, r.Time)
+				edits[name] = edit
 			}
 			for _, name := range r.Changed {
-				edits[name] = lastEdit{added: edits[name].added, changed: pod.Latest(edits[name].changed, r.Time)}
+				if r.Time.After(edits[name].changed) {
+					edits[name] = lastEdit{added: edits[name].added, changed: r.Time, changedBy: r.Provenance}
+				}
 			}
 		}
 	}
 	return edits
+}
+
+// attribute names the release of a failure. If a later edit of another file's ConfigMap or Secret is among the changes, the verdict
+// names the commit of that edit, because that is the commit to revert.
+func (in *inventory) attribute(failed *failedRelease, release *apps.Release, namespace string) {
+	failed.Release, failed.Provenance = release.Number, release.Provenance
+	newest := release.Time
+	for _, c := range failed.Changes {
+		ref := objects.Ref{Kind: c.What, Namespace: namespace, Name: c.Name}
+		if edit := in.lastEdits()[ref.String()]; edit.changed.After(newest) {
+			newest, failed.Provenance = edit.changed, edit.changedBy
+		}
+	}
 }
 
 // reader is a spec whose containers read objects from a namespace.
@@ -99,7 +119,7 @@ func (s *subject) editedSecretsOfUnready(p *corev1.Pod) []apps.Change {
 // of an earlier run is left for a comparison.
 func (in *inventory) editedInputsOfHook(hook *workload.Progress) []apps.Change {
 	var since time.Time
-	own := in.releaseOf(hook)
+	own := in.releaseOf(hook).Number
 	for i, release := range in.Releases[pod.Origin(hook.Object)] {
 		if i == 0 || release.Number < own && release.Result == apps.RolloutComplete {
 			since = release.Time

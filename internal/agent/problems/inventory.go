@@ -81,17 +81,17 @@ func (in *inventory) applicationOf(w *workload.Progress) []*workload.Progress {
 	return in.workloadsByOrigin()[pod.Origin(w.Object)]
 }
 
-// releaseOf returns the number of the release that has brought the current revision of a workload, or the current run of a Job.
-// It returns 0 for a CronJob, whose runs do not belong to a release.
-func (in *inventory) releaseOf(w *workload.Progress) int {
+// releaseOf returns the release that has brought the current revision of a workload, or the current run of a Job.
+// It is zero for a CronJob, whose runs do not belong to a release.
+func (in *inventory) releaseOf(w *workload.Progress) apps.Release {
 	since := w.State.Rollout.ReleaseState.Since
 	if w.Key.Kind == "Job" {
 		since = w.State.Runs[w.Key.Name].Started
 	}
 	if since.IsZero() {
-		return 0
+		return apps.Release{}
 	}
-	return in.releaseAt(pod.Origin(w.Object), since.Wall).Number
+	return in.releaseAt(pod.Origin(w.Object), since.Wall)
 }
 
 // isIdle reports whether the user does not expect a workload to run or to roll out: the workload is stopped, paused, suspended or

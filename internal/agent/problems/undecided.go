@@ -31,6 +31,8 @@ type attempts struct {
 func (a *attempts) undecided(p agentapi.Problem) *agentapi.Problem {
 	isFailure := p.Kind == apps.ProblemReleaseFailed || p.Kind == apps.ProblemJobFailed
 	switch key, isTried := a.byName()[p.Object]; {
+	case p.Object == objects.GitOrigin && a.AwaitsFirstFetch:
+		p.Cause = "nothing has been fetched since the agent started, so nodelet cannot tell yet whether the problem is over"
 	case p.Object == "node", !slices.Contains(apps.IgnorableProblemKinds(), p.Kind): // a problem of the node or of a file
 		return nil
 	case !a.Initialized:

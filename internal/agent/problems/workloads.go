@@ -109,7 +109,7 @@ func (f *findings) addPodFaults(s subject) {
 
 func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	st, releaseState := &w.Status, &w.State.Rollout.ReleaseState
-	s := subject{inventory: in, workload: w, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w)}
+	s := subject{inventory: in, workload: w, name: w.Key.String(), pods: in.podsOf[w.Key], release: in.releaseOf(w).Number}
 	s.ready, s.desired = countReady(s.pods, w.Status.Replicas), w.Status.Replicas
 	switch failed := in.failureOf(w); {
 	case failed != nil:

@@ -149,7 +149,7 @@ func (a *Application) acceptBuilds(builds map[string]string, now time.Time) (cha
 	previousVersions := a.versionsAndBuilds()
 	a.Builds = apps.Merge(a.Builds, builds)
 	maps.DeleteFunc(a.Builds, func(_, build string) bool { return build == "" })
-	a.add(apps.Release{Images: limited(newImages)}, now)
+	a.add(apps.Release{Images: limited(newImages), Provenance: a.latest().Provenance}, now)
 	a.chooseHooks(previousVersions, a.versionsAndBuilds(), false)
 	return true
 }

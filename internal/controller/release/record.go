@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
@@ -19,6 +20,18 @@ func (s *Stage) recordReleases(d *delivery) {
 		s.recordRelease(d, origin)
 	}
 	s.forgetOldestRemoved()
+	s.recordProvenance(d.set.Provenance)
+}
+
+// recordProvenance gives each latest release the first commit or ETag that has delivered its manifest. That is usually the delivery
+// that has just made the release, but an application that moves to git unchanged gets no new release.
+func (s *Stage) recordProvenance(byOrigin map[string]apps.Provenance) {
+	for origin, provenance := range byOrigin {
+		if app := s.apps[origin]; app != nil && !app.isRemoved() && app.latest().Provenance == (apps.Provenance{}) {
+			app.latest().Provenance = provenance
+			s.unsaved.Insert(origin)
+		}
+	}
 }
 
 // recordRelease amends the manifest of an origin, and records the result as a release unless it equals the latest release.

@@ -33,6 +33,8 @@ type Application struct {
 
 	// Images are the images of the manifest's regular containers.
 	Images []string `json:"images,omitempty"`
+	// Provenance is that of the latest release.
+	apps.Provenance `json:",inline"`
 	// Release is the number of the latest release, and Outcome its result.
 	Release int    `json:"release,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
@@ -96,7 +98,7 @@ func (a *Agent) addState(all []Application) []Application {
 			continue
 		}
 		latest := h.Releases[len(h.Releases)-1]
-		all[i].Release, all[i].Outcome = latest.Number, latest.Result
+		all[i].Release, all[i].Outcome, all[i].Provenance, all[i].Updated = latest.Number, latest.Result, latest.Provenance, latest.Time
 		all[i].countPods(byOrigin[h.Origin], &a.Usage)
 	}
 	for _, p := range a.Status.ActiveProblems {
@@ -109,7 +111,7 @@ func (a *Agent) addState(all []Application) []Application {
 
 // ofURL describes the application of the agent's URL by its workloads and pods, because the command cannot read its manifest.
 func ofURL(h *apps.History, c contents) Application {
-	app := Application{Name: h.Name, Path: h.Origin, Updated: h.Releases[len(h.Releases)-1].Time}
+	app := Application{Name: h.Name, Path: h.Origin}
 	namespaces, images := sets.New[string](), sets.New[string]()
 	for _, w := range c.workloads {
 		app.Refs = append(app.Refs, manifests.NewRef(w.Kind, w.Namespace, w.Name))

@@ -57,6 +57,16 @@ func checkClock(m Machine) Result {
 	return ok(name, "%s, synchronized", now)
 }
 
+func checkGit(m Machine, settings config.Git) []Result {
+	if settings.URL == "" {
+		return nil
+	}
+	if path := m.findProgram("git"); path != "" {
+		return []Result{ok("git", "%s is installed", path)}
+	}
+	return []Result{fail("git", "install git", "git is not installed: no release arrives from %s", settings.URL)}
+}
+
 // ForwardingSwitch is the kernel's switch for IPv4 forwarding.
 const ForwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
 
@@ -100,10 +110,8 @@ func checkServices(ctx context.Context, m Machine, c *config.Configuration, othe
 	case other.Exists():
 		return warn(name, other.Remedy(false), "%s", other.Cause())
 	}
-	for _, dir := range []string{"/usr/sbin", "/sbin", "/usr/bin", "/bin", "/usr/local/sbin", "/usr/local/bin"} {
-		if path := dir + "/nft"; m.exists(path) {
-			return tryRules(ctx, m, c, path)
-		}
+	if nft := m.findProgram("nft"); nft != "" {
+		return tryRules(ctx, m, c, nft)
 	}
 	if c.Services.Off() {
 		return warn(name, "install nftables", "nft is not installed: other machines can route through this one")

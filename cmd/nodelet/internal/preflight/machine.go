@@ -219,3 +219,13 @@ func flagValue(args []string, names ...string) string {
 	}
 	return ""
 }
+
+// findProgram returns the path of a program in the directories that systemd searches for the agent, or "".
+func (m Machine) findProgram(name string) string {
+	for _, dir := range []string{"/usr/sbin", "/sbin", "/usr/bin", "/bin", "/usr/local/sbin", "/usr/local/bin"} {
+		if path := dir + "/" + name; m.exists(path) {
+			return path
+		}
+	}
+	return ""
+}

@@ -90,6 +90,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, r.checkTuning(ctx, m)...)
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownGroups()), rootDirLock.pid > 0))
 	list = append(list, checkDisk(m, c, r.config.ContainerdRootDir))
+	list = append(list, checkGit(m, c.Git)...)
 	list = append(list, checkCluster(ctx, m, c)...)
 	list = append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, rootDirLock.pid, r.sandboxes))
 	if m.Root != "" {

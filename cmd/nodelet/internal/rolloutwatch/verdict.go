@@ -133,10 +133,7 @@ func (b *verdictBlock) serving() []string {
 
 // release names the release, followed by its changes in the given format.
 func (b *verdictBlock) release(changesFormat string) string {
-	text := "the release"
-	if b.Release > 0 {
-		text = fmt.Sprintf("release %d", b.Release)
-	}
+	text := cmp.Or(b.ReleaseName(), "the release")
 	if names := b.ChangeNames(""); len(names) > 0 {
 		text += fmt.Sprintf(changesFormat, printable.List(names, ", ", blockChanges))
 	}

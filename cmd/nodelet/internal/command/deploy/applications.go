@@ -26,31 +26,26 @@ func applicationsCommand() *cobra.Command {
 		Short:   "List the applications with their releases, pods and problems",
 		Long: `List the applications: each file of the manifest directory, and the agent's URL. IMAGES are those
 of the manifest. PREVIOUS shows whether nodelet rollout undo has a manifest to restore.
-Without the agent, the list has no releases, pods or memory.
--o json and -o yaml list only the applications that were applied with --name, unless --all is given.`,
+UPDATED is the time of the latest release, and COMMIT its commit if it came from git.
+Without the agent, the list has no releases, pods or memory, and UPDATED is the time of the file.`,
 		Example: `  sudo nodelet applications
-  sudo nodelet applications --all -o json`,
+  sudo nodelet applications -o json`,
 		Args: cli.NoArgs,
 	}
 	addDirFlags(cmd)
 	filter := cli.AddNamespaceFilter(cmd)
 	out := cli.AddOutput(cmd)
-	all := cmd.Flags().Bool("all", false, "with -o, list every application and its state")
+	cmd.Flags().Bool("all", true, "has no effect: every application is listed")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var files []manifests.Application
 		readOnly := manifestFlags{dryRun: true}
 		if err := readOnly.withDir(cmd, func(dir *manifests.Dir) error { files = dir.Applications(); return nil }); err != nil {
 			return err
 		}
-		isExcluded := func(app manifests.Application) bool {
-			return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
-		}
-		if out.Structured() && !*all {
-			files = slices.DeleteFunc(files, func(app manifests.Application) bool { return !app.IsNamed || isExcluded(app) })
-			return out.Print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": files})
-		}
 		list := overview.Applications(files, readAgent(cmd))
-		list = slices.DeleteFunc(list, func(app overview.Application) bool { return isExcluded(app.Application) })
+		list = slices.DeleteFunc(list, func(app overview.Application) bool {
+			return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
+		})
 		if out.Structured() {
 			return out.Print(cmd.OutOrStdout(), map[string][]overview.Application{"items": list})
 		}
@@ -83,13 +78,22 @@ func readAgent(cmd *cobra.Command) *overview.Agent {
 
 // printApplications prints a line for each application. Scripts may read its first three columns and its last column.
 func printApplications(cmd *cobra.Command, all []overview.Application) error {
-	rows := []string{"NAME\tNAMESPACES\tOBJECTS\tRELEASE\tREADY\tMEMORY\tPROBLEM\tIMAGES\tUPDATED\tPREVIOUS"}
+	const commitColumn = 4
+	header := []string{"NAME", "NAMESPACES", "OBJECTS", "RELEASE", "READY", "MEMORY", "PROBLEM", "IMAGES", "UPDATED", "PREVIOUS"}
+	hasCommits := slices.ContainsFunc(all, func(app overview.Application) bool { return app.Commit != "" })
+	if hasCommits {
+		header = slices.Insert(header, commitColumn, "COMMIT")
+	}
+	rows := []string{strings.Join(header, "\t")}
 	if len(all) == 0 {
 		rows = []string{"there are no applications; nodelet apply installs one"}
 	}
 	width := cli.WidthOf(cmd.OutOrStdout())
 	for _, app := range all {
 		cells := applicationCells(&app, width)
+		if hasCommits {
+			cells = slices.Insert(cells, commitColumn, apps.ShortCommit(app.Commit))
+		}
 		for i := range cells {
 			cells[i] = cmp.Or(printable.Line(cells[i]), "-")
 		}

@@ -161,6 +161,7 @@ func (f *manifestFlags) withDir(cmd *cobra.Command, fn func(*manifests.Dir) erro
 	if err != nil {
 		return err
 	}
+	dir.FollowsGit = l.Config.Git.URL != ""
 	return fn(dir)
 }
 

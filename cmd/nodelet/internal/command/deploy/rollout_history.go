@@ -130,6 +130,9 @@ func releaseDetails(r apps.Release) (details []string) {
 			details = append(details, label+" "+strings.Join(names, ", "))
 		}
 	}
+	if from := r.Label(); from != "" {
+		details = append(details, from)
+	}
 	add("image", r.Images)
 	add("changed", r.Changed)
 	add("added", r.Added)

@@ -1,11 +1,13 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
@@ -13,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -49,22 +52,36 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	printListener(w, "pods", st.PodAPI)
 	printFollowedTags(w, st.FollowedTags, table.now)
 	for _, s := range st.Sources {
-		if s.Synced {
-			cli.PrintField(w, "source", fmt.Sprintf("%s %s: %s", s.Name, s.Origin, printable.Count(s.Pods, "pod")))
-		} else {
-			cli.PrintField(w, "source", fmt.Sprintf("%s %s: has not delivered yet", s.Name, s.Origin))
-		}
-		for _, p := range s.Problems {
-			printSourceError(w, printable.Line(p))
-		}
-		for _, note := range s.Notes {
-			cli.PrintField(w, "note", printable.Line(note))
-		}
+		printSource(w, &s, table.now)
 	}
 	printStatusWarnings(w, st, table.width == 0 || table.wide)
 	fmt.Fprintln(w)
 	table.problems = st.ActiveProblems
 	return table.print(w, st.Workloads, pods, st.FailedSidecarSets...)
+}
+
+func printSource(w io.Writer, s *agentapi.SourceState, now time.Time) {
+	state := "has not delivered yet"
+	if s.Synced {
+		state = printable.Count(s.Pods, "pod")
+	}
+	if s.ETag != "" {
+		state += ", ETag " + s.ETag
+	}
+	cli.PrintField(w, "source", fmt.Sprintf("%s %s: %s", s.Name, s.Origin, state))
+	if g := s.Git; g != nil {
+		commit, fetched := cmp.Or(apps.Provenance{Commit: g.Commit}.Label(), "no commit yet"), "not fetched since the agent started"
+		if !g.Fetched.IsZero() {
+			fetched = "fetched " + duration.HumanDuration(now.Sub(g.Fetched)) + " ago"
+		}
+		cli.PrintField(w, "git", printable.Line(fmt.Sprintf("%s %s: %s, %s", g.URL, g.Ref, commit, fetched)))
+	}
+	for _, p := range s.Problems {
+		printSourceError(w, printable.Line(p))
+	}
+	for _, note := range s.Notes {
+		cli.PrintField(w, "note", printable.Line(note))
+	}
 }
 
 // printStatusWarnings prints the agent's own warnings, and those about manifests or only their number. Manifests that were written for
