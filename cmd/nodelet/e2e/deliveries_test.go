@@ -25,9 +25,11 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// deliveries are the ways in which a release arrives, besides git. Each script runs in a directory with the release in new/ and the machine's
+// deliveries are the ways in which a release arrives. Each script runs in a directory with the release in new/ and the machine's
 // manifests in $M. The URL serves www/all.yaml.
 var deliveries = []struct{ name, setUp, deliver string }{
+	{"git", newRepository, forcePush},
+	{"cron", newRepository + cloneIntoManifests, forcePush + cronCommand},
 	{"rsync", ``, `rsync -r --checksum --delete-after new/ $M/`},
 	{"tar", ``, `tar -C new -cf release.tar .; rm -f $M/*; sleep 0.5; tar -C $M -xf release.tar`},
 	{"cp", ``, `cp -p new/* $M/; for f in $M/*; do [ -e new/${f##*/} ] || rm $f; done`},
@@ -36,41 +38,13 @@ var deliveries = []struct{ name, setUp, deliver string }{
 	{"apply", ``, `cat new/* | $NODELET apply --name shop -f - $FLAGS || grep -q "imag[0-9]" new/*`},
 }
 
-// gitSteps are the commands of the delivery guide, as printed.
-type gitSteps struct {
-	rename, clone string
-	cronLine      string
-}
-
-// readGitSteps returns the steps for a repository and a manifest directory.
-func readGitSteps(t *testing.T, repository, manifests string) gitSteps {
-	t.Helper()
-	page := editedFile(t, "../../../docs/delivery.md", "sudo ", "", "/etc/nodelet/manifests", manifests, "https://git.example.com/site.git", repository)
-	scripts := fencedBlocks(page, "sh")
-	require.Len(t, scripts, 2)
-	return gitSteps{rename: scripts[0], clone: scripts[1], cronLine: fencedBlocks(page, "text")[0]}
-}
-
-// cronCommand returns the command of a line in /etc/cron.d.
-func cronCommand(t *testing.T, line string) string {
-	t.Helper()
-	_, command, found := strings.Cut(line, " root ")
-	require.True(t, found, line)
-	require.NotContains(t, command, "%", "cron reads that as a newline")
-	return command
-}
-
-// gitDelivery returns the scripts for the recipe of the guide. Each release is a force-push, and meets a stale lock and a partial
-// download.
-func gitDelivery(t *testing.T) (setUp, deliver string) {
-	t.Helper()
-	steps := readGitSteps(t, "repo", "$M")
-	return `git init -q -b stable repo; git -C repo commit -q --allow-empty -m init; chmod 755 $M; touch $M/README
-` + steps.clone + `test "$(stat -c %a $M)" = 700; test -e $M/README`,
-		`rm -f repo/*; cp new/* repo; git -C repo add -A; git -C repo commit -q --amend -m release
-touch $M/.git/index.lock $M/.git/objects/pack/tmp_pack_x7Qa2c
-` + cronCommand(t, steps.cronLine) + `test ! -e $M/.git/objects/pack/tmp_pack_x7Qa2c`
-}
+const (
+	newRepository = "git init -q -b stable repo; git -C repo commit -q --allow-empty -m init\n"
+	forcePush     = "rm -f repo/*; cp new/* repo; git -C repo add -A; git -C repo commit -q --amend -m release\n"
+	// The manual of 0.6.0 has this recipe.
+	cloneIntoManifests = "git clone -qn repo $M/.new; mv $M/.new/.git $M/; rmdir $M/.new; git -C $M reset -q --hard\n"
+	cronCommand        = `cd $M && flock -no . sh -c 'git fetch -qp && git reset -q --hard @{upstream}'`
+)
 
 // deliveredRelease has the Deployments web and witness, and a migration. kind is what is wrong with it, if anything.
 type deliveredRelease struct {
@@ -116,6 +90,7 @@ type deliveryNode struct {
 	*node
 
 	name, deliver string
+	settings      string // as of the start
 	cri           *fakecri.Server
 }
 
@@ -140,6 +115,10 @@ func startDeliveryNode(t *testing.T, name, setUp, deliver string, versions int) 
 		t.Cleanup(server.Close)
 		config += "httpCheckFrequency: 1s\nstaticPodURL: " + server.URL + "\n"
 	}
+	if name == "git" {
+		config += "git: {interval: 1s, url: " + n.dir + "/repo}\n"
+	}
+	n.settings = config
 	n.configure(config)
 	n.start()
 	return n
@@ -223,8 +202,7 @@ func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 	kinds := []string{"good", "crash", "hook", "typo", "typo"}
 	rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	kinds = slices.Concat([]string{"good"}, kinds, []string{"good"})
-	setUp, deliver := gitDelivery(t)
-	nodes := []*deliveryNode{startDeliveryNode(t, "git", setUp, deliver, len(kinds))}
+	var nodes []*deliveryNode
 	for _, d := range deliveries {
 		nodes = append(nodes, startDeliveryNode(t, d.name, d.setUp, d.deliver, len(kinds)))
 	}
@@ -262,29 +240,4 @@ func TestAllDeliveriesEndInTheSameState(t *testing.T) {
 			require.ElementsMatch(t, images, n.createdImages(), "%s after %+v", n.name, release)
 		}
 	}
-}
-
-// An application that was applied by name moves to git without a problem after any step, and without a restart.
-func TestGitStepsRaiseNoProblem(t *testing.T) {
-	needs.Program(t, "git", "git")
-	t.Parallel()
-	n := startDeliveryNode(t, "git", `git init -q -b stable repo; chmod 755 $M`, "", 1)
-	release := deliveredRelease{0, "good", "shop.yaml"}
-	manifest := release.manifest() + "---\n{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: secret}}\n"
-	require.NoError(t, os.WriteFile(filepath.Join(n.dir, "repo", release.file), []byte(manifest), 0o600))
-	n.shell(`git -C repo add -A; git -C repo commit -q -m release; $NODELET apply --name shop -f repo/shop.yaml $FLAGS`)
-	const available = "web-0=app:0 web:Available witness-0=app:0 witness:Available"
-	n.awaitState(available, release)
-	before := n.awaitReady("web-0")
-
-	steps := readGitSteps(t, "repo", "$M")
-	for line := range strings.Lines(steps.rename + steps.clone + cronCommand(t, steps.cronLine)) {
-		n.shell(line)
-		n.awaitRollouts()
-		n.output("status", "--problems") // exits with 1 if there is a problem
-		require.Equal(t, available, n.state(), line)
-	}
-	after := n.awaitReady("web-0")
-	require.Equal(t, containerID(&before, "c"), containerID(&after, "c"))
-	n.shell(`git -C $M ls-files --error-unmatch shop.yaml; test "$(ls $M)" = shop.yaml`)
 }

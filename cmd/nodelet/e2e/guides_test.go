@@ -229,10 +229,8 @@ func TestRealRecipes(t *testing.T) {
 	n := readerNode(t)
 	delivery := editedFile(t, "../../../docs/delivery.md")
 	page := editedFile(t, "../../../docs/secrets.md") + guideSection(t, editedFile(t, "../../../docs/pods.md"), "Use an env file") +
-		guideSection(t, delivery, "Set one tag in several places") + guideSection(t, delivery, "Release only in a time window")
-	page = strings.NewReplacer("/etc/cron.d/", n.workDir+"/", "/etc/nodelet/age.key", n.workDir+"/age.key",
-		"$ kubectl", "$ "+filepath.Join(tools, "kubectl"),
-		"secrets.age secrets.yaml\n", "/etc/nodelet/manifests/secrets.age secrets.yaml\n").Replace(page)
+		guideSection(t, delivery, "Set one tag in several places")
+	page = strings.NewReplacer("/etc/nodelet/age.key", n.workDir+"/age.key", "$ kubectl", "$ "+filepath.Join(tools, "kubectl")).Replace(page)
 	backup := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
 	backup = guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
@@ -240,7 +238,6 @@ func TestRealRecipes(t *testing.T) {
 	for name, text := range map[string]string{
 		"tls.crt": string(certificate), "tls.key": string(key),
 		"secrets.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: token}}",
-		"nodelet-pull": fencedBlocks(delivery, "text")[0],
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
@@ -262,6 +259,9 @@ func TestRealRecipes(t *testing.T) {
 func (n *tutorialNode) writeManifests(page string) {
 	n.t.Helper()
 	for _, manifest := range fencedBlocks(page, "yaml") {
+		if strings.Contains(manifest, "kind: NodeletConfiguration") {
+			continue
+		}
 		name := regexp.MustCompile(`^# (\w+\.yaml)\n`).FindStringSubmatch(manifest)
 		require.NotNil(n.t, name, "a manifest has no name: %s", manifest)
 		require.NoError(n.t, os.WriteFile(filepath.Join(n.workDir, name[1]), []byte(manifest), 0o600))

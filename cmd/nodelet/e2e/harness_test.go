@@ -262,7 +262,7 @@ func (n *node) removeAllPods() {
 	entries, err := os.ReadDir(n.manifests)
 	require.NoError(n.t, err)
 	for _, e := range entries {
-		require.NoError(n.t, os.Remove(filepath.Join(n.manifests, e.Name())))
+		require.NoError(n.t, os.RemoveAll(filepath.Join(n.manifests, e.Name())))
 	}
 	var pods map[string]corev1.Pod
 	if !testenv.Poll(waitTimeout, 20*time.Millisecond, func() bool { pods = n.pods(); return pods != nil && len(pods) == 0 }) {

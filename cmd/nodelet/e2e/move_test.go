@@ -60,23 +60,23 @@ func TestInteropMoveToNewMachine(t *testing.T) {
 	oldRuntime, newRuntime := readerRuntime(t), readerRuntime(t)
 	machine := newNode(t, binary(t), oldRuntime.Endpoint())
 	machine.manifests = machine.dir + "/conf/manifests"
-	photos, cronFile := machine.dir+"/srv/photos", machine.dir+"/etc/cron.d/nodelet-pull"
+	photos := machine.dir + "/srv/photos"
 	require.NoError(t, os.MkdirAll(machine.manifests, 0o700))
-	t.Cleanup(func() { require.NoError(t, os.RemoveAll(machine.manifests+"/.git")) }) // the node's cleanup removes only files
 	n := startReader(t, machine)
 	n.functions = fmt.Sprintf(`ctr() { %q --address %q "$@"; }
 		export GIT_CONFIG_GLOBAL=/dev/null GIT_AUTHOR_NAME=test GIT_COMMITTER_NAME=test EMAIL=test@example.com; `,
 		oldRuntime.Ctr(), oldRuntime.Address())
 
 	// The old machine gets the shop and the gallery from git.
-	git := readGitSteps(t, filepath.Join(n.workDir, "site"), n.manifests)
 	dockerArchive(t, filepath.Join(n.workDir, "gallery.tar"), "docker.io/library/gallery:1", busybox(t, "gallery"))
 	writeFiles(t, map[string]string{
-		photos + "/index.html": "Holiday photos\n", cronFile: git.cronLine, n.workDir + "/site/gallery.yaml": fmt.Sprintf(gallery, photos),
+		photos + "/index.html": "Holiday photos\n", n.workDir + "/site/gallery.yaml": fmt.Sprintf(gallery, photos),
 	})
 	n.mustRun(`set -e; nodelet images import - < gallery.tar
-		cp /usr/share/doc/nodelet/examples/application/shop.yaml site; git -C site init -q; git -C site add -A; git -C site commit -qm first
-		` + git.clone + `nodelet rollout status deployment/web statefulset/db job/migrate deployment/gallery job/once
+		cp /usr/share/doc/nodelet/examples/application/shop.yaml site; git -C site init -q; git -C site add -A; git -C site commit -qm first`)
+	n.reconfigure("git: {interval: 1s, url: " + n.workDir + "/site}\n")
+	n.eventually("the commit is delivered", func() bool { return n.outputContains("applications", "gallery") })
+	n.mustRun(`set -e; nodelet rollout status deployment/web statefulset/db job/migrate deployment/gallery job/once
 		nodelet exec db-0 -- psql -U postgres shop -c "insert into stock values (42)"`)
 
 	section := guideSection(t, editedFile(t, "../../../docs/backup.md", "/etc/nodelet", n.dir+"/conf", "/var/lib/nodelet", n.dir+"/root",
@@ -104,9 +104,9 @@ func TestInteropMoveToNewMachine(t *testing.T) {
 	n.follow(tutorialStep{"curl http://192.0.2.7:8080", "Welcome to the shop\n"})
 	n.follow(tutorialStep{"curl http://192.0.2.7:8081", "Holiday photos\n"})
 
-	// The restored cron line delivers the next release.
+	// The restored files accept the next release.
 	n.mustRun(`sed -i 's/Welcome to the shop/We have moved/' site/shop.yaml && git -C site commit -qam second`)
-	n.mustRun(cronCommand(t, editedFile(t, cronFile)))
+	n.eventually("the second commit is delivered", func() bool { return strings.Count(n.output("rollout", "history", "shop"), " commit ") == 2 })
 	n.follow(tutorialStep{"curl http://192.0.2.7:8080", "We have moved\n"})
 	require.Equal(t, "ran\n", editedFile(t, photos+"/runs"), "a finished Job does not run again")
 	n.mustRun("nodelet status --problems")

@@ -24,13 +24,18 @@ import (
 // guideSettings returns one of the configurations of the monitoring guide, with a local server in place of the example's.
 func guideSettings(t *testing.T, host, server string) string {
 	t.Helper()
-	for _, block := range fencedBlocks(editedFile(t, "../../../docs/monitoring.md"), "yaml") {
-		if strings.Contains(block, host) {
-			_, settings, _ := strings.Cut(block, "kind: NodeletConfiguration\n")
-			return strings.ReplaceAll(settings, host, server)
+	return strings.ReplaceAll(settingsWith(t, "monitoring", host), host, server)
+}
+
+// settingsWith returns the first configuration of a guide that contains a text, without its header.
+func settingsWith(t *testing.T, guide, text string) string {
+	t.Helper()
+	for _, block := range fencedBlocks(editedFile(t, "../../../docs/"+guide+".md"), "yaml") {
+		if _, settings, _ := strings.Cut(block, "kind: NodeletConfiguration\n"); strings.Contains(settings, text) {
+			return settings
 		}
 	}
-	require.Fail(t, "the guide has no example for "+host)
+	require.Fail(t, "the guide has no example with "+text)
 	return ""
 }
 
@@ -50,10 +55,11 @@ func TestWebhookAndHeartbeatGetAMessageWhenTheyAreSet(t *testing.T) {
 	t.Cleanup(server.Close)
 	n := startDeliveryNode(t, "none", "", "", 0)
 	n.reconfigure(guideSettings(t, "https://chat.example.com", server.URL) + guideSettings(t, "https://monitor.example.com", server.URL))
+	const message = `"node":"[^"]+","problems":\[\],"total":0,"text":"\S+ has no problems"`
 	for range 2 {
 		select {
 		case r := <-requests:
-			require.Regexp(t, `^POST /(hooks|ping)/TOKEN {"node":"[^"]+","problems":\[\],"total":0,"text":".* has no problems"}$`, r)
+			require.Regexp(t, `^POST /(hooks/TOKEN {`+message+`}|ping/TOKEN {`+message+`,"inventory":{"version":"[^"]+","applications":\[\]}})$`, r)
 		case <-time.After(waitTimeout):
 			require.Fail(t, "no request has arrived")
 		}
@@ -109,18 +115,18 @@ func TestInteropNtfy(t *testing.T) {
 		require.Len(t, messages, count)
 		return messages[count-1]
 	}
-	setUp, deliver := gitDelivery(t)
-	n := startDeliveryNode(t, "git", setUp, deliver, 3)
-	n.reconfigure(guideSettings(t, "https://ntfy.example.com", url))
+	n := startDeliveryNode(t, "git", newRepository, forcePush, 3)
+	n.receive(deliveredRelease{0, "good", "shop.yaml"})
+	n.awaitReady("web-0")
+	n.reconfigure(n.settings + guideSettings(t, "https://ntfy.example.com", url))
 	first := next(1, time.Minute)
 	require.Regexp(t, `^\S+ has no problems$`, first.Message)
 	require.Equal(t, "nodelet on "+strings.Fields(first.Message)[0], first.Title)
 
-	n.receive(deliveredRelease{0, "good", "shop.yaml"})
 	n.output("rollout", "status", "shop")
 	n.receive(deliveredRelease{1, "crash", "shop.yaml"})
 	n.eventually("the release has failed", func() bool { return regexp.MustCompile(`web:(RolledBack|Progress)`).MatchString(n.state()) })
-	require.Regexp(t, `^\S+: deployment/web has a problem\n- deployment/web: the previous version is serving .*; release 2 \(image \S+\) has failed: .* exited .*\. Next: .* shows the log$`,
+	require.Regexp(t, `^\S+: deployment/web has a problem\n- deployment/web: the previous version is serving .*; release 2 from commit \w+ \(image \S+\) has failed: .* exited .*\. Next: .* shows the log$`,
 		next(2, 3*time.Minute).Message)
 	n.receive(deliveredRelease{2, "good", "shop.yaml"})
 	require.Regexp(t, `^\S+ has no problems$`, next(3, 7*time.Minute).Message)
