@@ -12,8 +12,11 @@ import (
 // bodyBytesMax is the size below which an inventory keeps the whole body. It leaves room for the count of the omitted applications.
 const bodyBytesMax = 32<<10 - 100
 
-// addInventory adds as many applications as fit, beginning with those that need attention.
-func (m *Message) addInventory(all *agentapi.Inventory) {
+// withInventory adds as many applications as fit, beginning with those that need attention. all is nil for a notification.
+func (m Message) withInventory(all *agentapi.Inventory) Message {
+	if all == nil {
+		return m
+	}
 	m.Inventory = &agentapi.Inventory{Version: all.Version, Applications: []agentapi.ApplicationState{}}
 	if g := all.Git; g != nil {
 		m.Inventory.Git = &agentapi.GitState{Ref: inert(g.Ref, fieldBytesMax), Commit: g.Commit, Fetched: g.Fetched}
@@ -37,10 +40,11 @@ func (m *Message) addInventory(all *agentapi.Inventory) {
 			m.Inventory.Applications = append(m.Inventory.Applications, app)
 		}
 	}
+	return m
 }
 
-// isSameInventory ignores the time of the last fetch, which changes every minute.
-func isSameInventory(a, b *agentapi.Inventory) bool {
+// hasChanged ignores the time of the last fetch, which changes every minute. sent is nil until an inventory has been sent.
+func hasChanged(sent, now *agentapi.Inventory) bool {
 	untimed := func(g *agentapi.GitState) (out agentapi.GitState) {
 		if g != nil {
 			out = *g
@@ -48,5 +52,5 @@ func isSameInventory(a, b *agentapi.Inventory) bool {
 		out.Fetched = time.Time{}
 		return out
 	}
-	return untimed(a.Git) == untimed(b.Git) && slices.Equal(a.Applications, b.Applications)
+	return sent != nil && (untimed(sent.Git) != untimed(now.Git) || !slices.Equal(sent.Applications, now.Applications))
 }

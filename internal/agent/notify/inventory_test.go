@@ -39,7 +39,7 @@ func TestInventoryKeepsTheBodyShortAndOmitsNoFailure(t *testing.T) {
 		})
 	}
 	m := newMessage("edge", news{}, began)
-	m.addInventory(&all)
+	m = m.withInventory(&all)
 	body, err := m.encode()
 	require.NoError(t, err)
 	require.Less(t, len(body), 32<<10)

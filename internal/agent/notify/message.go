@@ -162,7 +162,7 @@ func inert(line string, bytesMax int) string {
 }
 
 // encode returns the body of a request. Unlike json.Marshal, it leaves an ampersand as it is.
-func (m *Message) encode() ([]byte, error) {
+func (m Message) encode() ([]byte, error) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false)

@@ -127,7 +127,7 @@ func TestMessageIsShortAndMentionsNobody(t *testing.T) {
 			}
 		}
 		m := newMessage("edge", reported(nil).compare(confirmed(list...)), began)
-		m.addInventory(&agentapi.Inventory{Git: &agentapi.GitState{Ref: long}, Applications: []agentapi.ApplicationState{{Name: long}}})
+		m = m.withInventory(&agentapi.Inventory{Git: &agentapi.GitState{Ref: long}, Applications: []agentapi.ApplicationState{{Name: long}}})
 		body, err := m.encode()
 		require.NoError(t, err)
 		require.Less(t, len(body), 32<<10)

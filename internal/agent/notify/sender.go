@@ -92,7 +92,7 @@ func (s *Sender) Run(ctx context.Context) error {
 			continue
 		}
 		n, inventory := known.compare(s.Problems()), s.currentInventory()
-		if failures == 0 && sent != nil && !isSameInventory(sent, inventory) {
+		if failures == 0 && hasChanged(sent, inventory) {
 			delay = min(delay, minInterval)
 		}
 		wait := delay - time.Since(sentAt)
@@ -103,11 +103,8 @@ func (s *Sender) Run(ctx context.Context) error {
 			wait = reminderPeriod - time.Since(sentAt)
 		}
 		if wait <= 0 {
-			m := newMessage(s.Node, n, time.Now())
-			if sent = inventory; sent != nil {
-				m.addInventory(sent)
-			}
-			retryAfter, err := s.post(ctx, to, m)
+			sent = inventory
+			retryAfter, err := s.post(ctx, to, newMessage(s.Node, n, time.Now()).withInventory(inventory))
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // the agent is stopping, which is no failure of the receiver
 			}
