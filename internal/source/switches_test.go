@@ -41,7 +41,10 @@ func TestFilesOfASwitchArriveInOneSet(t *testing.T) {
 			}})
 			require.Equal(t, "fast=one plain=one slow=one", summary(<-out))
 			release("two")
-			time.AfterFunc(3*parseWait, func() { close(parsed) })
+			go func() {
+				time.Sleep(3 * parseWait)
+				close(parsed)
+			}()
 			require.Equal(t, "fast=two plain=two slow=two", summary(<-out))
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	goruntime "runtime"
 	"slices"
 	"strings"
@@ -28,6 +29,13 @@ const (
 	// fetchedRef is the only ref of the clone.
 	fetchedRef = "refs/nodelet/fetched"
 )
+
+// keepingHelper passes requests on to root's credential helpers, except for erase. git erases a token when the server refuses it once,
+// so a short fault of the server would cut off every machine until somebody logs in.
+const keepingHelper = `!f() { unset GIT_CONFIG_PARAMETERS; case $1 in get) git credential fill;; store) git credential approve;; esac; }; f`
+
+// abbreviatedID matches a ref that is probably the beginning of a commit ID, which no server resolves.
+var abbreviatedID = regexp.MustCompile(`^[0-9a-f]{7,39}$`)
 
 // deleteCache ignores errors, because the next clone gets a new directory.
 func (f *Follower) deleteCache() {
@@ -49,7 +57,10 @@ func (f *Follower) fetch(ctx context.Context, s config.Git) (commit string, err 
 		}
 	}
 	refspec := "+" + cmp.Or(s.Ref, "HEAD") + ":" + fetchedRef
-	if _, err := f.git(ctx, "fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", s.URL, refspec); err != nil {
+	_, err = f.git(ctx, "fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", s.URL, refspec)
+	if err != nil && abbreviatedID.MatchString(s.Ref) {
+		return "", fmt.Errorf("%w; if git.ref is a commit, it needs the whole ID", err)
+	} else if err != nil {
 		return "", err
 	}
 	return f.git(ctx, "rev-parse", "--verify", fetchedRef+"^{commit}")
@@ -77,6 +88,7 @@ func (f *Follower) git(ctx context.Context, args ...string) (string, error) {
 		"-c", "gc.autoDetach=false", "-c", "maintenance.autoDetach=false", // nothing outlives the command
 		"-c", "core.logAllRefUpdates=false", "-c", "gc.pruneExpire=now", // nothing keeps earlier commits
 		"-c", "http.lowSpeedLimit=1", "-c", "http.lowSpeedTime=60", // a dead connection fails after a minute
+		"-c", "credential.helper=", "-c", "credential.helper=" + keepingHelper,
 	}
 	out, err := command{args: slices.Concat(options, args), dir: f.clone, timeout: gitTimeout}.run(ctx)
 	if err != nil {

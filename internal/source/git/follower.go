@@ -4,7 +4,6 @@ package git
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -166,9 +165,10 @@ func (f *Follower) attempt(ctx context.Context, s config.Git) {
 // deliver puts the files of a fetched commit into force.
 func (f *Follower) deliver(ctx context.Context, s config.Git, id string) error {
 	dir := manifestDir(f.ManifestDir)
+	dir.removeUnused() // what an interrupted delivery has left
 	defer dir.removeUnused()
-	settings := sha256.Sum256(fmt.Appendf(nil, "%q", []string{s.URL, s.Ref, s.Path, s.Render, f.NodeName}))
-	next, delivered := source.GitCommit{ID: id, Settings: fmt.Sprintf("%x", settings)}, source.ReadGitCommit(f.ManifestDir)
+	settings := hashOf(fmt.Appendf(nil, "%q", []string{s.URL, s.Ref, s.Path, s.Render, f.NodeName}))
+	next, delivered := source.GitCommit{ID: id, Settings: settings}, source.ReadGitCommit(f.ManifestDir)
 	if !f.isForced && delivered.ID == next.ID && delivered.Settings == next.Settings && dir.isIntact(delivered) {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,8 @@ func TestFollowsEachKindOfRef(t *testing.T) {
 	}
 	m.shell("git reset -q --hard v1")
 	m.mustDeliver("web=1")
+	m.settings.Ref = first[:12]
+	require.Contains(t, m.poll(), "it needs the whole ID")
 }
 
 func TestFailureChangesNothing(t *testing.T) {
@@ -145,8 +148,9 @@ func TestTokenComesFromTheCredentialHelper(t *testing.T) {
 	program, err := exec.LookPath("git")
 	require.NoError(t, err)
 	backend := &cgi.Handler{Path: program, Args: []string{"http-backend"}, Env: []string{"GIT_PROJECT_ROOT=" + m.repo, "GIT_HTTP_EXPORT_ALL=1"}}
+	var isRefusing atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, token, _ := r.BasicAuth(); token != "s3cret" {
+		if _, token, _ := r.BasicAuth(); token != "s3cret" || isRefusing.Load() {
 			w.Header().Set("WWW-Authenticate", "Basic")
 			w.WriteHeader(http.StatusUnauthorized)
 			return
@@ -162,9 +166,10 @@ func TestTokenComesFromTheCredentialHelper(t *testing.T) {
 	storeToken := func(token string) {
 		m.shell("git config --global credential.helper store; echo " + strings.Replace(server.URL, "//", "//deploy:"+token+"@", 1) + " >~/.git-credentials")
 	}
-	storeToken("expired")
-	require.Regexp(t, "^FetchFailed: .*Authentication failed", m.poll())
 	storeToken("s3cret")
+	isRefusing.Store(true)
+	require.Regexp(t, "^FetchFailed: .*Authentication failed", m.poll())
+	isRefusing.Store(false) // the token has not been erased
 	m.mustDeliver("web=1")
 }
 

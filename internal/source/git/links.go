@@ -11,7 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -52,6 +55,11 @@ func (d manifestDir) switchTo(ctx context.Context, s *staged) error {
 		return err
 	}
 	defer unlock()
+	for _, name := range s.manifests {
+		if err := d.checkKeepsNamespace(name, s); err != nil {
+			return err
+		}
+	}
 	if err := d.ensureCurrent(); err != nil {
 		return err
 	}
@@ -71,6 +79,38 @@ func (d manifestDir) switchTo(ctx context.Context, s *staged) error {
 		d.removeEarlierManifests(name)
 	}
 	return nil
+}
+
+// checkKeepsNamespace refuses a manifest that takes over an application, but lacks the namespace that apply -n has written into the
+// installed file. The application would start again in the namespace default, with empty claims.
+func (d manifestDir) checkKeepsNamespace(name string, s *staged) error {
+	for _, replaced := range append(d.appliedAs([]string{name}), name) {
+		if source.IsGitLink(d.join(replaced)) {
+			continue
+		}
+		installed := refsIn(d.join(replaced))
+		if len(installed) == 0 {
+			continue
+		}
+		next := refsIn(filepath.Join(s.path, name))
+		for _, ref := range installed {
+			inDefault := objects.Ref{Kind: ref.Kind, Namespace: metav1.NamespaceDefault, Name: ref.Name}
+			if !slices.Contains(next, ref) && slices.Contains(next, inDefault) && !slices.Contains(installed, inDefault) {
+				return fmt.Errorf("%s would move %s into the namespace default, where its data is not; give its objects the namespace %s, "+
+					"or delete the application first; see nodelet help delivery", name, ref, ref.Namespace)
+			}
+		}
+	}
+	return nil
+}
+
+// refsIn returns the valid objects of a file, which need not exist.
+func refsIn(path string) (refs []objects.Ref) {
+	data, _ := readFile(os.Open(path))
+	for _, o := range source.Parse(path, data).Objects {
+		refs = append(refs, objects.RefOf(o))
+	}
+	return refs
 }
 
 // ensureCurrent puts a delivery without content into force if there is none, so that new links count as absent. That delivery lists
@@ -118,8 +158,11 @@ func (d manifestDir) link(name string) error {
 	}
 	data, err := readFile(os.Open(d.join(name)))
 	if err == nil {
-		err = errors.Join(
-			atomicfile.Replace(d.join("."+name+copySuffix), data, 0o600), atomicfile.Replace(d.join(source.GitFiles, name), data, 0o600))
+		backup := d.join("." + name + copySuffix)
+		if _, err := os.Lstat(backup); err == nil { // a later edit on the machine must not displace the file from before the move
+			backup = d.join("." + name + ".edited" + copySuffix)
+		}
+		err = errors.Join(atomicfile.Replace(backup, data, 0o600), atomicfile.Replace(d.join(source.GitFiles, name), data, 0o600))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -22,17 +22,17 @@ func TestEachSetIsOneWholeCommit(t *testing.T) {
 	out, _ := m.watch()
 	require.Equal(t, "local=0 p0=0 p1=0", summary(m.next(out)))
 	for v := 1; v <= 6; v++ { // each commit edits, adds and removes files, and moves pods between them
-		script, want := "rm -f *.yaml", "local=0"
+		script, want := []string{"rm -f *.yaml"}, []string{"local=0"}
 		for i := range 3 + v%3*3 {
-			script += fmt.Sprintf("; pod p%d %d >f%d.yaml", i, v, i+(v-1)%2*2)
-			want += fmt.Sprintf(" p%d=%d", i, v)
+			script = append(script, fmt.Sprintf("pod p%d %d >f%d.yaml", i, v, i+(v-1)%2*2))
+			want = append(want, fmt.Sprintf("p%d=%d", i, v))
 		}
-		id := m.commit(script)
+		id := m.commit(strings.Join(script, "; "))
 		polled := make(chan string)
 		go func() { polled <- m.poll() }()
 		set := m.next(out)
 		require.Empty(t, <-polled)
-		require.Equal(t, want, summary(set))
+		require.Equal(t, strings.Join(want, " "), summary(set))
 		require.Equal(t, id, set.Commit)
 		require.Len(t, set.Provenance, len(set.Pods)-1)
 	}
@@ -57,6 +57,23 @@ func TestDeliveryMayStopBeforeTheSwitch(t *testing.T) {
 		m.shell("echo $(LC_ALL=C ls -A $M)"))
 	require.Equal(t, m.shell("pod shop 1; pod web 1"), m.shell("cat $M/.*.before-git"))
 	require.Empty(t, m.shell("find $M/.[a-z]* "+m.Cache+" -maxdepth 0 -perm /077"), "no other user can read them")
+
+	m.shell("rm $M/web.yaml; pod web 3 >$M/web.yaml")
+	m.mustDeliver("kept=1 new=2 shop=2 web=2 !Ignored")
+	require.Equal(t, m.shell("pod web 1; pod web 3"), m.shell("cat $M/.web.yaml.before-git $M/.web.yaml.edited.before-git"))
+}
+
+func TestMoveKeepsTheNamespaceOfApply(t *testing.T) {
+	t.Parallel()
+	for _, installed := range []string{"shop.app.yaml", "shop.yaml"} {
+		m := newMachine(t)
+		m.shell("pod 'db, namespace: store' 1 >$M/" + installed)
+		m.commit("pod db 2 >shop.yaml")
+		require.Contains(t, m.poll(), "shop.yaml would move store/pod/db into the namespace default")
+		require.Equal(t, "db=1", m.state())
+		m.commit("pod 'db, namespace: store' 2 >shop.yaml")
+		m.mustDeliver("db=2")
+	}
 }
 
 func TestNextFetchRepairsAnEditOnTheMachine(t *testing.T) {
