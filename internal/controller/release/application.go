@@ -79,7 +79,7 @@ func (a *Application) accept(manifest []objects.Object, wasReleased bool, now ti
 	}
 	a.hooks = upgradeHooksOf(manifest)
 
-	previousDigests, digests := a.Digests, digestsOf(manifest)
+	previousDigests, digests := withoutNamespaceKeys(a.Digests, manifest), digestsOf(manifest)
 	if maps.Equal(digests, previousDigests) {
 		return a.addMissingDigest(manifest) || wasRemoved
 	}

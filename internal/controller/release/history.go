@@ -40,7 +40,7 @@ func (s *Stage) Histories() (out []apps.History) {
 		app := s.apps[origin]
 		kept := slices.Concat(app.Kept, refsOf(s.unownedFrom(origin)))
 		out = append(out, apps.History{
-			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: slices.Clone(app.Releases),
+			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: withPlainNamespaces(app.Releases),
 			Kept: namesOf(kept), IgnoredHooks: namesOf(app.ignored), Install: s.describeInstall(app, inForce[origin]),
 		})
 	}

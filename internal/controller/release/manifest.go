@@ -42,7 +42,7 @@ func limited(names []string) []string {
 	return append(names[:namesMax:namesMax], fmt.Sprintf("and %d more", len(names)-namesMax))
 }
 
-func nameOf(o objects.Object) string { return objects.RefOf(o).String() }
+func nameOf(o objects.Object) string { return declaredRef(o).String() }
 
 // digestsOf returns the digest of each object by name. An upgrade hook may have the name of another object, and the two digests
 // are then joined.
@@ -54,9 +54,12 @@ func digestsOf(manifest []objects.Object) map[string]string {
 	return digests
 }
 
-// digestOf hashes an object without the annotations that name its source and file, so that a renamed file is not a new release.
-func digestOf(o objects.Object) string {
+// digestOf hashes an object without anything that names its source and file, so that a renamed file is not a new release.
+func digestOf(o objects.Object) string { return digestIn(declaredRef(o).Namespace, o) }
+
+func digestIn(namespace string, o objects.Object) string {
 	o = objects.Copy(o)
+	o.SetNamespace(namespace)
 	o.SetAnnotations(apps.WithoutKeys(o.GetAnnotations(), pod.SourceAnnotation, pod.OriginAnnotation))
 	text, _ := json.Marshal(o) //nolint:errchkjson // it was decoded from JSON
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
