@@ -196,3 +196,36 @@ func TestClusterNodeEnforcesNoLocalPolicy(t *testing.T) {
 		require.Equal(r, "PolicyNotEnforced shop/networkpolicy/fence", r.problems())
 	})
 }
+
+func TestOldPodsKeepTheirConnectionsWhileAHookFails(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		allow := func(app string) {
+			text := policyManifest("ingress: [{from: [{podSelector: {matchLabels: {app: " + app + "}}}]}]")
+			c.set.Objects = source.Parse(pod.Origin(c.web), []byte(text)).StoredOnly
+			c.set.Objects[0].GetAnnotations()[pod.SourceAnnotation] = objects.FileSource
+		}
+		clients := func() []bool {
+			return []bool{reaches(c.testAgent, "old", "web-0"), reaches(c.testAgent, "new", "web-0"), reaches(c.testAgent, "guest", "web-0")}
+		}
+		c.set.Pods = []*corev1.Pod{appPod("old", "old"), appPod("new", "new"), appPod("guest", "guest")}
+		allow("old")
+		c.release("1", "first")
+		allow("new")
+		c.release("2", "bad")
+		require.Equal(c, []bool{true, true, false}, clients())
+		require.Len(c, c.a.Status(c.Context()).NetworkPolicies, 1)
+
+		before := len(c.filter.get().history)
+		c.restart()
+		c.advance(time.Minute) // the source is late
+		c.apply()
+		for _, rules := range c.filter.get().history[before:] {
+			require.True(c, rules.Allows(addressOf(c.testAgent, "old"), netip.AddrPortFrom(addressOf(c.testAgent, "web-0"), 80), corev1.ProtocolTCP))
+		}
+		require.Equal(c, []bool{true, true, false}, clients())
+		require.Len(c, c.a.Status(c.Context()).NetworkPolicies, 1)
+
+		c.release("2", "second")
+		require.Equal(c, []bool{false, true, false}, clients())
+	})
+}

@@ -55,3 +55,26 @@ func (o *StoredOnlyObject) WhyInvalidPolicy() string {
 	}
 	return ""
 }
+
+// The annotations that nodelet gives to a NetworkPolicy while its release waits for hooks.
+const (
+	// PreviousSpecAnnotation has the spec that applied to the old pods. It permits connections, but isolates no pod.
+	PreviousSpecAnnotation = "nodelet.dev/previous-spec"
+	// RemovedPolicyAnnotation marks a policy that the release removes. Only its previous spec applies.
+	RemovedPolicyAnnotation = "nodelet.dev/removed"
+)
+
+// PreviousSpec returns the defaulted value of a NetworkPolicy's PreviousSpecAnnotation, or nil if it is absent or invalid.
+func (o *StoredOnlyObject) PreviousSpec() json.RawMessage {
+	text := o.Annotations[PreviousSpecAnnotation]
+	if text == "" || KindOf(o) != KindNetworkPolicy {
+		return nil
+	}
+	spec, _ := defaultNetworkPolicySpec(map[string]json.RawMessage{"spec": json.RawMessage(text)})
+	return spec
+}
+
+// IsRemovedPolicy reports whether an object is a NetworkPolicy of which only the previous spec applies.
+func (o *StoredOnlyObject) IsRemovedPolicy() bool {
+	return o.Annotations[RemovedPolicyAnnotation] != "" && o.PreviousSpec() != nil
+}

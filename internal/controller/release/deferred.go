@@ -11,12 +11,14 @@ import (
 // This file is step 5 of the package comment.
 //
 // A workload does not change until the Helm hooks of its manifest have succeeded. Meanwhile its old pods must also keep what the
-// release would take from them: the objects that the release removes, and the old Services and bare Pods. SidecarSets need no rule
-// here, because their new configuration reaches a pod together with the release of its workload.
+// release would take from them: the objects that the release removes, the old Services and bare Pods, and the connections
+// that the old NetworkPolicies permit (policies.go). SidecarSets need no rule here, because their new configuration reaches a pod
+// together with the release of its workload.
 
 // deferChanges returns next with the old objects that must stay until the hooks have succeeded. origins has the origins that wait
 // for hooks, and before has the objects that are in force. The result deferred lists the origins for which an old object stays.
 func deferChanges(next objects.Set, before []objects.Object, origins []string) (_ objects.Set, deferred []string) {
+	dropPreviousPolicies(&next, origins)
 	if len(origins) == 0 {
 		return next, nil
 	}
@@ -36,9 +38,18 @@ func deferChanges(next objects.Set, before []objects.Object, origins []string) (
 	}
 	for _, old := range before {
 		o, origin := declared[objects.RefOf(old)], successor[pod.Origin(old)]
-		if origin != "" && o != old && staysUntilHooks(old, o) {
+		var stays objects.Object
+		policy, isStoredOnly := old.(*apis.StoredOnlyObject)
+		switch {
+		case origin == "":
+		case isStoredOnly && apis.KindOf(old) == apis.KindNetworkPolicy:
+			stays = withPreviousPolicy(policy, o, origin)
+		case o != old && staysUntilHooks(old, o):
+			stays = old
+		}
+		if stays != nil {
 			deferred = append(deferred, origin)
-			put(&next, old)
+			put(&next, stays)
 		}
 	}
 	slices.Sort(deferred)

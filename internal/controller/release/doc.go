@@ -23,7 +23,8 @@
 //  4. Prepare the hooks (hooks.go). An upgrade hook is left out until it is due. A hook that is a Pod becomes a Job, and each Job gets
 //     the number of its release, or is marked as skipped. A running hook that a return removes stays until it has finished.
 //  5. Defer (deferred.go). While a release waits for a pre-install or pre-upgrade hook, its old pods keep running. So the objects
-//     that the release removes stay in force, and so do the old versions of its Services and bare Pods.
+//     that the release removes stay in force, and so do the old versions of its Services and bare Pods. The old version of a
+//     NetworkPolicy stays beside the new version, and only permits connections (policies.go).
 //
 // For example, this is what happens to each object when a chart is upgraded from version 1 to version 2. A dash means absent:
 //

@@ -45,7 +45,7 @@ func parseSet(name string, manifests map[string]string) objects.Set {
 		for _, o := range m.UpgradeHooks {
 			set.UpgradeHooks = append(set.UpgradeHooks, assignedTo(o, name, origin))
 		}
-		for _, o := range m.Objects {
+		for _, o := range slices.Concat(m.Objects, m.StoredOnly) {
 			put(&set, assignedTo(o, name, origin))
 		}
 	}

@@ -146,8 +146,14 @@ func preHookOrigins(s *objects.Set) (origins []string) {
 	return origins
 }
 
-// asDeclared returns an object in force as its manifest has declared it. It is the inverse of withRelease and runAsJob.
+// asDeclared returns an object in force as its manifest has declared it. It is the inverse of withRelease, runAsJob and
+// withPreviousPolicy.
 func asDeclared(o objects.Object) objects.Object {
+	if policy, isStoredOnly := o.(*apis.StoredOnlyObject); isStoredOnly && policy.PreviousSpec() != nil {
+		policy = objects.Copy(policy)
+		policy.Annotations = apps.WithoutKeys(policy.Annotations, apis.PreviousSpecAnnotation, apis.RemovedPolicyAnnotation)
+		return policy
+	}
 	job, isJob := o.(*batchv1.Job)
 	if !isJob || !isHook(job) {
 		return o

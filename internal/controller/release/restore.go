@@ -22,7 +22,7 @@ func (s *Stage) Backup(succeeded map[objects.Ref]objects.SucceededJob) (b object
 	installed := s.installed()
 	for _, o := range installed {
 		if s.needsBackup(o) {
-			b.Installed = append(b.Installed, o)
+			b.Installed = append(b.Installed, asDeclared(o))
 		}
 	}
 	b.Installed = append(b.Installed, s.unownedInForce(func(u Unowned) bool { return u.IsRestored })...)

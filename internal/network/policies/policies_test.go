@@ -50,7 +50,8 @@ func TestRules(t *testing.T) {
 		team    = "namespaceSelector: {matchLabels: {team: a}}"
 		kubeDNS = "{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}, podSelector: {matchLabels: {k8s-app: kube-dns}}}"
 	)
-	// A connection is CLIENT>SERVER:PORT, with /UDP unless it uses TCP. Policies are separated by semicolons.
+	// A connection is CLIENT>SERVER:PORT, with /UDP unless it uses TCP. Policies are separated by semicolons, and "was" precedes the
+	// previous version of a policy.
 	for _, tt := range []struct{ specs, open, closed string }{
 		{"", "db>blog:80 db>db:80 db>lan:80", "web>db:80 blog>web:80 lan>db:80"},
 		{db + "ingress: [{from: [{" + web + "}]}]", "web>db:1/UDP blog>web:80", "blog>db:80 lan>db:80"},
@@ -71,8 +72,15 @@ func TestRules(t *testing.T) {
 		{egress + "[{to: [" + kubeDNS + "], ports: [{port: 53, protocol: UDP}]}]", "db>dns:53/UDP", "db>dns:53 db>lan:53/UDP"},
 		{egress + "[{to: [{namespaceSelector: {}}], ports: [{port: dns, protocol: UDP}, {port: dns-tcp}]}]", "db>dns:53/UDP db>dns:53", ""},
 		{egress + "[{to: [{podSelector: {}}]}]", "db>web:80", "db>dns:53/UDP"},
+		{db + "ingress: [{ports: [{port: 2}]}] was ingress: [{ports: [{port: 1}]}]", "lan>db:1 lan>db:2 lan>web:3", "lan>db:3"},
+		{db + egress + "[{ports: [{port: 2}]}] was " + egress + "[{ports: [{port: 1}]}]", "db>lan:1 db>lan:2 web>lan:3", "db>lan:3"},
+		{db + "ingress: [] was " + db + egress + "[{ports: [{port: 1}]}]", "db>lan:3", "lan>db:1"},
 	} {
-		set := Set{Policies: parse(t, strings.Split(tt.specs, ";")...), Namespaces: map[string]map[string]string{"blog": {"team": "a"}}}
+		specs, previous, hasPrevious := strings.Cut(tt.specs, " was ")
+		set := Set{Policies: parse(t, strings.Split(specs, ";")...), Namespaces: map[string]map[string]string{"blog": {"team": "a"}}}
+		if hasPrevious {
+			set.Previous = parse(t, previous)
+		}
 		rules := set.Rules(endpoints, addresses["dns"])
 		for connection := range strings.FieldsSeq(tt.open + " " + tt.closed) {
 			f := strings.FieldsFunc(connection+"/TCP", func(r rune) bool { return strings.ContainsRune(">:/", r) })

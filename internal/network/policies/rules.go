@@ -65,8 +65,15 @@ func (s *Set) Rules(endpoints []Endpoint, dns netip.Addr) (out Rules) {
 	if dns.IsValid() {
 		r.peers = append(slices.Clip(endpoints), Endpoint{Pod: dnsPod(), Address: dns})
 	}
-	for i := range s.Policies {
-		p := &s.Policies[i]
+	r.addPolicies(&out, s.Previous, endpoints)
+	out.Egress.Isolated, out.Ingress.Isolated = nil, nil // a previous version only permits
+	r.addPolicies(&out, s.Policies, endpoints)
+	return out
+}
+
+func (r resolver) addPolicies(out *Rules, list []Policy, endpoints []Endpoint) {
+	for i := range list {
+		p := &list[i]
 		var selected Group
 		for _, e := range endpoints {
 			if p.Selects(e.Pod) {
@@ -74,10 +81,9 @@ func (s *Set) Rules(endpoints []Endpoint, dns netip.Addr) (out Rules) {
 			}
 		}
 		if len(selected.Networks) > 0 {
-			r.addPolicy(&out, p, selected)
+			r.addPolicy(out, p, selected)
 		}
 	}
-	return out
 }
 
 func (d *Direction) isolate(pods Group) {

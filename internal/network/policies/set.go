@@ -17,7 +17,9 @@ import (
 
 // Set is the policies of a node, and the labels of its namespaces. It is immutable.
 type Set struct {
-	Policies   []Policy
+	Policies []Policy
+	// Previous has the old versions of policies whose release waits for hooks. They permit connections, but isolate no pod.
+	Previous   []Policy
 	Namespaces map[string]map[string]string
 }
 
@@ -29,10 +31,24 @@ type Policy struct {
 }
 
 // Of returns the valid NetworkPolicies among objects. The sources report the invalid ones.
-func Of(list []objects.Object) (out []Policy) {
+func Of(list []objects.Object) []Policy {
+	return decode(list, func(o *apis.StoredOnlyObject) json.RawMessage {
+		if o.IsRemovedPolicy() {
+			return nil
+		}
+		return o.DefaultedSpec
+	})
+}
+
+// PreviousOf returns [Set.Previous] for some objects.
+func PreviousOf(list []objects.Object) []Policy {
+	return decode(list, (*apis.StoredOnlyObject).PreviousSpec)
+}
+
+func decode(list []objects.Object, specOf func(*apis.StoredOnlyObject) json.RawMessage) (out []Policy) {
 	for _, o := range objects.OfType[*apis.StoredOnlyObject](list) {
 		p := Policy{Key: pod.KeyOf(o)}
-		if apis.KindOf(o) == apis.KindNetworkPolicy && json.Unmarshal(o.DefaultedSpec, &p.Spec) == nil {
+		if apis.KindOf(o) == apis.KindNetworkPolicy && json.Unmarshal(specOf(o), &p.Spec) == nil {
 			p.pods = selectorOf(&p.Spec.PodSelector)
 			out = append(out, p)
 		}
