@@ -71,6 +71,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 	}
 	out.RunsCurrentSpec = staysActive && instance.IsUpToDate(out.Pod) && !instance.HasStaleConfig(pl.node.ConfigHash)
 	out.View = viewOf(instance)
+	out.HasSinglePodClaim = len(pl.node.SinglePodClaims(instance.Pod)) > 0
 	out.Phase = instance.Report.Status.Phase
 	out.Interrupted = out.Phase == corev1.PodFailed && pod.IsMaintenance(instance.Report.Status.Reason)
 	out.Created = instance.Report.Record.Started

@@ -12,7 +12,8 @@ const (
 	ReasonCheckingClaim  = "CheckingClaim"
 	ReasonCopyingClaim   = "CopyingClaim"
 	ReasonRestoringClaim = "RestoringClaim"
-	// ReasonClaimInUse postpones an update, because a Job would prevent the copy.
+	// ReasonClaimInUse postpones an update, because a Job would prevent the copy. It is also the reason of a pod that waits for
+	// another writer of a ReadWriteOncePod claim.
 	ReasonClaimInUse = "ClaimInUse"
 )
 

@@ -33,6 +33,8 @@ type Settings struct {
 	// CheckObjects, if not nil, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing, and
 	// otherwise the host paths that it needs. Like the other functions here, it must read only memory.
 	CheckObjects func(*corev1.Pod) ([]prereq.RequiredPath, error)
+	// Claim, if not nil, returns a PersistentVolumeClaim. Without it, ReadWriteOncePod is not enforced.
+	Claim func(pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool)
 	// AccountSecrets, if not nil, returns the pull secrets that a pod inherits from its ServiceAccount.
 	AccountSecrets func(*corev1.Pod) []pod.ObjectKey
 }

@@ -94,7 +94,8 @@ func sharedSinglePodClaims(
 		}
 		if users := byClaim()[pod.KeyOf(claim)]; users.pods > 1 {
 			hazards = append(hazards, newHazard(owner, path, claim.Name, fmt.Sprintf(
-				"ReadWriteOncePod is not enforced, so %d pods of %s could write to the claim %s at the same time; "+
+				"ReadWriteOncePod is for one pod, but %d pods of %s use the claim %s; a second writer would wait, "+
+					"or write at the same time if it is a hook or a CronJob; "+
 					"let only one pod use it, or use ReadWriteOnce if they may share it",
 				users.pods, printable.List(slices.Sorted(slices.Values(users.owners)), ", ", usersListedMax), claim.Name)))
 		}

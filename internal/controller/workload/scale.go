@@ -114,6 +114,9 @@ func (r *reconciler) canSubstitute(owned OwnedPod) bool {
 	if !owned.ready() || owned.Terminating {
 		return false
 	}
+	if owned.HasSinglePodClaim {
+		return false // the regular pod would wait for that claim for ever
+	}
 	if pod.IsSurge(owned.Pod) {
 		return false // addSurgePod decides how long it stays
 	}

@@ -40,6 +40,8 @@ type OwnedPod struct {
 	StoppedByUser bool
 	// Evicted means that an eviction keeps the pod from running. Its revision neither fails nor passes meanwhile.
 	Evicted bool
+	// HasSinglePodClaim means that the pod can write to a ReadWriteOncePod claim.
+	HasSinglePodClaim bool
 	// SidecarsUpdating means that a SidecarSet has taken the pod down for a cold upgrade, or is about to.
 	SidecarsUpdating bool
 	// Postponed means that a later version of the pod is desired but cannot start yet. Pod is then the version that still runs.
