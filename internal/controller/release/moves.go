@@ -41,13 +41,19 @@ func (s *Stage) followRename(origin string, manifest []objects.Object) {
 			continue
 		}
 		removed, current := s.apps[oldOrigin], s.apps[origin]
-		hasLongerHistory := current == nil || removed.latest().Number > current.latest().Number
+		hasLongerHistory := current == nil || current.hasOnlySharedObjects() || removed.latest().Number > current.latest().Number
 		if hasLongerHistory && removed.continuesIn(manifest) {
 			s.apps[origin] = removed
 			delete(s.apps, oldOrigin)
 			s.unsaved.Insert(oldOrigin)
 		}
 	}
+}
+
+// hasOnlySharedObjects reports whether an application has one release, in which nothing identifies it. A source can deliver the
+// Namespace of a renamed file early, while the other objects still belong to the old name.
+func (a *Application) hasOnlySharedObjects() bool {
+	return len(a.Releases) == 1 && a.latest().ManifestDigest == ManifestDigest(nil)
 }
 
 // inheritPassed copies the versions of a manifest that have passed in other applications, so that a workload that moves here from

@@ -13,12 +13,18 @@ func depot(team string) string {
 }
 
 func TestRenamedFileKeepsItsNamespace(t *testing.T) {
-	n := newNode()
-	n.deliver(map[string]string{"/m": depot("a") + web("a"), "/other": depot("a")})
-	n.deliver(map[string]string{"/n": depot("a") + web("a"), "/other": depot("a")})
-	releases := n.Histories()[0].Releases
-	require.Len(t, releases, 1)
-	require.Equal(t, []string{"deployment/web", "namespace/depot"}, releases[0].Added)
+	for _, namespaceComesFirst := range []bool{false, true} {
+		n := newNode()
+		n.deliver(map[string]string{"/m": depot("a") + web("a"), "/other": depot("a")})
+		if namespaceComesFirst {
+			n.deliver(map[string]string{"/m": depot("a") + web("a"), "/n": depot("a"), "/other": depot("a")})
+		}
+		n.deliver(map[string]string{"/n": depot("a") + web("a"), "/other": depot("a")})
+		require.Empty(t, n.RemovedOrigins())
+		releases := n.Histories()[0].Releases
+		require.Len(t, releases, 1)
+		require.Equal(t, []string{"deployment/web", "namespace/depot"}, releases[0].Added)
+	}
 }
 
 func TestNamespaceOfAnEarlierVersionIsNoRelease(t *testing.T) {
