@@ -18,7 +18,7 @@ import (
 // deferChanges returns next with the old objects that must stay until the hooks have succeeded. origins has the origins that wait
 // for hooks, and before has the objects that are in force. The result deferred lists the origins for which an old object stays.
 func deferChanges(next objects.Set, before []objects.Object, origins []string) (_ objects.Set, deferred []string) {
-	dropPreviousPolicies(&next, origins)
+	dropPreviousPolicies(&next)
 	if len(origins) == 0 {
 		return next, nil
 	}

@@ -2,7 +2,6 @@ package release
 
 import (
 	"bytes"
-	"slices"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
@@ -29,7 +28,7 @@ func withPreviousPolicy(old *apis.StoredOnlyObject, next objects.Object, origin 
 		return nil
 	case !isDeclared:
 		policy, marks[apis.RemovedPolicyAnnotation], marks[pod.OriginAnnotation] = old, "true", origin
-	case bytes.Equal(previous, policy.DefaultedSpec) && !policy.IsRemovedPolicy():
+	case bytes.Equal(previous, policy.DefaultedSpec):
 		return nil
 	}
 	policy = objects.Copy(policy)
@@ -40,12 +39,11 @@ func withPreviousPolicy(old *apis.StoredOnlyObject, next objects.Object, origin 
 	return policy
 }
 
-// dropPreviousPolicies removes the previous versions from the declared policies of the origins that wait for no hook. A source
-// declares such versions if it has restored a rejected file from the state file, or if a user has exported a policy.
-func dropPreviousPolicies(set *objects.Set, waiting []string) {
+// dropPreviousPolicies removes the previous versions from the declared policies. A source declares such versions if it has
+// restored a rejected file from the state file, or if a user has exported a policy.
+func dropPreviousPolicies(set *objects.Set) {
 	for _, o := range objects.OfType[*apis.StoredOnlyObject](set.Objects) {
 		switch {
-		case slices.Contains(waiting, pod.Origin(o)):
 		case o.IsRemovedPolicy():
 			remove(set, []objects.Object{o})
 		case o.PreviousSpec() != nil:
