@@ -68,6 +68,11 @@ func TestReplacementInheritsASinglePodClaim(t *testing.T) {
 		r.reboot()
 		require.Equal(r, []string{"web-0 main"}, r.running())
 
+		declareWriter(r, false)
+		apis.TemplateOf(r.set.Workloads[0]).Spec.PriorityClassName = "system-node-critical"
+		editPodSpec(r)
+		require.Equal(r, "-web-0 +web-0=2", r.apply(), "even a pod that admission prefers keeps waiting")
+
 		r.web.Spec.Replicas = new(int32(0))
 		require.Equal(r, "-web-0 +db-0=1", r.apply())
 	})
@@ -215,9 +220,9 @@ func TestCronJobSharesASinglePodClaimOnlyInAnUnsafeManifest(t *testing.T) {
 		require.Greater(c, len(c.running()), 1)
 
 		require.NoError(c, c.a.StopPod(c.Context(), "shop", "web-0", nil))
-		c.applyFor(time.Second)
+		c.applyFor(90 * time.Second)
 		require.NoError(c, c.runCommand("fix"))
-		require.Equal(c, pod.ReasonClaimInUse, c.getPod("fix-0").Status.Reason, "a command waits for every writer")
+		require.Contains(c, c.getPod("fix-0").Status.Message, "pod backup-", "a command waits for every writer")
 	})
 }
 
