@@ -171,7 +171,8 @@ func TestPodsExchangeSinglePodClaims(t *testing.T) {
 
 func writingTask(c chartFixture, name string) batchv1.JobSpec {
 	spec := c.taskSpec(name)
-	spec.Template.Spec.Volumes, spec.Template.Spec.Containers[0].VolumeMounts = c.web.Spec.Template.Spec.Volumes, c.mainContainer().VolumeMounts
+	spec.Template.Spec.Volumes = c.web.Spec.Template.Spec.Volumes
+	spec.Template.Spec.Containers[0].VolumeMounts = c.mainContainer().VolumeMounts
 	return spec
 }
 

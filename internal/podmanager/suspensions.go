@@ -100,7 +100,8 @@ func (s *suspensions) recoverPod(instance *Instance, rec pod.Record) {
 
 // ReleasesResources reports whether a suspension, which may be nil, makes a pod give up its resources.
 func ReleasesResources(s *pod.Suspension) bool {
-	return s != nil && (s.Reason == ReasonStopped || s.Reason == pod.ReasonClaimInUse || IsPreemption(s) || admission.IsOutOfResource(s.Reason))
+	return s != nil && (s.Reason == ReasonStopped || s.Reason == pod.ReasonClaimInUse || IsPreemption(s) ||
+		admission.IsOutOfResource(s.Reason))
 }
 
 // IsPreemption reports whether a suspension, which may be nil, makes way for another pod.

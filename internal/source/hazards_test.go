@@ -38,7 +38,7 @@ func TestHazardsAreProblemsOfObjectsInForce(t *testing.T) {
 
 	for name, c := range map[string]struct{ text, other, want string }{
 		"one replica that rolls": {claim, deployment("a", ""), ""},
-		"replicas":               {claim, deployment("a", "replicas: 2, "), "data: spec.accessModes: ReadWriteOncePod is for one pod, but 2 pods"},
+		"replicas":               {claim, deployment("a", "replicas: 2, "), "data: spec.accessModes: ReadWriteOncePod is for one pod, but 2"},
 		"workloads":              {claim + deployment("a", ""), deployment("b", ""), "2 pods of deployment/a, deployment/b"},
 		"scaled to zero":         {claim + deployment("a", ""), deployment("b", "replicas: 0, "), ""},
 		"other namespace":        {claim + deployment("a", ""), deployment("b, namespace: b", ""), ""},

@@ -15,13 +15,14 @@ import (
 )
 
 // policy returns NetworkPolicies for words such as a:80, each of which opens a port.
-func policy(words, annotation string) (text string) {
+func policy(words, annotation string) string {
+	var text strings.Builder
 	for word := range strings.FieldsSeq(words) {
 		name, port, _ := strings.Cut(word, ":")
-		text += fmt.Sprintf("{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: %s, annotations: {%s}}, "+
+		fmt.Fprintf(&text, "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: %s, annotations: {%s}}, "+
 			"spec: {ingress: [{ports: [{port: %s}]}]}}\n---\n", name, annotation, port)
 	}
-	return text
+	return text.String()
 }
 
 // policiesIn lists the policies in the form of policy, and their previous versions in brackets.
