@@ -1,6 +1,11 @@
 package apis
 
 import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
@@ -29,5 +34,29 @@ func CheckBalancerAddress(object runtime.Object) (errs []Error) {
 	if s.Spec.LoadBalancerClass != nil {
 		errs = append(errs, Error{Field: FieldLoadBalancerClass, Reason: "Unsupported", Detail: detail})
 	}
+	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
+		if asksForAddress(key, s.Annotations[key]) {
+			errs = append(errs, Error{Field: "metadata.annotations[" + key + "]", Reason: "Unsupported", Detail: detail})
+		}
+	}
 	return errs
+}
+
+// asksForAddress reports whether an annotation asks a load balancer for an address, a pool of addresses or an internal network. Several
+// providers have changed the prefix of their keys, so only the name counts.
+func asksForAddress(key, value string) bool {
+	key, value = strings.ToLower(key), strings.ToLower(strings.TrimSpace(value))
+	switch path.Base(key) {
+	case "loadbalancerips", "address-pool", "lb-ipam-ips", "ipv4pools", "ipv6pools", // MetalLB, kube-vip, Cilium and Calico
+		"aws-load-balancer-eip-allocations", "aws-load-balancer-private-ipv4-addresses", "load-balancer-ip-addresses",
+		"azure-load-balancer-ipv4", "azure-load-balancer-ipv6", "azure-pip-name", "qcloud-loadbalancer-internal-subnetid":
+		return value != ""
+	case "aws-load-balancer-internal", "azure-load-balancer-internal", "oci-load-balancer-internal", "openstack-internal-load-balancer",
+		"cce-load-balancer-internal-vpc", "scw-loadbalancer-private", "disable-public-network":
+		return value != "" && value != "false"
+	case "aws-load-balancer-scheme", "load-balancer-type", "do-loadbalancer-network", "alibaba-cloud-loadbalancer-address-type",
+		"ibm-load-balancer-cloud-provider-ip-type":
+		return slices.Contains([]string{"internal", "intranet", "private"}, value)
+	}
+	return key == "lbipam.cilium.io/ips" && value != "" || key == "oci-network-load-balancer.oraclecloud.com/internal" && value == "true"
 }

@@ -31,7 +31,8 @@ func (s *lastGoodStore) unpublishChanged(content *parsedManifest, r Ratcheted) {
 	}
 }
 
-// ignoredBalancerIP turns the error about loadBalancerIP into a warning, for a node of a cluster. Such a node ignores both fields.
+// ignoredBalancerIP turns the error about loadBalancerIP into a warning, for a node of a cluster. Such a node ignores every way to
+// choose an address.
 func ignoredBalancerIP(errs []objects.Problem) (warnings []objects.Problem) {
 	for _, p := range errs {
 		if p.Field == apis.FieldLoadBalancerIP {

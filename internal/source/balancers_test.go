@@ -2,6 +2,7 @@ package source
 
 import (
 	"encoding/json"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,7 +17,10 @@ func TestBalancerThatNewlyChoosesItsAddressIsNotPublished(t *testing.T) {
 	balancer := func(spec string) string { return service("type: LoadBalancer, " + spec) }
 	const ip, class = "spec.loadBalancerIP", "spec.loadBalancerClass"
 	plain, withIP, withClass := balancer(""), balancer("loadBalancerIP: 192.0.2.1"), balancer("loadBalancerClass: vpn")
-	exported := document("v1", "Service", "a, annotations: {"+pod.UnpublishedAnnotation+": a}", "ports: [{port: 80}], type: LoadBalancer")
+	annotated := func(annotations string) string {
+		return document("v1", "Service", "a, annotations: {"+annotations+"}", "ports: [{port: 80}], type: LoadBalancer")
+	}
+	exported := annotated(pod.UnpublishedAnnotation + ": a")
 	for name, c := range map[string]struct {
 		// installed is what an earlier nodelet stored. want is the field that keeps the last delivery from being published.
 		installed  string
@@ -25,6 +29,13 @@ func TestBalancerThatNewlyChoosesItsAddressIsNotPublished(t *testing.T) {
 	}{
 		"new address":           {"", []string{withIP}, ip},
 		"new class":             {"", []string{withClass}, class},
+		"annotated address":     {"", []string{annotated("metallb.io/loadBalancerIPs: 10.0.0.1")}, "metadata.annotations[metallb.io/loadBalancerIPs]"},
+		"annotated pool":        {plain, []string{annotated("metallb.universe.tf/address-pool: vpn")}, "metadata.annotations[metallb.universe.tf/address-pool]"},
+		"internal scheme":       {"", []string{annotated("networking.gke.io/load-balancer-type: Internal")}, "metadata.annotations[networking.gke.io/load-balancer-type]"},
+		"external scheme":       {"", []string{annotated("service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing")}, ""},
+		"not internal":          {"", []string{annotated("service.beta.kubernetes.io/azure-load-balancer-internal: 'false'")}, ""},
+		"installed annotation":  {annotated("lbipam.cilium.io/ips: a"), []string{annotated("b: c, lbipam.cilium.io/ips: a")}, ""},
+		"edited annotation":     {annotated("lbipam.cilium.io/ips: a"), []string{annotated("lbipam.cilium.io/ips: b")}, "metadata.annotations[lbipam.cilium.io/ips]"},
 		"empty address":         {"", []string{balancer("loadBalancerIP: ''")}, ""},
 		"other type":            {"", []string{service("type: NodePort, loadBalancerIP: 192.0.2.1")}, ""},
 		"delivered again":       {"", []string{withIP, balancer("loadBalancerIP: 192.0.2.1, selector: {a: b}")}, ip},
@@ -49,7 +60,7 @@ func TestBalancerThatNewlyChoosesItsAddressIsNotPublished(t *testing.T) {
 				problems := problemsWithReason(set, objects.ReasonUnpublished)
 				require.Len(t, problems, min(len(c.want), 1))
 				for _, p := range problems {
-					require.Regexp(t, "Service default/a: not published .*"+c.want+".*hostPort with hostIP", p.Message)
+					require.Regexp(t, "Service default/a: not published .*"+regexp.QuoteMeta(c.want)+".*hostPort with hostIP", p.Message)
 					require.NotContains(t, messages(set.Problems), "tolerated")
 				}
 				return s
