@@ -20,17 +20,17 @@ type mount struct {
 	claim           objects.Ref // zero for another kind of volume
 }
 
-// replacement is a mount of a claim that the edit removes, and the mount that takes its place.
+// replacement is a mount of a claim that an owner stops mounting, and the mount that takes its place.
 type replacement struct {
 	owner     objects.Ref
 	old, next mount
-	// wasAllowed means that the owner had AllowAnnotation before the edit.
-	wasAllowed bool
+	// isDeclared means that the old claim is an object of the manifests, unlike the claim of a StatefulSet's template.
+	isDeclared bool
 }
 
-// checkClaims finds the claims that the edit removes, and replaces with a volume that has no files. Unlike the other checks, it
-// includes the workloads that have no pods now, because their next pod would lack the data too. It needs the objects before and
-// after the edit in full.
+// checkClaims finds the claims with data that an owner stops mounting, and replaces with a volume that has no files. Unlike the other
+// checks, it includes the workloads that have no pods now, because their next pod would lack the data too. It needs the objects before
+// and after the edit in full.
 func (c Checker) checkClaims(e edit, before, after []objects.Object) (broken []objects.BrokenReference) {
 	replacements := e.replacedClaims(before)
 	if len(replacements) == 0 {
@@ -39,32 +39,31 @@ func (c Checker) checkClaims(e edit, before, after []objects.Object) (broken []o
 	oldDirs, nextDirs := c.Directories(before), c.Directories(after)
 	for _, r := range replacements {
 		oldDir, nextDir := oldDirs[r.old.claim.NamespacedName], nextDirs[r.next.claim.NamespacedName]
+		mayHaveData := !oldDir.IsEmpty && (oldDir.Path != "" || r.isDeclared) // an unknown name is probably a typo that the edit corrects
 		startsEmpty := r.next.volume.EmptyDir != nil || nextDir.IsEmpty
-		// The undo of an allowed edit lacks the annotation. It does no harm if the claim of that edit has never got a file.
-		isHarmlessUndo := r.wasAllowed && oldDir.IsEmpty
-		if startsEmpty && !isHarmlessUndo && !e.allows(r.owner) && !e.allows(r.next.claim) {
-			broken = append(broken, objects.BrokenReference{From: r.owner, To: r.old.claim, Message: r.message(oldDir, nextDir)})
+		if mayHaveData && startsEmpty && !e.allows(r.owner) && !e.allows(r.next.claim) {
+			message := r.message(oldDir, nextDir, e.removed[r.old.claim])
+			broken = append(broken, objects.BrokenReference{From: r.owner, To: r.old.claim, Message: message})
 		}
 	}
 	return broken
 }
 
-// replacedClaims returns at most one replacement for each owner, removed claim and new volume.
+// replacedClaims returns at most one replacement for each owner, old claim and new volume.
 func (e edit) replacedClaims(before []objects.Object) (found []replacement) {
-	if !e.removesClaims {
-		return nil
-	}
+	changesSidecars := !slices.Equal(e.before.sidecarSets, e.after.sidecarSets)
 	original := newManifests(before) // e.before lacks the removed workloads
 	for _, owner := range e.after.owners {
 		predecessor, existed := e.predecessorOf(owner, original)
-		if !existed {
+		if !existed || !changesSidecars && (!e.changes(owner) || !objects.UsesClaims(original.byRef[predecessor])) {
 			continue
 		}
 		oldPod := original.podsOf(predecessor, 1)[0]
 		was, now := mountsOf(oldPod), mountsOf(e.podsAfter(owner)[0])
 		for _, old := range was {
 			next, isReplaced := old.successorAmong(now, oldPod)
-			if !isReplaced || !e.removed[old.claim] {
+			staysMounted := slices.ContainsFunc(now, func(m mount) bool { return m.claim == old.claim })
+			if !isReplaced || old.claim.Name == "" || staysMounted {
 				continue
 			}
 			mergesClaims := next.claim.Name != "" && slices.ContainsFunc(was, func(m mount) bool { return m.claim == next.claim })
@@ -72,7 +71,7 @@ func (e edit) replacedClaims(before []objects.Object) (found []replacement) {
 				return r.owner == owner && r.old.claim == old.claim && r.next.volume == next.volume
 			})
 			if !mergesClaims && !isRepeated {
-				found = append(found, replacement{owner: owner, old: old, next: next, wasAllowed: isAllowed(original.byRef[predecessor])})
+				found = append(found, replacement{owner: owner, old: old, next: next, isDeclared: original.byRef[old.claim] != nil})
 			}
 		}
 	}
@@ -129,16 +128,20 @@ func mountsOf(p *corev1.Pod) (mounts []mount) {
 	return mounts
 }
 
-func (r replacement) message(oldDir, nextDir claims.Directory) string {
-	next, remedy := "an emptyDir", "keep the claim"
+// message advises to move the data only if the old claim is removed. Other workloads may use a claim that stays declared.
+func (r replacement) message(oldDir, nextDir claims.Directory, isRemoved bool) string {
+	old, next, remedy := "claim", "an emptyDir", "mount that claim again"
+	if isRemoved {
+		old, remedy = "removed claim", "keep the claim"
+	}
 	if nextDir.IsEmpty {
 		next = "the empty claim " + r.next.claim.Name
 	}
-	if nextDir.IsEmpty && oldDir.Path != "" { // not cp: a delivered file is accepted as soon as the directory has one file
+	if isRemoved && nextDir.IsEmpty && oldDir.Path != "" { // not cp: a delivered file is accepted as soon as the directory has one file
 		remedy = fmt.Sprintf("keep the old claim, or stop the pods until the edit is accepted and run mv -T %s %s",
 			printable.ShellWord(oldDir.Path), printable.ShellWord(nextDir.Path))
 	}
-	return fmt.Sprintf("%s would start without the data of the removed claim %s, because the mountPath %s of container %s gets %s "+
+	return fmt.Sprintf("%s would start without the data of the %s, because the mountPath %s of container %s gets %s "+
 		`(volume %q); %s; to start empty, give %[1]s the annotation %[8]s: "true"`,
-		r.owner, r.old.claim.Name, printable.Line(r.next.path), r.next.container, next, r.next.volume.Name, remedy, AllowAnnotation)
+		r.owner, old+" "+r.old.claim.Name, printable.Line(r.next.path), r.next.container, next, r.next.volume.Name, remedy, AllowAnnotation)
 }

@@ -23,6 +23,8 @@ type Checker struct {
 	// Directories returns the directories that the claims among some objects would use. It is called only for an edit that replaces a
 	// claim.
 	Directories func(all []objects.Object) claims.Directories
+	// NamespaceLabels returns the setting of that name. It is called only for an edit of a NetworkPolicy.
+	NamespaceLabels func() map[string]map[string]string
 }
 
 // Broken returns the references that resolve before an edit and no longer resolve after the edit, although both the referring and
@@ -41,6 +43,8 @@ func (c Checker) Broken(before, after []objects.Object) (broken []objects.Broken
 			found = e.checkIngress(ref)
 		case ref.Kind == apis.KindSecret:
 			found = e.checkSecret(ref)
+		case ref.Kind == apis.KindNetworkPolicy:
+			found = c.checkPolicy(e, ref)
 		}
 		if ref.Kind == apis.KindIngress {
 			found = append(found, e.checkRemovedBackends(ref)...)
@@ -65,8 +69,8 @@ type edit struct {
 	// changedOwners are the workloads and Pods that existed before the edit, and whose pods the edit may have changed.
 	changedOwners []objects.Ref
 	removed       map[objects.Ref]bool
-	// removesValues means that the edit removes a ConfigMap or a Secret, and removesClaims that it removes a claim.
-	removesValues, removesClaims bool
+	// removesValues means that the edit removes a ConfigMap or a Secret.
+	removesValues bool
 }
 
 func newEdit(before, after []objects.Object) edit {
@@ -76,7 +80,6 @@ func newEdit(before, after []objects.Object) edit {
 		e.removed[ref] = e.after.byRef[ref] == nil
 		hasValues := ref.Kind == objects.Secret || ref.Kind == objects.ConfigMap
 		e.removesValues = e.removesValues || (e.removed[ref] && hasValues)
-		e.removesClaims = e.removesClaims || (e.removed[ref] && ref.Kind == objects.Claim)
 	}
 	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))
@@ -91,8 +94,7 @@ func newEdit(before, after []objects.Object) edit {
 // pointer. The result is only used to skip checks, so a false positive is harmless.
 func (e edit) changes(ref objects.Ref) bool { return e.before.byRef[ref] != e.after.byRef[ref] }
 
-func (e edit) allows(ref objects.Ref) bool { return isAllowed(e.after.byRef[ref]) }
-
-func isAllowed(o objects.Object) bool {
+func (e edit) allows(ref objects.Ref) bool {
+	o := e.after.byRef[ref]
 	return o != nil && o.GetAnnotations()[AllowAnnotation] == "true"
 }

@@ -53,7 +53,8 @@ func broken(t *testing.T, before, after string) (messages, warnings []string) {
 		require.Empty(t, m.Errors())
 		return append(m.Objects, m.StoredOnly...)
 	}
-	for _, b := range (Checker{Directories: directories}).Broken(parse(before), parse(after)) {
+	configured := func() map[string]map[string]string { return map[string]map[string]string{"default": {"team": "shop"}} }
+	for _, b := range (Checker{Directories: directories, NamespaceLabels: configured}).Broken(parse(before), parse(after)) {
 		if b.IsWarning {
 			warnings = append(warnings, b.Message)
 			continue

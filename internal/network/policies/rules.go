@@ -141,10 +141,9 @@ func (r resolver) groups(namespace string, peers []networkingv1.NetworkPolicyPee
 			out = append(out, Group{Networks: prefixes(peer.IPBlock.CIDR), Except: prefixes(peer.IPBlock.Except...)})
 			continue
 		}
-		podSelector, namespaceSelector := selectorOf(peer.PodSelector), selectorOf(peer.NamespaceSelector)
+		matches := r.matcherOf(namespace, peer)
 		for _, e := range r.peers {
-			mayBePeer := peer.NamespaceSelector != nil || e.Pod.Namespace == namespace
-			if mayBePeer && podSelector.Matches(labelsOf(e.Pod)) && namespaceSelector.Matches(r.namespaceLabels(e.Pod.Namespace)) {
+			if matches(e.Pod) {
 				pods.add(e.Address)
 			}
 		}
