@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
+	"nodelet.dev/nodelet/internal/apis"
 )
 
 // advice says what to use in place of the commands and flags of kubectl, docker and podman that nodelet lacks.
@@ -58,7 +59,7 @@ var adviceTable = []advice{
 	{"", "up compose", "use " + adviceApply + " with Kubernetes manifests; kompose convert makes them from a Compose file"},
 	{"", "down", "use nodelet delete -f FILE to remove an application, or nodelet stop TARGET to keep it"},
 	{"", "play kube", "use " + adviceApply + " and nodelet delete -f FILE"},
-	{"", "kustomize", "use kubectl kustomize DIR | nodelet apply -f -"},
+	{"", "kustomize", apis.KustomizeAdvice},
 	{"", "login", "add credentials for the registry to " + adviceCredentials},
 	{"", "logout", "remove the registry's credentials from " + adviceCredentials},
 	{"", "pull", "use nodelet images pull IMAGE"},

@@ -86,7 +86,7 @@ func (s *lastGoodStore) brokenBy(names []string) []objects.BrokenReference {
 	}
 	dropped := s.droppedClaims(names)
 	switch {
-	case len(dropped) > 0: // whether a claim gets a volume depends on all volumes, claims and StatefulSets
+	case len(dropped) > 0, s.unmountsClaim(names): // whether a claim gets a volume depends on all volumes, claims and StatefulSets
 		return s.brokenAmong(names, s.usedItems(sets.KeySet(s.definedIn)), dropped)
 	case changesObject:
 		return s.brokenAmong(names, s.scopeOf(edited, changes), nil)
@@ -111,9 +111,6 @@ func (s *lastGoodStore) brokenAmong(names []string, scope []item, dropped sets.S
 	for _, items := range s.departed { // they stay in force until the next set, and may be in a renamed file
 		before = append(before, valuesOf(items)...)
 	}
-	before = slices.DeleteFunc(before, func(o objects.Object) bool { // a claim that moves to another file must not seem removed
-		return apis.KindOf(o) == objects.Claim && !dropped.Has(id(objects.RefOf(o)))
-	})
 	slices.SortStableFunc(before, objects.Compare) // for stable messages
 	slices.SortStableFunc(after, objects.Compare)
 	broken := slices.DeleteFunc(s.checkReferences(before, after), func(b objects.BrokenReference) bool { return b.IsWarning })

@@ -32,6 +32,7 @@ type compatChecker struct {
 	kinds          map[string]bool // built in, or defined by a CustomResourceDefinition
 	accounts       map[types.NamespacedName]*corev1.ServiceAccount
 	ingressClasses []string
+	schemas        Schemas
 	podAPIAccess   bool
 
 	all         func() []objects.Object
@@ -44,7 +45,7 @@ type compatChecker struct {
 func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChecker {
 	list := all()
 	c := compatChecker{
-		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), kinds: map[string]bool{},
+		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), schemas: SchemasOf(list), kinds: map[string]bool{},
 		accounts: map[types.NamespacedName]*corev1.ServiceAccount{}, differences: map[objects.Object]objects.Problem{},
 		hazards: map[objects.Object][]Hazard{}, dependents: map[objects.Object]bool{},
 	}
@@ -86,7 +87,7 @@ func (c compatChecker) update(removed, added []objects.Object) {
 		if len(c.hazards[o]) == 0 {
 			delete(c.hazards, o)
 		}
-		if p, found := withheldProblem(o); found {
+		if p, found := c.withheldProblem(o); found {
 			c.differences[o] = p
 			continue
 		}
@@ -110,12 +111,14 @@ func (c compatChecker) update(removed, added []objects.Object) {
 }
 
 // withheldProblem returns the problem of an object that is in force, but does not have its effect because of a value that apply refuses.
-func withheldProblem(o objects.Object) (p objects.Problem, found bool) {
+func (c compatChecker) withheldProblem(o objects.Object) (p objects.Problem, found bool) {
 	var detail string
 	switch o := o.(type) {
 	case *apis.StoredOnlyObject:
 		if why := o.WhyInvalidPolicy(); why != "" {
 			p.Kind, p.Reason, detail = o.Kind, objects.ReasonInvalidPolicy, "not enforced, because "+why
+		} else if unknown := c.schemas.UnknownFields(o); len(unknown) > 0 {
+			p.Kind, p.Reason, detail = o.Kind, objects.ReasonUnknownCustomField, DescribeUnknownFields(unknown)
 		}
 	case *corev1.Service:
 		if p.Field = o.Annotations[pod.UnpublishedAnnotation]; p.Field != "" {

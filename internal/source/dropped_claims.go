@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// An edit must not replace a claim with an empty volume. That reference differs from the others in two ways: it breaks through the
-// removal of an object, and files on the disk can repair it.
+// An edit must not replace a claim with an empty volume. That reference differs from the others in two ways: it can break through
+// the removal of an object, and files on the disk can repair it.
 
 // droppedClaims returns the claims that the pending edits of some origins remove. An edit also replaces each origin from which it
 // takes a workload. That origin is the earlier name of a renamed file, whose removal is not checked.
@@ -38,6 +38,26 @@ func (s *lastGoodStore) droppedClaims(names []string) sets.Set[id] {
 		}
 	}
 	return dropped
+}
+
+// unmountsClaim reports whether the pending edits of some origins remove a workload that has claims, or one of its claims.
+func (s *lastGoodStore) unmountsClaim(names []string) bool {
+	for _, name := range names {
+		for _, old := range s.pendingChanges(name) {
+			before, _ := old.value.(objects.Object)
+			after, _ := s.pendingEdits[name].items[old.id].value.(objects.Object)
+			if before == nil || before == after || !objects.UsesClaims(before) {
+				continue
+			}
+			isGone := func(r objects.Ref) bool {
+				return r.Kind == objects.Claim && !slices.Contains(objects.ReferencesOfObject(after), r)
+			}
+			if after == nil || slices.ContainsFunc(objects.ReferencesOfObject(before), isGone) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // retryClaimEdits checks the edits again that replace a claim, because the new claim may have got its files.

@@ -19,12 +19,7 @@ type File struct {
 	ScanPeriod time.Duration
 	// LastGood are the objects loaded before the agent restarted, by file path. They are used in place of broken files.
 	LastGood map[string][]objects.Object
-	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
-	PodAPIAccess bool
-	// JoinsCluster is set on a node of a cluster, which ignores loadBalancerIP and loadBalancerClass.
-	JoinsCluster bool
-	// CheckReferences, if set, rejects an edit that breaks a reference.
-	CheckReferences ReferenceCheck
+	Checks
 
 	problems
 	rescans latestValue[time.Duration]
@@ -72,8 +67,8 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.period, s.lastGood.podAPIAccess, s.lastGood.checkReferences = f.ScanPeriod, f.PodAPIAccess, f.CheckReferences
-	s.lastGood.joinsCluster = f.JoinsCluster
+	s.period = f.ScanPeriod
+	s.lastGood.use(f.Checks)
 	if f.parse != nil {
 		s.parse = f.parse
 	}

@@ -45,12 +45,7 @@ type HTTP struct {
 	Period time.Duration
 	// LastGood are the objects delivered before the agent restarted, keyed by the masked URL.
 	LastGood map[string][]objects.Object
-	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
-	PodAPIAccess bool
-	// JoinsCluster is as in [File].
-	JoinsCluster bool
-	// CheckReferences is as in [File].
-	CheckReferences ReferenceCheck
+	Checks
 
 	problems
 	settings latestValue[fetchSettings]
@@ -78,8 +73,8 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		url: h.URL, origin: printable.URL(h.URL), header: h.Header,
 		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{},
 	}
-	f.client.CheckRedirect, f.lastGood.podAPIAccess, f.lastGood.checkReferences = f.redirect, h.PodAPIAccess, h.CheckReferences
-	f.lastGood.joinsCluster = h.JoinsCluster
+	f.client.CheckRedirect = f.redirect
+	f.lastGood.use(h.Checks)
 	defer f.client.CloseIdleConnections()
 	var o outbox
 	timer := time.NewTimer(0)

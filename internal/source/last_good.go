@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -39,10 +40,30 @@ type lastGoodStore struct {
 	byTopic map[id]sets.Set[definition]
 	// dataBytes is the size of the ConfigMaps and Secrets of all origins, and dataBytesMax its limit.
 	dataBytes, dataBytesMax int
-	// joinsCluster is [File.JoinsCluster].
+	// joinsCluster is [Checks.JoinsCluster], and survivors [Checks.Survivors].
 	joinsCluster bool
+	survivors    func() []*corev1.Secret
 
 	setBuilder
+}
+
+// Checks has what a source needs to judge a manifest, besides the manifests.
+type Checks struct {
+	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
+	PodAPIAccess bool
+	// JoinsCluster is set on a node of a cluster, which ignores the address that a LoadBalancer asks for.
+	JoinsCluster bool
+	// CheckReferences, if set, rejects an edit that breaks a reference.
+	CheckReferences ReferenceCheck
+	// Survivors, if set, returns the Secrets that have survived the deletion of their applications.
+	Survivors func() []*corev1.Secret
+}
+
+func (s *lastGoodStore) use(c Checks) {
+	s.podAPIAccess, s.joinsCluster, s.checkReferences = c.PodAPIAccess, c.JoinsCluster, c.CheckReferences
+	if c.Survivors != nil {
+		s.survivors = c.Survivors
+	}
 }
 
 type origin struct {
@@ -81,6 +102,7 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
 		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, departed: map[string][]item{},
 		pendingEdits: map[string]*origin{}, byTopic: map[id]sets.Set[definition]{}, dataBytesMax: dataBytesMax, setBuilder: newSetBuilder(),
+		survivors: func() []*corev1.Secret { return nil },
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -148,6 +170,7 @@ func (s *lastGoodStore) replace(name string, content parsedManifest) {
 	delete(s.pendingEdits, name)
 	s.rejectChanged(&content)
 	s.rejectForbiddenUpdates(name, &content)
+	s.rejectRegenerated(name, &content)
 	o, rejected := s.origin(name), s.rejectExcessData(name, &content)
 	next := &origin{problems: content.problems, incomplete: content.incomplete, invalid: s.findInvalid(name, &content), rejectedData: rejected}
 	if next.invalid != nil {

@@ -208,6 +208,9 @@ func hasManifestField(data []byte) bool {
 // isIgnorable reports whether a file gets a note instead of errors, provided that it has never held an object. An empty manifest
 // is probably being written.
 func (p *parsedManifest) isIgnorable(path string) bool {
+	if IsKustomization(path) && len(p.items)+len(p.storedOnly)+len(p.upgradeHooks) == 0 {
+		return true // as an invalid manifest, it would keep the removed objects whose names it has
+	}
 	return p.notManifest && !strings.HasSuffix(path, AppSuffix) && (!p.isEmpty || !hasManifestExtension(path))
 }
 
@@ -217,5 +220,14 @@ func (p *parsedManifest) ignoredProblem(path string) objects.Problem {
 	if p.foreignAdvice != "" {
 		problem.Reason = objects.ReasonIgnoredForeign
 	}
+	if IsKustomization(path) {
+		problem = ignoredFileProblem(path, "a Kustomization is not a manifest; "+apis.KustomizeAdvice)
+		problem.Reason = objects.ReasonKustomization
+	}
 	return problem
+}
+
+// IsKustomization goes by the name, because such a file needs neither apiVersion nor kind.
+func IsKustomization(path string) bool {
+	return slices.Contains([]string{"kustomization.yaml", "kustomization.yml", "Kustomization"}, filepath.Base(path))
 }

@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A cluster's scheduler enforces required pod affinity and ReadWriteOncePod. nodelet does not, which matters only if
-// the declared pods break such a rule.
+// A cluster's scheduler enforces required pod affinity and ReadWriteOncePod. nodelet enforces only the latter, and only among writers.
+// That matters only if the declared pods break such a rule.
 
 // podGroup is the pods of a workload, or one bare pod.
 type podGroup struct {

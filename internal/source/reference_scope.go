@@ -61,6 +61,8 @@ func (s *lastGoodStore) mayRepair(changes []item, edit *origin, b objects.Broken
 			return true
 		case to.Kind == objects.Claim:
 			return it.Kind == objects.Claim || it.Kind == apis.KindPersistentVolume
+		case from.Kind == apis.KindNetworkPolicy:
+			return kindFamily(it.Kind) == apis.KindPod
 		case from.Kind == apis.KindIngress:
 			return it.Kind == apis.KindService
 		case from.Kind == apis.KindService:
@@ -93,6 +95,9 @@ func (s *lastGoodStore) scopeOf(edited sets.Set[id], changes []item) []item {
 		switch kindFamily(change.Kind) {
 		case apis.KindSecret:
 			add(secretTopic(change.Name), all)
+		case apis.KindNetworkPolicy:
+			add(id{Kind: apis.KindPod}, all)
+			add(id{Kind: apis.KindNamespace}, all)
 		case apis.KindIngress:
 			add(id{Kind: apis.KindService}, all)
 		case apis.KindService:
@@ -112,6 +117,14 @@ func (s *lastGoodStore) scopeOf(edited sets.Set[id], changes []item) []item {
 		ids = sets.KeySet(s.definedIn)
 	}
 	return s.usedItems(ids)
+}
+
+func (s *lastGoodStore) idsOfTopic(topic id) sets.Set[id] {
+	ids := sets.New[id]()
+	for d := range s.byTopic[topic] {
+		ids.Insert(d.id)
+	}
+	return ids
 }
 
 // usedItems returns the definitions in force of some objects.

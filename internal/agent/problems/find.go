@@ -235,6 +235,13 @@ func (f *findings) addSource(s *State, source Source, p objects.Problem) {
 		f.addUnsafe(p, fmt.Sprintf("%s is invalid, and is not enforced", object))
 	case p.Reason == objects.ReasonUnpublished:
 		f.addUnsafe(p, fmt.Sprintf("%s is not published, because it has %s; use hostPort with hostIP for one address", object, p.Field))
+	case p.Reason == objects.ReasonUnknownCustomField:
+		f.addUnsafe(p, fmt.Sprintf("%s has an unknown field, which its controller ignores", object))
+	case p.Reason == objects.ReasonKustomization:
+		f.add(0, agentapi.Problem{
+			Kind: apps.ProblemInvalidManifest, Object: p.Origin, Cause: "nodelet does not run Kustomize, so the manifests are in force without it",
+			Remedy: "deliver the output of kubectl kustomize instead; see nodelet help delivery", Detail: p.Message,
+		})
 	case p.Reason == objects.ReasonInSubdirectory:
 		if slices.ContainsFunc(s.RemovedOrigins, func(origin string) bool { return mayHaveMoved(origin, p.Origin) }) {
 			f.add(0, agentapi.Problem{

@@ -27,9 +27,11 @@ type ApplyOptions struct {
 	App string
 	// PruneApp allows deleting the objects of that file which the inputs lack. Prune allows it for other replaced files.
 	Prune, PruneApp bool
+	// IsPiped means that an input came through a pipe, whose end does not show that the input is complete.
+	IsPiped bool
 	// PodAPIAccess is the setting of that name, for warnings.
 	PodAPIAccess bool
-	// JoinsCluster is as in [source.File].
+	// JoinsCluster is as in [source.Checks].
 	JoinsCluster bool
 	// Undo means that the input is an earlier manifest of App.
 	Undo bool
@@ -44,6 +46,8 @@ type ApplyOptions struct {
 	// IsReleaseFailing, if set, reports whether the installed version of an object has failed or is not rolled out. isNew means
 	// that it is no update of a workload, so that any failure counts. An error means that the answer is unknown.
 	IsReleaseFailing func(ref Ref, isNew bool) (bool, error)
+	// HasFailed, if set, reports whether the installed version of a hook is known to have failed or crashed.
+	HasFailed func(hook Ref) bool
 }
 
 // applier plans one apply.
@@ -63,14 +67,11 @@ type applier struct {
 func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	a := applier{ApplyOptions: o, dir: d, inputs: inputs, versions: map[*Manifest][]*Manifest{}}
 	plan := &Plan{dir: d}
-	if err := a.index(plan); err != nil {
-		return nil, err
-	}
-	if err := a.upgradeInputs(plan); err != nil {
-		return nil, err
-	}
-	if err := a.markRestored(plan); err != nil {
-		return nil, err
+	// These steps rewrite the inputs into the files that the agent will get.
+	for _, step := range []func(*Plan) error{a.index, a.upgradeInputs, a.keepPresentValues, a.markChangedSecrets, a.markRestored} {
+		if err := step(plan); err != nil {
+			return nil, err
+		}
 	}
 	matched := a.match()
 	for _, f := range d.files {
@@ -86,7 +87,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		return nil, err
 	}
 	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
-	if err := errors.Join(a.checkRatcheted(plan, inputs), a.checkHazards(plan, kept)); err != nil {
+	if err := errors.Join(a.checkRatcheted(plan, inputs), a.checkHazards(plan, kept), a.checkCustomFields(kept)); err != nil {
 		return nil, err
 	}
 	if err := a.prune(plan, kept); err != nil {
@@ -288,6 +289,9 @@ func (a *applier) checkReplace(f *Manifest) error {
 	case len(missing) > 0 && a.isApp(f) && !a.Prune && inOtherNamespaces(a.inputs[0], f):
 		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s",
 			formatRefs(missing))
+	case a.isApp(f) && a.IsPiped && !a.Prune && a.missingEnd(f) != Ref{}:
+		return fmt.Errorf("the piped input may have been cut off, because it lacks the last object, %s; to delete that object, add --prune",
+			a.missingEnd(f))
 	case len(missing) == 0, a.isApp(f) && a.PruneApp:
 		return nil
 	case !a.isApp(f) && !a.hasSuccessor(f):
@@ -297,6 +301,23 @@ func (a *applier) checkReplace(f *Manifest) error {
 			formatRefs(missing))
 	}
 	return nil
+}
+
+// missingEnd returns the last object of an application's file, if the input lacks it and has no new object of its kind. A program that
+// fails halfway leaves such an input, and Helm prints the migrations last. A failed hook does not count, because dropping it is a remedy.
+func (a *applier) missingEnd(f *Manifest) Ref {
+	in := a.inputs[0] // an application is one input
+	for _, last := range slices.Backward(f.refs) {
+		isReplaced := func(r Ref) bool { return r.Kind == last.Kind && !f.has(r) }
+		switch {
+		case slices.Contains(a.carriedOver, last):
+		case in.has(last), slices.ContainsFunc(in.refs, isReplaced):
+			return Ref{}
+		case a.HasFailed == nil || !apis.IsHook(f.byRef[last].Annotations()) || !a.HasFailed(last):
+			return last
+		}
+	}
+	return Ref{}
 }
 
 // inOtherNamespaces reports whether an input moves a file's application. That is usually a forgotten -n, or a second instance.

@@ -2,13 +2,13 @@ package manifests
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/source"
 )
 
 // survivorsOf returns the objects of a file that the agent keeps when the file's application is deleted.
@@ -21,7 +21,7 @@ func survivorsOf(f *Manifest) (refs []Ref) {
 
 // warnReplacedSurvivors warns if an apply changes or drops a value of a Secret that has survived the deletion of its application.
 // No file has that value, so no undo can bring it back.
-func (a *applier) warnReplacedSurvivors(p *Plan, except sets.Set[SecretKey]) {
+func (a *applier) warnReplacedSurvivors(p *Plan, except sets.Set[source.SecretKey]) {
 	inputs := objects.OfType[*corev1.Secret](p.Inputs)
 	for _, old := range a.Secrets.Survivors {
 		i := slices.IndexFunc(inputs, func(s *corev1.Secret) bool { return refOf(s) == refOf(old) })
@@ -29,7 +29,7 @@ func (a *applier) warnReplacedSurvivors(p *Plan, except sets.Set[SecretKey]) {
 		if i < 0 || isInstalled {
 			continue
 		}
-		before, after := secretValues(old), secretValues(inputs[i])
+		before, after := source.SecretValues(old), source.SecretValues(inputs[i])
 		changed, dropped := compareKeysExcept(old.Name, before, after, except)
 		if changed != "" && dropped != "" {
 			changed += ", "
@@ -60,13 +60,4 @@ func (p *Plan) uninstallCommands(app string, secret objects.Object) string {
 	default:
 		return "nodelet delete --name " + app
 	}
-}
-
-func secretValues(s *corev1.Secret) map[string]string {
-	values := map[string]string{}
-	for key, value := range s.Data {
-		values[key] = string(value)
-	}
-	maps.Copy(values, s.StringData)
-	return values
 }

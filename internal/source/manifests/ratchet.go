@@ -4,10 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -61,6 +66,36 @@ func (a *applier) markRestored(plan *Plan) error {
 	}
 	a.inputs = []*Manifest{parse(in.name, slices.Concat([]byte(source.RestoredMark), text))}
 	return a.index(plan)
+}
+
+// listIndex matches an index in the path of a field. A field is not new because its item has moved.
+var listIndex = regexp.MustCompile(`\[\d+\]`)
+
+// checkCustomFields refuses the new unknown fields of custom resources, as kubectl does. The compatibility check warns of the others.
+// kept are the manifests that the directory has after the apply.
+func (a *applier) checkCustomFields(kept []*Manifest) (err error) {
+	if a.Undo {
+		return nil
+	}
+	schemas := source.SchemasOf(storedOnlyOf(kept))
+	for _, o := range objects.OfType[*apis.StoredOnlyObject](storedOnlyOf(a.inputs)) {
+		unknown := schemas.UnknownFields(o)
+		if len(unknown) == 0 {
+			continue
+		}
+		tolerated := sets.New[string]()
+		if installed, _ := a.installedVersion(refOf(o)).(*apis.StoredOnlyObject); installed != nil {
+			for _, path := range schemas.UnknownFields(installed) {
+				tolerated.Insert(listIndex.ReplaceAllString(path, "[]"))
+			}
+		}
+		unknown = filter(unknown, func(path string) bool { return !tolerated.Has(listIndex.ReplaceAllString(path, "[]")) })
+		if len(unknown) > 0 {
+			err = errors.Join(err, errors.New(printable.Line(fmt.Sprintf("%s: cannot accept %s %s: %s",
+				pod.Origin(o), o.Kind, pod.KeyOf(o), source.DescribeUnknownFields(unknown)))))
+		}
+	}
+	return err
 }
 
 // checkHazards returns the hazards that the apply would add. kept are the manifests that the directory has after it.

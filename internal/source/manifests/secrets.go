@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,33 +10,23 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/source"
 )
 
 // SecretOptions select which changes of Secrets an apply accepts.
 type SecretOptions struct {
 	// MayChange are the values of --change-secret.
-	MayChange []SecretKey
+	MayChange []source.SecretKey
 	// Survivors are the Secrets that have survived the deletion of their applications.
 	Survivors []*corev1.Secret
+	// KeepPresent is --keep-secrets.
+	KeepPresent bool
 	// OnlyWarn turns the refusal of a regenerated value into a warning, so that diff can show the change.
 	OnlyWarn bool
 }
-
-// SecretKey names a key of the applied Secrets with some name, in any namespace.
-type SecretKey struct{ Name, Key string }
-
-// ParseSecretKey parses NAME/KEY.
-func ParseSecretKey(text string) (_ SecretKey, ok bool) {
-	name, key, _ := strings.Cut(text, "/")
-	return SecretKey{name, key}, len(validation.IsDNS1123Subdomain(name)) == 0 && len(validation.IsConfigMapKey(key)) == 0
-}
-
-// String returns NAME/KEY.
-func (k SecretKey) String() string { return k.Name + "/" + k.Key }
 
 // checkSecrets refuses the values that a chart has regenerated, and warns about other changes of Secrets.
 func (a *applier) checkSecrets(plan *Plan) error {
@@ -43,16 +34,18 @@ func (a *applier) checkSecrets(plan *Plan) error {
 	// noWarning has the keys whose change is permitted, or is named by a refusal.
 	noWarning, unmatched := sets.New(a.Secrets.MayChange...), sets.New(a.Secrets.MayChange...)
 	for _, in := range a.inputs {
+		noWarning.Insert(in.markedKeys()...)
 		for _, ref := range in.secretRefs() {
 			next, _ := in.reconciled[ref].(*corev1.Secret)
 			if next == nil {
 				continue
 			}
-			for key := range secretValues(next) {
-				unmatched.Delete(SecretKey{ref.Name, key})
+			for key := range source.SecretValues(next) {
+				unmatched.Delete(source.SecretKey{Name: ref.Name, Key: key})
 			}
-			if keys := a.regeneratedKeys(in, next); len(keys) > 0 {
-				refusals = append(refusals, regeneratedError(ref, keys))
+			if keys := a.editOf(in, next).RegeneratedKeys(); len(keys) > 0 {
+				refusals = append(refusals, fmt.Errorf("%s; if the change is intended, add --change-secret %.1000s",
+					source.DescribeRegenerated(objects.Ref(ref), keys), source.JoinSecretKeys(keys)))
 				noWarning.Insert(keys...)
 			}
 		}
@@ -80,81 +73,150 @@ func (m *Manifest) versionsOf(ref Ref) []apis.RawDocument {
 	return filter(m.documents, func(d apis.RawDocument) bool { return refOfDocument(&d) == ref && !isHookCopy(&d, m.byRef[ref]) })
 }
 
-// regeneratedKeys returns the changed keys of a chart's Secret, if one of them keeps its length. It omits those that the user permits.
-// A chart that is rendered without the API generates its passwords again, each with its fixed length, but its data needs the old
-// passwords. The other keys are included because the length of a generated private key varies from one run to the next.
-func (a *applier) regeneratedKeys(in *Manifest, next *corev1.Secret) (keys []SecretKey) {
-	isFromHelm := slices.ContainsFunc(in.versionsOf(refOf(next)), func(d apis.RawDocument) bool { return d.IsFromHelm() })
-	if a.Undo || !isFromHelm {
-		return nil
+// editOf describes the change of an input's Secret. The claims of all inputs count, because helm template --output-dir writes one file
+// for each template. So do the claims of the replaced file, because their data outlives them.
+func (a *applier) editOf(in *Manifest, next *corev1.Secret) source.SecretEdit {
+	ref, replaced := refOf(next), &Manifest{}
+	edit := source.SecretEdit{
+		Next: next,
+		File: func() ([]apis.RawDocument, []source.SecretKey) {
+			return in.versionsOf(ref), slices.Concat(a.Secrets.MayChange, in.markedKeys())
+		},
+		Related: func() []objects.Object {
+			return slices.Concat(objectsOf(a.inputs), replaced.Objects, source.ReadersOf(objects.Ref(ref), objectsOf(a.dir.files)))
+		},
 	}
-	before, after := a.valuesAtRisk(next), secretValues(next)
-	isRegenerated := false
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		var hadValue, isKept, keepsLength bool
-		for _, old := range before {
-			hadValue, isKept = hadValue || old[name] != "", isKept || old[name] == after[name]
-			keepsLength = keepsLength || len(old[name]) == len(after[name])
+	if f := a.dir.fileDefining(ref); f != nil {
+		replaced = f
+		isCorrection := f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next) // an install hook changes only while it is unused
+		for _, d := range filter(f.versionsOf(ref), func(apis.RawDocument) bool { return !isCorrection }) {
+			edit.Before = append(edit.Before, d.SecretValues())
 		}
-		if key := (SecretKey{next.Name, name}); hadValue && !isKept && !slices.Contains(a.Secrets.MayChange, key) {
-			keys, isRegenerated = append(keys, key), isRegenerated || keepsLength
+		return edit
+	}
+	for _, old := range a.Secrets.Survivors {
+		if refOf(old) == ref && !objects.ReinstallKeeps(old, next) {
+			edit.Before = append(edit.Before, source.SecretValues(old))
 		}
 	}
-	if !isRegenerated {
-		return nil
+	return edit
+}
+
+// fileDefining returns the first file that defines an object on which the agent acts, or nil.
+func (d *Dir) fileDefining(ref Ref) *Manifest {
+	for _, f := range d.filesWith(ref) {
+		if f.isReconciled(ref) && f.has(ref) {
+			return f
+		}
+	}
+	return nil
+}
+
+func (m *Manifest) markedKeys() []source.SecretKey { return source.MarkedKeys(m.Data, m.documents) }
+
+// markChangedSecrets passes --change-secret on to the agent. A mark stays while its key keeps the value, because the agent may not have
+// read the installed file.
+func (a *applier) markChangedSecrets(plan *Plan) error {
+	for i, in := range a.inputs {
+		var keys []source.SecretKey
+		for _, ref := range in.secretRefs() {
+			keys = append(keys, a.keysToMark(ref, in.byRef[ref].SecretValues())...)
+		}
+		if len(keys) > 0 {
+			marked := in.markedKeys()
+			keys = filter(keys, func(key source.SecretKey) bool { return !slices.Contains(marked, key) })
+		}
+		if len(keys) == 0 {
+			continue
+		}
+		text, err := apis.Join(in.documents) // no comment may precede a byte order mark
+		if err != nil {
+			return fmt.Errorf("%s: %w", in.name, err)
+		}
+		a.inputs[i] = parse(in.name, slices.Concat([]byte(source.MarkComment(keys)+"\n"), text))
+	}
+	return a.index(plan)
+}
+
+func (a *applier) keysToMark(secret Ref, values map[string]string) (keys []source.SecretKey) {
+	var before map[string]string
+	var marked []source.SecretKey
+	if f := a.dir.fileDefining(secret); f != nil && bytes.Contains(f.Data, []byte(source.ChangeSecretMark)) {
+		before, marked = f.byRef[secret].SecretValues(), f.markedKeys()
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		key := source.SecretKey{Name: secret.Name, Key: name}
+		if slices.Contains(a.Secrets.MayChange, key) || slices.Contains(marked, key) && before[name] == values[name] {
+			keys = append(keys, key)
+		}
 	}
 	return keys
 }
 
-// valuesAtRisk returns the versions of a Secret's values that next replaces, and that the data of a claim may need. The claims of all
-// inputs count, because helm template --output-dir writes one file for each template.
-func (a *applier) valuesAtRisk(next *corev1.Secret) (versions []map[string]string) {
-	ref, hasClaims := refOf(next), slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return objects.HasClaims(in.Objects) })
-	if i := slices.IndexFunc(a.dir.files, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) }); i >= 0 {
-		f := a.dir.files[i]
-		// An install hook changes only while nothing depends on it. The claims of f count, because their data outlives them.
-		isCorrection := f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next)
-		if isCorrection || !hasClaims && !objects.HasClaims(f.Objects) {
-			return nil
-		}
-		for _, d := range f.versionsOf(ref) {
-			versions = append(versions, d.SecretValues())
-		}
-		return versions
+// keepPresentValues refuses an undo that would change a value of a Secret without permission, because the earlier value may have been
+// revoked. With KeepPresent, it gives the input the present values instead.
+func (a *applier) keepPresentValues(plan *Plan) error {
+	if !a.Undo {
+		return nil
 	}
-	for _, old := range a.Secrets.Survivors {
-		if refOf(old) == ref && !objects.ReinstallKeeps(old, next) && hasClaims {
-			versions = append(versions, secretValues(old))
+	in := a.inputs[0] // an undo has one input
+	documents := slices.Clone(in.documents)
+	var keys []source.SecretKey
+	for i := range documents {
+		ref := refOfDocument(&documents[i])
+		f := a.dir.fileDefining(ref)
+		if ref.Kind != apis.KindSecret || f == nil || isHookCopy(&documents[i], in.byRef[ref]) {
+			continue
+		}
+		present, earlier := f.valuesReplacedBy(&documents[i]), documents[i].SecretValues()
+		for _, name := range slices.Sorted(maps.Keys(earlier)) {
+			key := source.SecretKey{Name: ref.Name, Key: name}
+			if value, exists := present[name]; exists && value != earlier[name] && !slices.Contains(a.Secrets.MayChange, key) {
+				keys = append(keys, key)
+				documents[i].SetSecretValue(name, value)
+			}
 		}
 	}
-	return versions
+	if len(keys) == 0 {
+		return nil
+	}
+	if !a.Secrets.KeepPresent {
+		return fmt.Errorf("the undo would restore an earlier value of a Secret, which may have been revoked; add --keep-secrets to keep "+
+			"the present values, or --change-secret %.1000s to restore the earlier values", source.JoinSecretKeys(keys))
+	}
+	kept, err := join(in.name, documents)
+	if err != nil {
+		return err
+	}
+	a.inputs = []*Manifest{kept}
+	return a.index(plan)
 }
 
-func regeneratedError(ref Ref, keys []SecretKey) error {
-	var names, flagValues []string
-	for _, key := range keys {
-		names, flagValues = append(names, key.Key), append(flagValues, key.String())
-	}
-	return fmt.Errorf("%s gets a different value for %.1000s, which its chart may have generated again; the data in the claims may become "+
-		"unreadable without the present value; if the change is intended, add --change-secret %.1000s",
-		ref, strings.Join(names, ", "), strings.Join(flagValues, ","))
+// valuesReplacedBy returns the values of a file's Secret that another version replaces. Of an install hook and an upgrade hook with one
+// name, that is the one for the same events.
+func (m *Manifest) valuesReplacedBy(next *apis.RawDocument) map[string]string {
+	versions := m.versionsOf(refOfDocument(next))
+	i := slices.IndexFunc(versions, func(d apis.RawDocument) bool {
+		return apis.IsUpgradeHook(d.Annotations()) == apis.IsUpgradeHook(next.Annotations())
+	})
+	return versions[max(0, i)].SecretValues()
 }
 
 const regeneratedAdvice = "to keep the present values, render with helm template --dry-run=server --take-ownership, or, if the chart " +
 	"does not use lookup, set them in the chart's values; see nodelet help helm"
 
 // compareKeysExcept is compareKeys for the Secret with a name, but does not list the keys in except as changed.
-func compareKeysExcept(name string, before, after map[string]string, except sets.Set[SecretKey]) (changed, dropped string) {
+func compareKeysExcept(name string, before, after map[string]string, except sets.Set[source.SecretKey]) (changed, dropped string) {
 	before = maps.Clone(before)
 	maps.DeleteFunc(before, func(key, _ string) bool {
 		_, isKept := after[key]
-		return isKept && except.Has(SecretKey{name, key})
+		return isKept && except.Has(source.SecretKey{Name: name, Key: key})
 	})
 	return compareKeys(before, after)
 }
 
 // warnChangedSecrets names the keys of installed Secrets that the inputs change or drop, because a rollback restores neither.
-func (a *applier) warnChangedSecrets(plan *Plan, except sets.Set[SecretKey]) {
+func (a *applier) warnChangedSecrets(plan *Plan, except sets.Set[source.SecretKey]) {
 	if a.App == "" {
 		return
 	}
@@ -164,10 +226,7 @@ func (a *applier) warnChangedSecrets(plan *Plan, except sets.Set[SecretKey]) {
 			installed = append(slices.Clip(installed), previous)
 		}
 	}
-	advice := "a rollback does not restore it; if a chart generated it, see nodelet help helm"
-	if a.Undo {
-		advice = restoredAdvice + "; running containers keep their variables until nodelet restart or restart-on-change restarts them"
-	}
+	const advice = "a rollback does not restore it; if a chart generated it, see nodelet help helm"
 	in := a.inputs[0] // an application is one input
 	for _, ref := range in.secretRefs() {
 		var before map[string]string

@@ -1,9 +1,11 @@
 package manifests
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +13,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/source"
 )
 
 const (
@@ -58,12 +62,59 @@ func (c secretChange) plan(t *testing.T, app string) (*Plan, error) {
 	return open(t, dir).Apply([]*Manifest{load(c.next)}, o)
 }
 
+func keys(texts ...string) (all []source.SecretKey) {
+	for _, text := range texts {
+		key, _ := source.ParseSecretKey(text)
+		all = append(all, key)
+	}
+	return all
+}
+
+const markedConfigMap = "{apiVersion: v1, kind: ConfigMap, metadata: {name: m, annotations: {nodelet.dev/change-secret: db/password}}}\n"
+
+// contentOf returns the application's file after a plan.
+func contentOf(plan *Plan, c secretChange) string {
+	for _, e := range plan.edits {
+		if e.backupOf == "" && e.after != nil {
+			return string(e.after)
+		}
+	}
+	return c.installed
+}
+
+// deliver replaces the installed file while an agent reads it, and returns the agent's errors.
+func (c secretChange) deliver(t *testing.T, text string) (errs string) {
+	t.Helper()
+	load := func(text string) *Manifest {
+		m, err := LoadApp("shop", []byte(text), "shop")
+		require.NoError(t, err)
+		return m
+	}
+	f, out := &source.File{Path: t.TempDir()}, make(chan objects.Set, 10)
+	if c.survivor != "" && c.installed == "" { // an installed Secret has replaced the survivor
+		f.Survivors = func() []*corev1.Secret { return objects.OfType[*corev1.Secret](load(c.survivor).Objects) }
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { _ = f.Run(ctx, out) })
+	for _, version := range filter([]string{c.installed, text}, func(s string) bool { return s != "" }) {
+		require.NoError(t, atomicfile.Replace(filepath.Join(f.Path, "shop.yaml"), load(version).Data, 0o600))
+		require.NoError(t, f.Sync(ctx))
+	}
+	for _, p := range filter(f.Problems(), func(p objects.Problem) bool { return !p.IsInformational() }) {
+		errs = p.Message
+	}
+	return errs
+}
+
 func regenerated(secret func(metadata, password string) string, metadata, others string) secretChange {
-	return secretChange{installed: secret(metadata, "hunter1") + others, next: secret(metadata, "hunter2") + others}
+	return secretChange{installed: secret(metadata, "hunter-aaaaaa") + others, next: secret(metadata, "hunter-bbbbbb") + others}
 }
 
 func TestRegeneratedSecretIsRefused(t *testing.T) {
-	old, next := rendered("", "hunter1"), rendered("", "hunter2")
+	old, next := rendered("", "hunter-aaaaaa"), rendered("", "hunter-bbbbbb")
 	install, upgrade := asHook("pre-install"), asHook("pre-upgrade")
 	for name, c := range map[string]secretChange{
 		"declared claim":       regenerated(rendered, "", dataClaim),
@@ -79,10 +130,10 @@ func TestRegeneratedSecretIsRefused(t *testing.T) {
 		"reinstall":            {survivor: old, next: next + dataClaim},
 		"data replaces stringData": {
 			installed: old + dataClaim,
-			next:      strings.Replace(next, "stringData: {user: app, password: 'hunter2'}", "data: {user: YXBw, password: aHVudGVyMg==}", 1) + dataClaim,
+			next:      strings.Replace(next, "stringData: {user: app, password: 'hunter-bbbbbb'}", "data: {user: YXBw, password: aHVudGVyLWJiYmJiYg==}", 1) + dataClaim,
 		},
-		"upgrade hook replaces install hook": {installed: rendered(install, "hunter1") + dataClaim, next: rendered(upgrade, "hunter2") + dataClaim},
-		"only an unused copy has the value":  {installed: rendered(install, "hunter2") + old + dataClaim, next: next + dataClaim},
+		"upgrade hook replaces install hook": {installed: rendered(install, "hunter-aaaaaa") + dataClaim, next: rendered(upgrade, "hunter-bbbbbb") + dataClaim},
+		"only an unused copy has the value":  {installed: rendered(install, "hunter-bbbbbb") + old + dataClaim, next: next + dataClaim},
 		"beside a kept install hook": {
 			installed: old + dataClaim + strings.Replace(rendered(install, "x"), "name: db", "name: key", 1), next: next + dataClaim,
 		},
@@ -90,7 +141,7 @@ func TestRegeneratedSecretIsRefused(t *testing.T) {
 		for _, app := range []string{"shop", ""} {
 			t.Run(name+"/"+app, func(t *testing.T) {
 				c := c
-				c.options.Secrets.MayChange = []SecretKey{{"db", "user"}, {"other", "password"}}
+				c.options.Secrets.MayChange = keys("db/user", "other/password")
 				_, err := c.plan(t, app)
 				require.Regexp(t, `(?s)^shop/secret/db .* for password, .* unreadable .* --change-secret db/password\n.*--dry-run=server.*lookup`, err)
 				require.NotRegexp(t, "hunter|aHVudGVy", err)
@@ -100,11 +151,18 @@ func TestRegeneratedSecretIsRefused(t *testing.T) {
 				require.NoError(t, err)
 				require.Regexp(t, "^apply would refuse this: shop/secret/db [^\n]*$", strings.Join(plan.Warnings, "\n"))
 
-				c.options.Secrets = SecretOptions{MayChange: []SecretKey{{"db", "password"}}}
+				c.options.Secrets = SecretOptions{MayChange: keys("db/password")}
 				plan, err = c.plan(t, app)
 				require.NoError(t, err)
 				require.Empty(t, plan.Warnings, "--strict accepts a permitted change")
 				require.NotContains(t, strings.Join(plan.Notes, "\n"), "--change-secret")
+
+				if app != "" {
+					rejection := c.deliver(t, c.next)
+					require.Regexp(t, `shop/secret/db .* for password, .* add the line "# nodelet.dev/change-secret: db/password"`, rejection)
+					require.NotRegexp(t, "hunter|aHVudGVy", rejection)
+					require.Empty(t, c.deliver(t, contentOf(plan, c)), "the agent accepts what apply has written")
+				}
 			})
 		}
 	}
@@ -117,8 +175,8 @@ func TestRegeneratedSecretIsRefusedBesideAFileWithClaims(t *testing.T) {
 		return m
 	}
 	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "secret.yaml"), []byte(rendered("", "hunter1")), 0o600))
-	_, err := open(t, dir).Apply([]*Manifest{load("secret.yaml", rendered("", "hunter2")), load("claim.yaml", dataClaim)}, ApplyOptions{})
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "secret.yaml"), []byte(rendered("", "hunter-aaaaaa")), 0o600))
+	_, err := open(t, dir).Apply([]*Manifest{load("secret.yaml", rendered("", "hunter-bbbbbb")), load("claim.yaml", dataClaim)}, ApplyOptions{})
 	require.ErrorContains(t, err, "--change-secret db/password")
 }
 
@@ -130,7 +188,7 @@ func TestRefusalNamesEveryChangedKeyOfItsSecret(t *testing.T) {
 }
 
 func TestOtherSecretChangesAreNotRefused(t *testing.T) {
-	old, next := rendered("", "hunter1")+dataClaim, rendered("", "hunter2")+dataClaim
+	old, next := rendered("", "hunter-aaaaaa")+dataClaim, rendered("", "hunter-bbbbbb")+dataClaim
 	install, upgrade := asHook("pre-install"), asHook("pre-upgrade")
 	correction := regenerated(rendered, install, dataClaim)
 	correction.options.InstallOf = func(string) apps.Install {
@@ -139,27 +197,30 @@ func TestOtherSecretChangesAreNotRefused(t *testing.T) {
 	for name, c := range map[string]secretChange{
 		"first install":                  {next: next},
 		"same value":                     {installed: old, next: old},
-		"other length":                   {installed: old, next: rendered("", "hunter22") + dataClaim},
+		"other length":                   {installed: old, next: rendered("", "hunter-bbbbbbb") + dataClaim},
 		"new key":                        {installed: old, next: strings.Replace(old, "user: app", "user: app, empty: '', token: abc", 1)},
-		"other namespace":                {installed: rendered("namespace: blog", "hunter1") + dataClaim, next: next},
-		"undo":                           {installed: old, next: next, options: ApplyOptions{Undo: true}},
+		"other namespace":                {installed: rendered("namespace: blog", "hunter-aaaaaa") + dataClaim, next: next},
+		"edited level or version":        {installed: old, next: rendered("", "hunter-abbbbb") + dataClaim},
+		"mark in a comment":              {installed: old, next: "# nodelet.dev/change-secret: other/key, db/password\r\n" + next},
+		"mark on another object":         {installed: old, next: next + "---\n" + markedConfigMap},
 		"no claim":                       regenerated(rendered, "", ""),
 		"handwritten":                    regenerated(handwritten, "annotations: {helm.sh/resource-policy: keep}", dataClaim),
 		"handwritten beside a chart":     regenerated(handwritten, "", strings.Replace(old, "name: db", "name: other", 1)),
 		"install hook keeps its value":   regenerated(rendered, install, dataClaim),
 		"correction of a failed install": correction,
-		"unused copy":                    {installed: rendered(upgrade, "hunter2") + old, next: rendered(upgrade, "hunter3") + old},
+		"unused copy":                    {installed: rendered(upgrade, "hunter-bbbbbb") + old, next: rendered(upgrade, "hunter-cccccc") + old},
 		"upgrade hook looks up its twin": {
-			installed: rendered(install, "hunter1") + rendered(upgrade, "hunter2") + dataClaim,
-			next:      rendered(install, "hunter1") + rendered(upgrade, "hunter1") + dataClaim,
+			installed: rendered(install, "hunter-aaaaaa") + rendered(upgrade, "hunter-bbbbbb") + dataClaim,
+			next:      rendered(install, "hunter-aaaaaa") + rendered(upgrade, "hunter-aaaaaa") + dataClaim,
 		},
-		"survivor is an install hook":   {survivor: rendered(install, "hunter1"), next: rendered(install, "hunter2") + dataClaim},
-		"survivor of another namespace": {survivor: rendered("namespace: blog", "hunter1"), next: next},
+		"survivor is an install hook":   {survivor: rendered(install, "hunter-aaaaaa"), next: rendered(install, "hunter-bbbbbb") + dataClaim},
+		"survivor of another namespace": {survivor: rendered("namespace: blog", "hunter-aaaaaa"), next: next},
 		"survivor is replaced already":  {survivor: old, installed: next, next: next},
-		"reinstall without a claim":     {survivor: old, next: rendered("", "hunter2")},
+		"reinstall without a claim":     {survivor: old, next: rendered("", "hunter-bbbbbb")},
 	} {
-		_, err := c.plan(t, "shop")
+		plan, err := c.plan(t, "shop")
 		require.NoError(t, err, name)
+		require.Empty(t, c.deliver(t, contentOf(plan, c)), name)
 	}
 }
 
@@ -171,9 +232,55 @@ func TestChangeSecretHidesNothingElse(t *testing.T) {
 		"different value for user":  {installed: rendered("", "a"), next: strings.Replace(rendered("", "b"), "user: app", "user: admin", 1)},
 		"keeps its value":           {survivor: rendered(install, "a"), next: rendered(install, "b") + dataClaim},
 	} {
-		c.options.Secrets.MayChange = []SecretKey{{"db", "password"}}
+		c.options.Secrets.MayChange = keys("db/password")
 		plan, err := c.plan(t, "shop")
 		require.NoError(t, err)
 		require.Contains(t, strings.Join(append(plan.Notes, plan.Warnings...), "\n"), want)
+	}
+}
+
+func TestMarkStaysWhileItsKeyKeepsTheValue(t *testing.T) {
+	c := regenerated(rendered, "", dataClaim)
+	c.options.Secrets.MayChange = keys("db/password")
+	plan, err := c.plan(t, "shop")
+	require.NoError(t, err)
+	beforeRotation := c.installed
+	c.installed, c.options = contentOf(plan, c), ApplyOptions{}
+
+	plan, err = c.plan(t, "shop")
+	require.NoError(t, err)
+	require.Empty(t, plan.Diff())
+
+	c.next += "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}\n"
+	plan, err = c.plan(t, "shop")
+	require.NoError(t, err)
+	require.Empty(t, secretChange{installed: beforeRotation}.deliver(t, contentOf(plan, c)), "the agent has missed the rotation")
+
+	c.next = rendered("", "hunter-cccccc") + dataClaim
+	_, err = c.plan(t, "shop")
+	require.ErrorContains(t, err, "--change-secret db/password", "the mark of the installed file permits nothing")
+}
+
+func TestUndoChangesNoValueWithoutPermission(t *testing.T) {
+	earlier := "# nodelet.dev/change-secret: db/password\n" + strings.Replace(handwritten("", "leaked"), "user: app", "user: old, gone: x", 1)
+	undo := func(o SecretOptions) (values map[string]string, err error) {
+		plan, err := secretChange{installed: handwritten("", "renewed"), next: earlier, options: ApplyOptions{Undo: true, Secrets: o}}.plan(t, "shop")
+		if err != nil {
+			return nil, err
+		}
+		return source.SecretValues(objects.OfType[*corev1.Secret](plan.Inputs)[0]), nil
+	}
+	_, err := undo(SecretOptions{})
+	require.Regexp(t, "--keep-secrets .* --change-secret db/password,db/user ", err)
+	_, err = undo(SecretOptions{MayChange: keys("db/user")})
+	require.ErrorContains(t, err, "--change-secret db/password ")
+	for want, o := range map[string]SecretOptions{
+		"app renewed x": {KeepPresent: true},
+		"old renewed x": {KeepPresent: true, MayChange: keys("db/user")},
+		"old leaked x":  {MayChange: keys("db/user", "db/password")},
+	} {
+		values, err := undo(o)
+		require.NoError(t, err)
+		require.Equal(t, want, values["user"]+" "+values["password"]+" "+values["gone"])
 	}
 }

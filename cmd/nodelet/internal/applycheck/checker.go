@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/references"
 	releasestage "nodelet.dev/nodelet/internal/controller/release"
+	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -35,11 +36,13 @@ func New(ctx context.Context, agent *client.Client, c *config.Configuration) *Ch
 
 // Options describe an apply.
 type Options struct {
-	// App, Prune, PruneApp and Undo are those of [manifests.ApplyOptions].
-	App                   string
-	Prune, PruneApp, Undo bool
+	// App, Prune, PruneApp, IsPiped and Undo are those of [manifests.ApplyOptions].
+	App                            string
+	Prune, PruneApp, IsPiped, Undo bool
 	// ChangeSecrets are the keys of Secrets whose values may change.
-	ChangeSecrets []manifests.SecretKey
+	ChangeSecrets []source.SecretKey
+	// KeepSecrets makes an undo keep the present values of the other keys.
+	KeepSecrets bool
 	// IsDiff means that the plan is only shown, so a regenerated Secret gets a warning instead of a refusal.
 	IsDiff bool
 	// NoteEarlierBuilds adds a note for each workload that keeps running an earlier build of an imported tag.
@@ -64,12 +67,15 @@ func InputProblems(inputs []*manifests.Manifest) (notes, warnings []string) {
 
 // Plan returns the changes that install the inputs, with the notes and warnings of all checks, or an error if a check refuses them.
 func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manifests.Manifest, o Options) (*manifests.Plan, error) {
+	check := references.Checker{
+		Directories: c.predictDirectories, NamespaceLabels: func() map[string]map[string]string { return c.config.NamespaceLabels },
+	}
 	plan, err := dir.Apply(inputs, manifests.ApplyOptions{
-		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
-		IsReleaseFailing: c.rollouts.isReleaseFailing, Releases: c.Releases(), InstallOf: c.histories.installOf,
-		CheckReferences: references.Checker{Directories: c.predictDirectories}.Broken, JoinsCluster: c.config.JoinsCluster(),
+		App: o.App, Prune: o.Prune, PruneApp: o.PruneApp, IsPiped: o.IsPiped, Undo: o.Undo, PodAPIAccess: c.config.PodAPIAccess,
+		IsReleaseFailing: c.rollouts.isReleaseFailing, HasFailed: c.rollouts.hasFailed, Releases: c.Releases(), InstallOf: c.histories.installOf,
+		CheckReferences: check.Broken, JoinsCluster: c.config.JoinsCluster(),
 		Secrets: manifests.SecretOptions{
-			MayChange: o.ChangeSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
+			MayChange: o.ChangeSecrets, KeepPresent: o.KeepSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
 		},
 	})
 	if err != nil {

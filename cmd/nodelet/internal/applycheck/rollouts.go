@@ -49,6 +49,12 @@ func (rollouts installedRollouts) isReleaseFailing(ref manifests.Ref, isNew bool
 		isNew && (isFailing(r) || r.Pod.State == agentapi.PodUnready), nil
 }
 
+// hasFailed is ApplyOptions.HasFailed.
+func (rollouts installedRollouts) hasFailed(hook manifests.Ref) bool {
+	all, _ := rollouts()
+	return isFailing(all[hook])
+}
+
 func isFailing(r agentapi.Rollout) bool {
 	return r.Phase == apps.RolloutFailed || r.Pod.LastExit != "" || r.Pod.State == agentapi.PodCannotStart
 }

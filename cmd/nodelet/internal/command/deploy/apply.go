@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -29,17 +30,18 @@ type applyFlags struct {
 	toRevision    int  // the release that an undo restores, or 0 for the previous manifest
 	isDiff        bool // diff is a dry run that shows only files
 	changeSecrets []string
+	keepSecrets   bool
 }
 
-func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
+func (f *applyFlags) addCheckFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.prune, "prune", f.prune, "delete the objects of a replaced file that the input lacks")
 	cmd.Flags().BoolVar(&f.strict, "strict", false, "treat warnings as errors")
+	cmd.Flags().StringSliceVar(&f.changeSecrets, "change-secret", nil, "permit a new value for the Secret's key `NAME/KEY`; may be repeated")
 }
 
 func (f *applyFlags) add(cmd *cobra.Command) {
 	f.manifestFlags.add(cmd)
-	f.addPruneAndStrict(cmd)
-	cmd.Flags().StringSliceVar(&f.changeSecrets, "change-secret", nil, "permit a new value for the Secret's key `NAME/KEY`; may be repeated")
+	f.addCheckFlags(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cli.UsageError(cmd, "unknown argument %q: each manifest needs its own -f", args[0])
@@ -48,9 +50,9 @@ func (f *applyFlags) add(cmd *cobra.Command) {
 	}
 }
 
-func (f *applyFlags) parseChangeSecrets(cmd *cobra.Command) (keys []manifests.SecretKey, _ error) {
+func (f *applyFlags) parseChangeSecrets(cmd *cobra.Command) (keys []source.SecretKey, _ error) {
 	for _, text := range f.changeSecrets {
-		key, ok := manifests.ParseSecretKey(text)
+		key, ok := source.ParseSecretKey(text)
 		if !ok { // the text is not repeated, because it may be NAME/KEY=VALUE
 			return nil, cli.UsageError(cmd, "--change-secret takes NAME/KEY, such as db/password, without a namespace, a kind or a value")
 		}
@@ -101,6 +103,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		cli.PrintWarnings(cmd, warnings...)
 		plan, err := checks.Plan(cmd.Context(), dir, inputs, applycheck.Options{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), Undo: f.undo,
+			IsPiped: slices.ContainsFunc(f.files, isPiped), KeepSecrets: f.keepSecrets,
 			ChangeSecrets: changeSecrets, IsDiff: f.isDiff, NoteEarlierBuilds: !f.isDiff, NoteRestarts: f.dryRun && !f.isDiff,
 		})
 		if err != nil {

@@ -1,9 +1,12 @@
 package deploy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -106,6 +109,9 @@ func (f *manifestFlags) isValidApp() bool {
 // kustomizeError shows the pipeline that replaces -k. It repeats the other flags, since omitting --dry-run or -n does harm.
 func kustomizeError(cmd *cobra.Command, dir string) error {
 	words := []string{"kubectl kustomize", printable.ShellWord(dir), "|", cmd.CommandPath(), "-f -"}
+	if cmd.Name() != "delete" && !cmd.Flags().Changed("name") { // a generated ConfigMap gets a new name, which only --name prunes
+		words = append(words, "--name="+appNameFor(dir))
+	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		value := f.Value.String()
 		if list, isList := f.Value.(pflag.SliceValue); isList { // String adds brackets
@@ -116,6 +122,17 @@ func kustomizeError(cmd *cobra.Command, dir string) error {
 		}
 	})
 	return cli.WithExitCode(cli.ExitUsage, fmt.Errorf("kustomize is not built in; run:\n  %s", strings.Join(words, " ")))
+}
+
+var nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
+
+// appNameFor suggests a name for the application in a directory. It has three parts of the path, because overlays/prod is a common end,
+// and an application replaces another of the same name.
+func appNameFor(dir string) string {
+	dir, _ = filepath.Abs(dir) // it fails only without a working directory
+	parts := strings.Split(strings.ToLower(dir), "/")
+	name := nonAlphanumeric.ReplaceAllString(strings.Join(parts[max(0, len(parts)-3):], "-"), "-")
+	return cmp.Or(strings.Trim(name[max(0, len(name)-appNameMax):], "-"), "app")
 }
 
 // load reads all manifests of -f and returns the errors of all of them.

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -137,7 +136,7 @@ func (r *inputReader) readEntry(path string, entry fs.DirEntry) (found bool, err
 		cli.PrintNotes(r.cmd, "skipping the directory "+path+"; -R reads subdirectories")
 	case !entry.IsDir() && manifests.HasExtension(path):
 		data, err := readlimit.File(path, source.BytesMax)
-		if err != nil || isKustomization(path) || !onlyComments(data) && !source.IsIgnorable(path, data) {
+		if err != nil || source.IsKustomization(path) || !onlyComments(data) && !source.IsIgnorable(path, data) {
 			return true, r.addFile(path, func() ([]byte, error) { return data, err })
 		}
 		cli.PrintNotes(r.cmd, "skipping "+path+", which has no objects")
@@ -152,13 +151,8 @@ func onlyComments(data []byte) bool {
 	return true
 }
 
-// isKustomization goes by the name, because such a file needs neither apiVersion nor kind.
-func isKustomization(path string) bool {
-	return slices.Contains([]string{"kustomization.yaml", "kustomization.yml", "Kustomization"}, filepath.Base(path))
-}
-
 func (r *inputReader) addFile(path string, read func() ([]byte, error)) error {
-	if isKustomization(path) {
+	if source.IsKustomization(path) {
 		return kustomizeError(r.cmd, filepath.Dir(path))
 	}
 	key, err := filepath.Abs(path)

@@ -17,7 +17,7 @@ const hangUpTime = 50 * time.Millisecond
 
 // uploadHasBroken reports whether piped input, which has just ended, has lost the reader of standard error too. Either file may be nil.
 func uploadHasBroken(input, stderr *os.File) (isBroken bool) {
-	if !isPipeOrSocket(input) || !isPipeOrSocket(stderr) {
+	if !isPipeOrSocket(input.Stat()) || !isPipeOrSocket(stderr.Stat()) { // a nil file returns an error
 		return false
 	}
 	raw, err := stderr.SyscallConn()
@@ -38,7 +38,14 @@ func uploadHasBroken(input, stderr *os.File) (isBroken bool) {
 	return isBroken
 }
 
-func isPipeOrSocket(f *os.File) bool {
-	info, err := f.Stat() // a nil file returns an error
+// isPiped reports whether a value of -f names a pipe, as "-" and the shell's <(COMMAND) do.
+func isPiped(arg string) bool {
+	if arg == "-" {
+		return isPipeOrSocket(os.Stdin.Stat())
+	}
+	return isPipeOrSocket(os.Stat(arg))
+}
+
+func isPipeOrSocket(info fs.FileInfo, err error) bool {
 	return err == nil && info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0
 }

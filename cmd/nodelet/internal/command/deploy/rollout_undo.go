@@ -26,6 +26,7 @@ func rolloutUndoCommand() *cobra.Command {
 A release that had failed or was not rolled out when it was replaced is skipped. A release that was
 replaced while the agent did not answer is restored only if the history shows that it was complete.
 A second undo reverts the first. The data in volumes is not restored.
+If a value of a Secret would change, the undo needs --keep-secrets or --change-secret.
 --to-revision restores one of the five latest releases that were complete when apply replaced them.
 nodelet rollout history lists them. See nodelet help rollbacks.`,
 		Example: `  sudo nodelet rollout undo shop --wait
@@ -51,7 +52,8 @@ nodelet rollout history lists them. See nodelet help rollbacks.`,
 	addDirFlags(cmd)
 	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
 	cmd.Flags().IntVar(&f.toRevision, "to-revision", 0, "restore release `N` of rollout history; 0 means the previous manifest")
-	f.addPruneAndStrict(cmd)
+	cmd.Flags().BoolVar(&f.keepSecrets, "keep-secrets", false, "keep the present values of Secrets")
+	f.addCheckFlags(cmd)
 	f.setRunE(cmd)
 	return cmd
 }
