@@ -17,16 +17,17 @@ type FaultKind uint8
 
 // The kinds of faults. An earlier kind explains a pod's state better than a later kind.
 const (
-	Exited         FaultKind = iota + 1 // a container has failed, or waits for its restart
-	CannotStart                         // a container has failed to get its image, to be created or to start
-	Waiting                             // a container is being created, or waits for its turn
-	Blocked                             // the pod as a whole waits, as for a volume, or was ended by the node
-	Initializing                        // an init container runs
-	UpdatePending                       // the next version of the pod cannot start yet
-	ProbeCannotRun                      // as with the kubelet, that changes nothing, so the pod may look healthy
-	Unready                             // a container runs, but is not ready
-	GateClosed                          // a readiness gate is not True
-	Restarted                           // a container runs again after a recent failure
+	Exited          FaultKind = iota + 1 // a container has failed, or waits for its restart
+	CannotStart                          // a container has failed to get its image, to be created or to start
+	Waiting                              // a container is being created, or waits for its turn
+	Blocked                              // the pod as a whole waits, as for a volume, or was ended by the node
+	Initializing                         // an init container runs
+	UpdatePending                        // the next version of the pod cannot start yet
+	ProbeCannotRun                       // as with the kubelet, that changes nothing, so the pod may look healthy
+	Unready                              // a container runs, but is not ready
+	GateClosed                           // a readiness gate is not True
+	Restarted                            // a container runs again after a recent failure
+	KeepsJobRunning                      // an injected sidecar runs on, although the pod's own containers have completed
 )
 
 // Fault is one reason why a pod does not work as declared. [Fault.Describe] and [Faults.Summary] write its text.
@@ -82,8 +83,31 @@ func FaultsOf(p *corev1.Pod) Faults {
 			faults = append(faults, containerFaults(p, s, diagnoses[s.Name])...)
 		}
 	}
+	if name := lingeringSidecar(p); name != "" {
+		faults = append(faults, Fault{Kind: KeepsJobRunning, Container: name})
+	}
 	slices.SortStableFunc(faults, func(a, b Fault) int { return cmp.Compare(a.Kind, b.Kind) })
 	return faults
+}
+
+// lingeringSidecar returns an injected sidecar that nothing will stop, if the pod's own containers have all completed. Otherwise it
+// returns "".
+func lingeringSidecar(p *corev1.Pod) (name string) {
+	if p.Spec.RestartPolicy == corev1.RestartPolicyAlways || p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil {
+		return ""
+	}
+	stoppedWithJob := pod.JobSidecars(&p.Spec)
+	for _, s := range p.Status.ContainerStatuses {
+		switch spec, _ := pod.Find(&p.Spec, s.Name); {
+		case spec == nil, stoppedWithJob[s.Name]:
+		case s.State.Terminated != nil && !pod.ShouldRestart(&p.Spec, spec, s.State.Terminated.ExitCode):
+		case pod.Injected(spec):
+			name = cmp.Or(name, s.Name)
+		default:
+			return ""
+		}
+	}
+	return name
 }
 
 // podFaults returns the faults that concern no single container. Without a diagnosis, a message of the status is shown as it is.

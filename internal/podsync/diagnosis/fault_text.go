@@ -29,6 +29,9 @@ func (f *Fault) Describe(p *corev1.Pod) string {
 		return withQuote(f.describePendingProbe(p), f.ProbeFailure)
 	case GateClosed:
 		return f.summary(p)
+	case KeepsJobRunning:
+		return fmt.Sprintf("its own containers have ended, but the injected sidecar %s keeps it running; in the SidecarSet, set that "+
+			`container's variables %s and %s to "true"`, f.Container, pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv)
 	default:
 		return f.withContainer(p, f.Wait.Why())
 	}

@@ -42,6 +42,9 @@ func RowOf(p *corev1.Pod) Row {
 		if restart, found := faults.First(Restarted); found && (f.Kind == Unready || f.Kind == GateClosed) {
 			r.Why = joinMessages(r.Why, restart.Describe(p))
 		}
+		if sidecar, found := faults.First(KeepsJobRunning); found && f.Kind != KeepsJobRunning {
+			r.Why = joinMessages(r.Why, sidecar.Describe(p))
+		}
 	}
 	if name := diagnosesOf(p)[""].FullVolume; name != "" {
 		r.Why = joinMessages(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
