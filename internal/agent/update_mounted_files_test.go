@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -196,4 +198,129 @@ func TestFirstEditAfterAnUpgradeRestartsTheReleasedContainer(t *testing.T) {
 		require.Len(s, s.calls("StartContainer", "mounts-0"), 1)
 		require.Equal(s, apps.RolloutComplete, s.rollout("mounts").Phase)
 	})
+}
+
+func (r *rolloutFixture) renewCertificate(value string) {
+	secret := &corev1.Secret{ObjectMeta: metaOf("conf"), Data: map[string][]byte{"tls.crt": []byte(value)}}
+	r.set.Objects = []objects.Object{r.set.Objects[0], secret}
+}
+
+func TestNamedContainerRestartsForAMountedSecret(t *testing.T) {
+	needs.Long(t)
+	// Each function declares the container with a value of the annotation, and returns the name of its pod.
+	for name, declare := range map[string]func(r *rolloutFixture, value string) string{
+		"workload": func(r *rolloutFixture, value string) string {
+			r.web.Spec.Replicas, r.web.Spec.Template.Annotations = new(int32(1)), map[string]string{pod.RestartOnChangeAnnotation: value}
+			return "web-0"
+		},
+		"bare Pod": func(r *rolloutFixture, value string) string {
+			r.set.Pods = []*corev1.Pod{editedPod(newPod("bare"), func(p *corev1.Pod) {
+				p.Annotations = apps.Merge(p.Annotations, map[string]string{pod.RestartOnChangeAnnotation: value})
+				p.Spec.Volumes, p.Spec.Containers[0].VolumeMounts = r.web.Spec.Template.Spec.Volumes, r.mainContainer().VolumeMounts
+				p.Spec.Containers[0].Image = "reader:1"
+			})}
+			return "bare"
+		},
+		"sidecar": func(r *rolloutFixture, value string) string {
+			r.web.Spec.Replicas = new(int32(1))
+			annotation := strings.Replace(value, "main", "proxy", 1)
+			r.web.Spec.Template.Spec.Volumes, r.web.Spec.Template.Annotations = nil, nil
+			r.mainContainer().Image, r.mainContainer().VolumeMounts = "idle:1", nil
+			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("proxy", `selector: {matchLabels: {app: web}}
+patchPodMetadata: [{patchPolicy: Overwrite, annotations: {nodelet.dev/restart-on-change: "`+annotation+`"}}]
+containers: [{name: proxy, image: "reader:1", volumeMounts: [{name: conf, mountPath: /conf}, {name: tls, mountPath: /tls}]}]
+volumes: [{name: conf, configMap: {name: conf}}, {name: tls, secret: {secretName: conf}}]`)}
+			return "web-0"
+		},
+	} {
+		// A container that has started under "true" has the hash that nodelet 0.6.0 gave a named container.
+		for _, first := range []string{"main", "true"} {
+			t.Run(name+" "+first, func(t *testing.T) {
+				withMountedFiles(t, 0, func(r *rolloutFixture) {
+					r.setMaxUnavailable(1)
+					p := declare(r, first)
+					require.Equal(r, "+"+p+"=a", r.applyFor(time.Minute))
+					declare(r, "main")
+					require.Empty(r, r.applyFor(time.Minute), "naming the container restarts nothing")
+					for _, value := range []string{"renewed", "renewed again"} {
+						r.restart()
+						r.renewCertificate(value)
+						require.Equal(r, "-"+p+" +"+p+"=a", r.applyFor(15*time.Minute), value)
+						require.Empty(r, r.problems())
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestFirstRenewalAfterAnUpgradeRestartsTheNamedContainer(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.6.0", "applications", func(s *testAgent, manifests objects.Set) {
+		s.advance(time.Minute)
+		s.restart()
+		manifests.Workloads = slices.Clone(manifests.Workloads)
+		for i, o := range manifests.Workloads {
+			if deployment, is := o.(*appsv1.Deployment); is && o.GetName() == "named" { // the other Deployment keeps Recreate
+				inPlace := deployment.DeepCopy()
+				inPlace.Spec.Strategy = appsv1.DeploymentStrategy{
+					Type:          appsv1.RollingUpdateDeploymentStrategyType,
+					RollingUpdate: &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt32(1))},
+				}
+				manifests.Workloads[i] = inPlace
+			}
+		}
+		s.sendSet(manifests)
+		s.advance(time.Minute)
+		require.Empty(s, s.changedPods())
+
+		manifests.Objects = slices.Clone(manifests.Objects)
+		for i, o := range manifests.Objects {
+			if secret, is := o.(*corev1.Secret); is && strings.HasPrefix(o.GetName(), "named") {
+				edited := secret.DeepCopy()
+				edited.Data, edited.StringData, manifests.Objects[i] = map[string][]byte{"WORD": []byte("renewed")}, nil, edited
+			}
+		}
+		s.sendSet(manifests)
+		s.advance(2 * time.Minute)
+		for _, name := range []string{"named", "named-renewed"} {
+			require.Len(s, s.calls("StartContainer", name+"-0"), 1, name)
+			require.Equal(s, apps.RolloutComplete, s.rollout(name).Phase, name)
+		}
+	})
+}
+
+// The state file loses the hashes of mounted Secrets, which nodelet 0.6.0 did not write.
+func TestUpgradeUpdatesNoNamedSidecarUntilItsSecretIsRenewed(t *testing.T) {
+	needs.Long(t)
+	const hot, conf = `{upgradeType: HotUpgrade, hotUpgradeEmptyImage: "empty:1"}`, "{name: conf, mountPath: /conf}, "
+	for _, tt := range []struct{ strategy, mounts, start string }{
+		{"{}", conf, "+web-0=a"}, {hot, conf, "+web-0=a"}, {"{}", "", "+web-0="}, {hot, "", "+web-0="},
+	} {
+		withMountedFiles(t, 1, func(r *rolloutFixture) {
+			r.web.Spec.Template.Spec.Volumes, r.web.Spec.Template.Annotations = nil, nil
+			r.mainContainer().Image, r.mainContainer().VolumeMounts = "idle:1", nil
+			r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("proxy", `selector: {matchLabels: {app: web}}
+patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: proxy}}]
+containers:
+- {name: proxy, image: "reader:1", upgradeStrategy: `+tt.strategy+`, volumeMounts: [`+tt.mounts+`{name: tls, mountPath: /tls}]}
+volumes: [{name: conf, configMap: {name: conf}}, {name: tls, secret: {secretName: conf}}]`)}
+			require.Equal(r, tt.start, r.applyFor(15*time.Minute))
+			r.stop()
+			thirdPart, found := regexp.MustCompile(`\++v2[0-9a-f]{8}-[0-9a-f]{16}`), false
+			rewriteState(r, filepath.Join(r.cfg.RootDirectory, stateFile), func(text string) string {
+				found = found || thirdPart.MatchString(text)
+				return thirdPart.ReplaceAllString(text, "")
+			})
+			require.True(r, found)
+			r.start()
+			require.Empty(r, r.applyFor(15*time.Minute))
+			require.Empty(r, r.eventsWithReason("web-0", "SidecarUpdate"))
+
+			r.renewCertificate("renewed")
+			require.ElementsMatch(r, []string{"-web-0", tt.start}, strings.Fields(r.applyFor(15*time.Minute)))
+			require.Equal(r, "1/1/1/1", podCounts(r.sidecarSetState("proxy").Status))
+			require.Empty(r, r.problems())
+		})
+	}
 }

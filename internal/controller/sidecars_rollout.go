@@ -169,6 +169,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		StoppedByUser: instance.IsStoppedByUser(),
 		Created:       instance.Pod.CreationTimestamp.Time,
 	}
+	out.IgnoresMountedSecrets = instance.Pod.Annotations[pod.RestartOnChangeAnnotation] == "true"
 	pinned := s.pinnedSets(instance.Desired)
 	if pinned.Excludes(name) {
 		out.Excluded = s.exclusion(name, instance.Desired)

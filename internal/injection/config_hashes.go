@@ -39,7 +39,8 @@ func ConfigHashesFor(
 			hash, running := hashConfig(injected, name), current[setName].Revision
 			// The hashes of nodelet 0.1.0 do not cover mounted ConfigMaps. A pod keeps such a hash, so that an upgrade starts no rollout.
 			earlier := pod.WithoutMountedFiles(hash)
-			if earlier != "" && running.Name == revision.Revision && running.ConfigHashes[sidecarName] == earlier {
+			hasConfigMaps := earlier != pod.WithoutMountedSecrets(hash)
+			if earlier != "" && hasConfigMaps && running.Name == revision.Revision && running.ConfigHashes[sidecarName] == earlier {
 				hash = earlier
 			}
 			out[sidecarName] = hash

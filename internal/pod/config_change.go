@@ -9,9 +9,8 @@ import (
 )
 
 // RestartOnChangeAnnotation restarts containers in place when a value changes that they read from a ConfigMap, or that they read from
-// a Secret through an environment variable or a subPath mount. A Secret that is mounted as a directory restarts nothing, because a
-// renewed certificate must not restart a database. The annotation's value is "true" for all long-running containers, "false", or a
-// comma-separated list of names.
+// a Secret. The annotation's value is "true" for all long-running containers, "false", or a comma-separated list of names. A Secret that
+// is mounted as a directory restarts only a named container, because with "true" a renewed certificate must not restart a database.
 const RestartOnChangeAnnotation = "nodelet.dev/restart-on-change"
 
 // ParseRestartOnChange parses the value of RestartOnChangeAnnotation.
@@ -98,11 +97,24 @@ func RolloutConfigHash(p *corev1.Pod, container string) (hash string, listed boo
 }
 
 // A container's configuration hash has a second part if the container restarts on changes and mounts a ConfigMap as a directory.
-// nodelet 0.1.0 wrote only the first part. [SameHash] ignores a part that one of two hashes lacks, so an upgrade restarts nothing.
+// It has a third part if the annotation names the container, and it mounts a Secret as a directory. nodelet 0.1.0 wrote only the first
+// part, and 0.6.0 only the first two. [SameHash] ignores a part that one of two hashes lacks, so an upgrade restarts nothing.
 
-// WithMountedFiles adds the hash of a container's mounted ConfigMap files to its configuration hash.
-func WithMountedFiles(configHash, filesHash string) string {
-	return configHash + partSeparator + filesHash
+// WithMountedFiles adds the hashes of a container's mounted ConfigMaps and Secrets to its configuration hash. Each may be empty.
+func WithMountedFiles(configHash, configMapsHash, secretsHash string) string {
+	return strings.TrimRight(configHash+partSeparator+configMapsHash+partSeparator+secretsHash, partSeparator)
+}
+
+// WithoutMountedSecrets returns a configuration hash as nodelet 0.6.0 would have written it.
+func WithoutMountedSecrets(configHash string) string {
+	first, rest, _ := strings.Cut(configHash, partSeparator)
+	second, _, _ := strings.Cut(rest, partSeparator)
+	return WithMountedFiles(first, second, "")
+}
+
+// CoversMountedSecrets reports whether a configuration hash has the third part.
+func CoversMountedSecrets(configHash string) bool {
+	return configHash != WithoutMountedSecrets(configHash)
 }
 
 // WithoutMountedFiles returns a configuration hash as nodelet 0.1.0 would have written it.
@@ -116,4 +128,26 @@ func WithoutMountedFiles(configHash string) string {
 func RestartsOnMountedFiles(p *corev1.Pod, container string) bool {
 	assigned, listed := RolloutConfigHash(p, container)
 	return slices.Contains(RestartsOnChange(p), container) && (!listed || assigned != WithoutMountedFiles(assigned))
+}
+
+// RestartsOnMountedSecrets is like [RestartsOnMountedFiles], for mounted Secret directories.
+func RestartsOnMountedSecrets(p *corev1.Pod, container string) bool {
+	assigned, listed := RolloutConfigHash(p, container)
+	isNamed := p.Annotations[RestartOnChangeAnnotation] != "true" && slices.Contains(RestartsOnChange(p), container)
+	return isNamed && (!listed || CoversMountedSecrets(assigned))
+}
+
+// AdoptedConfig is the configuration hash that counts for an instance which was created without a hash of its mounted Secrets: the first
+// hash that covered them. Without it, no renewal would ever restart that instance.
+type AdoptedConfig struct {
+	ContainerID string `json:"containerID"`
+	Hash        string `json:"hash"`
+}
+
+// ConfigHashOf returns the hash of the values with which an instance counts as started.
+func (r *Record) ConfigHashOf(c Container) string {
+	if adopted := r.Container(c.Name).AdoptedConfig; adopted.Hash != "" && adopted.ContainerID == c.ID {
+		return adopted.Hash
+	}
+	return c.Uses
 }

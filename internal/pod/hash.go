@@ -28,7 +28,7 @@ func ContainerHash(c *corev1.Container) string {
 	return hashOf(fields)
 }
 
-// partSeparator separates the two parts of a hash, such as the hash of a container's spec and the hash of its downward API values.
+// partSeparator separates the parts of a hash, such as the hash of a container's spec and the hash of its downward API values.
 const partSeparator = "+"
 
 // ContainerSpecHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
@@ -126,9 +126,9 @@ func SpecHashWithAnnotations(user *corev1.Pod, annotations map[string]string) st
 
 // SameHash reports whether two hashes match. Each part must be equal, absent, or of different hash versions.
 func SameHash(a, b string) bool {
-	a, valuesA, _ := strings.Cut(a, partSeparator)
-	b, valuesB, _ := strings.Cut(b, partSeparator)
-	return samePart(a, b) && samePart(valuesA, valuesB)
+	a, restA, _ := strings.Cut(a, partSeparator)
+	b, restB, _ := strings.Cut(b, partSeparator)
+	return samePart(a, b) && (restA == "" || SameHash(restA, restB))
 }
 
 func samePart(a, b string) bool {

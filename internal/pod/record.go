@@ -193,6 +193,8 @@ type ContainerRecord struct {
 	// Baseline covers the runs of the container's latest image. Check is the answer to a [CheckRequest], which a restarted agent finds again.
 	Baseline Baseline    `json:"watch,omitzero"`
 	Check    CheckResult `json:"-"`
+	// AdoptedConfig applies only to the instance that it names.
+	AdoptedConfig AdoptedConfig `json:"adoptedConfig,omitzero"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`
 	// PostStart and PreStop are the hook states of the newest instance.

@@ -196,12 +196,13 @@ func (i *Instance) HasStaleConfig(configHash pod.ConfigHashFunc) bool {
 	}
 	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
 		running, _ := i.Report.Observed.Latest(name)
+		started := i.Report.Record.ConfigHashOf(running)
 		assigned, managedByRollout := pod.RolloutConfigHash(p, name)
 		if owned || managedByRollout {
 			// The container restarts only when the rollout has assigned the current values to this pod.
-			return !pod.SameHash(running.Uses, assigned) && assigned == configHash(p, name)
+			return !pod.SameHash(started, assigned) && assigned == configHash(p, name)
 		}
-		return !pod.SameHash(running.Uses, configHash(p, name))
+		return !pod.SameHash(started, configHash(p, name))
 	})
 }
 

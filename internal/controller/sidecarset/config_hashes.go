@@ -43,7 +43,7 @@ func (s *podStep) trackConfigHashes() (changed bool) {
 }
 
 // unrecordedConfigHashes returns the configuration hashes of the running sidecars for which the pod's revision has no hash yet,
-// as in a new pod.
+// as in a new pod. It also completes a hash of nodelet 0.6.0 with the mounted Secrets, so that their next edit is an update.
 func (s *podStep) unrecordedConfigHashes() pod.ConfigHashes {
 	out := pod.ConfigHashes{}
 	revision := s.injection.Revision
@@ -51,6 +51,11 @@ func (s *podStep) unrecordedConfigHashes() pod.ConfigHashes {
 		hash := s.pod.Containers[injection.ServingName(s.injection, sidecarName)].ConfigHash
 		if hash != "" && revision.ConfigHashes[sidecarName] == "" {
 			out[sidecarName] = hash
+		}
+		complete := s.pod.ConfigHashes[sidecarName]
+		lacksSecrets := pod.CoversMountedSecrets(complete) && revision.ConfigHashes[sidecarName] == pod.WithoutMountedSecrets(complete)
+		if lacksSecrets && revision.ConfigHashes[sidecarName] != "" && s.decider.isNewest(s.pod, revision) {
+			out[sidecarName] = complete
 		}
 	}
 	return out

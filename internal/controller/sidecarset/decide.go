@@ -241,12 +241,20 @@ func (d *decider) addPodUpdate(p *PodState, injection *pod.Injection, events ...
 }
 
 // targetRevision returns the revision that a pod should get: the latest revision, with the pod's current configuration. If a
-// ConfigMap or Secret has been deleted, the sidecar keeps the hash that it has, so the deletion starts no update.
+// ConfigMap or Secret has been deleted, the sidecar keeps the hash that it has, so the deletion starts no update. It also keeps a
+// hash of nodelet 0.6.0 that only lacks the mounted Secrets, until [podStep.trackConfigHashes] has added them.
 func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
 	hashes := maps.Clone(p.ConfigHashes)
 	for sidecarName, hash := range hashes {
-		if hash == "" && p.Injection != nil {
-			hashes[sidecarName] = p.Injection.Revision.ConfigHashes[sidecarName]
+		if p.Injection == nil {
+			break
+		}
+		assigned, failed := p.Injection.Revision.ConfigHashes[sidecarName], p.Injection.RolledBackRevision.ConfigHashes[sidecarName]
+		switch earlier := pod.WithoutMountedSecrets(hash); {
+		case hash == "":
+			hashes[sidecarName] = assigned
+		case earlier != "" && !p.IgnoresMountedSecrets && (earlier == assigned || earlier == failed):
+			hashes[sidecarName] = earlier
 		}
 	}
 	return pod.SidecarRevision{Name: d.latest.Name}.WithConfigHashes(hashes)

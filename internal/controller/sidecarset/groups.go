@@ -87,7 +87,7 @@ func (g Groups) isVerified(r pod.SidecarRevision) bool {
 
 func isRevision(stored revision.Revision, r pod.SidecarRevision) bool {
 	for name, hash := range r.ConfigHashes {
-		if stored.Containers[name].ConfigHash != hash {
+		if known := stored.Containers[name].ConfigHash; known != hash && (known == "" || known != pod.WithoutMountedSecrets(hash)) {
 			return false
 		}
 	}

@@ -32,6 +32,9 @@ type PodState struct {
 	// latest revision. It covers only the sidecars that restart when those values change. The hashes are part of the pod's target,
 	// so a change of the values starts an update. A hash is "" if its ConfigMap or Secret is missing.
 	ConfigHashes pod.ConfigHashes
+	// IgnoresMountedSecrets means that the pod's present restart-on-change annotation is "true". A hash that lacks the mounted Secrets is
+	// then not one of nodelet 0.6.0, and the pod needs the revision that names its sidecar.
+	IgnoresMountedSecrets bool
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
 	// Awaited is the image or the object that BlockReason is about, if any.

@@ -91,12 +91,12 @@ func (v PodView) observeConfigHash(name string, observed pod.Container, out *hot
 	if !slices.Contains(pod.RestartsOnChange(v.Pod), name) {
 		return
 	}
-	current := v.ConfigHash(v.Pod, name)
-	if pod.SameHash(observed.Uses, current) {
-		out.ConfigHash = cmp.Or(current, observed.Uses)
+	started, current := v.Record.ConfigHashOf(observed), v.ConfigHash(v.Pod, name)
+	if pod.SameHash(started, current) {
+		out.ConfigHash = cmp.Or(current, started)
 		return
 	}
-	out.ConfigHash = observed.Uses
+	out.ConfigHash = started
 	out.ConfigOutdated = true
 	if assigned, _ := pod.RolloutConfigHash(v.Pod, name); assigned == current {
 		out.RunsCurrentSpec = false // the worker is about to restart it

@@ -48,9 +48,9 @@ func (s *State) withFollowedBuilds(t *corev1.PodTemplateSpec) *corev1.PodTemplat
 
 // declaredRevision returns the revision that the manifest and the latest restart request ask for.
 //
-// nodelet 0.1.0 did not include mounted ConfigMaps in a revision, so it computed another ID for the same manifest. If the latest
-// rollout has such an ID, that revision stays the desired revision until the user edits the template or a value. An upgrade of
-// nodelet therefore starts no rollout.
+// nodelet 0.1.0 did not include mounted ConfigMaps in a revision, and 0.6.0 no mounted Secrets, so they computed other IDs for the same
+// manifest. If the latest rollout has such an ID, that revision stays the desired revision until the user edits the template or a
+// value. An upgrade of nodelet therefore starts no rollout.
 func (r *reconciler) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	declared := r.in.revisionFor(spec, r.in.ConfigHash)
 	desired := r.rollout.ReleaseState.Desired
@@ -58,11 +58,17 @@ func (r *reconciler) declaredRevision(spec *corev1.PodTemplateSpec) version {
 	if isEdited || declared.id == r.rollout.Declared || declared.spec.Annotations[pod.ConfigHashAnnotation] == "" {
 		return declared
 	}
-	earlier := r.in.revisionFor(spec, func(p *corev1.Pod, container string) string {
-		return pod.WithoutMountedFiles(r.in.ConfigHash(p, container))
-	})
-	if apps.WithoutLabels(earlier.id) == apps.WithoutLabels(r.rollout.Declared) {
-		return earlier
+	earlierRevision := func(shorten func(string) string) version {
+		return r.in.revisionFor(spec, func(p *corev1.Pod, container string) string { return shorten(r.in.ConfigHash(p, container)) })
+	}
+	withoutSecrets := earlierRevision(pod.WithoutMountedSecrets)
+	if withoutSecrets.id != declared.id && !pod.SameHash(desired.Values.SecretsHash, r.in.Values.SecretsHash) {
+		return declared
+	}
+	for _, earlier := range []version{withoutSecrets, earlierRevision(pod.WithoutMountedFiles)} {
+		if apps.WithoutLabels(earlier.id) == apps.WithoutLabels(r.rollout.Declared) {
+			return earlier
+		}
 	}
 	return declared
 }

@@ -39,8 +39,8 @@ func (k Key) sum(text []byte) []byte {
 
 // StartupHash hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
 // mounts of a regular init container. For a container that restarts on changes, it also covers the ConfigMaps that are mounted as
-// directories. It returns "" if there is no such data or a required object is missing. previous is the hash to compare with, if any, and
-// selects the format.
+// directories, and such Secrets if the annotation names the container. It returns "" if there is no such data or a required object is
+// missing. previous is the hash to compare with, if any, and selects the format.
 func (k Key) StartupHash(p *corev1.Pod, container *corev1.Container, objects Objects, previous string) string {
 	objects = ForContainer(p, container.Name, objects)
 	once := collector{pod: p, objects: objects, used: map[string][]byte{}}
@@ -60,12 +60,17 @@ func (k Key) StartupHash(p *corev1.Pod, container *corev1.Container, objects Obj
 	if once.missing || mounted.incomplete {
 		return ""
 	}
-	hash := k.hashData(once.used, previous)
+	var configMapsHash, secretsHash string
+	secrets := maps.Clone(mounted.used)
+	maps.DeleteFunc(secrets, func(path string, _ []byte) bool { return !strings.HasPrefix(path, KindSecret) })
 	maps.DeleteFunc(mounted.used, func(path string, _ []byte) bool { return strings.HasPrefix(path, KindSecret) })
 	if len(mounted.used) > 0 {
-		hash = pod.WithMountedFiles(hash, filesPrefix+shortHex(digest(mounted.used)))
+		configMapsHash = filesPrefix + shortHex(digest(mounted.used))
 	}
-	return hash
+	if len(secrets) > 0 && pod.RestartsOnMountedSecrets(p, container.Name) {
+		secretsHash = k.hashData(secrets, "")
+	}
+	return pod.WithMountedFiles(k.hashData(once.used, previous), configMapsHash, secretsHash)
 }
 
 // hashData returns "" for no data.

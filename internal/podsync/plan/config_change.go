@@ -15,6 +15,7 @@ import (
 // reports whether it did. Each instance carries the hash of its values (Uses), so changes during its creation or while
 // the agent was down are detected too. Each set of values causes one request, even if the restart fails.
 func (b *builder) restartOnChange() bool {
+	b.adoptMountedSecrets()
 	if len(b.Uses) == 0 || !b.rec.Restart.Finished() && !b.restartedWithStaleConfig() {
 		return false
 	}
@@ -43,8 +44,22 @@ func (b *builder) restartOnChange() bool {
 	return true
 }
 
+// adoptMountedSecrets records the present Secrets for each running instance whose hash does not cover them. Such an instance was created
+// by nodelet 0.6.0, or before the annotation named it.
+func (b *builder) adoptMountedSecrets() {
+	for name, hash := range b.Uses {
+		inst, _ := b.Observed.LatestIn(b.sandbox.ID, name)
+		lacksSecrets := pod.CoversMountedSecrets(hash) && !pod.CoversMountedSecrets(b.rec.ConfigHashOf(inst))
+		if inst.State == pod.StateRunning && lacksSecrets && !b.hasStaleConfig(inst) {
+			cr := b.rec.Container(name)
+			cr.AdoptedConfig = pod.AdoptedConfig{ContainerID: inst.ID, Hash: hash}
+			b.rec.SetContainer(name, cr)
+		}
+	}
+}
+
 func (b *builder) hasStaleConfig(inst pod.Container) bool {
-	return !pod.SameHash(inst.Uses, b.Uses[inst.Name])
+	return !pod.SameHash(b.rec.ConfigHashOf(inst), b.Uses[inst.Name])
 }
 
 // restartedWithStaleConfig reports whether the restart in progress waits for a container whose values have changed
