@@ -246,7 +246,7 @@ func (pl *planner) currentProgress() []workload.Progress {
 		}
 		pl.progress = append(pl.progress, workload.Progress{
 			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
-			HookMayNeedWorkload: p.HookMayNeedWorkload, AwaitsListeners: p.ListenerCheck == apps.AwaitListeners,
+			HookMayNeedWorkload: p.HookMayNeedWorkload, AwaitsListeners: p.ListenerCheck == apps.AwaitListeners, IsStalled: p.IsStalled,
 		})
 	}
 	return pl.progress

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/controller/minready"
 	"nodelet.dev/nodelet/internal/controller/revision"
@@ -169,6 +170,9 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		StoppedByUser: instance.IsStoppedByUser(),
 		Created:       instance.Pod.CreationTimestamp.Time,
 	}
+	owner, _ := apps.OwnerOf(instance.Desired)
+	plan := s.workloads.plans[owner]
+	out.IsChanging = instance.IsPostponed() || plan != nil && apps.RolloutPhase(owner.Kind, &plan.Status) == apps.RolloutProgressing
 	out.IgnoresMountedSecrets = instance.Pod.Annotations[pod.RestartOnChangeAnnotation] == "true"
 	pinned := s.pinnedSets(instance.Desired)
 	if pinned.Excludes(name) {

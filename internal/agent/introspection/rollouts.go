@@ -165,10 +165,16 @@ func sidecarSetRollout(set controller.SidecarSetView, pods []corev1.Pod, failure
 	switch s.State {
 	case sidecarset.StateUpdated:
 		r.Phase, r.Reason = apps.RolloutComplete, apps.ReasonAvailable
+		if set.Status.MatchedPods == 0 {
+			r.Reason = apps.ReasonNoPods
+		}
 	case sidecarset.StateOld:
 		r.Phase, r.Reason = apps.RolloutPaused, apps.ReasonPaused
 	case sidecarset.StateNotUpgradable:
-		r.Phase = apps.RolloutPaused
+		r.Phase, r.Reason = apps.RolloutPaused, apps.ReasonNotUpgradable
+		if s.IsStalled {
+			r.Phase = apps.RolloutFailed
+		}
 	case sidecarset.StateFailed:
 		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonProgressDeadlineExceeded
 	case sidecarset.StateRolledBack:

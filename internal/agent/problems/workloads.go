@@ -1,7 +1,6 @@
 package problems
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -13,12 +12,10 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"k8s.io/utils/ptr"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
-	"nodelet.dev/nodelet/internal/controller/sidecarset"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
@@ -93,7 +90,11 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 		s.isStarting = p.Status.Phase == corev1.PodPending
 		f.addUnavailable(s, false)
 	}
-	f.addBlockedUpdate(s, false)
+	if progress.Outdated {
+		const what = "a new pod, because it has ended with the previous image"
+		f.addStalledRelease(s, obstacle{what: what, remedy: "delete and apply it again"})
+	}
+	f.addStalledRelease(s, s.blockedPods(false)...)
 	f.addOutdated(s)
 	f.addPodFaults(s)
 	f.addMissingObjects(s, p, podsThatStartAgain(s.pods))
@@ -115,9 +116,9 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 	case failed != nil:
 		f.addFailedRelease(failed)
 	case st.Reason == apps.ReasonWaitingForHook:
-		f.addWaitForHook(s, w)
+		f.addStalledRelease(s, s.awaitedHook(w))
 	case releaseState.Failure != nil: // the pods run the good revision, because the desired revision cannot start yet
-		f.addWaiting(s, waitingGrace, describeWait("", releaseState.Failure.Awaited), st.Message)
+		f.addStalledRelease(s, obstacle{what: describeWait("", releaseState.Failure.Awaited), detail: st.Message})
 	}
 	f.addPodFaults(s)
 	f.addMissingObjects(s, w.Object, futurePods(w, s.pods))
@@ -126,8 +127,8 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		return
 	}
 	isUpdating := st.Updated < st.Replicas || st.Reason == apps.ReasonUpdating
-	f.addEvictedRelease(s, w)
-	f.addBlockedUpdate(s, isUpdating && st.Failure == nil)
+	f.addStalledRelease(s, s.evictedPod(w))
+	f.addStalledRelease(s, s.blockedPods(isUpdating && st.Failure == nil)...)
 	if st.Reason == apps.ReasonAvailable {
 		f.addOutdated(s)
 	}
@@ -141,22 +142,16 @@ func (f *findings) addWorkload(in *inventory, w *workload.Progress) {
 		}
 		s.isStarting = !w.State.Rollout.Complete && st.Failure == nil
 		f.addUnavailable(s, releaseState.IsRetrying())
+	} else if w.IsStalled {
+		f.addStalledRelease(s, in.unavailablePod(s.pods, st.Message))
 	}
 }
 
 func (f *findings) addSidecarSet(in *inventory, set controller.SidecarSetView) {
-	progress := set.Progress
-	waits := progress.State == sidecarset.StateUpdating || progress.State == sidecarset.StateFailed
-	blocked := slices.IndexFunc(set.Pods, func(p sidecarset.PodUpdateStatus) bool { return p.Error != "" })
 	if failed := in.failureOfSidecarSet(set); failed != nil {
 		f.addFailedRelease(failed)
-	} else if waits && blocked >= 0 && !in.Downloading {
-		s := subject{inventory: in, name: objects.RefOf(set.Set).String()}
-		awaited := set.Pods[blocked].Awaited
-		if pods := in.podsByRef()[objects.Ref{Kind: apis.KindPod, NamespacedName: set.Pods[blocked].Key}]; len(pods) > 0 {
-			awaited = cmp.Or(awaited, diagnosis.FaultsOf(pods[0]).Awaited())
-		}
-		f.addWaiting(s, waitingGrace, describeWait("", awaited), progress.Message)
+	} else {
+		f.addStalledRelease(subject{inventory: in, name: objects.RefOf(set.Set).String()}, in.obstacleOfSet(set))
 	}
 }
 

@@ -184,6 +184,9 @@ const (
 	ReasonSuperseded = "Superseded"
 	// ReasonInvalidImage: the release has an image name that can never be pulled. Only a wait ends with this reason.
 	ReasonInvalidImage = "InvalidImageName"
+	// ReasonNoPods: a SidecarSet reaches no running pod. ReasonNotUpgradable: only new pods can get its edit.
+	ReasonNoPods        = "NoPods"
+	ReasonNotUpgradable = "NotUpgradable"
 	// ReasonInterrupted: a Job with backoffLimit 0 has failed, because a drain or a shutdown stopped its pod.
 	ReasonInterrupted = "Interrupted"
 )

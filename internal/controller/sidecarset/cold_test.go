@@ -268,7 +268,7 @@ func TestExistingPods(t *testing.T) {
 	}
 	w.runUntilStable()
 	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.formatStatus())
-	require.Contains(t, w.lastDecision.Progress.Message, "some matching pods run without the sidecars")
+	require.Contains(t, w.lastDecision.Progress.Message, "it reaches no running pod; new pods get its sidecars")
 	w.annotate(kruise.AnnotationExistingPods, kruise.PodsInject)
 	require.Empty(t, w.decide().PodUpdates)
 	require.Equal(t, "2/0/2/0 p0:NotUpgradable p1:NotUpgradable", w.formatStatus())

@@ -56,6 +56,9 @@ type PodState struct {
 	// DownByWorkload means that the pod is unready, and keeps a revision of its workload that has failed. The pod's unreadiness is
 	// then not blamed on the set.
 	DownByWorkload bool
+	// IsChanging means that the pod's own update is pending, or that its workload is rolling out or starting a pod. The pod may then be
+	// replaced, or the workload may soon spare it.
+	IsChanging bool
 	// SandboxCreated is when the pod last started.
 	SandboxCreated pod.Timestamp
 	// Phase is the phase in the pod's status.

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
@@ -21,6 +22,10 @@ type Progress struct {
 	Message string
 	// Pod is the pod that failed or that the rollout waits for.
 	Pod types.NamespacedName
+	// IsStalled means that pods lack the revision, that no update is under way, and that no pause is the reason.
+	IsStalled bool
+	// Remedy says how pods in StateNotUpgradable get the revision.
+	Remedy string
 	// Failure is set while the newest revision has failed.
 	Failure *apps.RevisionFailure
 	// FailedGroup is the key of the group in which the revision has failed.
@@ -51,17 +56,26 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 		byState[state] = append(byState[state], status)
 	}
 	// The rollout does not wait for the pods that the partition keeps.
-	if len(byState[StateOld])+len(byState[stateStopped]) <= Partition(strategy.Partition, len(matched)) {
+	old, partition := len(byState[StateOld])+len(byState[stateStopped]), Partition(strategy.Partition, len(matched))
+	if old+len(byState[StateNotUpgradable]) <= partition {
+		delete(byState, StateNotUpgradable)
+	}
+	if old <= partition {
 		delete(byState, stateStopped)
 		delete(byState, StateOld)
 	}
 	message := fmt.Sprintf("%d of %d pods updated and ready", d.out.Status.UpdatedReadyPods, len(matched))
 	for _, state := range []string{StateRolledBack, StateFailed, StateUpdating, StateOld, StateNotUpgradable, stateStopped} {
 		if len(byState[state]) > 0 {
-			return d.progressAt(state, byState[state][0], message)
+			return d.withStall(d.progressAt(state, byState[state][0], message), byState)
 		}
 	}
-	if slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == StateNotInjected }) {
+	switch leavesPodsOut := d.hasPodIn(StateNotInjected); {
+	case len(matched) == 0 && leavesPodsOut:
+		message = "it reaches no running pod; new pods get its sidecars, and `nodelet restart` adds them to a workload's pods"
+	case len(matched) == 0:
+		message = "it reaches no running pod; new pods that match its selector get its sidecars"
+	case leavesPodsOut:
 		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
 	if d.isUnsteady {
@@ -75,6 +89,67 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 	return Progress{State: StateUpdated, Message: message}
 }
 
+func (d *decider) hasPodIn(state string) bool {
+	return slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == state })
+}
+
+// withStall sets IsStalled and Remedy in the progress of an unfinished rollout. byState has the pods that the rollout waits for.
+func (d *decider) withStall(out Progress, byState map[string][]PodUpdateStatus) Progress {
+	waiting := map[types.NamespacedName]bool{}
+	for _, status := range slices.Concat(byState[StateOld], byState[StateNotUpgradable]) {
+		waiting[status.Key] = true
+	}
+	isExpected := d.isPaused() || d.hasPodIn(StateUpdating) || out.State == StateOld
+	var stalled *PodState
+	for i := range d.Pods {
+		switch p := &d.Pods[i]; {
+		case !waiting[p.key()]:
+			isExpected = isExpected || out.State == StateUpdating && d.isHeldByOwner(p)
+		case d.mayStayOld(p):
+		case p.IsChanging && out.State == StateNotUpgradable:
+			return Progress{State: StateUpdating, Message: out.Message + "; waiting for the update of pod " + p.Pod.Name, Pod: p.key()}
+		case stalled == nil && !p.IsChanging:
+			stalled = p
+		}
+	}
+	out.IsStalled = stalled != nil && !isExpected
+	if out.State == StateNotUpgradable {
+		out.Remedy = d.remedyForNotUpgradable(stalled)
+		out.Message += "; " + out.Remedy
+	}
+	return out
+}
+
+func (d *decider) isPaused() bool {
+	strategy := &d.latest.Set.Spec.UpdateStrategy
+	return !d.updatesPods() || strategy.Paused || MaxUnavailable(strategy.MaxUnavailable, len(d.Pods)) == 0
+}
+
+// isHeldByOwner reports whether an updated pod keeps its share of maxUnavailable until the user opens a gate or starts the pod.
+func (d *decider) isHeldByOwner(p *PodState) bool {
+	return d.manages(p) && !p.Terminated && (!d.postGateOpen(p) || p.StoppedByUser)
+}
+
+// mayStayOld reports whether a pod needs no update now. The next run of a Job gets the revision anyway.
+func (d *decider) mayStayOld(p *PodState) bool {
+	return !d.preGateOpen(p) || p.Suspended || !runsForever(p.Pod)
+}
+
+// remedyForNotUpgradable says how a pod gets an edit that needs a new pod. p is nil if no pod needs that now.
+func (d *decider) remedyForNotUpgradable(p *PodState) string {
+	if p == nil {
+		return "new pods get the edit"
+	}
+	remedy := "delete and apply " + objects.RefOf(p.Pod).String() + " again, because nodelet restart replaces only a workload's pods"
+	if owner, isOwned := apps.OwnerOf(p.Pod); isOwned {
+		remedy = "run nodelet restart " + owner.String()
+	}
+	if p.Injection != nil && d.options.Scope != kruise.ScopeContainer {
+		remedy += "; with the annotation " + kruise.AnnotationUpdateScope + ": Container, running pods get more than a new image"
+	}
+	return remedy
+}
+
 // progressAt describes a rollout in terms of the pod that failed or that blocks it.
 func (d *decider) progressAt(state string, status PodUpdateStatus, message string) Progress {
 	out := Progress{State: state, Message: message, Pod: status.Key, Failure: d.workloadFailure}
@@ -83,7 +158,7 @@ func (d *decider) progressAt(state string, status PodUpdateStatus, message strin
 		out.State = StateOld
 		out.Message += "; the other pods are stopped"
 	case state == StateNotUpgradable:
-		out.Message += "; recreate the other pods to change " + status.Error
+		out.Message += "; only a new pod can get the change of " + status.Error
 	case status.Error != "":
 		out.Message += "; " + status.Error
 	}
@@ -143,12 +218,14 @@ func (p *RolloutPod) rolloutState(strategy *kruise.UpdateStrategy, podState stri
 		return StateRolledBack
 	case p.Updated && (p.Available || p.Suspended || p.DownByWorkload):
 		return ""
-	case p.Updated && podState == StateFailed, podState == StateNotUpgradable:
+	case p.Updated && podState == StateFailed:
 		return podState
 	case p.Updated:
 		return StateUpdating
 	case !inRollout(strategy, p.Labels):
 		return ""
+	case podState == StateNotUpgradable:
+		return podState
 	case p.Suspended:
 		return stateStopped
 	}

@@ -3,6 +3,7 @@ package workload
 import (
 	"slices"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -74,4 +75,20 @@ func (r *reconciler) becomingAvailable(rep *replica) bool {
 		return false // if the pod is ready, it is ready with an earlier version
 	}
 	return r.updatedButUnavailable(rep) && rep.ready()
+}
+
+// isStalled returns [Progress.IsStalled]. reason is that of the status.
+func (r *reconciler) isStalled(reason string) bool {
+	releaseState := &r.rollout.ReleaseState
+	isOverdue := reason == apps.ReasonProgressDeadlineExceeded || reason == apps.ReasonUpdating && r.deadline == 0
+	if !isOverdue || !r.updating() || r.failed() || releaseState.DeadlineRuns() || releaseState.Copy.IsBusy() {
+		return false
+	}
+	for _, owned := range r.in.OwnedPods {
+		if owned.Stopping || owned.Terminating || owned.StoppedByUser || owned.SidecarsUpdating {
+			return false
+		}
+	}
+	isUnfinished := r.anyRegular(r.outdated) || r.anyRegular(r.updatedButUnavailable)
+	return isUnfinished && !slices.ContainsFunc(r.all(), r.becomingAvailable)
 }

@@ -18,6 +18,9 @@ type Progress struct {
 	Status    apps.Status
 	State     State
 	OwnedPods map[string]OwnedPod
+	// IsStalled means that an update is unfinished, and that no deadline, stop, copy or pause will decide it. Only a pod that becomes ready
+	// by itself can advance the update.
+	IsStalled bool
 	// HookMayNeedWorkload means that the workload waits for a pre-install hook that may in turn be waiting for this workload.
 	HookMayNeedWorkload bool
 	// AwaitsListeners means that a release is under way, and that the good revision has listened on a target port. The sockets of the

@@ -65,6 +65,7 @@ func decideReplicas(in Input) Decision {
 
 	// Step 7: Report.
 	out.Status = r.status()
+	out.IsStalled = r.isStalled(out.Status.Reason)
 	out.FirstReplica = r.firstReplica()
 	out.Disruption = r.disruption()
 	out.ListenerCheck = r.listenerCheck()

@@ -158,6 +158,8 @@ type Decision struct {
 	HookMayNeedWorkload bool
 	// ClaimTask must end before the desired pod starts. It is zero if there is none.
 	ClaimTask ClaimTask
+	// IsStalled becomes [Progress.IsStalled].
+	IsStalled bool
 	// Paused means that the strategy updates no existing pod.
 	Paused        bool
 	Disruption    Disruption

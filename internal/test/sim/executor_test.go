@@ -113,6 +113,7 @@ func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 
 func (p executorDeps) Publish(s controller.Status) {
 	p.a.sidecarSets = s.SidecarSets
+	p.w.stalls.published = s
 	p.w.rollouts.onStatus(s.SidecarSets)
 	p.w.workloads.onStatus(s.Workloads)
 	p.w.releases.onStatus(s)

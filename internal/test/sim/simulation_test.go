@@ -46,6 +46,7 @@ type simulation struct {
 	oracle          *oracle
 	chaos           *chaos
 	dataChanges     *changeModel
+	stalls          stallChecks
 	logs            *logs       // nil in most runs
 	injector        *injector   // likewise
 	rollouts        *rollouts   // likewise
@@ -100,6 +101,7 @@ func (w *simulation) run(until simTime) {
 		e.run()
 		w.oracle.check()
 		w.rollouts.check()
+		w.checkStalls()
 		w.steps++
 	}
 	w.now = until

@@ -57,6 +57,8 @@ func ProgressLine(s agentapi.Rollout) string {
 		return "is held: " + line
 	case s.Reason == apps.ReasonAvailable:
 		return cli.WithDetail("successfully rolled out", s.Message)
+	case s.Reason == apps.ReasonNoPods:
+		return "is in force, but " + s.Message
 	case s.Message == "" && s.Pod.LastExit != "":
 		return "is not ready: container " + s.Pod.Container + " has exited"
 	case s.Kind == kruise.Kind && s.Pod.Name != "": // the message of a workload names its pod

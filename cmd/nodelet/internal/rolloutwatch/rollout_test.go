@@ -42,3 +42,8 @@ func TestFailureHasALogBeforeTheAgentHasStoredIt(t *testing.T) {
 	r.observe(t.Context(), nil, agentapi.Rollout{Kind: "Deployment", Name: "web", Failure: &apps.RevisionFailure{Container: "main"}})
 	require.Contains(t, r.describe(), "Last log lines of container main:\n  broken")
 }
+
+func TestSetWithoutPodsIsNotCalledRolledOut(t *testing.T) {
+	state := agentapi.Rollout{Phase: apps.RolloutComplete, Reason: apps.ReasonNoPods, Message: "it reaches no running pod"}
+	require.Equal(t, "is in force, but it reaches no running pod", ProgressLine(state))
+}

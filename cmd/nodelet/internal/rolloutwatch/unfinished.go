@@ -50,7 +50,7 @@ func (r *watchedRollout) remedies() []string {
 		return []string{"the manifest is not in force", "correct it and apply again"}
 	case s.Reason == apps.ReasonInvalidImage:
 		return []string{"correct the image name and apply again"}
-	case s.Reason == apps.ReasonInterrupted: // the message has the advice
+	case s.Reason == apps.ReasonInterrupted, s.Reason == apps.ReasonNotUpgradable: // the message has the advice
 		return nil
 	case r.hasFailed() && (s.Kind == "Job" || s.Kind == apis.KindPod):
 		return []string{"it does not run again by itself", "correct it, or delete it and apply it again"}

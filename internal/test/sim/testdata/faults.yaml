@@ -631,3 +631,9 @@
   old: 'if result.MayBeRestored {'
   new: 'if false {'
   test: TestDataRollbacks
+
+- name: problems/not-upgradable-is-silent
+  file: internal/agent/problems/waiting.go
+  old: 'case progress.State == sidecarset.StateNotUpgradable && progress.IsStalled:'
+  new: 'case progress.State == sidecarset.StateNotUpgradable: return obstacle{}; case false:'
+  test: TestRollouts
