@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -51,11 +53,12 @@ func MarkComment(keys []SecretKey) string {
 	return "# " + ChangeSecretMark + ": " + JoinSecretKeys(keys)
 }
 
-var markComment = regexp.MustCompile(`(?m)^\x{feff}?[ \t]*#[ \t]*` + regexp.QuoteMeta(ChangeSecretMark) + `:(.*)`)
+var markComment = regexp.MustCompile(`(?m)^[ \t]*#[ \t]*` + regexp.QuoteMeta(ChangeSecretMark) + `:(.*)`)
 
 // MarkedKeys returns the keys that the marks in a manifest name.
 func MarkedKeys(data []byte, documents []apis.RawDocument) (keys []SecretKey) {
 	var lists []string
+	data, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), data) // PowerShell redirects into UTF-16
 	for _, match := range markComment.FindAllSubmatch(data, -1) {
 		lists = append(lists, string(match[1]))
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -56,6 +57,15 @@ func TestTwinHooksAreAcceptedAgainAfterARestart(t *testing.T) {
 	text := hook("pre-install", "aaaaaaaa") + hook("pre-upgrade", "bbbbbbbb") + statefulSet("db", "", "data")
 	set := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", text)
 	require.Empty(t, errorsOf(loadManifest(storeAfterRestart(t, set), "/m", text)))
+}
+
+func TestMarkIsFoundInAnyEncoding(t *testing.T) {
+	const mark = "# nodelet.dev/change-secret: db/a\r\n"
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(mark)
+	require.NoError(t, err)
+	for _, text := range []string{mark, "\ufeff" + mark, utf16} {
+		require.Equal(t, []SecretKey{{"db", "a"}}, MarkedKeys([]byte(text), nil))
+	}
 }
 
 func FuzzMarkedKeys(f *testing.F) {
