@@ -74,7 +74,8 @@ func (s *Sender) Run(ctx context.Context) error {
 		delay    time.Duration
 		failures int
 		timer    <-chan time.Time
-		sent     *agentapi.Inventory // in the last request
+		// delivered is the inventory of the last request, unless that has failed: a change does not shorten the back-off.
+		delivered *agentapi.Inventory
 	)
 	for {
 		select {
@@ -84,7 +85,7 @@ func (s *Sender) Run(ctx context.Context) error {
 		case <-timer:
 		}
 		if next := s.Receiver(); !reflect.DeepEqual(next, to) {
-			to, known, isDue, failures, delay = next, nil, true, 0, 0
+			to, known, delivered, isDue, failures, delay = next, nil, nil, true, 0, 0
 			s.delivery.Store(nil)
 		}
 		timer = nil
@@ -92,8 +93,8 @@ func (s *Sender) Run(ctx context.Context) error {
 			continue
 		}
 		n, inventory := known.compare(s.Problems()), s.currentInventory()
-		if failures == 0 && hasChanged(sent, inventory) {
-			delay = min(delay, minInterval)
+		if hasChanged(delivered, inventory) {
+			delay = minInterval
 		}
 		wait := delay - time.Since(sentAt)
 		if !isDue && !n.isDue {
@@ -103,14 +104,14 @@ func (s *Sender) Run(ctx context.Context) error {
 			wait = reminderPeriod - time.Since(sentAt)
 		}
 		if wait <= 0 {
-			sent = inventory
+			delivered = inventory
 			retryAfter, err := s.post(ctx, to, newMessage(s.Node, n, time.Now()).withInventory(inventory))
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // the agent is stopping, which is no failure of the receiver
 			}
 			sentAt, isDue, failures, delay = time.Now(), err != nil || s.Period > 0, s.count(to, failures, err), max(minInterval, s.Period)
 			if err != nil {
-				delay = max(retryAfter, backoff.Delay(failures, minInterval, retryDelayMax))
+				delivered, delay = nil, max(retryAfter, backoff.Delay(failures, minInterval, retryDelayMax))
 			} else if s.Period == 0 { // each heartbeat is complete in itself
 				known = n.after
 			}
