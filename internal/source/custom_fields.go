@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	crdv1 "k8s.io/apiextensions-api/pkg/apis/apiextensions/v1"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	structuralschema "k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
@@ -37,7 +38,7 @@ func SchemasOf(all []objects.Object) Schemas {
 
 // schemaOf returns nil for a version that has no schema which an API server would accept.
 func schemaOf(crd *apis.StoredOnlyObject, version string) *structuralschema.Structural {
-	var spec apiextensionsv1.CustomResourceDefinitionSpec
+	var spec crdv1.CustomResourceDefinitionSpec
 	if json.Unmarshal(crd.Fields["spec"], &spec) != nil || spec.PreserveUnknownFields {
 		return nil
 	}

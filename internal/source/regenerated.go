@@ -118,7 +118,8 @@ func (e SecretEdit) RegeneratedKeys() []SecretKey {
 	}
 	documents, permitted := e.File()
 	isPermitted := func(key SecretKey) bool { return slices.Contains(permitted, key) }
-	if len(slices.DeleteFunc(generated, isPermitted)) == 0 || !slices.ContainsFunc(documents, e.isFromHelm) || !objects.HasClaims(e.Related()) {
+	generated = slices.DeleteFunc(generated, isPermitted)
+	if len(generated) == 0 || !slices.ContainsFunc(documents, e.isFromHelm) || !objects.HasClaims(e.Related()) {
 		return nil
 	}
 	return slices.DeleteFunc(changed, isPermitted)

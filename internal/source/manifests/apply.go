@@ -157,7 +157,7 @@ func (a *applier) checkTogether(plan *Plan, kept []*Manifest) error {
 // prune records the objects of the replaced files that no kept manifest has.
 func (a *applier) prune(plan *Plan, kept []*Manifest) error {
 	for _, f := range a.replaced {
-		if err := a.checkReplace(f); err != nil {
+		if err := cmp.Or(a.checkReplace(f), a.checkEnd(f)); err != nil {
 			return fmt.Errorf("cannot replace %s: %w", f.name, err)
 		}
 		for _, ref := range f.refs {
@@ -289,9 +289,6 @@ func (a *applier) checkReplace(f *Manifest) error {
 	case len(missing) > 0 && a.isApp(f) && !a.Prune && inOtherNamespaces(a.inputs[0], f):
 		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s",
 			formatRefs(missing))
-	case a.isApp(f) && a.IsPiped && !a.Prune && a.missingEnd(f) != Ref{}:
-		return fmt.Errorf("the piped input may have been cut off, because it lacks the last object, %s; to delete that object, add --prune",
-			a.missingEnd(f))
 	case len(missing) == 0, a.isApp(f) && a.PruneApp:
 		return nil
 	case !a.isApp(f) && !a.hasSuccessor(f):
@@ -303,21 +300,25 @@ func (a *applier) checkReplace(f *Manifest) error {
 	return nil
 }
 
-// missingEnd returns the last object of an application's file, if the input lacks it and has no new object of its kind. A program that
-// fails halfway leaves such an input, and Helm prints the migrations last. A failed hook does not count, because dropping it is a remedy.
-func (a *applier) missingEnd(f *Manifest) Ref {
+// checkEnd refuses piped input that lacks the last object of an application's file, and has no new object of its kind. A program that
+// fails halfway leaves such input, and Helm prints the migrations last. A failed hook does not count, because dropping it is a remedy.
+func (a *applier) checkEnd(f *Manifest) error {
+	if !a.isApp(f) || !a.IsPiped || a.Prune {
+		return nil
+	}
 	in := a.inputs[0] // an application is one input
 	for _, last := range slices.Backward(f.refs) {
 		isReplaced := func(r Ref) bool { return r.Kind == last.Kind && !f.has(r) }
 		switch {
 		case slices.Contains(a.carriedOver, last):
 		case in.has(last), slices.ContainsFunc(in.refs, isReplaced):
-			return Ref{}
+			return nil
 		case a.HasFailed == nil || !apis.IsHook(f.byRef[last].Annotations()) || !a.HasFailed(last):
-			return last
+			return fmt.Errorf("the piped input may have been cut off, because it lacks the last object, %s; "+
+				"to delete that object, add --prune", last)
 		}
 	}
-	return Ref{}
+	return nil
 }
 
 // inOtherNamespaces reports whether an input moves a file's application. That is usually a forgotten -n, or a second instance.
