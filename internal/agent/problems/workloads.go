@@ -92,7 +92,8 @@ func (f *findings) addBarePod(in *inventory, p *corev1.Pod) {
 	}
 	if progress.Outdated {
 		const what = "a new pod, because it has ended with the previous image"
-		f.addStalledRelease(s, obstacle{what: what, remedy: "delete and apply it again"})
+		ended := subject{inventory: in, name: s.name, release: s.release} // no pod is expected to serve, so nothing is down
+		f.addStalledRelease(ended, obstacle{what: what, remedy: "delete and apply it again"})
 	}
 	f.addStalledRelease(s, s.blockedPods(false)...)
 	f.addOutdated(s)
