@@ -10,6 +10,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -41,6 +42,19 @@ func (i inspector) Usage(ctx context.Context, o agentapi.UsageOptions) (*statsap
 		return summary, nil
 	}
 	return summary, err
+}
+
+// HeldSecrets implements server.Inspection.
+func (i inspector) HeldSecrets() (held []*corev1.Secret) {
+	for _, s := range i.Sources {
+		for _, p := range s.Problems() {
+			secret, found := i.Objects.Secret(pod.ObjectKey{NamespacedName: p.Object})
+			if found && p.Reason == objects.ReasonRegenerated {
+				held = append(held, secret)
+			}
+		}
+	}
+	return held
 }
 
 // PolicySupport implements server.Inspection.

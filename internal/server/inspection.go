@@ -20,6 +20,8 @@ type Inspection interface {
 	Usage(ctx context.Context, o agentapi.UsageOptions) (*statsapi.Summary, error)
 	// Service returns a Service of the local sources, with its defaults.
 	Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error)
+	// HeldSecrets returns the version in force of each Secret whose new values the agent has rejected.
+	HeldSecrets() []*corev1.Secret
 	// PolicySupport tests whether the node can enforce NetworkPolicies.
 	PolicySupport(ctx context.Context) agentapi.PolicySupport
 	// AddDebugContainer adds an ephemeral container to a local pod.
@@ -34,6 +36,7 @@ func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 	mux.HandleFunc("GET /services/{namespace}/{name}", jsonHandler(func(r *http.Request) (*corev1.Service, error) {
 		return a.Service(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")})
 	}))
+	mux.HandleFunc("GET /heldSecrets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.HeldSecrets()) })
 	mux.HandleFunc("GET /policySupport", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.PolicySupport(r.Context())) })
 	mux.HandleFunc("POST /debugContainers/{uid}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		var c corev1.EphemeralContainer

@@ -24,9 +24,6 @@ import (
 // survives Kustomize, or a comment of the same form, which can be printed beside a chart that has no value for annotations.
 const ChangeSecretMark = "nodelet.dev/change-secret"
 
-// reasonRegenerated is the reason of the problem that a chart may have generated a value again.
-const reasonRegenerated = "RegeneratedSecret"
-
 // SecretKey names a key of the Secrets with some name, in any namespace.
 type SecretKey struct{ Name, Key string }
 
@@ -178,7 +175,7 @@ func (s *lastGoodStore) rejectRegenerated(name string, content *parsedManifest) 
 		if keys := edit.RegeneratedKeys(); len(keys) > 0 {
 			content.broken = append(content.broken, it.id)
 			content.report(objects.Problem{
-				Origin: name, Line: it.line, Object: it.NamespacedName, Kind: it.Kind, Reason: reasonRegenerated,
+				Origin: name, Line: it.line, Object: it.NamespacedName, Kind: it.Kind, Reason: objects.ReasonRegenerated,
 				Message: fmt.Sprintf(`%s: %s; set the present value in the chart's values, or if the change is intended, add the line "%.1000s" `+
 					"to the file, or that annotation to one of its objects", name, DescribeRegenerated(objects.Ref(it.id), keys), MarkComment(keys)),
 			})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +23,8 @@ type SecretOptions struct {
 	MayChange []source.SecretKey
 	// Survivors are the Secrets that have survived the deletion of their applications.
 	Survivors []*corev1.Secret
+	// Held, if set, returns the version in force of each Secret whose installed file the agent has rejected for its values.
+	Held func() []*corev1.Secret
 	// KeepPresent is --keep-secrets.
 	KeepPresent bool
 	// OnlyWarn turns the refusal of a regenerated value into a warning, so that diff can show the change.
@@ -88,6 +91,10 @@ func (a *applier) editOf(in *Manifest, next *corev1.Secret) source.SecretEdit {
 	}
 	if f := a.dir.fileDefining(ref); f != nil {
 		replaced = f
+		if held := a.Secrets.held(ref); held != nil {
+			edit.Before = append(edit.Before, source.SecretValues(held))
+			return edit
+		}
 		isCorrection := f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next) // an install hook changes only while it is unused
 		for _, d := range filter(f.versionsOf(ref), func(apis.RawDocument) bool { return !isCorrection }) {
 			edit.Before = append(edit.Before, d.SecretValues())
@@ -100,6 +107,18 @@ func (a *applier) editOf(in *Manifest, next *corev1.Secret) source.SecretEdit {
 		}
 	}
 	return edit
+}
+
+func (o *SecretOptions) held(ref Ref) *corev1.Secret {
+	if o.Held == nil {
+		return nil
+	}
+	for _, s := range o.Held() {
+		if refOf(s) == ref {
+			return s
+		}
+	}
+	return nil
 }
 
 // fileDefining returns the first file that defines an object on which the agent acts, or nil.
@@ -164,11 +183,10 @@ func (a *applier) keepPresentValues(plan *Plan) error {
 	var keys []source.SecretKey
 	for i := range documents {
 		ref := refOfDocument(&documents[i])
-		f := a.dir.fileDefining(ref)
-		if ref.Kind != apis.KindSecret || f == nil || isHookCopy(&documents[i], in.byRef[ref]) {
+		if ref.Kind != apis.KindSecret || isHookCopy(&documents[i], in.byRef[ref]) {
 			continue
 		}
-		present, earlier := f.valuesReplacedBy(&documents[i]), documents[i].SecretValues()
+		present, earlier := a.valuesReplacedBy(&documents[i]), documents[i].SecretValues()
 		for _, name := range slices.Sorted(maps.Keys(earlier)) {
 			key := source.SecretKey{Name: ref.Name, Key: name}
 			if value, exists := present[name]; exists && value != earlier[name] && !slices.Contains(a.Secrets.MayChange, key) {
@@ -192,14 +210,32 @@ func (a *applier) keepPresentValues(plan *Plan) error {
 	return a.index(plan)
 }
 
-// valuesReplacedBy returns the values of a file's Secret that another version replaces. Of an install hook and an upgrade hook with one
-// name, that is the one for the same events.
-func (m *Manifest) valuesReplacedBy(next *apis.RawDocument) map[string]string {
-	versions := m.versionsOf(refOfDocument(next))
-	i := slices.IndexFunc(versions, func(d apis.RawDocument) bool {
-		return apis.IsUpgradeHook(d.Annotations()) == apis.IsUpgradeHook(next.Annotations())
-	})
-	return versions[max(0, i)].SecretValues()
+// kustomizeHash matches the end of a name from Kustomize's secretGenerator, which gives a Secret a new name for each new value.
+var kustomizeHash = regexp.MustCompile(`-[24-9bcdfghkmt]{10}$`)
+
+// valuesReplacedBy returns the values of the installed Secret that an undo replaces with an earlier Secret, or nil. Of an install hook
+// and an upgrade hook with one name, that is the one for the same events.
+func (a *applier) valuesReplacedBy(earlier *apis.RawDocument) map[string]string {
+	ref := refOfDocument(earlier)
+	if f := a.dir.fileDefining(ref); f != nil {
+		versions := f.versionsOf(ref)
+		i := slices.IndexFunc(versions, func(d apis.RawDocument) bool {
+			return apis.IsUpgradeHook(d.Annotations()) == apis.IsUpgradeHook(earlier.Annotations())
+		})
+		return versions[max(0, i)].SecretValues()
+	}
+	withoutHash := func(r Ref) Ref {
+		r.Name = kustomizeHash.ReplaceAllString(r.Name, "")
+		return r
+	}
+	for _, f := range filter(a.dir.files, a.isApp) {
+		for _, other := range f.secretRefs() {
+			if withoutHash(other) == withoutHash(ref) && !a.inputs[0].has(other) {
+				return f.byRef[other].SecretValues()
+			}
+		}
+	}
+	return nil
 }
 
 const regeneratedAdvice = "to keep the present values, render with helm template --dry-run=server --take-ownership, or, if the chart " +

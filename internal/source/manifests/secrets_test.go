@@ -284,3 +284,17 @@ func TestUndoChangesNoValueWithoutPermission(t *testing.T) {
 		require.Equal(t, want, values["user"]+" "+values["password"]+" "+values["gone"])
 	}
 }
+
+func TestUndoKeepsTheValuesOfAGeneratedSecret(t *testing.T) {
+	generated := func(hash, password string) string {
+		return strings.Replace(handwritten("", password), "name: db", "name: db-"+hash, 1)
+	}
+	c := secretChange{installed: generated("m87bfthtd5", "renewed"), next: generated("6ct58987ht", "leaked"), options: ApplyOptions{Undo: true}}
+	_, err := c.plan(t, "shop")
+	require.ErrorContains(t, err, "--change-secret db-6ct58987ht/password ")
+	c.options.Secrets.KeepPresent = true
+	plan, err := c.plan(t, "shop")
+	require.NoError(t, err)
+	restored := objects.OfType[*corev1.Secret](plan.Inputs)[0]
+	require.Equal(t, "db-6ct58987ht renewed", restored.Name+" "+source.SecretValues(restored)["password"])
+}

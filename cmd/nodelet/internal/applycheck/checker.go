@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/agent/restarts"
@@ -76,6 +78,7 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 		CheckReferences: check.Broken, JoinsCluster: c.config.JoinsCluster(),
 		Secrets: manifests.SecretOptions{
 			MayChange: o.ChangeSecrets, KeepPresent: o.KeepSecrets, Survivors: agent.UninstalledSecrets(c.config.RootDirectory), OnlyWarn: o.IsDiff,
+			Held: sync.OnceValue(func() []*corev1.Secret { return c.heldSecrets(ctx) }),
 		},
 	})
 	if err != nil {
@@ -101,6 +104,14 @@ func (c *Checker) Plan(ctx context.Context, dir *manifests.Dir, inputs []*manife
 		c.noteRestarts(plan)
 	}
 	return plan, nil
+}
+
+// heldSecrets returns nil without an agent, so that the files count.
+func (c *Checker) heldSecrets(ctx context.Context) []*corev1.Secret {
+	ctx, cancel := context.WithTimeout(ctx, client.GlanceTimeout)
+	defer cancel()
+	held, _ := c.agent.HeldSecrets(ctx)
+	return held
 }
 
 // Releases returns the agent's knowledge of earlier releases, which an undo needs too.

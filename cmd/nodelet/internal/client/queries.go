@@ -57,6 +57,11 @@ func (c *Client) Service(ctx context.Context, key types.NamespacedName) (*corev1
 	return get[*corev1.Service](ctx, c, "get Service "+key.String(), "/services/"+pathOf(key))
 }
 
+// HeldSecrets returns the version in force of each Secret whose new values the agent has rejected.
+func (c *Client) HeldSecrets(ctx context.Context) ([]*corev1.Secret, error) {
+	return get[[]*corev1.Secret](ctx, c, "get the Secrets of rejected files", "/heldSecrets")
+}
+
 // PolicySupport asks whether the node can enforce NetworkPolicies.
 func (c *Client) PolicySupport(ctx context.Context) (agentapi.PolicySupport, error) {
 	return get[agentapi.PolicySupport](ctx, c, "test the support for NetworkPolicies", "/policySupport")
