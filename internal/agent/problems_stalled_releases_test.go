@@ -188,6 +188,7 @@ func TestEditOfAPodThatHasEndedIsAProblem(t *testing.T) {
 			r.applyFor(6 * time.Minute)
 			require.Equal(r, tt.want, r.problems())
 		}
+		require.NotContains(r, r.cause("UpdateWaiting"), "down")
 	})
 }
 
