@@ -22,6 +22,8 @@ type filterState struct {
 	err   error
 	// history has the rules after each change. An entry is nil after Remove.
 	history []*policies.Rules
+	// endpoints are those that the last Apply got.
+	endpoints []policies.Endpoint
 }
 
 func (f *fakeFilter) edit(change func(*filterState)) {
@@ -43,11 +45,11 @@ func (f *fakeFilter) rules() *policies.Rules {
 	return nil
 }
 
-func (f *fakeFilter) Apply(ctx context.Context, rules policies.Rules, _ []policies.Endpoint, _ netip.Addr) error {
+func (f *fakeFilter) Apply(ctx context.Context, rules policies.Rules, endpoints []policies.Endpoint, _ netip.Addr) error {
 	if s := f.get(); s.err != nil || s.delay > 0 && !host.Sleep(ctx, s.delay) {
 		return s.err
 	}
-	f.edit(func(s *filterState) { s.history = append(s.history, &rules) })
+	f.edit(func(s *filterState) { s.history, s.endpoints = append(s.history, &rules), endpoints })
 	return nil
 }
 

@@ -54,15 +54,18 @@ func TestNoContainerStartsBeforeItsRules(t *testing.T) {
 		s.stop()
 		s.cri.Reboot()
 		require.NoError(s, s.cri.Resume())
-		s.filter.edit(func(f *filterState) { f.history, f.delay = nil, 10*time.Second })
+		s.filter.edit(func(f *filterState) { f.history, f.endpoints, f.delay = nil, nil, 10*time.Second })
 		s.start()
 		deliver()
 		require.Empty(s, s.running(), "also a pod that no policy selects may have got the address of a peer")
-		for range 30 {
+		// The pods need not start together, because one that gets its address during a sync waits for the next.
+		for i := 0; i < 30 && len(s.running()) < 3; i++ {
 			s.advance(time.Second)
-			if len(s.running()) > 0 {
-				break
+			var known []string
+			for _, e := range s.filter.get().endpoints {
+				known = append(known, e.Pod.Name+" main")
 			}
+			require.Subset(s, known, s.running(), "a container runs before the rules know its pod")
 		}
 		require.Len(s, s.running(), 3)
 		require.True(s, reaches(s, "web", "db"))
