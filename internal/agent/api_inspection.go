@@ -48,8 +48,10 @@ func (i inspector) Usage(ctx context.Context, o agentapi.UsageOptions) (*statsap
 func (i inspector) HeldSecrets() (held []*corev1.Secret) {
 	for _, s := range i.Sources {
 		for _, p := range s.Problems() {
-			secret, found := i.Objects.Secret(pod.ObjectKey{NamespacedName: p.Object})
-			if found && p.Reason == objects.ReasonRegenerated {
+			if p.Reason != objects.ReasonRegenerated {
+				continue
+			}
+			if secret, found := i.Objects.Secret(pod.ObjectKey{NamespacedName: p.Object}); found {
 				held = append(held, secret)
 			}
 		}

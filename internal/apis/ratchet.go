@@ -8,8 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// listIndex matches the position of an item in a field path.
 var listIndex = regexp.MustCompile(`\[\d+\]`)
+
+// WithoutIndexes removes the positions of list items from a field path, because a field is not new if its item has only moved.
+func WithoutIndexes(path string) string { return listIndex.ReplaceAllString(path, "[]") }
 
 // ToleranceOf returns a function that reports whether an error of a ratcheted check of next is one that the installed version has
 // too: at the same field, with the same value. The position in a list does not count, so that other items can be inserted.
@@ -19,7 +21,7 @@ func ToleranceOf(installed, next runtime.Object) func(field, reason string) bool
 	nextText, _ := json.Marshal(next)
 	before, after := nodeOfJSON(text), nodeOfJSON(nextText)
 	faultIn := func(object *yaml3.Node, field string) fault {
-		return fault{listIndex.ReplaceAllString(field, "[]"), valueAt(object, field)}
+		return fault{WithoutIndexes(field), valueAt(object, field)}
 	}
 	errs := append(CheckSourceRangesAnnotation(installed), CheckBalancerAddress(installed)...)
 	for _, e := range Decode(text) {

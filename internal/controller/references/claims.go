@@ -51,11 +51,10 @@ func (c Checker) checkClaims(e edit, before, after []objects.Object) (broken []o
 
 // replacedClaims returns at most one replacement for each owner, old claim and new volume.
 func (e edit) replacedClaims(before []objects.Object) (found []replacement) {
-	changesSidecars := !slices.Equal(e.before.sidecarSets, e.after.sidecarSets)
 	original := newManifests(before) // e.before lacks the removed workloads
 	for _, owner := range e.after.owners {
 		predecessor, existed := e.predecessorOf(owner, original)
-		if !existed || !changesSidecars && (!e.changes(owner) || !objects.UsesClaims(original.byRef[predecessor])) {
+		if !existed || !e.changesSidecars && (!e.changes(owner) || !objects.UsesClaims(original.byRef[predecessor])) {
 			continue
 		}
 		oldPod := original.podsOf(predecessor, 1)[0]

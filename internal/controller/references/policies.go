@@ -24,7 +24,10 @@ func (c Checker) checkPolicy(e edit, ref objects.Ref) (broken []objects.BrokenRe
 			continue
 		}
 		for _, old := range gone {
-			if owner, matched := c.matchOf(old, e.before, e.podsBefore); matched && old.Field == added.Field {
+			if old.Field != added.Field {
+				continue
+			}
+			if owner, matched := c.matchOf(old, e.before, e.podsBefore); matched {
 				broken = append(broken, objects.BrokenReference{From: ref, To: owner, Message: fmt.Sprintf(
 					"in spec.%s of NetworkPolicy %s, the selector for %.300s would match nothing, and replaces the selector for %.300s",
 					added.Field, ref.NamespacedName, added.Text, old.Text)})

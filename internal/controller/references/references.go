@@ -71,6 +71,8 @@ type edit struct {
 	removed       map[objects.Ref]bool
 	// removesValues means that the edit removes a ConfigMap or a Secret.
 	removesValues bool
+	// changesSidecars means that the edit may change the pods of an owner that it leaves as it is.
+	changesSidecars bool
 }
 
 func newEdit(before, after []objects.Object) edit {
@@ -84,7 +86,8 @@ func newEdit(before, after []objects.Object) edit {
 	isRemoved := func(o objects.Object) bool { return e.removed[objects.RefOf(o)] }
 	e.before = newManifests(slices.DeleteFunc(slices.Clone(before), isRemoved))
 	e.changedOwners = e.before.owners
-	if slices.Equal(e.before.sidecarSets, e.after.sidecarSets) {
+	e.changesSidecars = !slices.Equal(e.before.sidecarSets, e.after.sidecarSets)
+	if !e.changesSidecars {
 		e.changedOwners = slices.DeleteFunc(slices.Clone(e.before.owners), func(ref objects.Ref) bool { return !e.changes(ref) })
 	}
 	return e

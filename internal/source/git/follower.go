@@ -166,12 +166,12 @@ func (f *Follower) attempt(ctx context.Context, s config.Git) {
 func (f *Follower) deliver(ctx context.Context, s config.Git, id string) error {
 	dir := manifestDir(f.ManifestDir)
 	dir.removeUnused() // what an interrupted delivery has left
-	defer dir.removeUnused()
 	settings := hashOf(fmt.Appendf(nil, "%q", []string{s.URL, s.Ref, s.Path, s.Render, f.NodeName}))
 	next, delivered := source.GitCommit{ID: id, Settings: settings}, source.ReadGitCommit(f.ManifestDir)
 	if !f.isForced && delivered.ID == next.ID && delivered.Settings == next.Settings && dir.isIntact(delivered) {
 		return nil
 	}
+	defer dir.removeUnused()
 	top, path := f.clone, s.Path
 	if err := f.checkOut(ctx, path); err != nil {
 		return err

@@ -245,3 +245,12 @@ func join(name string, documents []apis.RawDocument) (*Manifest, error) {
 	}
 	return parse(name, data), nil
 }
+
+// withComment returns a copy of the manifest that starts with a comment, which must end with a newline.
+func (m *Manifest) withComment(comment string) (*Manifest, error) {
+	text, err := apis.Join(m.documents) // not m.Data, because no comment may precede a byte order mark
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", m.name, err)
+	}
+	return parse(m.name, slices.Concat([]byte(comment), text)), nil
+}

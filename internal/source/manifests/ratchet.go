@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -60,16 +59,13 @@ func (a *applier) markRestored(plan *Plan) error {
 	if len(in.Ratcheted) == 0 || bytes.HasPrefix(in.Data, []byte(source.RestoredMark)) {
 		return nil
 	}
-	text, err := apis.Join(in.documents) // no comment may precede a byte order mark
+	marked, err := in.withComment(source.RestoredMark)
 	if err != nil {
-		return fmt.Errorf("%s: %w", in.name, err)
+		return err
 	}
-	a.inputs = []*Manifest{parse(in.name, slices.Concat([]byte(source.RestoredMark), text))}
+	a.inputs = []*Manifest{marked}
 	return a.index(plan)
 }
-
-// listIndex matches an index in the path of a field. A field is not new because its item has moved.
-var listIndex = regexp.MustCompile(`\[\d+\]`)
 
 // checkCustomFields refuses the new unknown fields of custom resources, as kubectl does. The compatibility check warns of the others.
 // kept are the manifests that the directory has after the apply.
@@ -86,10 +82,10 @@ func (a *applier) checkCustomFields(kept []*Manifest) (err error) {
 		tolerated := sets.New[string]()
 		if installed, _ := a.installedVersion(refOf(o)).(*apis.StoredOnlyObject); installed != nil {
 			for _, path := range schemas.UnknownFields(installed) {
-				tolerated.Insert(listIndex.ReplaceAllString(path, "[]"))
+				tolerated.Insert(apis.WithoutIndexes(path))
 			}
 		}
-		unknown = filter(unknown, func(path string) bool { return !tolerated.Has(listIndex.ReplaceAllString(path, "[]")) })
+		unknown = filter(unknown, func(path string) bool { return !tolerated.Has(apis.WithoutIndexes(path)) })
 		if len(unknown) > 0 {
 			err = errors.Join(err, errors.New(printable.Line(fmt.Sprintf("%s: cannot accept %s %s: %s",
 				pod.Origin(o), o.Kind, pod.KeyOf(o), source.DescribeUnknownFields(unknown)))))

@@ -95,8 +95,10 @@ func (a *applier) editOf(in *Manifest, next *corev1.Secret) source.SecretEdit {
 			edit.Before = append(edit.Before, source.SecretValues(held))
 			return edit
 		}
-		isCorrection := f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next) // an install hook changes only while it is unused
-		for _, d := range filter(f.versionsOf(ref), func(apis.RawDocument) bool { return !isCorrection }) {
+		if f.reconciled[ref] != nil && isRecreated(f.reconciled[ref], next) { // an install hook changes only while it is unused
+			return edit
+		}
+		for _, d := range f.versionsOf(ref) {
 			edit.Before = append(edit.Before, d.SecretValues())
 		}
 		return edit
@@ -148,11 +150,10 @@ func (a *applier) markChangedSecrets(plan *Plan) error {
 		if len(keys) == 0 {
 			continue
 		}
-		text, err := apis.Join(in.documents) // no comment may precede a byte order mark
-		if err != nil {
-			return fmt.Errorf("%s: %w", in.name, err)
+		var err error
+		if a.inputs[i], err = in.withComment(source.MarkComment(keys) + "\n"); err != nil {
+			return err
 		}
-		a.inputs[i] = parse(in.name, slices.Concat([]byte(source.MarkComment(keys)+"\n"), text))
 	}
 	return a.index(plan)
 }
