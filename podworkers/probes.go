@@ -40,7 +40,7 @@ func (w *podWorker) syncProbes() {
 
 func (w *podWorker) setProbes(targets []ProbeTarget) {
 	unchanged := slices.EqualFunc(w.probes.targets, targets, func(a, b ProbeTarget) bool {
-		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round && a.IP == b.IP
+		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round && a.IP == b.IP && a.Provisional == b.Provisional
 	})
 	if unchanged {
 		return

@@ -19,6 +19,8 @@ const (
 	Timeout
 	// Warning is a success that is reported with a warning event.
 	Warning
+	// rejection is a Failure in which an HTTP server has answered. It stays inside this package.
+	rejection
 )
 
 // String returns the metric label of the result.
@@ -26,7 +28,7 @@ func (r Result) String() string {
 	switch r {
 	case Success:
 		return "successful"
-	case Failure, Timeout:
+	case Failure, Timeout, rejection:
 		return "failed"
 	case Warning:
 		return "warning"
@@ -37,12 +39,14 @@ func (r Result) String() string {
 }
 
 func (r Result) passes() bool { return r == Success || r == Warning }
-func (r Result) fails() bool  { return r == Failure || r == Timeout }
+func (r Result) fails() bool  { return r == Failure || r == Timeout || r == rejection }
 
 func (r Result) outcome() probetiming.Outcome {
 	switch {
 	case r.passes():
 		return probetiming.Success
+	case r == rejection:
+		return probetiming.Rejection
 	case r.fails():
 		return probetiming.Failure
 	default:

@@ -55,7 +55,7 @@ func (p *httpProber) probe(ctx context.Context) (r Result, output string, err er
 		return Success, "", nil
 	}
 	// Omit the body, which may contain sensitive data.
-	return Failure, fmt.Sprintf("HTTP probe failed with statuscode: %d", response.StatusCode), nil
+	return rejection, fmt.Sprintf("HTTP probe failed with statuscode: %d", response.StatusCode), nil
 }
 
 // describeHTTPError returns the event message for a failed request.

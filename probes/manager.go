@@ -51,7 +51,7 @@ type Options struct {
 	// Event is called for failures and warnings. It must be fast and safe for concurrent use.
 	Event func(p *corev1.Pod, e Event)
 	// Observe is called after every run that was not cancelled. A startup or readiness probe gets extra runs until it first passes;
-	// those runs are not observed if they fail. Observe must be fast and safe for concurrent use.
+	// those runs are observed only if they count. Observe must be fast and safe for concurrent use.
 	Observe func(p *corev1.Pod, container string, kind ProbeKind, r Result, duration time.Duration)
 	// UserAgent is sent by HTTP and gRPC probes. It defaults to DefaultUserAgent.
 	UserAgent string
@@ -79,7 +79,10 @@ type probeKey struct {
 	containerID string
 	kind        ProbeKind
 	round       int32 // distinguishes the repeated probes of a SidecarSet hot upgrade
+	provisional bool
 }
+
+func keyOf(t *ProbeTarget) probeKey { return probeKey{t.ContainerID, t.Kind, t.Round, t.Provisional} }
 
 // workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled the probe.
 type workerHandle struct {
@@ -144,7 +147,7 @@ func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 	previous := m.workers[p.UID]
 	next := make(map[probeKey]*workerHandle, len(targets))
 	for i := range targets {
-		k := probeKey{targets[i].ContainerID, targets[i].Kind, targets[i].Round}
+		k := keyOf(&targets[i])
 		if old := previous[k]; old != nil && old.cancel != nil {
 			old.ip.Store(new(targets[i].IP))
 			next[k] = old
@@ -179,7 +182,7 @@ func (m *Manager) startLocked(p *corev1.Pod, t *ProbeTarget, inbox Inbox, previo
 	w := m.newWorker(p, t, inbox)
 	h := &workerHandle{cancel: cancel, done: make(chan struct{}), ip: &w.ip}
 	m.wg.Go(func() {
-		defer m.workerExited(p.UID, probeKey{t.ContainerID, t.Kind, t.Round}, h)
+		defer m.workerExited(p.UID, keyOf(t), h)
 		defer cancel()
 		if previous != nil {
 			<-previous.done

@@ -64,10 +64,10 @@ func TestHTTPStatus(t *testing.T) {
 		fmt.Fprint(w, "secret body")
 	}))
 	defer server.Close()
-	for code, want := range map[int]Result{200: Success, 204: Success, 299: Success, 304: Warning, 399: Warning, 400: Failure, 404: Failure, 500: Failure, 503: Failure} {
+	for code, want := range map[int]Result{200: Success, 204: Success, 299: Success, 304: Warning, 399: Warning, 400: rejection, 404: rejection, 500: rejection, 503: rejection} {
 		r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: fmt.Sprint("/", code), Port: portOfURL(t, server.URL)}}), oneSecond)
 		require.Equal(t, want, r, "%d", code)
-		if want == Failure {
+		if want == rejection {
 			require.Equal(t, fmt.Sprintf("HTTP probe failed with statuscode: %d", code), message, "the response body must not leak")
 		}
 	}
@@ -141,7 +141,7 @@ func TestHTTPRedirects(t *testing.T) {
 		http.Redirect(w, r, r.URL.Query().Get("url"), http.StatusTemporaryRedirect)
 	})
 	for path, want := range map[string]Result{
-		"/to?url=/ok": Success, "/to?url=/bad": Failure, "/to?url=http://elsewhere.invalid/ok": Warning, "/loop": Failure,
+		"/to?url=/ok": Success, "/to?url=/bad": rejection, "/to?url=http://elsewhere.invalid/ok": Warning, "/loop": Failure,
 		"/to?url=" + server.URL + "/ok": Success,
 	} {
 		r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: portOfURL(t, server.URL)}}), 10*oneSecond)

@@ -10,6 +10,8 @@ import "nodelet.dev/nodelet/internal/pod"
 //	IP          string             of the pod; empty if it has none
 //	Age         time.Duration      of the instance, which shortens the initial delay
 //	Known       ProbeResult        the last stored result
+//	PassedEarly bool               an early pass is in effect; see [ProbeResults]
+//	Provisional bool               of a readiness probe: the startup probe has passed only early
 //	Inherited   bool               the instance ran before the agent started
 //	Round       int32              numbers the Handover probes
 type ProbeTarget = pod.ProbeTarget
@@ -38,4 +40,7 @@ const (
 
 // ProbeResults holds a ContainerID, the [ProbeResult] fields Startup, Liveness, Readiness and Handover, and the Round of the
 // Handover result. In an update to an [Inbox], only the result that changed is set; the method Merge combines updates.
+//
+// A failed startup or readiness probe is repeated between its regular runs. If a repetition passes, EarlyStartup or EarlyReadiness is
+// Passed until the next regular run. The method WithEarlyPasses returns the results that count such passes, for sending traffic.
 type ProbeResults = pod.ProbeResults

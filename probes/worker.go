@@ -69,15 +69,14 @@ func (w *worker) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
 		}
-		use := schedule.Finish(time.Now(), run.result.outcome())
+		use, early := schedule.Finish(time.Now(), run.result.outcome())
 		if use != probetiming.Discard {
 			w.report(run)
 		}
-		if use == probetiming.Revoke {
-			w.counter = Counter{}
-			w.publish(Failed, 0)
+		if early != NoResult {
+			w.inbox.PutProbeResults(w.target.EarlyResults(early))
 		}
-		if use == probetiming.Count && w.recordResult(run.result, schedule.Lead()) {
+		if use == probetiming.Count && w.recordResult(run.result) {
 			return
 		}
 	}
@@ -85,6 +84,9 @@ func (w *worker) run(ctx context.Context) {
 
 // doScheduledProbe runs the probe once, within the schedule's deadline.
 func (w *worker) doScheduledProbe(ctx context.Context, schedule *probetiming.Schedule) probeRun {
+	if w.target.Provisional && w.target.Probe().Exec != nil {
+		ctx = w.m.ctx // the container outlives this worker, so the command is not killed; see [probetiming.Schedule.Deadline]
+	}
 	if deadline, ok := schedule.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
@@ -125,6 +127,9 @@ func (w *worker) doProbe(ctx context.Context) probeRun {
 // report records the metrics of a run, and an event for a failure, a warning, or an error that is not an outage of the runtime.
 func (w *worker) report(run probeRun) {
 	r, output, err := run.result, run.output, run.err
+	if r == rejection {
+		r = Failure
+	}
 	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, run.took)
 	switch {
 	case pod.ClassOf(err) == pod.ClassUnavailable:
@@ -169,21 +174,14 @@ func (w *worker) recordEvent(run probeRun, reason, message string) {
 }
 
 // recordResult applies the thresholds, publishes a changed result, and reports whether the result is final.
-func (w *worker) recordResult(r Result, lead time.Duration) (final bool) {
+func (w *worker) recordResult(r Result) (final bool) {
 	counter, result := Count(w.counter, r, w.target.Probe(), w.result)
 	w.counter = counter
-	w.publish(result, lead)
-	return Decided(w.target.Kind, result)
-}
-
-// publish sends a result to the pod's worker, if it has changed.
-func (w *worker) publish(result ProbeResult, lead time.Duration) {
 	if result != w.result {
 		w.result = result
-		results := w.target.Results(result)
-		results.Lead = lead
-		w.inbox.PutProbeResults(results)
+		w.inbox.PutProbeResults(w.target.Results(result))
 	}
+	return Decided(w.target.Kind, result)
 }
 
 // truncate returns at most limit bytes of text, as valid UTF-8.

@@ -21,12 +21,13 @@ type startingServer struct {
 	sickFrom, sickUntil time.Duration
 	// failAfter is how long a failed run takes.
 	failAfter time.Duration
+	// rejects means that it answers a failed run with an HTTP status.
+	rejects bool
 
 	runs      []float64 // in seconds since began
 	cancelled int       // how many of the runs were cut short
 	published []string
 	passedAt  time.Duration
-	lead      time.Duration
 	events    int
 	// observedFailures counts the failures in the metrics.
 	observedFailures int
@@ -41,14 +42,18 @@ func (s *startingServer) probe(ctx context.Context) (r Result, output string, er
 	if !sleepUntil(ctx, time.Now().Add(s.failAfter)) {
 		s.cancelled++
 	}
+	if s.rejects {
+		return rejection, "503", nil
+	}
 	return Failure, "connection refused", nil
 }
 
 func (s *startingServer) PutProbeResults(results ProbeResults) {
-	result := max(results.Startup, results.Readiness, results.Liveness)
-	s.published = append(s.published, fmt.Sprint(time.Since(s.began).Round(10*time.Millisecond), " ", result))
-	if result == Passed {
-		s.passedAt, s.lead = time.Since(s.began), results.Lead
+	result, early := max(results.Startup, results.Readiness, results.Liveness), max(results.EarlyStartup, results.EarlyReadiness)
+	text := map[ProbeResult]string{NoResult: result.String(), Passed: "passed early", Failed: "withdrawn"}[early]
+	s.published = append(s.published, fmt.Sprint(time.Since(s.began).Round(10*time.Millisecond), " ", text))
+	if (result == Passed || early == Passed) && s.passedAt == 0 {
+		s.passedAt = time.Since(s.began)
 	}
 }
 
@@ -77,7 +82,7 @@ func (s *startingServer) probeFor(t *testing.T, duration time.Duration, change p
 	w := New(ctx, Options{
 		Event: func(*corev1.Pod, Event) { s.events++ },
 		Observe: func(_ *corev1.Pod, _ string, _ ProbeKind, r Result, _ time.Duration) {
-			if !r.passes() {
+			if r == Failure {
 				s.observedFailures++
 			}
 		},
@@ -114,31 +119,13 @@ func TestRepetitionsAreBounded(t *testing.T) {
 	})
 }
 
-// Only a server that the regular runs would have found later has a lead, which ends at the next regular run.
-func TestLeadOfARepetition(t *testing.T) {
-	for name, tt := range map[string]struct {
-		listensAt time.Duration
-		change    probeChange
-		endsAt    time.Duration // zero for no lead
-	}{
-		"exec":                         {listensAt: time.Second, change: asExec, endsAt: 5 * time.Second},
-		"exec, in its first run":       {change: asExec},
-		"exec, in a later regular run": {listensAt: 5 * time.Second, change: asExec},
-		"exec, with a successThreshold": {listensAt: time.Second, endsAt: 10 * time.Second, change: func(p *corev1.Pod, t *ProbeTarget) {
-			asExec(p, t)
-			t.Probe().SuccessThreshold = 2
-		}},
-		"startup":                      {listensAt: time.Second, change: asStartup, endsAt: 5 * time.Second},
-		"network, in the first period": {listensAt: time.Second},
-		"network, later":               {listensAt: 6 * time.Second, endsAt: 10 * time.Second},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			server := startingServer{listensAt: tt.listensAt}
-			server.probeFor(t, 17*time.Second, tt.change)
-			require.Len(t, server.published, 1, name)
-			require.Equal(t, max(tt.endsAt-server.passedAt, 0), server.lead, name)
-		})
-	}
+func TestRepetitionsSpareARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := startingServer{listensAt: time.Hour, rejects: true}
+		server.probeFor(t, 20*time.Second, nil)
+		require.Equal(t, []float64{0, 0.5, 1, 1.5, 2, 2.5, 3, 3.5, 5, 10, 15, 20}, server.runs)
+		require.Equal(t, 5, server.observedFailures)
+	})
 }
 
 func TestProbeTiming(t *testing.T) {
@@ -169,23 +156,38 @@ func TestProbeTiming(t *testing.T) {
 			server: startingServer{listensAt: 5 * time.Second, failAfter: 750 * time.Millisecond}, change: asExec,
 			runs: []float64{0, 4.5, 5.25, 10, 15}, published: []string{"5.25s passed"}, events: 1,
 		},
-		"a regular run confirms a success with a lead, and the threshold applies from then on": {
+		"a regular run confirms an early pass, and the threshold applies from then on": {
 			server: startingServer{listensAt: soon, sickFrom: 6 * time.Second, sickUntil: never}, change: asExec,
-			runs: []float64{0, 0.02, 0.04, 0.06, 5, 10, 15}, published: []string{"60ms passed"}, events: 3,
+			runs: []float64{0, 0.02, 0.04, 0.06, 5, 10, 15}, published: []string{"60ms passed early", "5s passed"}, events: 3,
 		},
-		"or revokes it, and the repetitions go on": {
+		"or withdraws it, and the repetitions go on": {
 			server: startingServer{listensAt: soon, sickFrom: time.Second, sickUntil: 6 * time.Second}, change: asExec,
-			runs: []float64{0, 0.02, 0.04, 0.06, 5, 5.5, 6.05, 10, 15}, published: []string{"60ms passed", "5s failed", "6.05s passed"}, events: 2,
+			runs:      []float64{0, 0.02, 0.04, 0.06, 5, 5.5, 6.05, 10, 15},
+			published: []string{"60ms passed early", "5s withdrawn", "6.05s passed early", "10s passed"}, events: 2,
 		},
-		"readiness after a startup probe with a lead": {
-			server:    startingServer{sickFrom: time.Second, sickUntil: never},
-			change:    func(_ *corev1.Pod, t *ProbeTarget) { t.StartupLead = 4 * time.Second },
-			published: []string{"0s passed", "4s failed"}, events: 3,
+		"a startup probe is confirmed too, and then ends": {
+			server: startingServer{listensAt: soon}, change: asStartup,
+			runs: []float64{0, 0.02, 0.04, 0.06, 5}, published: []string{"60ms passed early", "5s passed"}, events: 1,
 		},
-		"liveness after a startup probe with a lead": {
-			server: startingServer{listensAt: never},
-			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Kind, t.StartupLead = Liveness, 2*time.Second },
-			runs:   []float64{2, 7, 12, 17}, published: []string{"17s failed"}, events: 4,
+		"an early pass neither shortens nor lengthens the time to start": {
+			server: startingServer{listensAt: soon, sickFrom: time.Second, sickUntil: never}, change: asStartup,
+			published: []string{"60ms passed early", "5s withdrawn", "15s failed"}, events: 4,
+		},
+		"a network probe passes early after its first period": {
+			server: startingServer{listensAt: 6 * time.Second}, published: []string{"6.05s passed early", "10s passed"}, events: 2,
+		},
+		"a restarted agent withdraws a stored early pass": {
+			server:    startingServer{listensAt: never},
+			change:    func(p *corev1.Pod, t *ProbeTarget) { asStartup(p, t); t.PassedEarly, t.Inherited = true, true },
+			published: []string{"0s withdrawn", "15s failed"}, events: 4,
+		},
+		"every pass of a provisional probe is early, and no failure counts": {
+			server:    startingServer{sickFrom: 6 * time.Second, sickUntil: never},
+			change:    func(_ *corev1.Pod, t *ProbeTarget) { t.Provisional, t.Probe().FailureThreshold = true, 1 },
+			published: []string{"0s passed early", "10s withdrawn"},
+		},
+		"a provisional probe with a successThreshold never passes": {
+			change: func(_ *corev1.Pod, t *ProbeTarget) { t.Provisional, t.Probe().SuccessThreshold = true, 2 }, runs: everyPeriod,
 		},
 		"initialDelaySeconds": {
 			server: startingServer{listensAt: 3*time.Second + soon},
@@ -200,7 +202,7 @@ func TestProbeTiming(t *testing.T) {
 		"a period of one second": {
 			server:    startingServer{listensAt: 1500 * time.Millisecond},
 			change:    func(_ *corev1.Pod, t *ProbeTarget) { t.Probe().PeriodSeconds = 1 },
-			published: []string{"1.61s passed"}, events: 2,
+			published: []string{"1.61s passed early", "2s passed"}, events: 2,
 		},
 		"cluster pod": {
 			server: startingServer{listensAt: soon},

@@ -32,7 +32,7 @@ func TestProbes(t *testing.T) {
 		require.True(s, s.ready("a"), "two failures are below the threshold")
 		s.advance(5 * time.Second)
 		require.False(s, s.ready("a"))
-		require.Equal(s, 63, s.execs("a", "/up"))
+		require.Equal(s, 64, s.execs("a", "/up"), "the early pass and its confirmation")
 		s.touch("a", "main", "/ready")
 		s.advance(5 * time.Second)
 		require.True(s, s.ready("a"))

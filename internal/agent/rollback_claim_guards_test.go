@@ -177,7 +177,7 @@ func TestRollbackIsCancelledIfANewBuildMigratesBeforeItGoesBack(t *testing.T) {
 		g.cri.SetImage(fakecri.Image{Ref: "db:old", ID: oldBuildID, Present: true}) // the fake runtime keeps no image without a name
 		g.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:new", Present: true, Command: []string{"stubborn", "--after-term"}})
 		require.NoError(g, g.cri.ExitNamed(containerKey(g.testAgent, "web-0", "main"), 1, "Error"))
-		g.advance(9 * time.Second)
+		g.advance(13 * time.Second) // the deadline is twice the time until a regular run has passed
 		require.Contains(g, g.status().Rollback.Next, "before a rollback", "the first check has found no change")
 
 		// The build migrates during its grace period. The second check finds that in a stopped pod too.

@@ -73,7 +73,7 @@ func TestReleaseThatFailsWithinAProbePeriodStopsNoServingPod(t *testing.T) {
 				c.Command = []string{"sh", "-c", starts + tt.then}
 				r.applyFor(6 * time.Second)
 				if tt.then == crashes {
-					r.restart() // the test's length is stored
+					r.restart() // the early pass is stored as such
 				}
 				r.applyFor(2 * time.Minute)
 				require.NotEmpty(r, r.calls("StartContainer", "web-surge"))

@@ -192,7 +192,7 @@ func (w *workloads) isStoppedByUser(owner apps.Key) bool {
 // that result out of the status.
 func readyContainer(i *podmanager.Instance, claim string) string {
 	for c := range pod.Containers(&i.Pod.Spec) {
-		if pod.ServesClaim(&i.Pod.Spec, c, claim) && i.Report.Record.Container(c.Name).Probed.Readiness == pod.Passed {
+		if pod.ServesClaim(&i.Pod.Spec, c, claim) && i.Report.Record.Container(c.Name).Probed.WithEarlyPasses().Readiness == pod.Passed {
 			return c.Name
 		}
 	}

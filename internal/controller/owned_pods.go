@@ -81,7 +81,7 @@ func (pl *planner) addStatus(instance *podmanager.Instance, out *workload.OwnedP
 		out.Listening = pl.listeningOf(instance.Pod, instance.Report.Observed)
 		pl.addContainers(instance, out)
 		out.ReadySince = instance.ReadySince()
-		out.StartLatency, out.ProbeLead = instance.StartLatency(), instance.ProbeLead()
+		out.StartLatency, out.PassedEarly = instance.StartLatency(), instance.PassedEarly()
 	}
 	for _, status := range slices.Concat(instance.Report.Status.InitContainerStatuses, instance.Report.Status.ContainerStatuses) {
 		out.Restarts += status.RestartCount

@@ -86,8 +86,10 @@ type ProbeTarget struct {
 	Age time.Duration
 	// Known is the last recorded result of this probe.
 	Known ProbeResult
-	// StartupLead is the [ProbeResults.Lead] of the startup probe, for a probe that has waited for it and has no result yet.
-	StartupLead time.Duration
+	// PassedEarly means that an early pass of this probe is in effect; see [ProbeResults].
+	PassedEarly bool
+	// Provisional marks a readiness probe whose container has passed its startup probe only early. All its passes are early too.
+	Provisional bool
 	// Inherited means that the container was running before the agent started.
 	Inherited bool
 	// Round is the sequence number of a Handover probe, used to discard stale results.
@@ -100,6 +102,14 @@ func (t *ProbeTarget) Probe() *corev1.Probe { return ProbeOf(t.Container, t.Kind
 // Results wraps a result of the target's probe for delivery to the pod worker.
 func (t *ProbeTarget) Results(result ProbeResult) ProbeResults {
 	return ProbeResults{ContainerID: t.ContainerID, Round: t.Round}.With(t.Kind, result)
+}
+
+// EarlyResults is Results for an early pass of a startup or readiness probe, or for its withdrawal.
+func (t *ProbeTarget) EarlyResults(result ProbeResult) ProbeResults {
+	if t.Kind == Startup {
+		return ProbeResults{ContainerID: t.ContainerID, EarlyStartup: result}
+	}
+	return ProbeResults{ContainerID: t.ContainerID, EarlyReadiness: result}
 }
 
 // DescribeProbe returns a phrase such as "TCP port 80". It omits commands and queries, which may be long or secret.

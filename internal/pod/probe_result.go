@@ -1,6 +1,6 @@
 package pod
 
-import "time"
+import "cmp"
 
 // ProbeResult is the result of a probe after its thresholds are applied.
 type ProbeResult uint8
@@ -31,9 +31,11 @@ type ProbeResults struct {
 	Startup     ProbeResult `json:"startup,omitempty"`
 	Liveness    ProbeResult `json:"liveness,omitempty"`
 	Readiness   ProbeResult `json:"readiness,omitempty"`
-	// Lead belongs to the latest pass of the startup or readiness probe. If that was a repetition, Lead is the time that remained until
-	// the probe's next regular run. The test of a release lasts that much longer, so a program that fails meanwhile never passes it.
-	Lead time.Duration `json:"lead,omitempty"`
+	// EarlyStartup and EarlyReadiness are Passed after an early pass: a run that the kubelet would not have made has passed. They are
+	// Failed once a regular run has withdrawn that pass, and a new regular result clears them. An early pass may come from a temporary
+	// server, so it only brings traffic (INV-50); see [ProbeResults.WithEarlyPasses].
+	EarlyStartup   ProbeResult `json:"earlyStartup,omitempty"`
+	EarlyReadiness ProbeResult `json:"earlyReadiness,omitempty"`
 	// Handover is the result of the hot-upgrade probe with the sequence number Round. Neither is stored: a restarted
 	// agent probes again.
 	Handover ProbeResult `json:"-"`
@@ -50,14 +52,35 @@ func (r ProbeResults) Merge(newer ProbeResults) ProbeResults {
 			r = r.With(kind, result)
 		}
 	}
-	if newer.Startup == Passed || newer.Readiness == Passed {
-		r.Lead = newer.Lead
+	if newer.Startup != NoResult {
+		r.EarlyStartup = NoResult
 	}
+	if newer.Readiness != NoResult {
+		r.EarlyReadiness = NoResult
+	}
+	if newer.EarlyStartup == Failed { // the server that was ready is gone
+		r.EarlyReadiness = Failed
+	}
+	r.EarlyStartup, r.EarlyReadiness = cmp.Or(newer.EarlyStartup, r.EarlyStartup), cmp.Or(newer.EarlyReadiness, r.EarlyReadiness)
 	if newer.Handover != NoResult && newer.Round >= r.Round {
 		r.Handover, r.Round = newer.Handover, newer.Round
 	}
 	return r
 }
+
+// WithEarlyPasses returns the results that decide whether a container gets traffic.
+func (r ProbeResults) WithEarlyPasses() ProbeResults {
+	if r.EarlyStartup == Passed {
+		r.Startup = Passed
+	}
+	if r.EarlyReadiness == Passed {
+		r.Readiness = Passed
+	}
+	return r
+}
+
+// PassedEarly reports whether an early pass awaits the regular run that confirms it.
+func (r ProbeResults) PassedEarly() bool { return r.WithEarlyPasses() != r }
 
 // Of returns the result of the given probe.
 func (r ProbeResults) Of(kind ProbeKind) ProbeResult {

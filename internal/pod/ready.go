@@ -19,3 +19,20 @@ func (c *ContainerRecord) IsReady(spec *corev1.Container, containerID string) bo
 	passed := c.Probed.ContainerID == containerID && c.Probed.Readiness == Passed
 	return c.IsStarted(spec, containerID) && (spec.ReadinessProbe == nil || passed)
 }
+
+// WithEarlyPasses returns a copy for which IsStarted and IsReady also count the early passes of probes.
+func (c *ContainerRecord) WithEarlyPasses() *ContainerRecord {
+	out := *c
+	out.Probed = c.Probed.WithEarlyPasses()
+	return &out
+}
+
+// PassedEarly reports whether the readiness of a pod rests on an early pass of a probe.
+func (r *Record) PassedEarly(p *corev1.Pod) bool {
+	for name, c := range r.Containers {
+		if c.Probed.PassedEarly() && !Standby(p)[name] {
+			return true
+		}
+	}
+	return false
+}

@@ -15,13 +15,17 @@ import (
 // setReport stores a report of the pod's worker. The other methods of this file interpret it.
 func (i *Instance) setReport(report podsync.Report, now pod.Timestamp) {
 	i.edit(func(s *instanceState) {
+		passedEarly := i.PassedEarly()
 		s.Report = report
 		s.reportCount++
 		if report.Pod == s.Pod {
 			s.equivalents = nil
 		}
 		s.readySince, s.endedAt = i.statusTimes(now)
-		if !s.WasReady && i.IsReady() && i.IsReportCurrent() {
+		if passedEarly && !i.PassedEarly() && i.IsReady() {
+			s.readySince.at = now // under the kubelet, the pod would have become ready now
+		}
+		if !s.WasReady && i.IsReady() && !i.PassedEarly() && i.IsReportCurrent() {
 			s.WasReady = i.containersRunCurrentSpec()
 		}
 		if !report.InspectedAt.IsZero() && s.inspectRequestedAt.Reached(report.InspectedAt) {
@@ -45,10 +49,10 @@ func (i *Instance) progressedSince(before *Instance) bool {
 	return statusChanged || inspected || handingOver || checkAdvanced(old.Record, latest.Record)
 }
 
-// checkAdvanced reports whether a worker has come further with a [pod.CheckRequest], which the status does not show either.
+// checkAdvanced reports whether a worker has come further with a [pod.CheckRequest] or a probe, which the status may not show either.
 func checkAdvanced(old, latest pod.Record) bool {
 	for name, c := range latest.Containers {
-		if c.Check != old.Containers[name].Check {
+		if before := old.Containers[name]; c.Check != before.Check || c.Probed != before.Probed {
 			return true
 		}
 	}
@@ -76,6 +80,9 @@ func (i *Instance) Terminated() bool { return podutil.IsPodPhaseTerminal(i.Repor
 
 // IsReady reports whether the pod is ready.
 func (i *Instance) IsReady() bool { return !i.readySince.at.IsZero() }
+
+// PassedEarly reports whether the pod's readiness rests on an early pass of a probe. No rollout proceeds on that (INV-50).
+func (i *Instance) PassedEarly() bool { return i.Report.Record.PassedEarly(i.Report.Pod) }
 
 // ReadySince returns since when the pod has been ready with its present containers, or zero.
 func (i *Instance) ReadySince() pod.Timestamp { return i.readySince.at }
@@ -112,16 +119,6 @@ func (i *Instance) StartLatency() (longest time.Duration) {
 			since = exit.FinishedAt
 		}
 		longest = max(longest, observed.StartedAt.Sub(since))
-	}
-	return longest
-}
-
-// ProbeLead returns the longest [pod.ProbeResults.Lead] of the running containers.
-func (i *Instance) ProbeLead() (longest time.Duration) {
-	for _, observed := range i.Report.Observed.Containers {
-		if probed := i.Report.Record.Containers[observed.Name].Probed; observed.State == pod.StateRunning && probed.ContainerID == observed.ID {
-			longest = max(longest, probed.Lead)
-		}
 	}
 	return longest
 }

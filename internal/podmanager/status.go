@@ -106,7 +106,7 @@ func (e *Entry) progress(configHash pod.ConfigHashFunc) PodProgress {
 	}
 	out.Phase = instance.Report.Status.Phase
 	out.Stopped = instance.IsStoppedByUser()
-	out.Ready = podutil.IsPodReadyConditionTrue(*instance.Report.Status) &&
+	out.Ready = podutil.IsPodReadyConditionTrue(*instance.Report.Status) && !instance.PassedEarly() &&
 		instance.IsUpToDate(instance.Desired) && !instance.HasStaleConfig(configHash)
 	out.Outdated = instance.Terminated() && slices.ContainsFunc(instance.Pod.Spec.Containers, func(spec corev1.Container) bool {
 		lastExit := instance.Report.Record.Container(spec.Name).Exit

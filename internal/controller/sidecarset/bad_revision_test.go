@@ -75,21 +75,6 @@ func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 }
 
-func TestProbeLeadLengthensTheTestOfTheFirstPod(t *testing.T) {
-	w := newFakeNode(t, 2, coldSpec("v1", ""))
-	w.stabilizationPeriod, w.probeLead = 3*time.Second, 9*time.Second
-	w.wait(time.Minute)
-	w.runUntilStable()
-	w.edit(coldSpec("v2", ""))
-	w.runUntilStable()
-	w.wait(11 * time.Second)
-	w.runUntilStable()
-	require.Contains(t, w.formatStatus(), "p1:Old")
-	w.wait(time.Second)
-	w.runUntilStable()
-	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())
-}
-
 // An earlier nodelet version (v0.0.0-4) stored no groups. It recorded a failure only by naming another revision for new pods.
 func TestUpgradeKeepsFailure(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))

@@ -41,7 +41,6 @@ type fakeNode struct {
 	probesPending       bool            // no round of the handover probe returns a result
 	updateBlocked       string          // a container that waits for the in-place update of others
 	stabilizationPeriod time.Duration
-	probeLead           time.Duration
 	lastDecision        sidecarset.Decision
 	events              []string
 }
@@ -246,7 +245,6 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 		seen.ConfigHash = p.configHash
 		seen.Crashed = seen.RunsCurrentSpec && (r.crashed || r.restarts > 0)
 		seen.Probe, seen.Probed = pod.ProbeOf(&c, pod.Handover), w.probe(p, &c)
-		seen.Probed.Lead = w.probeLead
 		m.Containers[c.Name] = seen
 		m.Ready = m.Ready && (seen.Ready || standby[c.Name])
 	}

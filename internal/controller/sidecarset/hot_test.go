@@ -267,21 +267,6 @@ func TestMinReady(t *testing.T) {
 }
 
 // TestEmptySlot: the slot that does not serve has resources and probes of its own.
-func TestProbeLeadDelaysTheHandover(t *testing.T) {
-	w := newFakeNode(t, 1, hotSpec("v1"))
-	w.runUntilStable()
-	w.stabilizationPeriod, w.probeLead = 3*time.Second, 9*time.Second
-	w.wait(time.Minute)
-	w.edit(hotSpec("v2"))
-	w.runUntilStable()
-	w.wait(11 * time.Second)
-	w.runUntilStable()
-	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.formatSlots("p0"))
-	w.wait(time.Second)
-	w.runUntilStable()
-	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
-}
-
 func TestEmptySlot(t *testing.T) {
 	spec := hotSpec("v1") + `
   resources: {requests: {cpu: "1"}}

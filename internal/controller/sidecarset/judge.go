@@ -169,7 +169,7 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		Key:      p.key(),
 		Template: inj.Revision.Name,
 		Reached:  d.isReached(p, inj.Revision),
-		MinReady: p.probeLead() + max(d.options.MinReady, d.StabilizationPeriod),
+		MinReady: max(d.options.MinReady, d.StabilizationPeriod),
 		Down:     !p.Ready,
 		// If the pod was already unready before it got the revision, the revision is not the cause. The added second allows for the
 		// time of the Ready condition, which may be truncated to whole seconds.

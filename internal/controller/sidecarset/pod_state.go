@@ -62,7 +62,7 @@ type PodState struct {
 	// SandboxCreated is when the pod last started.
 	SandboxCreated pod.Timestamp
 	// Phase is the phase in the pod's status.
-	// Ready is the value of the pod's Ready condition.
+	// Ready is the value of the pod's Ready condition, but false while that rests on an early pass of a probe.
 	// Since is when that condition last changed.
 	Phase    corev1.PodPhase
 	Ready    bool
@@ -132,12 +132,4 @@ type PodUpdateStatus struct {
 	Error string            `json:"error,omitempty"`
 	// Awaited is [PodState.Awaited].
 	Awaited pod.Awaited `json:"-"`
-}
-
-// probeLead returns the longest [pod.ProbeResults.Lead] of the pod's sidecars.
-func (p *PodState) probeLead() (longest time.Duration) {
-	for _, c := range p.Containers {
-		longest = max(longest, c.Probed.Lead)
-	}
-	return longest
 }

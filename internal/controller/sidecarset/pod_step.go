@@ -95,7 +95,7 @@ func (s *podStep) hotRollout() *hotupgrade.Rollout {
 // newSlotsStayedReady reports whether every new slot that still waits for its handover has been ready for long enough.
 func (s *podStep) newSlotsStayedReady(sidecars []*hotupgrade.Sidecar) bool {
 	all := true
-	period := s.pod.probeLead() + max(s.options.MinReady, s.decider.StabilizationPeriod)
+	period := max(s.options.MinReady, s.decider.StabilizationPeriod)
 	for _, h := range sidecars { // no early return: WasReadyFor also schedules the next decision
 		switch {
 		case hotupgrade.AwaitsNewSlot(h.Slots.State):
@@ -230,9 +230,9 @@ func (s *podStep) minReady() time.Duration {
 	case !isFirst:
 		return s.options.MinReady
 	case d.latest.Set.Annotations[kruise.AnnotationMinReady] == "":
-		return s.pod.probeLead() + d.StabilizationPeriod
+		return d.StabilizationPeriod
 	}
-	return s.pod.probeLead() + s.options.MinReady
+	return s.options.MinReady
 }
 
 func (s *podStep) action() revision.Action {

@@ -35,7 +35,7 @@ func (p *PodState) Observe(view PodView) {
 	}
 	for _, cond := range view.Status.Conditions {
 		if cond.Type == corev1.PodReady {
-			p.Ready = cond.Status == corev1.ConditionTrue
+			p.Ready = cond.Status == corev1.ConditionTrue && !view.Record.PassedEarly(view.Pod)
 			p.Since = pod.Latest(cond.LastTransitionTime.Time, view.ReadySince)
 		}
 	}
@@ -52,7 +52,7 @@ func (v PodView) container(status *corev1.ContainerStatus) hotupgrade.ContainerS
 	out := hotupgrade.ContainerState{
 		RunsCurrentSpec: pod.RunsCurrentSpec(v.Pod, v.Observed, status.Name),
 		Exited:          observed.State == pod.StateExited,
-		Ready:           status.Ready,
+		Ready:           status.Ready && !v.Record.Container(status.Name).Probed.PassedEarly(),
 		Restarts:        status.RestartCount,
 		ImageID:         status.ImageID,
 	}

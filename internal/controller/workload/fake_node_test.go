@@ -34,7 +34,7 @@ type fakeNode struct {
 
 	// startDelay is how long a pod takes to become ready. stopDelay is how long a pod takes to terminate.
 	startDelay, stopDelay time.Duration
-	probeLead             time.Duration
+	confirmDelay          time.Duration // how long a pod is ready only by an early pass
 	// probedSince is when an agent without stored probe results began to probe. No pod has been ready for longer.
 	probedSince time.Duration
 	// jobDuration is how long a Job's pod runs, and fails decides whether it fails.
@@ -80,7 +80,11 @@ func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 			Listening: apps.Listening{State: apps.PortsUnreadable}, // so the templates get a surge pod, although they have no probe
 		}
 		if n.ready(p) {
-			owned.ReadySince, owned.ProbeLead = n.at(max(p.changed+n.startDelay, n.probedSince)), n.probeLead
+			since := max(p.changed+n.startDelay, n.probedSince)
+			if owned.PassedEarly = n.now < since+n.confirmDelay; !owned.PassedEarly {
+				since += n.confirmDelay
+			}
+			owned.ReadySince = n.at(since)
 		}
 		owned.UID = types.UID(fmt.Sprint(name, "@", p.created))
 		owned.Containers = []revision.Container{n.describe(p)}

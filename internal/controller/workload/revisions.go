@@ -141,7 +141,7 @@ func (r *reconciler) podsToJudge() (pods []revision.Pod) {
 			StoppedByUser:    rep.StoppedByUser,
 			HasDesiredValues: r.startsFromGood() && r.hasDeclaredValues(rep),
 		}
-		if rep.RunsCurrentSpec {
+		if rep.RunsCurrentSpec && !rep.PassedEarly {
 			p.ReadySince = rep.ReadySince
 		}
 		pods = append(pods, p)

@@ -47,9 +47,9 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 	require.Equal(t, "web-1", w.status.Pod)
 }
 
-// A probe that passes ahead of its period does not shorten the test of a revision's first pod. The later pods gain that time.
-func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
-	const lead = 8
+// A rollout whose pods pass their probes early takes as long as if they were ready only from the regular run on.
+func TestEarlyPassAdvancesNoRollout(t *testing.T) {
+	const delay = 8 * time.Second
 	for name, version := range map[string]func(image string) *appsv1.Deployment{
 		"surge pod":    func(image string) *appsv1.Deployment { return surgeDeployment(2, image) },
 		"two replicas": func(image string) *appsv1.Deployment { return deployment(2, image, "1") },
@@ -60,23 +60,23 @@ func TestProbeLeadLengthensOnlyTheFirstTest(t *testing.T) {
 			return o
 		},
 	} {
-		rollOut := func(lead time.Duration) (install, update int) {
+		rollOut := func(startDelay, confirmDelay time.Duration) (install, update int) {
 			w := newFakeNode(t, nil)
-			w.probeLead = lead
+			w.startDelay, w.confirmDelay = w.startDelay+startDelay, confirmDelay
 			steps := func(image string) (n int) {
 				w.workload = version(image)
 				for w.step(); w.status.Reason != apps.ReasonAvailable || w.status.Stabilizing; w.step() {
 					n++
-					require.Less(t, n, 60, w.lines)
+					require.Less(t, n, 90, w.lines)
 				}
 				return n
 			}
 			return steps("a:1"), steps("a:2")
 		}
-		install, update := rollOut(0)
-		earlyInstall, earlyUpdate := rollOut(lead * time.Second)
-		require.Equal(t, max(install, 2+lead+3), earlyInstall, name)
-		require.Equal(t, update+lead, earlyUpdate, name)
+		install, update := rollOut(delay, 0)
+		earlyInstall, earlyUpdate := rollOut(0, delay)
+		require.Equal(t, install, earlyInstall, name)
+		require.Equal(t, update, earlyUpdate, name)
 	}
 }
 

@@ -52,8 +52,8 @@ type OwnedPod struct {
 	Listening  apps.Listening
 	// StartLatency is how long the runtime took to start the pod's slowest container.
 	StartLatency time.Duration
-	// ProbeLead is the longest [pod.ProbeResults.Lead] of the pod's containers.
-	ProbeLead time.Duration
+	// PassedEarly means that the pod's readiness rests on an early pass of a probe. The pod gets traffic, but is not available.
+	PassedEarly bool
 	// Phase is the phase that the pod's worker has reported, or "" before the first report. Created is when the agent first accepted
 	// the pod. FinishedAt is when a pod in the phase PodSucceeded or PodFailed terminated.
 	Phase               corev1.PodPhase

@@ -179,7 +179,7 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	if !isReady(r.Status) {
 		p.containerStops.clearFinished(r.Pod.UID)
 	}
-	if phaseOrIPsChanged || p.affectsEndpoints(before.Pod, r.Pod) ||
+	if phaseOrIPsChanged || p.affectsEndpoints(before.Pod, r.Pod) || before.Record.PassedEarly(before.Pod) != r.Record.PassedEarly(r.Pod) ||
 		isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()
 	}
@@ -290,7 +290,7 @@ func (p *Proxy) pods() []services.Pod {
 		}
 		stop, draining := p.containerStops.state(r.Pod.UID)
 		one := services.Pod{
-			Pod: r.Pod, Ready: isReady(r.Status), Draining: r.Deletion != nil || draining,
+			Pod: r.Pod, Ready: isReady(r.Status), PassedEarly: r.Record.PassedEarly(r.Pod), Draining: r.Deletion != nil || draining,
 			Terminating: stop.terminating, Lingering: stop.lingers(), Starting: p.IsStarting != nil && p.IsStarting(r.Pod, r.Observed),
 		}
 		one.Address = firstIPv4(podIPs(r.Status))

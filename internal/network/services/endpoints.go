@@ -26,6 +26,8 @@ type Pod struct {
 	Lingering bool
 	// Starting means that a rollout waits for the pod to listen.
 	Starting bool
+	// PassedEarly means that the pod is ready by an early pass of a probe, so it may not listen yet.
+	PassedEarly bool
 }
 
 // LocalPort is a port on the host.
@@ -165,7 +167,7 @@ func (s *State) MayAccept() bool {
 
 // DelaysRefusals reports whether a connection that an endpoint refuses should wait for the next program that listens.
 func (s *State) DelaysRefusals() bool {
-	return s.AwaitingEndpoints || slices.ContainsFunc(s.Endpoints, func(p Pod) bool { return p.Lingering })
+	return s.AwaitingEndpoints || slices.ContainsFunc(s.Endpoints, func(p Pod) bool { return p.Lingering || p.PassedEarly })
 }
 
 // prefersProven is false for the Services through which peers find a new member.

@@ -17,16 +17,20 @@ const (
 	minPause     = 20 * time.Millisecond
 	// execPauseFactor keeps the repetitions of an exec probe, which starts a process, from taking the CPU of the starting program.
 	execPauseFactor = 5
+	// A server may count the requests that it rejects toward a rate limit. So they are few, and spread over the usual warm-up.
+	maxRejections       = 8
+	pauseAfterRejection = 500 * time.Millisecond
 )
 
 // Outcome is how one run of a probe ended.
 type Outcome uint8
 
-// The outcomes. Unknown means that the probe could not be run.
+// The outcomes. Unknown means that the probe could not be run. Rejection is a failure in which an HTTP server has answered.
 const (
 	Unknown Outcome = iota
 	Success
 	Failure
+	Rejection
 )
 
 // Use says what the prober does with the outcome of a run.
@@ -39,9 +43,6 @@ const (
 	ReportOnly
 	// Discard does neither.
 	Discard
-	// Revoke reports a failure, and fails the probe whatever its threshold. It is for the regular run that should have confirmed a
-	// success with a lead: under the kubelet, that container would not have become ready.
-	Revoke
 )
 
 // Schedule times the runs of one probe of one container instance.
@@ -49,18 +50,18 @@ type Schedule struct {
 	period              time.Duration
 	ignoresFirstFailure bool
 	isExec              bool
+	isProvisional       bool
 	needsSeveralPasses  bool
 	repeatsFailures     bool
-	// quickUntil ends the time in which a repetition of a failed regular run has no lead.
+	// quickUntil ends the time in which a repetition that passes counts as a regular run.
 	quickUntil time.Time
 
-	hasRun     bool      // whether a regular run has ended
-	firstRun   time.Time // which may be a repetition
-	regularRun time.Time // when the next regular run is due
-	repetition time.Time // when the next run is due if it is not regular, or zero
-	lead       time.Duration
-	// isUnconfirmed means that a repetition has passed with a lead, and no regular run has had a result since.
-	isUnconfirmed bool
+	hasRun      bool // whether a regular run has ended
+	passedEarly bool // whether an early pass is in effect
+	rejections  int
+	firstRun    time.Time
+	regularRun  time.Time // when the next regular run is due
+	repetition  time.Time // when the next run is due if it is not regular, or zero
 }
 
 // New returns the schedule of a probe that starts now. jitter returns a random duration below its argument.
@@ -70,20 +71,15 @@ func New(p *corev1.Pod, t *pod.ProbeTarget, now time.Time, jitter func(time.Dura
 		period:              period(t),
 		ignoresFirstFailure: ignoresFirstFailure(t),
 		isExec:              t.Probe().Exec != nil,
+		isProvisional:       t.Provisional,
 		needsSeveralPasses:  t.Probe().SuccessThreshold > 1,
 		repeatsFailures:     awaitsStart(p, t),
+		passedEarly:         t.PassedEarly,
 		firstRun:            first,
 		regularRun:          first,
 	}
-	// The regular runs begin when a regular run of the startup probe would have passed, so the program keeps all its time to warm up.
-	if begin := now.Add(t.StartupLead); begin.After(first) && t.Known == pod.NoResult && !t.Inherited {
-		s.regularRun = begin
-		if s.repeatsFailures {
-			s.repetition = first
-		}
-	}
-	if t.Kind == pod.Readiness && !s.isExec { // the usual quick server, whose releases a lead would slow down by a whole period
-		s.quickUntil = s.regularRun.Add(s.period)
+	if t.Kind == pod.Readiness && !s.isExec { // the usual quick server, whose releases a confirmation would slow down by a whole period
+		s.quickUntil = first.Add(s.period)
 	}
 	return s
 }
@@ -102,24 +98,30 @@ func (s *Schedule) Deadline() (deadline time.Time, ok bool) {
 	return s.regularRun, s.isRepeating() && !s.isExec
 }
 
-// Lead returns the [pod.ProbeResults.Lead] of the present series of successes.
-func (s *Schedule) Lead() time.Duration { return s.lead }
-
-// Finish records that the due run has ended, and schedules the next run.
-func (s *Schedule) Finish(now time.Time, outcome Outcome) (use Use) {
+// Finish records that the due run has ended, and schedules the next run. early is Passed if the run is an early pass, and Failed if
+// it withdraws one; see [pod.ProbeResults].
+func (s *Schedule) Finish(now time.Time, outcome Outcome) (use Use, early pod.ProbeResult) {
 	took := now.Sub(s.Due())
+	if outcome == Rejection {
+		s.rejections, outcome = s.rejections+1, Failure
+	}
 	if s.isRepeating() {
 		use = s.finishRepetition(now, outcome)
 	} else {
 		use = s.finishRegularRun(now, outcome)
 	}
-	if outcome == Success && !s.isUnconfirmed {
-		s.repeatsFailures = false
+	switch {
+	case outcome == Success && use == Count:
+		s.passedEarly, s.repeatsFailures = false, false
+	case outcome == Success && !s.passedEarly && !s.needsSeveralPasses:
+		s.passedEarly, early = true, pod.Passed
+	case outcome == Failure && s.passedEarly:
+		s.passedEarly, early = false, pod.Failed
 	}
-	if s.repeatsFailures && outcome == Failure {
+	if s.repeatsFailures && outcome == Failure && s.rejections < maxRejections {
 		s.scheduleRepetition(now, took)
 	}
-	return use
+	return use, early
 }
 
 func (s *Schedule) isRepeating() bool { return !s.repetition.IsZero() }
@@ -132,14 +134,9 @@ func (s *Schedule) finishRegularRun(now time.Time, outcome Outcome) Use {
 	if late := now.Sub(s.regularRun); late > 0 {
 		s.regularRun = s.regularRun.Add(late.Truncate(s.period) + s.period)
 	}
-	revokes := s.isUnconfirmed && outcome == Failure
-	s.isUnconfirmed = s.isUnconfirmed && outcome == Unknown
-	if outcome == Failure {
-		s.lead = 0
-	}
 	switch {
-	case revokes:
-		return Revoke
+	case s.isProvisional:
+		return Discard
 	case isFirstFailure && s.ignoresFirstFailure:
 		return ReportOnly
 	}
@@ -148,16 +145,12 @@ func (s *Schedule) finishRegularRun(now time.Time, outcome Outcome) Use {
 
 func (s *Schedule) finishRepetition(now time.Time, outcome Outcome) Use {
 	s.repetition = time.Time{}
-	if outcome != Success {
+	// With a successThreshold above 1, the pass only begins a series that regular runs must complete.
+	isRegular := now.Before(s.quickUntil) || s.needsSeveralPasses
+	if outcome != Success || s.isProvisional || !isRegular {
 		return Discard
 	}
-	if !s.hasRun || now.After(s.quickUntil) {
-		s.lead = max(s.regularRun.Sub(now), 0)
-	}
-	s.isUnconfirmed = s.lead > 0
-	if !s.isUnconfirmed || s.needsSeveralPasses { // the successes that successThreshold counts stay a period apart
-		s.regularRun = now.Add(s.period)
-	}
+	s.regularRun = now.Add(s.period)
 	return Count
 }
 
@@ -166,6 +159,9 @@ func (s *Schedule) scheduleRepetition(now time.Time, took time.Duration) {
 	pause := max(now.Sub(s.firstRun)/pauseDivisor, minPause)
 	if s.isExec {
 		pause = max(pause, execPauseFactor*took)
+	}
+	if s.rejections > 0 {
+		pause = max(pause, pauseAfterRejection)
 	}
 	if at := now.Add(pause); at.Before(s.regularRun) {
 		s.repetition = at

@@ -38,8 +38,8 @@ type ProbeInput struct {
 }
 
 // Probes returns the probes that should be running, in spec order. Only running containers are probed, once their
-// postStart hook has returned. Liveness and readiness probes wait for the startup probe, and a probe stops once its result
-// is final. A terminating pod runs only readiness probes.
+// postStart hook has returned. Liveness and readiness probes wait for the startup probe, whose early pass starts only the
+// readiness probe. A probe stops once its result is final. A terminating pod runs only readiness probes.
 func Probes(in ProbeInput) []pod.ProbeTarget {
 	if in.Record.Phase > pod.PhaseTerminating {
 		return nil
@@ -65,25 +65,22 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	}
 	// A stopping container is expected to fail its liveness and startup probes.
 	keepRunning := in.Record.Stop == nil && cr.Replacing != inst.ID && cr.PreStop.ContainerID != inst.ID
+	isStarting, early := c.StartupProbe != nil && results.Startup != pod.Passed, results.WithEarlyPasses()
 	var kinds []pod.ProbeKind
 	switch {
-	case c.StartupProbe != nil && results.Startup != pod.Passed:
-		if keepRunning && results.Startup == pod.NoResult {
-			kinds = append(kinds, pod.Startup)
-		}
-	default:
-		if c.LivenessProbe != nil && keepRunning && results.Liveness != pod.Failed {
-			kinds = append(kinds, pod.Liveness)
-		}
-		if c.ReadinessProbe != nil {
-			kinds = append(kinds, pod.Readiness)
-		}
+	case isStarting && keepRunning && results.Startup == pod.NoResult:
+		kinds = append(kinds, pod.Startup)
+	case !isStarting && keepRunning && c.LivenessProbe != nil && results.Liveness != pod.Failed:
+		kinds = append(kinds, pod.Liveness)
+	}
+	if c.ReadinessProbe != nil && (!isStarting || early.Startup == pod.Passed) {
+		kinds = append(kinds, pod.Readiness)
 	}
 	targets := make([]pod.ProbeTarget, 0, len(kinds))
 	for _, kind := range kinds {
 		targets = append(targets, pod.ProbeTarget{
 			Container: c, ContainerID: inst.ID, Kind: kind, IP: Address(in.Pod, &in.Record, in.HostIPs), Age: in.age(inst), Known: results.Of(kind),
-			StartupLead: results.Lead,
+			PassedEarly: early.Of(kind) != results.Of(kind), Provisional: kind == pod.Readiness && isStarting,
 		})
 	}
 	return targets

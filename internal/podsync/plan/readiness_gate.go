@@ -41,7 +41,7 @@ func (b *builder) syncReadinessGate() {
 		if inst.State != pod.StateRunning {
 			return b.shouldStart(c, cr)
 		}
-		return cr.Replacing == inst.ID || !inst.Matches(b.Pod, c) || !b.isReady(c, inst)
+		return cr.Replacing == inst.ID || !inst.Matches(b.Pod, c) || !cr.WithEarlyPasses().IsReady(c, inst.ID)
 	})
 }
 

@@ -218,7 +218,7 @@ func (b *builder) advanceRestart(s *pod.RestartStep) {
 	}
 }
 
-// isReady reports whether a running instance is ready.
+// isReady reports whether a running instance is ready, without the early passes of its probes.
 func (b *builder) isReady(c *corev1.Container, inst pod.Container) bool {
 	cr := b.rec.Container(c.Name)
 	return cr.IsReady(c, inst.ID)

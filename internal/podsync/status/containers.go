@@ -149,7 +149,10 @@ func (g *generator) setReadiness(s *corev1.ContainerStatus, c *corev1.Container,
 		s.Ready = s.State.Terminated != nil && s.State.Terminated.ExitCode == 0
 		started = s.State.Running != nil
 	case s.State.Running != nil:
-		cr := g.Record.Container(c.Name)
+		cr := new(g.Record.Container(c.Name))
+		if len(g.Pod.Spec.InitContainers) == 0 || g.initialized() { // otherwise the pod would look initialized while it waits for a sidecar
+			cr = cr.WithEarlyPasses()
+		}
 		started, s.Ready = cr.IsStarted(c, inst.ID), cr.IsReady(c, inst.ID)
 		if s.Ready && c.ReadinessProbe != nil {
 			s.Ready = !pod.ServesClaim(&g.Pod.Spec, c, pod.DirectivesOf(g.Pod).CopiedClaim) // INV-47

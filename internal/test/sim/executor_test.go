@@ -50,6 +50,7 @@ func (m countingManager) Handle(now pod.Timestamp, e podmanager.Event) []podmana
 		switch p := effect.(type) {
 		case controller.Publish:
 			m.published.Apply(p.Status)
+			m.checkRolloutsAwaitRegularPass(p.Status)
 		case controller.PublishPod:
 			m.published.BarePods[p.Key] = p.Progress
 		}

@@ -92,7 +92,8 @@ type run struct {
 	exitSeenAt          simTime // when an agent first observed the exit
 	probeFailed         bool
 	superseded          bool // it was stopped to be replaced
-	startupPassed       bool
+	startupPassed       bool // in a regular run
+	readinessPassed     bool // in a regular run
 	hooks               map[pod.HookKind]*call
 	stopping            bool             // its preStop hook or its stop has begun
 	preStopRuns         int              // how often its preStop hook has begun
@@ -291,9 +292,6 @@ func (t *oracle) onProbeResult(c *container, v pod.ProbeResults) {
 	t.dirty = true
 	if v.Startup == pod.Failed || v.Liveness == pod.Failed {
 		c.run.probeFailed = true
-	}
-	if v.Startup == pod.Passed {
-		c.run.startupPassed = true
 	}
 }
 

@@ -18,6 +18,7 @@ type probeKey struct {
 	containerID string
 	kind        pod.ProbeKind
 	round       int32
+	provisional bool
 }
 
 // probeWorker models a probe worker of package probes, with the production schedule and thresholds.
@@ -31,13 +32,14 @@ type probeWorker struct {
 	result   pod.ProbeResult
 	results  []probes.Result // of the runs that count, except probes.None
 	stopped  bool
+	firstRun time.Time
 }
 
 // Set implements podworkers.ProbeManager.
 func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox) {
 	desired := map[probeKey]bool{}
 	for _, t := range targets {
-		key := probeKey{p.UID, t.ContainerID, t.Kind, t.Round}
+		key := probeKey{p.UID, t.ContainerID, t.Kind, t.Round, t.Provisional}
 		desired[key] = true
 		if a.probes[key] != nil {
 			continue
@@ -46,6 +48,7 @@ func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox
 		a.probes[key] = prober
 		a.w.oracle.checkProbeStart(prober)
 		prober.schedule = probetiming.New(p, &t, a.w.monotonic(), func(limit time.Duration) time.Duration { return a.w.between(0, limit) })
+		prober.firstRun = prober.schedule.Due()
 		prober.scheduleRun()
 	}
 	for key, prober := range a.probes {
@@ -70,17 +73,21 @@ func (p *probeWorker) runOnce() {
 		return
 	}
 	w := p.a.w
+	isRegular := p.isRegular()
 	w.node.probe(p, func(r probes.Result) {
 		if !p.alive() {
 			return
 		}
-		switch p.schedule.Finish(w.monotonic(), probeOutcomes[r]) {
-		case probetiming.Count:
+		if run := p.run(); run != nil && r == probes.Success && isRegular {
+			run.onRegularPass(p.key.kind)
+		}
+		use, early := p.schedule.Finish(w.monotonic(), probeOutcomes[r])
+		if early != pod.NoResult {
+			w.logf("%s: the early result of the %v probe of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, early)
+			p.put(p.target.EarlyResults(early))
+		}
+		if use == probetiming.Count {
 			p.recordResult(r)
-		case probetiming.Revoke:
-			p.counter, p.results = probes.Counter{}, nil
-			p.publish(pod.Failed)
-		case probetiming.ReportOnly, probetiming.Discard:
 		}
 		p.scheduleRun()
 	})
@@ -105,18 +112,27 @@ func (p *probeWorker) publish(result pod.ProbeResult) (changed bool) {
 	if result == p.result {
 		return false
 	}
-	w := p.a.w
 	p.result = result
-	v := p.target.Results(result)
-	v.Lead = p.schedule.Lead()
-	for _, r := range w.oracle.pod(p.key.uid).runs { // the runtime may have removed it during the probe
+	p.a.w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
+	p.put(p.target.Results(result))
+	return true
+}
+
+func (p *probeWorker) put(v pod.ProbeResults) {
+	if r := p.run(); r != nil {
+		p.a.w.oracle.onProbeResult(r.c, v)
+	}
+	p.inbox.PutProbeResults(v)
+}
+
+// run asks the oracle, because the runtime may have removed the container during the probe.
+func (p *probeWorker) run() *run {
+	for _, r := range p.a.w.oracle.pod(p.key.uid).runs {
 		if r.c.ID == p.key.containerID {
-			w.oracle.onProbeResult(r.c, v)
+			return r
 		}
 	}
-	w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
-	p.inbox.PutProbeResults(v)
-	return true
+	return nil
 }
 
 // probe executes a probe. An exec probe needs the runtime. Any probe may hang until its timeout.
@@ -150,6 +166,8 @@ func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 		switch {
 		case isExec && (m.down || !c.alive):
 			respond(probes.None) // the exec was interrupted
+		case !hangs && c.alive && c.runsTemporaryServer(w.now) && !p.isRegular():
+			respond(probes.Success)
 		case hangs, !c.alive, w.now < c.healthyAt, w.now < c.unhealthyUntil:
 			respond(probes.Failure)
 		case kind == pod.Handover && !w.rollouts.listens(c):
@@ -185,8 +203,8 @@ func (t *oracle) checkProbeStart(p *probeWorker) {
 	if p.target.Kind == pod.Startup && c.run.probeResults.Startup == pod.Passed {
 		t.w.violate("INV-10", "the startup probe of %s runs again after it passed", c.ID)
 	}
-	if p.target.Kind != pod.Startup && c.spec.StartupProbe != nil && c.run.probeResults.Startup != pod.Passed {
-		t.w.violate("probes", "%s is probed for %v and has not started", c.ID, p.target.Kind)
+	if p.target.Kind != pod.Startup && c.spec.StartupProbe != nil && !p.target.Provisional && !c.run.startupPassed {
+		t.w.violate("INV-50", "%s is probed for %v, and no regular run of its startup probe has passed", c.ID, p.target.Kind)
 	}
 	if p.target.Known != c.run.probeResults.Of(p.target.Kind) {
 		t.w.violate("INV-10", "the %v probe of %s has initial result %v, want %v", p.target.Kind, c.ID, p.target.Known, c.run.probeResults.Of(p.target.Kind))
@@ -228,8 +246,12 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 		r.checkReadyIsStored(k, s.Ready)
 		h := k.rec().Containers[s.Name].PostStart
 		postStartDone := pod.HookOf(spec, pod.PostStart) == nil || h.ContainerID != r.c.ID || h.Stage == pod.HookDone
-		started := postStartDone && (spec.StartupProbe == nil || r.probeResults.Startup == pod.Passed)
-		ready := started && (spec.ReadinessProbe == nil || r.probeResults.Readiness == pod.Passed)
+		results := r.probeResults
+		if len(p.pod.Spec.InitContainers) == 0 || k.rec().Initialized.SandboxID == r.c.SandboxID {
+			results = results.WithEarlyPasses()
+		}
+		started := postStartDone && (spec.StartupProbe == nil || results.Startup == pod.Passed)
+		ready := started && (spec.ReadinessProbe == nil || results.Readiness == pod.Passed)
 		if pod.HookOf(spec, pod.PostStart) != nil {
 			// The status may have been generated before the hook returned.
 			started, ready = started && *s.Started, ready && s.Ready
@@ -245,7 +267,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 
 // checkReadyIsStored checks that a container is reported as ready only when that result is on disk, unless the disk is full (INV-10).
 func (r *run) checkReadyIsStored(k *worker, ready bool) {
-	unstored := k.flushErr == nil && r.probeResults.Readiness != r.storedProbeResults.Readiness
+	unstored := k.flushErr == nil && r.probeResults.WithEarlyPasses().Readiness != r.storedProbeResults.WithEarlyPasses().Readiness
 	if ready && unstored && !k.a.w.exempts(limitRecoveryBeforeStop, r.recoveredBeforeStop(k)) {
 		k.a.w.violate("INV-10", "%s of %s is reported as ready before that result is on disk", r.c.ID, k.uid)
 	}

@@ -637,3 +637,21 @@
   old: 'case progress.State == sidecarset.StateNotUpgradable && progress.IsStalled:'
   new: 'case progress.State == sidecarset.StateNotUpgradable: return obstacle{}; case false:'
   test: TestRollouts
+
+- name: probes/early-pass-counts
+  file: internal/pod/probetiming/schedule.go
+  old: 's.isProvisional || !isRegular {'
+  new: 's.isProvisional || !isRegular && false {'
+  test: TestSimulator
+
+- name: probes/early-pass-starts-next-container
+  file: internal/podsync/plan/init_containers.go
+  old: 'cr.IsStarted(c, inst.ID)'
+  new: 'cr.WithEarlyPasses().IsStarted(c, inst.ID)'
+  test: TestSimulator
+
+- name: probes/early-pass-is-available
+  file: internal/controller/workload/rollout.go
+  old: '!rep.PassedEarly && '
+  new: ''
+  test: TestWorkloads
