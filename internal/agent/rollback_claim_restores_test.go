@@ -140,7 +140,11 @@ func TestCopyIsNotRestoredOnceSomebodyMayRelyOnTheData(t *testing.T) {
 				d.advance(failureTime)
 				d.expectData(isHeld, "Bound=half, Copy=1")
 				require.Equal(d, d.mainContainer().Image, d.getPod("web-0").Spec.Containers[0].Image)
-				require.Regexp(d, `may have migrated data.*the copy of claim data in /\S+/data\.copy-.*`+why, d.status().Message)
+				reason := "may have migrated data"
+				if why == "the pod was stopped" {
+					reason = "may have been changed by hand"
+				}
+				require.Regexp(d, reason+`.*the copy of claim data in /\S+/data\.copy-.*`+why, d.status().Message)
 			})
 		})
 	}

@@ -8,11 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -57,12 +59,57 @@ func TestStoppedPodWaitsForTheImageInForce(t *testing.T) {
 	})
 }
 
-func TestBadReleaseOfStoppedPodsIsRolledBack(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutFixture) {
-		r.apply()
-		r.whileStopped(func() { r.applyImage("bad"); r.advance(11 * time.Minute) })
-		r.expect(apps.ReasonRolledBack, "web-0=1", "web-1=1")
-	})
+// The user may have converted the data while all pods were stopped.
+func TestBadReleaseStaysOnlyIfAllPodsWereStopped(t *testing.T) {
+	needs.Long(t)
+	for name, c := range map[string]struct {
+		release func(r *rolloutFixture)
+		stays   bool
+	}{
+		"stop before the release": {func(r *rolloutFixture) { r.whileStopped(func() { r.applyImage("bad"); r.advance(11 * time.Minute) }) }, true},
+		"stop during the trial": {func(r *rolloutFixture) {
+			r.mainContainer().Image = "app:bad"
+			r.applyFor(3 * time.Second)
+			r.whileStopped(func() {})
+		}, true},
+		"on-failure Rollback": {func(r *rolloutFixture) {
+			metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.OnFailureAnnotation, apps.OnFailureRollback)
+			r.whileStopped(func() { r.applyImage("bad") })
+		}, false},
+		"stop of one pod": {func(r *rolloutFixture) {
+			require.NoError(r, r.a.StopPod(r.Context(), r.web.Namespace, "web-0", nil))
+			r.mainContainer().Image = "app:bad"
+			r.applyFor(3 * time.Second)
+			require.NoError(r, r.a.StartPod(r.Context(), r.web.Namespace, "web-0"))
+		}, false},
+		"drain": {func(r *rolloutFixture) {
+			require.NoError(r, r.a.Drain(r.Context()))
+			r.applyImage("bad")
+			require.NoError(r, r.a.Undrain(r.Context()))
+		}, false},
+		"replicas 0": {func(r *rolloutFixture) {
+			r.web.Spec.Replicas = new(int32(0))
+			r.applyImage("bad")
+			r.web.Spec.Replicas = new(int32(2))
+			r.applyFor(0)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 2, func(r *rolloutFixture) {
+				r.setMaxUnavailable(1)
+				r.apply()
+				c.release(r)
+				r.awaitVerdict("web")
+				if c.stays {
+					require.Equal(r, isHeld, r.rollout("web").Reason)
+					require.Contains(r, r.rollout("web").Message, "not rolled back, because the pods were stopped")
+					require.Equal(r, "app:bad", r.getPod("web-1").Spec.Containers[0].Image)
+				} else {
+					r.expect(apps.ReasonRolledBack, "web-0=1", "web-1=1")
+				}
+			})
+		})
+	}
 }
 
 func TestWithdrawnVersionDoesNotReturnWhenTheRestoredVersionFails(t *testing.T) {
@@ -76,7 +123,7 @@ func TestWithdrawnVersionDoesNotReturnWhenTheRestoredVersionFails(t *testing.T) 
 			r.applyFor(served)
 			outage.Store(true)
 			require.Empty(r, r.whileStopped(func() { r.applyImage("1") }), "app:2 does not start")
-			require.Contains(r, r.rollout("web").Message, "was undone while the pods were stopped")
+			require.Contains(r, r.rollout("web").Message, "not rolled back, because the pods were stopped")
 			outage.Store(false)
 			require.Empty(r, r.applyFor(15*time.Minute))
 			r.expectPod(apps.ReasonAvailable, "main=app:1")

@@ -207,11 +207,14 @@ func (rel nodeletRelease) withCandidatesAsGood(t *testing.T, value json.RawMessa
 // isRetired reports whether a stored field served a rule that no longer exists, or is converted. See
 // TestReleasedHistoriesGetTheirStates for the latter.
 func (rel nodeletRelease) isRetired(path string) bool {
-	return derivedFields.MatchString(path) || rel.converted && retiredFields.MatchString(path)
+	return derivedFields.MatchString(path) || revertFields.MatchString(path) || rel.converted && retiredFields.MatchString(path)
 }
 
 // derivedFields matches the working slot of a hot upgrade, which the agent computes from the other fields.
 var derivedFields = regexp.MustCompile(`\.sidecars\.[^.]+\.hot\.[^.]+\.working$`)
+
+// revertFields matches the fields with which 0.6.0 and earlier recognized a revert. Any release can now withdraw the good revision.
+var revertFields = regexp.MustCompile(`\.(history|groups\.[^.]+)\.(replaced|release\.isRevert)$`)
 
 // isRenamedState reports whether a history's state has only changed from the name that 0.5.0 and earlier stored to its own name.
 func isRenamedState(path string, old, current json.RawMessage) bool {

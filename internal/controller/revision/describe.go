@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	withdrawnText = "the version before it was undone while the pods were stopped"
+	withdrawnText = "the pods were stopped, and their data may have been changed by hand"
 	migratedText  = "it may have migrated data"
 	checkingText  = "nodelet is checking whether it has changed data"
 	orSetRollback = ", or set " + pod.OnFailureAnnotation + ": Rollback"
@@ -192,7 +192,8 @@ func (rs *ReleaseState) whyNoRollback(m Manifest) apps.Outlook {
 	case userForbids:
 		return notes("not rolled back, because " + pod.OnFailureAnnotation + " is Hold; the pods keep trying")
 	case goodWithdrawn:
-		return notes("not rolled back, because " + withdrawnText + "; the pods keep trying")
+		return notes("not rolled back, because "+withdrawnText,
+			"go back only if the previous version can read that data: "+rs.wayBack(m)+orSetRollback)
 	case underRepair:
 		return notes("not rolled back, because "+rs.describeRiskToData(), "to go back, "+rs.wayBack(m)+orSetRollback)
 	case dataMigrated:

@@ -16,7 +16,7 @@ const (
 	isFirstInstall noRollbackReason = "FirstInstall"
 	// userForbids means that the annotation on-failure is Hold.
 	userForbids noRollbackReason = "OnFailure"
-	// goodWithdrawn means that the user has undone the good revision while the pods were stopped.
+	// goodWithdrawn means that the user has stopped all pods during a trial, and may have converted the data by hand.
 	goodWithdrawn noRollbackReason = "Withdrawn"
 	// onlySurgePod means that only the surge pod has the release, and has never been available with it. The regular pods still run
 	// the good revision, so there is nothing to roll back.

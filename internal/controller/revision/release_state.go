@@ -22,8 +22,6 @@ type ReleaseState struct {
 	StateSince time.Time `json:"stateSince,omitzero"`
 	// Desired is the revision that the manifests declare.
 	Desired Desired `json:"desired,omitzero"`
-	// Replaced is the [Desired.ID] of the last revision that an edit has replaced while that revision was working.
-	Replaced string `json:"replaced,omitempty"`
 	// Since is when the release of the desired revision began.
 	Since pod.Timestamp `json:"since,omitzero"`
 	// ConfiguredAt is when the ConfigMap values were last edited, or a SidecarSet's template apart from its images. A SidecarSet
@@ -100,9 +98,7 @@ type release struct {
 	// GoodIsUnstable means that the good revision has failed too, and was available between its crashes. The program may crash
 	// regularly in both revisions, so the next trial does not ask the release to run without a crash.
 	GoodIsUnstable bool `json:"goodIsUnstable,omitempty"`
-	// IsRevert means that the release returns to [ReleaseState.Replaced]. GoodIsWithdrawn means that the user has also stopped all pods;
-	// see withdrawal.go.
-	IsRevert        bool `json:"isRevert,omitempty"`
+	// GoodIsWithdrawn means that the user has stopped all pods during a trial; see withdrawal.go.
 	GoodIsWithdrawn bool `json:"goodIsWithdrawn,omitempty"`
 	// LastTrialDuration is how long the pods had run the release when it last failed.
 	LastTrialDuration time.Duration `json:"lastTurn,omitempty"`
@@ -260,7 +256,6 @@ func (rs *ReleaseState) Declare(desired Desired, now pod.Timestamp) ReleaseState
 		return j.ReleaseState
 	}
 	j.apply(newRelease)
-	j.trackRevert(rs)
 	// The containers of the replaced revision may have reloaded its mounted files. Record which files those were.
 	if i := j.find(rs.Desired.Template); i >= 0 && rs.Failure == nil && !rs.ReachedNoPod && rs.Since.Age(now) > reloadTime {
 		j.Good[i].Mounted = rs.Desired.Values.ConfigMaps

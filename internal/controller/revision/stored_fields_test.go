@@ -13,12 +13,12 @@ import (
 // each of these fields. So a new field must replace an old field, or its commit must say why it cannot.
 var storedFields = map[string][]string{
 	"ReleaseState": {
-		"state", "stateSince", "desired", "replaced", "since", "configuredAt", "urgent", "awaitsHook", "withheld", "good",
+		"state", "stateSince", "desired", "since", "configuredAt", "urgent", "awaitsHook", "withheld", "good",
 		"candidate", "failure", "crashedLate", "crashedAfterServing", "hold", "release", "turn", "claimCopy", "keptCopies",
 		"copiedFor", "onTrial", "held", "halted", "outdated", "earlier",
 	},
 	"release": {
-		"retries", "waits", "wasAvailable", "earlierFailure", "keptAfterFailure", "goodIsUnstable", "isRevert", "goodIsWithdrawn",
+		"retries", "waits", "wasAvailable", "earlierFailure", "keptAfterFailure", "goodIsUnstable", "goodIsWithdrawn",
 		"lastTurn", "lastResort", "goodHasServed", "restored", "hadCopy", "hadRestore", "wasRefused", "missedRestore",
 	},
 	"observation": {
