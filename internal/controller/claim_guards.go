@@ -228,7 +228,7 @@ func (w *workloads) otherWriterOfRelease(p *workloadPlan) func(claim string, new
 				}
 			}
 		}
-		isNew := func(image string) bool { return slices.Contains(newImages, image) }
+		isNew := func(entry string) bool { _, image := pod.SplitImage(entry); return slices.Contains(newImages, image) }
 		for _, i := range w.claimUsers(p.key, claim) {
 			if i.Terminated() && objects.OwnerOf(i.Desired) != p.key && slices.ContainsFunc(pod.ImagesWritingTo(&i.Pod.Spec, claim), isNew) {
 				return "pod " + i.Key.Name + " has already run the new image on the claim"

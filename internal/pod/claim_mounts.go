@@ -41,11 +41,11 @@ func MountsClaim(spec *corev1.PodSpec, claim string) bool {
 	})
 }
 
-// ImagesWritingTo returns the images of the containers that can write to the named claim.
+// ImagesWritingTo returns the [ImagesOf] the containers that can write to the named claim.
 func ImagesWritingTo(spec *corev1.PodSpec, claim string) (images []string) {
 	for c := range Containers(spec) {
 		if _, writes := claimAccess(spec, c, claim); writes {
-			images = append(images, c.Image)
+			images = append(images, ImagesOf(spec, c)...)
 		}
 	}
 	return images

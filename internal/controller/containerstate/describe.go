@@ -40,6 +40,8 @@ func (r *Report) Describe(name string) revision.Container {
 	}
 	out.Spec, out.Image = spec, spec.Image
 	out.SpecHash = pod.WholeContainerHash(spec)
+	imageVolumes, inits := pod.CodeSources(&r.Pod.Spec, spec)
+	out.Images, out.ImageVolumes, out.Suppliers = pod.ImagesOf(&r.Pod.Spec, spec), fmt.Sprint(imageVolumes), inits
 	out.Init = kind == pod.KindInit
 	out.HasData = pod.WritesDurableVolume(&r.Pod.Spec, spec)
 	r.addExits(spec, &out)

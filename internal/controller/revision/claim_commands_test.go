@@ -18,7 +18,7 @@ import (
 func (s *scenario) prepareClaim(c *command) {
 	template, good := s.nextTemplate(), s.state.LastGood().Template
 	next := revision.NextPod{
-		Writers:   revision.ClaimWriters{Claim: "data", Images: []string{"app:" + template}},
+		Writers:   revision.ClaimWriters{Claim: "data", Images: []string{"main=app:" + template}},
 		OnFailure: s.OnFailure, Containers: s.a.Containers, HasStarted: c.flag("started"),
 		Content: choose(c, c.option("content", "unknown"), map[string]revision.ClaimContent{
 			"unknown": revision.ContentUnknown, "empty": revision.ClaimIsEmpty, "data": revision.ClaimHasData,
@@ -26,7 +26,7 @@ func (s *scenario) prepareClaim(c *command) {
 	}
 	next.CanStart = !c.flag("old-pod-runs") && !next.HasStarted
 	if good != "" {
-		next.GoodImages, next.GoodUsesClaim = []string{"app:" + good}, true
+		next.GoodImages, next.GoodUsesClaim = []string{"main=app:" + good}, true
 		next.IsRepair = template != good && s.repairSince(good).Exists()
 	}
 	if c.flag("hook-writes") {

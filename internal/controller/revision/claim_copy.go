@@ -11,8 +11,8 @@ import (
 )
 
 // This file decides when the claim that [pod.RollbackVolumeAnnotation] names is copied, and when that copy is restored (INV-47).
-// The claim is copied whenever an image that the good revision lacks is about to write to it. The copy is restorable only if it holds
-// the good revision's data, and only while nobody can have relied on newer data. Any other copy serves to go back by hand.
+// The claim is copied whenever a new image is about to write to it. The copy is restorable only if it holds the good revision's data, and
+// only while nobody can have relied on newer data. Any other copy serves to go back by hand. Each list of images is a [pod.ImagesOf].
 //
 // The copy has its own stages (claim_copy_stages.go), and adds no state to the release. The release sees two differences: while the
 // copy is restorable, a possible migration does not prevent a rollback, and the release fails if a restorable copy has no room.
@@ -62,7 +62,7 @@ func (c *ClaimCopy) IsAt(name string) bool { return path.Base(c.Path) == name }
 
 // Suits reports whether the copy holds the data for a pod whose containers write to the claim with the given images.
 func (c *ClaimCopy) Suits(writers []string) bool {
-	return len(writers) > 0 && len(without(writers, c.Images)) == 0
+	return len(writers) > 0 && len(pod.NewImages(writers, c.Images)) == 0
 }
 
 // ClaimWriters names a claim, and the images of the containers that can write to it.
@@ -72,7 +72,7 @@ type ClaimWriters struct {
 }
 
 func (w ClaimWriters) includes(other ClaimWriters) bool {
-	return w.Claim == other.Claim && len(without(other.Images, w.Images)) == 0
+	return w.Claim == other.Claim && len(pod.NewImages(other.Images, w.Images)) == 0
 }
 
 // ClaimContent is the answer of a task of the kind [claims.Check].
@@ -108,8 +108,8 @@ type NextPod struct {
 	CanStart bool
 }
 
-// NewImages returns the images that can write to the claim, and that the good revision does not have.
-func (p *NextPod) NewImages() []string { return without(p.Writers.Images, p.GoodImages) }
+// NewImages returns the images that can write to the claim, and that their containers lack in the good revision.
+func (p *NextPod) NewImages() []string { return pod.NewImages(p.Writers.Images, p.GoodImages) }
 
 // PrepareClaim returns the task that must end before the pod starts, or "". If there is a task, the pod's predecessor must be
 // replaced, not updated in place. The returned release state has begun a copy or a restore if the pod could otherwise start.
@@ -223,7 +223,7 @@ func (rs *ReleaseState) whyCopyIsNotRestorable() string {
 func (rs *ReleaseState) reportNewBuild(p NextPod, now time.Time) {
 	isNewBuild := func(c Container) bool {
 		good := rs.LastGood().Containers[c.Name]
-		return slices.Contains(p.Writers.Images, c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
+		return slices.Contains(p.Writers.Images, c.Name+"="+c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
 	}
 	mayReport := rs.State == Trial && p.GoodUsesClaim && !rs.Release.HadCopy
 	if mayReport && slices.ContainsFunc(p.Containers, isNewBuild) {

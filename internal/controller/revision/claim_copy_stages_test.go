@@ -28,7 +28,7 @@ func copyCallers() map[string]func(ReleaseState) ReleaseState {
 	prepare := func(image string, edit func(*NextPod)) func(ReleaseState) ReleaseState {
 		return func(rs ReleaseState) ReleaseState {
 			p := NextPod{
-				Writers: ClaimWriters{Claim: "data", Images: []string{image}}, GoodImages: []string{"db:1"}, GoodUsesClaim: true, CanStart: true,
+				Writers: ClaimWriters{Claim: "data", Images: []string{"db=" + image}}, GoodImages: []string{"db=db:1"}, GoodUsesClaim: true, CanStart: true,
 			}
 			edit(&p)
 			rs, _ = rs.PrepareClaim(p, time.Time{})

@@ -5,6 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // This file turns the stages of claim_copy_stages.go into tasks, and records their results.
@@ -111,7 +112,7 @@ func (j *judge) failureForLackOfRoom() *Failure {
 	if len(j.in.Pods) > 0 {
 		failure.Pod = j.in.Pods[0].name()
 	}
-	for _, image := range without(j.Copy.Writers, j.Copy.Images) {
+	for _, image := range union(pod.NewImages(j.Copy.Writers, j.Copy.Images), nil) {
 		failure.Changed = append(failure.Changed, apps.Change{What: apps.ChangedImage, Name: image})
 	}
 	return failure

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -28,9 +29,11 @@ type pendingCheck struct {
 	// Containers has the names in the pod of all containers that need the check. A container that cannot start does not show its
 	// build, so the list never shrinks.
 	Containers []string `json:"containers"`
+	// KeptImage has those of them that are new only through their [pod.CodeSources].
+	KeptImage []string `json:"keptImage,omitempty"`
 }
 
-// containersToCheck returns the containers of a pod whose image the good revision lacks, and that may change data which the good
+// containersToCheck returns the containers of a pod that are new, and that may change data which the good
 // revision needs. For other containers, Kubernetes runs both versions together too. An edit of only a ConfigMap, a variable or a
 // command needs no check.
 func (j *judge) containersToCheck(p *Pod) []Container {
@@ -81,6 +84,9 @@ func (j *judge) addPendingCheck(good *Revision, p *Pod, c Container) {
 	}
 	if i := slices.IndexFunc(good.PendingChecks, func(check pendingCheck) bool { return check.Pod == p.name() }); i >= 0 {
 		good.PendingChecks[i].Containers = union(good.PendingChecks[i].Containers, []string{c.NameInPod})
+		if c.Set == "" && good.hasImageOf(c) {
+			good.PendingChecks[i].KeptImage = union(good.PendingChecks[i].KeptImage, []string{c.NameInPod})
+		}
 	}
 }
 
@@ -145,31 +151,55 @@ func (j *judge) findChecked(check pendingCheck, name string) Container {
 	return Container{Change: pod.DataChange{Kind: pod.HiddenByOtherPod}}
 }
 
-// checkRequestsOf returns the requests for the worker of a pod that still has the failed release.
+// checkRequestsOf returns the requests for the worker of a pod that still has the failed release. A container that has kept its image
+// gets no good images, or its worker would conclude that nothing new has started.
 func (rs *ReleaseState) checkRequestsOf(podName string) (requests []pod.CheckRequest) {
+	good := rs.LastGood()
 	for _, name := range rs.Checking[podName] {
 		var images []string
-		for start := range maps.Values(rs.LastGood().Containers) {
-			images = union(images, []string{cmp.Or(start.ImageID, start.Image)})
+		if !slices.ContainsFunc(good.PendingChecks, func(c pendingCheck) bool { return c.Pod == podName && slices.Contains(c.KeptImage, name) }) {
+			for _, start := range good.predecessorsOf(name) {
+				images = union(images, []string{cmp.Or(start.ImageID, start.Image)})
+			}
 		}
 		requests = append(requests, pod.CheckRequest{Container: name, GoodImages: images})
 	}
 	return requests
 }
 
-// withChangedImage returns the containers of a pod whose image no container of a good revision has. The other containers need no
-// protection, because an image can read the data that it has written itself.
-func (p *Pod) withChangedImage(good *Revision) []Container {
-	return slices.DeleteFunc(slices.Clone(p.Containers), func(c Container) bool {
-		for _, before := range good.Containers {
-			hasSameID := c.ImageID != "" && c.ImageID == before.ImageID
-			hasSameReference := c.Image == before.Image && !c.ImageDiffers(before.Inputs)
-			if hasSameID || hasSameReference {
-				return true
-			}
-		}
-		return len(good.Containers) == 0 && p.Template == good.Template // an earlier nodelet version stored only the template
+// predecessorsOf returns what the named container was in a revision. A container with a new name may replace any container.
+func (r *Revision) predecessorsOf(name string) []Start {
+	if own, found := r.Containers[name]; found {
+		return []Start{own}
+	}
+	return slices.Collect(maps.Values(r.Containers))
+}
+
+// hasImageOf reports whether a container had its own image in a revision already.
+func (r *Revision) hasImageOf(c Container) bool {
+	return slices.ContainsFunc(r.predecessorsOf(c.Name), func(before Start) bool {
+		return c.ImageID != "" && c.ImageID == before.ImageID || c.Image == before.Image && !c.ImageDiffers(before.Inputs)
 	})
+}
+
+// withChangedImage returns the new containers of a pod: their image differs from a good revision, or one of their [pod.CodeSources].
+// The other containers need no protection, because a program can read the data that it has written itself.
+func (p *Pod) withChangedImage(good *Revision) (changed []Container) {
+	if len(good.Containers) == 0 && p.Template == good.Template { // an earlier nodelet version stored only the template
+		return nil
+	}
+	isChanged := func(init *corev1.Container) bool {
+		return slices.ContainsFunc(changed, func(c Container) bool { return c.Name == init.Name })
+	}
+	for _, c := range p.Containers { // init containers come first
+		hasSameVolumes := func(before Start) bool { return before.ImageVolumes == "" || before.ImageVolumes == c.ImageVolumes }
+		// A new build of an init container arrives in an old pod, where c has an old baseline. It must go back if it fails before c starts.
+		hasNewCode := (p.Template != good.Template || c.Started) && slices.ContainsFunc(c.Suppliers, isChanged)
+		if hasNewCode || !good.hasImageOf(c) || !slices.ContainsFunc(good.predecessorsOf(c.Name), hasSameVolumes) {
+			changed = append(changed, c)
+		}
+	}
+	return changed
 }
 
 // successors returns the newly added sidecars that have a writable volume, if a SidecarSet or a container of the good revision is

@@ -149,7 +149,7 @@ func (n *fakeNode) start(p *revision.Pod, template string, in pod.Inputs) {
 	p.Template, p.ReadySince = template, pod.Timestamp{}
 	p.Containers[0] = revision.Container{
 		Name: "main", NameInPod: "main", ID: fmt.Sprint("c", n.attempts), Started: true, RunningSince: n.Now.Wall,
-		Inputs: in, Image: "app:" + template, SpecHash: template, HasData: p.Containers[0].HasData,
+		Inputs: in, Image: "app:" + template, Images: []string{"main=app:" + template}, SpecHash: template, HasData: p.Containers[0].HasData,
 	}
 	n.judge()
 }

@@ -47,6 +47,8 @@ type Start struct {
 	// Image is the image's name in the spec. SpecHash is the hash of the container's whole spec.
 	Image    string `json:"image,omitempty"`
 	SpecHash string `json:"specHash,omitempty"`
+	// ImageVolumes lists the image volumes that the container mounts, in brackets. It is "" if unknown, as in a revision of nodelet 0.6.0.
+	ImageVolumes string `json:"imageVolumes,omitempty"`
 	// ConfigHash identifies the configuration of a sidecar that restarts when its configuration changes.
 	ConfigHash string `json:"configHash,omitempty"`
 }
@@ -267,7 +269,7 @@ func withStartsOf(p *Pod, known map[string]Start) map[string]Start {
 	for _, c := range p.Containers {
 		start := cmp.Or(out[c.Name], c.Start)
 		start.Inputs = start.Or(c.Inputs)
-		start.ConfigHash = cmp.Or(start.ConfigHash, c.ConfigHash)
+		start.ConfigHash, start.ImageVolumes = cmp.Or(start.ConfigHash, c.ConfigHash), cmp.Or(start.ImageVolumes, c.ImageVolumes)
 		// If the pod has an older template, the current values may belong to the next revision.
 		if p.Reached && !c.Assumed.Incomplete {
 			start.Inputs = start.Or(c.Assumed)

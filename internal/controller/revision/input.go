@@ -141,6 +141,9 @@ type Container struct {
 	// unless they are known to have changed since that instance started.
 	Assumed pod.Inputs
 
+	// Images is the [pod.ImagesOf] the container. Suppliers has the init containers among its [pod.CodeSources].
+	Images    []string
+	Suppliers []*corev1.Container
 	// Init marks a regular init container, which counts as Ready when it has completed.
 	Init bool
 	// HasData means that the container can write to a volume that outlasts the pod: a claim, a hostPath or NFS, but not an emptyDir.

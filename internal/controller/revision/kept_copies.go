@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // This file decides when the copies of a claim are removed. A trial proves little, so one copy outlasts it: the newest copy that was
@@ -68,14 +69,14 @@ func (j *judge) markObsoleteCopies() {
 	for _, p := range j.pods(func(p *Pod) bool { return p.Template == j.Candidate.Template }) {
 		for _, c := range p.Containers {
 			if c.HasData {
-				writers = append(writers, c.Image)
+				writers = append(writers, c.Images...)
 			}
 		}
 	}
 	lasting := j.findLastingCopy()
 	for i := range j.KeptCopies {
 		kept := &j.KeptCopies[i]
-		isOutdated := len(without(writers, kept.Images)) > 0
+		isOutdated := len(pod.NewImages(writers, kept.Images)) > 0
 		kept.Spare = isOutdated && i == lasting
 		kept.Obsolete = kept.Obsolete || (isOutdated && i != lasting)
 	}

@@ -39,11 +39,11 @@ var storedFields = map[string][]string{
 	},
 	"Start": {
 		"imageID", "imageDigest", "configMaps", "valuesHash", "secretsHash", "pinHash", "incomplete", "image", "specHash",
-		"configHash",
+		"imageVolumes", "configHash",
 	},
 	"SidecarSets":   {"inAll", "inSome"},
 	"provenSecrets": {"hash", "readAt"},
-	"pendingCheck":  {"pod", "uid", "release", "hadGoodTemplate", "containers"},
+	"pendingCheck":  {"pod", "uid", "release", "hadGoodTemplate", "containers", "keptImage"},
 	"ClaimCopy": {
 		"stage", "claim", "name", "images", "path", "dirs", "writers", "why", "detail", "mayBeLate", "refusesRelease",
 	},

@@ -128,7 +128,7 @@ func (r *reconciler) nextPod(rep *replica, claim string) revision.NextPod {
 
 func allImages(spec *corev1.PodSpec) (images []string) {
 	for c := range pod.Containers(spec) {
-		images = append(images, c.Image)
+		images = append(images, pod.ImagesOf(spec, c)...)
 	}
 	return images
 }
@@ -142,6 +142,6 @@ func (r *reconciler) hasStarted(rep *replica, writers []string) bool {
 		return true
 	}
 	return !slices.ContainsFunc(writers, func(image string) bool {
-		return !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool { return c.HasData && c.Image == image })
+		return !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool { return c.HasData && slices.Contains(c.Images, image) })
 	})
 }

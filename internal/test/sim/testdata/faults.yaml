@@ -526,8 +526,8 @@
 
 - name: claim-copy/copy-is-never-removed
   file: internal/controller/revision/kept_copies.go
-  old: 'len(without(writers, kept.Images)) > 0'
-  new: 'false && len(writers) > 0'
+  old: 'len(pod.NewImages(writers, kept.Images)) > 0'
+  new: 'false && len(pod.NewImages(writers, kept.Images)) > 0'
   test: TestDataRollbacks
 
 - name: claim-copy/task-has-no-deadline
