@@ -70,14 +70,14 @@ func checkMount(
 	case isLasting:
 		return checkTree(ctx, filepath.Join(dir, mount.SubPath), since)
 	case dir != "" && !pod.Injected(c):
-		return findSocket(ctx, filepath.Join(dir, mount.SubPath))
+		return findSocket(ctx, filepath.Join(dir, mount.SubPath), pod.IsEmptyDir(v))
 	}
 	return pod.DataChange{}
 }
 
-// findSocket looks for a socket at the top of a mount. A database is reached through its socket also in an emptyDir, or in a
-// read-only mount, and the TCP counters do not show that.
-func findSocket(ctx context.Context, path string) (change pod.DataChange) {
+// findSocket looks for a socket at the top of a mount, or with descends in all of it. A database is reached through its socket also in
+// an emptyDir, or in a read-only mount, and the TCP counters do not show that.
+func findSocket(ctx context.Context, path string, descends bool) pod.DataChange {
 	info, err := os.Stat(path)
 	if err == nil && info.Mode().Type() == fs.ModeSocket {
 		return pod.DataChange{Kind: pod.HiddenBySpecialFile}
@@ -85,19 +85,13 @@ func findSocket(ctx context.Context, path string) (change pod.DataChange) {
 	if err != nil || !info.IsDir() {
 		return changeOfError(err)
 	}
-	dir, err := os.Open(path)
-	if err != nil {
-		return changeOfError(err)
-	}
-	defer dir.Close() //nolint:errcheck // it was only read
-	err = filetree.EachName(ctx, dir, func(name string) error {
+	return walk(ctx, path, func(dir int, name string) (bool, pod.ChangeKind) {
 		var st unix.Stat_t
-		if unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK {
-			return &changeError{pod.HiddenBySpecialFile, name}
+		if unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK {
+			return false, pod.HiddenBySpecialFile
 		}
-		return nil
+		return descends && st.Mode&unix.S_IFMT == unix.S_IFDIR, ""
 	})
-	return changeOfError(err)
 }
 
 // changeError ends a check at the file that counts as a change.
@@ -131,7 +125,12 @@ func checkTree(ctx context.Context, path string, since time.Time) pod.DataChange
 	if isDir, kind := check.classify(unix.AT_FDCWD, path); !isDir || kind != "" {
 		return pod.DataChange{Kind: kind}
 	}
-	root, err := filetree.OpenDir(path)
+	return walk(ctx, path, check.classify)
+}
+
+// walk returns the first change that classify finds below a directory. The directory itself may be a symlink.
+func walk(ctx context.Context, path string, classify func(dir int, name string) (descends bool, _ pod.ChangeKind)) pod.DataChange {
+	root, err := filetree.OpenDir(path + "/.")
 	if err != nil {
 		return changeOfError(err)
 	}
@@ -139,12 +138,12 @@ func checkTree(ctx context.Context, path string, since time.Time) pod.DataChange
 	var w filetree.Walker
 	w.Enter = func(dir *os.File) (subdirs []string, _ error) {
 		err := filetree.EachName(ctx, dir, func(name string) error {
-			isDir, kind := check.classify(int(dir.Fd()), name)
+			descends, kind := classify(int(dir.Fd()), name)
 			if kind != "" {
 				file, _ := filepath.Rel(path, w.Path(name)) // the walker's path begins with the root
 				return &changeError{kind, file}
 			}
-			if isDir {
+			if descends {
 				subdirs = append(subdirs, name)
 			}
 			return nil

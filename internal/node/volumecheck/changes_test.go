@@ -73,9 +73,14 @@ func (v *checkedVolume) addSocket(path string) {
 }
 
 func (v *checkedVolume) mountEmptyDirWithSocket() {
-	require.NoError(v, os.MkdirAll(v.m.EmptyDir(v.pod.UID, "run"), 0o755))
-	v.addSocket(filepath.Join(v.m.EmptyDir(v.pod.UID, "run"), "db.sock"))
-	v.mount().Name = "run"
+	v.addSocket(filepath.Join(v.mountEmptyDir(), "db.sock"))
+}
+
+// mountEmptyDir mounts an emptyDir with the directory a/b instead of the hostPath.
+func (v *checkedVolume) mountEmptyDir() (dir string) {
+	dir, v.mount().Name = v.m.EmptyDir(v.pod.UID, "run"), "run"
+	require.NoError(v, os.MkdirAll(filepath.Join(dir, "a/b"), 0o755))
+	return dir
 }
 
 func TestWhatIsNoChange(t *testing.T) {
@@ -90,6 +95,11 @@ func TestWhatIsNoChange(t *testing.T) {
 			v.startImage()
 			v.write("db")
 		},
+		"a link from an emptyDir to a socket's directory": func(v *checkedVolume) {
+			v.addSocket(v.path("db.sock"))
+			require.NoError(v, os.Symlink(v.dir, filepath.Join(v.mountEmptyDir(), "a/link")))
+		},
+		"a socket deep in a read-only hostPath": func(v *checkedVolume) { v.mount().ReadOnly = true; v.addSocket(v.path("sub/db.sock")) },
 		"a sidecar's shared socket": func(v *checkedVolume) {
 			v.mountEmptyDirWithSocket()
 			v.pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "IS_INJECTED", Value: "true"}}
@@ -145,6 +155,9 @@ func TestWhatMayHideAChangeCountsAsOne(t *testing.T) {
 		"a socket in a read-only mount": {pod.HiddenBySpecialFile, func(v *checkedVolume) { v.mount().ReadOnly = true; v.addSocket(v.path("db.sock")) }},
 		"a socket in an emptyDir":       {pod.HiddenBySpecialFile, (*checkedVolume).mountEmptyDirWithSocket},
 		"a device":                      {pod.HiddenBySpecialFile, func(v *checkedVolume) { v.pod.Spec.Volumes[0].HostPath.Path = os.DevNull }},
+		"a socket deep in an emptyDir": {pod.HiddenBySpecialFile, func(v *checkedVolume) {
+			v.addSocket(filepath.Join(v.mountEmptyDir(), "a/b/db.sock"))
+		}},
 		"a block volume": {pod.HiddenBySpecialFile, func(v *checkedVolume) {
 			v.pod.Spec.Containers[0].VolumeDevices = []corev1.VolumeDevice{{Name: "data"}}
 		}},
