@@ -15,16 +15,18 @@ import (
 type DataChecker interface {
 	// CountConnections reads the TCP counters of a sandbox.
 	CountConnections(ctx context.Context, sandboxID string) (Connections, error)
+	// ListVolumes hashes the top directories of a container's lasting volumes.
+	ListVolumes(ctx context.Context, p *corev1.Pod, container string) (hashes string)
 	// FindChange searches the volumes of a container for a change at or after the given time. It returns when ctx is done.
-	FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) DataChange
+	FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time, listing Listing) DataChange
 }
 
 // checkData queues a check in the background, because a large volume takes long and a disk may hang.
 func (s *podSync) checkData(a Action) {
 	check := &task{Action: a}
 	check.run = func(ctx context.Context) error {
-		since := s.podState.Container(a.Container).Baseline.EarliestFileTime(s.config.Now())
-		check.change = s.config.DataChecker.FindChange(ctx, s.pod, a.Container, since)
+		baseline := s.podState.Container(a.Container).Baseline
+		check.change = s.config.DataChecker.FindChange(ctx, s.pod, a.Container, baseline.EarliestFileTime(s.config.Now()), baseline.Listing)
 		check.connections = s.countConnections(ctx, a)
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, "", "%w", err)
@@ -54,6 +56,8 @@ func (noDataChecker) CountConnections(context.Context, string) (Connections, err
 	return Connections{}, errors.ErrUnsupported
 }
 
-func (noDataChecker) FindChange(context.Context, *corev1.Pod, string, time.Time) DataChange {
+func (noDataChecker) ListVolumes(context.Context, *corev1.Pod, string) string { return "" }
+
+func (noDataChecker) FindChange(context.Context, *corev1.Pod, string, time.Time, Listing) DataChange {
 	return DataChange{Kind: pod.HiddenByMissingBaseline}
 }

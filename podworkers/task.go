@@ -38,10 +38,11 @@ type task struct {
 	image       runtime.Image
 	connections *pod.Connections
 	change      pod.DataChange
+	hashes      string
 }
 
 func (t *task) result(err error) ActionResult {
-	return ActionResult{Action: t.Action, Err: err, Image: t.image.Ref, Connections: t.connections, Change: t.change}
+	return ActionResult{Action: t.Action, Err: err, Image: t.image.Ref, Connections: t.connections, Change: t.change, Hashes: t.hashes}
 }
 
 type actionFunc func(ctx context.Context, a Action) error
@@ -71,6 +72,9 @@ func (s *podSync) newTask(a Action, f actionFunc) *task {
 			s.config.Sink.Event(s.pod, normalEvent(a.Container, "Killing", a.Message))
 		}
 		t.connections = s.countConnections(ctx, a)
+		if a.ListsVolumes {
+			t.hashes = s.config.DataChecker.ListVolumes(ctx, s.pod, a.Container)
+		}
 		err := f(ctx, a)
 		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // a dependency need not classify its errors
 			return pod.Errorf(pod.ClassCancelled, "", "%w", err)

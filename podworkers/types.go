@@ -79,6 +79,9 @@ type Planner = func(plan.Input) plan.Plan
 // DataChange is what a [DataChecker] has found. It is internal to nodelet.
 type DataChange = pod.DataChange
 
+// Listing has what a [DataChecker] has listed. It is internal to nodelet.
+type Listing = pod.Listing
+
 // Connections has the counters that a [DataChecker] reads. It is internal to nodelet.
 type Connections = pod.Connections
 

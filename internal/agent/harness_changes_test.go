@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +28,8 @@ type fakeDataChecker struct {
 	connections map[string]int64 // by sandbox ID
 	checks      int
 	checkTime   time.Duration
+	// listed has the result of each ListVolumes, and checkedListings what each FindChange has got.
+	listed, checkedListings []string
 }
 
 // changeFile changes a file in every lasting volume.
@@ -74,8 +78,23 @@ func (f *fakeDataChecker) CountConnections(_ context.Context, sandboxID string) 
 	return pod.Connections{Opened: f.connections[sandboxID], Segments: f.connections[sandboxID]}, nil
 }
 
-func (f *fakeDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
+// ListVolumes returns the pod's name and the number of the listing.
+func (f *fakeDataChecker) ListVolumes(_ context.Context, p *corev1.Pod, _ string) string {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.listed = append(f.listed, fmt.Sprint(p.Name, "#", len(f.listed)+1))
+	return f.listed[len(f.listed)-1]
+}
+
+func (f *fakeDataChecker) listings() (listed, checked []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.listed), slices.Compact(slices.Clone(f.checkedListings))
+}
+
+func (f *fakeDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time, listing pod.Listing) pod.DataChange {
+	f.mu.Lock()
+	f.checkedListings = append(f.checkedListings, listing.Hashes)
 	f.checks++
 	hasChanged, checkTime := !f.changedAt.Before(since) && !f.changedAt.After(time.Now()), f.checkTime
 	f.mu.Unlock()

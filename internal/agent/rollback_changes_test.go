@@ -3,6 +3,7 @@ package agent
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -392,6 +393,30 @@ func TestChangeByTheSameImageInAnotherWorkloadCounts(t *testing.T) {
 			f.advance(5 * time.Second)
 			f.release("crash", 0)
 			f.expectOutcome(change)
+			_, checked := f.dataChecker.listings()
+			require.Equal(f, change != "", slices.Contains(checked, "other-0#2"), "the listing is as old as the time: %v", checked)
 		})
 	}
+}
+
+// A later start would list what the first start has left.
+func TestCheckGetsTheListingFromBeforeTheFirstStart(t *testing.T) {
+	withCheckedPod(t, func(f *checkFixture) {
+		f.release("crash", 5*time.Second)
+		f.stop()
+		f.start()
+		f.deliver(0)
+		f.expectOutcome("")
+		listed, checked := f.dataChecker.listings()
+		require.Equal(f, []string{"web-0#1", "web-0#2", "web-0#3"}, listed, "the install, the release and the rollback")
+		require.Equal(f, []string{"web-0#2"}, checked)
+	})
+}
+
+func TestPodWithoutALastingVolumeIsNotListed(t *testing.T) {
+	withDataChecker(t, func(f *checkFixture) {
+		f.install()
+		listed, _ := f.dataChecker.listings()
+		require.Empty(f, listed)
+	})
 }

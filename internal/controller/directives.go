@@ -86,22 +86,23 @@ func (p *director) WithDirectives(
 	}
 	directives.Outdated = slices.Compact(outdated)
 	for i := range directives.Checks {
-		directives.Checks[i].Since = p.firstStartInOtherPod(instance, directives.Checks[i].Container)
+		first := p.firstStartInOtherPod(instance, directives.Checks[i].Container)
+		directives.Checks[i].Since, directives.Checks[i].Listing = first.Since, first.Listing
 	}
 	return pod.WithDirectives(next, directives)
 }
 
-// firstStartInOtherPod returns [pod.CheckRequest.Since] for a container. A server and its workers often share an image and a claim, and
+// firstStartInOtherPod returns the baseline for [pod.CheckRequest.Since]. A server and its workers often share an image and a claim, and
 // whichever starts first migrates the data.
-func (p *director) firstStartInOtherPod(instance *podmanager.Instance, container string) (first pod.Timestamp) {
+func (p *director) firstStartInOtherPod(instance *podmanager.Instance, container string) (first pod.Baseline) {
 	image := instance.Report.Record.Container(container).Baseline.Image
 	for _, other := range p.pods.Instances {
 		if other == instance || image == "" || !pod.ShareDurableVolume(instance.Pod, other.Pod) {
 			continue
 		}
 		for _, c := range other.Report.Record.Containers {
-			if c.Baseline.Image == image {
-				first = pod.Earliest(first, c.Baseline.Since)
+			if c.Baseline.Image == image && pod.Earliest(first.Since, c.Baseline.Since) != first.Since {
+				first = c.Baseline
 			}
 		}
 	}

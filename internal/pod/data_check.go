@@ -19,9 +19,18 @@ type Baseline struct {
 	SandboxID string      `json:"sandboxID,omitempty"`
 	Counters  Connections `json:"baseline,omitzero"`
 	// CountBefore is the ID of the instance whose start has yet to read Counters, or "".
-	CountBefore string `json:"baselineBefore,omitempty"`
+	CountBefore string  `json:"baselineBefore,omitempty"`
+	Listing     Listing `json:"listing,omitzero"`
 	// Change is the first change that was found.
 	Change DataChange `json:"trace,omitzero"`
+}
+
+// Listing identifies the entries in the top directories of a container's lasting volumes. It is zero in a baseline of nodelet 0.6.0, for
+// which only the mtime of a directory counts.
+type Listing struct {
+	// Before is the ID of the image's first instance, whose start reads Hashes. Hashes has a hash for each mount, unless it was lost.
+	Before string `json:"before"`
+	Hashes string `json:"hashes,omitempty"`
 }
 
 // fileClockLag is the longest tick of the kernel. Files are stamped with the time of the last tick.
@@ -49,11 +58,12 @@ func (c Connections) SucceededSince(earlier Connections) bool {
 // No instance starts while the request stands.
 type CheckRequest struct {
 	Container string `json:"container"`
-	// GoodImages has the images of the good revision, as in [Baseline.Image].
+	// GoodImages has the container's images in the good revision, as in [Baseline.Image].
 	GoodImages []string `json:"goodImages,omitempty"`
 	// Since is when the container's image first started in another pod that shares a lasting volume, or zero. The changes since then
-	// count too.
-	Since Timestamp `json:"since,omitzero"`
+	// count too. Listing belongs to that start.
+	Since   Timestamp `json:"since,omitzero"`
+	Listing Listing   `json:"listing,omitzero"`
 }
 
 // CheckResult is how far a worker has come with a [CheckRequest].

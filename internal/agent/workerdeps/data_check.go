@@ -20,8 +20,13 @@ type DataChecker struct {
 }
 
 // FindChange checks the volumes of a container.
-func (d DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) pod.DataChange {
-	return volumecheck.FindChange(ctx, d.Volumes, p, container, since)
+func (d DataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time, listing pod.Listing) pod.DataChange {
+	return volumecheck.FindChange(ctx, d.Volumes, p, container, since, listing)
+}
+
+// ListVolumes hashes the top directories of a container's lasting volumes.
+func (d DataChecker) ListVolumes(ctx context.Context, p *corev1.Pod, container string) string {
+	return volumecheck.ListVolumes(ctx, d.Volumes, p, container)
 }
 
 // CountConnections reads the TCP counters in the network namespace of a sandbox.

@@ -2,11 +2,15 @@ package volumecheck
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,6 +25,8 @@ import (
 const (
 	// maxCheckTime limits the check of all volumes of a container.
 	maxCheckTime = time.Minute
+	// maxListTime limits how long ListVolumes delays the start of a container, and maxListed the entries in the hash of one mount.
+	maxListTime, maxListed = 5 * time.Second, 1000
 	// maxChangePath limits the bytes of a path that a change names.
 	maxChangePath = 256
 	// zfsSuperMagic identifies OpenZFS, which is not part of the kernel.
@@ -28,7 +34,7 @@ const (
 )
 
 // FindChange returns the first change in the volumes of a container since the given time.
-func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string, since time.Time) pod.DataChange {
+func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string, since time.Time, listing pod.Listing) pod.DataChange {
 	c, _ := pod.Find(&p.Spec, container)
 	if len(c.VolumeDevices) > 0 {
 		return pod.DataChange{Kind: pod.HiddenBySpecialFile, Name: c.VolumeDevices[0].Name}
@@ -36,14 +42,9 @@ func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string,
 	ctx, cancel := context.WithTimeout(ctx, maxCheckTime)
 	defer cancel()
 	for _, mount := range c.VolumeMounts {
-		// A disk that hangs blocks the goroutine in the kernel, where no context reaches it.
-		found := make(chan pod.DataChange, 1)
-		go func() { found <- checkMount(ctx, m, p, c, mount, since) }()
-		var change pod.DataChange
-		select {
-		case change = <-found:
-		case <-ctx.Done():
-		}
+		change := await(ctx, func() pod.DataChange {
+			return checkMount(ctx, m, p, c, mount, fileCheck{since: since, listing: listing})
+		})
 		if ctx.Err() != nil {
 			change = pod.DataChange{Kind: pod.HiddenByTimeout}
 		}
@@ -55,9 +56,56 @@ func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string,
 	return pod.DataChange{}
 }
 
+// ListVolumes returns the [pod.Listing.Hashes] of a container.
+func ListVolumes(ctx context.Context, m Volumes, p *corev1.Pod, container string) string {
+	c, _ := pod.Find(&p.Spec, container)
+	ctx, cancel := context.WithTimeout(ctx, maxListTime)
+	defer cancel()
+	var hashes []string
+	for _, mount := range c.VolumeMounts {
+		if dir := m.HostPath(p, mount.Name); dir != "" && !mount.ReadOnly {
+			hashes = append(hashes, await(ctx, func() string { hash, _ := hashTop(filepath.Join(dir, mount.SubPath)); return hash }))
+		}
+	}
+	return strings.Join(hashes, " ")
+}
+
+// await returns the result of read, or zero once ctx is done. A disk that hangs blocks read in the kernel, where no context reaches it.
+func await[T any](ctx context.Context, read func() T) (result T) {
+	done := make(chan T, 1)
+	go func() { done <- read() }()
+	select {
+	case result = <-done:
+	case <-ctx.Done():
+	}
+	return result
+}
+
+// hashTop hashes the names and inode numbers in a tree, level by level. It leaves out each directory that does not fit into maxListed
+// or cannot be read, and returns the device and inode numbers of the others.
+func hashTop(root string) (hash string, covered [][2]uint64) {
+	var text []byte
+	for i, paths := 0, []string{root + "/."}; i < len(paths); i++ {
+		var st unix.Stat_t
+		err := unix.Lstat(paths[i], &st)
+		text = fmt.Appendf(text, "%q %d %v\n", filepath.Base(paths[i]), st.Ino, err)
+		if dir, err := filetree.OpenDir(paths[i]); err == nil {
+			room := maxListed + 1 - len(paths)
+			names, err := dir.Readdirnames(room + 1)
+			if dir.Close() == nil && (err == nil || errors.Is(err, io.EOF)) && len(names) <= room {
+				covered, text = append(covered, [2]uint64{st.Dev, st.Ino}), fmt.Appendln(text, "entries", len(names))
+				for _, name := range slices.Sorted(slices.Values(names)) {
+					paths = append(paths, filepath.Join(paths[i], name))
+				}
+			}
+		}
+	}
+	return fmt.Sprintf("%.16x", sha256.Sum256(text)), covered
+}
+
 // checkMount checks one mount. It checks the whole volume for a subPathExpr, whose value may have changed.
 func checkMount(
-	ctx context.Context, m Volumes, p *corev1.Pod, c *corev1.Container, mount corev1.VolumeMount, since time.Time,
+	ctx context.Context, m Volumes, p *corev1.Pod, c *corev1.Container, mount corev1.VolumeMount, check fileCheck,
 ) pod.DataChange {
 	v, _ := pod.FindVolume(&p.Spec, mount.Name)
 	dir := m.HostPath(p, v.Name)
@@ -68,7 +116,7 @@ func checkMount(
 	case isLasting && dir == "": // NFS or CSI
 		return pod.DataChange{Kind: pod.HiddenByFileSystem}
 	case isLasting:
-		return checkTree(ctx, filepath.Join(dir, mount.SubPath), since)
+		return checkTree(ctx, filepath.Join(dir, mount.SubPath), check)
 	case dir != "" && !pod.Injected(c):
 		return findSocket(ctx, filepath.Join(dir, mount.SubPath), pod.IsEmptyDir(v))
 	}
@@ -114,14 +162,16 @@ func changeOfError(err error) pod.DataChange {
 
 // checkTree checks a file or a directory tree, including the file systems that are mounted in it. It follows no symlink in the
 // tree, because the container resolves those in its own mounts.
-func checkTree(ctx context.Context, path string, since time.Time) pod.DataChange {
+func checkTree(ctx context.Context, path string, check fileCheck) pod.DataChange {
 	path, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return pod.DataChange{Kind: pod.ChangeInFile} // it existed when the container started
 	} else if err != nil {
 		return changeOfError(err)
 	}
-	check := fileCheck{since: since}
+	if hash, covered := hashTop(path); strings.Contains(check.listing.Hashes, hash) {
+		check.sameDirs = covered
+	}
 	if isDir, kind := check.classify(unix.AT_FDCWD, path); !isDir || kind != "" {
 		return pod.DataChange{Kind: kind}
 	}
@@ -155,8 +205,10 @@ func walk(ctx context.Context, path string, classify func(dir int, name string) 
 
 // fileCheck compares files with a time.
 type fileCheck struct {
-	since   time.Time
-	trusted []uint64 // the devices whose file systems are known to stamp every change
+	since    time.Time
+	listing  pod.Listing
+	sameDirs [][2]uint64 // the directories whose entries are as in the listing
+	trusted  []uint64    // the devices whose file systems are known to stamp every change
 }
 
 // classify returns the kind of change that one file counts as, or "".
@@ -169,8 +221,13 @@ func (c *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind
 	}
 	changed := st.Ctim
 	switch st.Mode & unix.S_IFMT {
-	case unix.S_IFDIR: // only its entries count, because entry scripts set the mode and owner of the data directory at each start
-		isDir, changed = true, st.Mtim
+	case unix.S_IFDIR:
+		// Entry scripts set the mode and owner of the data directory at each start, so its ctime does not count if its entries are known
+		// to be the same. The mtime alone proves nothing, because cp -a and tar put it back.
+		isDir = true
+		if c.listing.Before == "" || slices.Contains(c.sameDirs, [2]uint64{st.Dev, st.Ino}) {
+			changed = st.Mtim
+		}
 	case unix.S_IFREG, unix.S_IFLNK:
 	default:
 		return false, pod.HiddenBySpecialFile

@@ -24,10 +24,11 @@ func TestMain(m *testing.M) {
 // checkedVolume is a hostPath volume with the files db and sub/deep/log, which have not changed since the time since.
 type checkedVolume struct {
 	*testing.T
-	m     *volumes.Manager
-	pod   *corev1.Pod
-	dir   string
-	since time.Time
+	m       *volumes.Manager
+	pod     *corev1.Pod
+	dir     string
+	since   time.Time
+	listing pod.Listing
 }
 
 func newCheckedVolume(t *testing.T) *checkedVolume {
@@ -50,6 +51,7 @@ func newCheckedVolume(t *testing.T) *checkedVolume {
 // startImage waits for the next tick of the clock that stamps files.
 func (v *checkedVolume) startImage() {
 	v.since = time.Now()
+	v.listing = pod.Listing{Before: "id", Hashes: ListVolumes(v.Context(), v.m, v.pod, "c")}
 	time.Sleep(20 * time.Millisecond)
 }
 
@@ -63,7 +65,7 @@ func (v *checkedVolume) mount() *corev1.VolumeMount {
 }
 
 func (v *checkedVolume) check(ctx context.Context) pod.DataChange {
-	return FindChange(ctx, v.m, v.pod, v.pod.Spec.Containers[0].Name, v.since)
+	return FindChange(ctx, v.m, v.pod, v.pod.Spec.Containers[0].Name, v.since, v.listing)
 }
 
 // addSocket adds a socket that is older than the image.

@@ -11,7 +11,7 @@ import (
 
 // This file keeps the [pod.Baseline] of each container that has a revision. Whether an image is new is not known here, because a tag may
 // have moved, so every image gets one. That costs a reading of the sandbox's counters before an image starts in a used sandbox, and
-// another before a sandbox is stopped while its pod lives on. No volume is read before data_check.go asks for it.
+// another before a sandbox is stopped while its pod lives on. The first start of an image also lists its lasting volumes.
 
 // recordBaseline updates the baseline of a container whose instance is about to start. It returns the sandbox whose counters are
 // needed for it, or "". countsAgain means that an earlier plan has asked for those counters too. Such a plan may not have run, for example
@@ -27,6 +27,7 @@ func (b *builder) recordBaseline(c *corev1.Container, inst pod.Container) (count
 			after = ""
 		}
 		baseline = pod.Baseline{Image: image, After: after, IsPlaceholder: pod.IsHotUpgradePlaceholder(c), Since: b.Now}
+		baseline.Listing.Before = inst.ID
 	}
 	countsConnections := !pod.Injected(c) && !b.hiddenConnections().Exists()
 	switch {

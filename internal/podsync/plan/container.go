@@ -204,6 +204,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	b.addAction(Action{
 		Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.canFallBackToEntrypoint(c),
 		ResetHosts: b.shouldResetHosts(c), ResetResolvConf: b.shouldResetResolvConf(c, inst), CountIn: countIn, CountsAgain: countsAgain,
+		ListsVolumes: b.rec.Container(c.Name).Baseline.Listing == pod.Listing{Before: inst.ID} && pod.WritesDurableVolume(&b.Pod.Spec, c),
 	})
 }
 

@@ -49,8 +49,8 @@ func (b *builder) planCheck(check pod.CheckRequest, keepsSandbox bool) {
 	if c == nil || cr.Check == pod.NoChange || cr.Check == pod.FoundChange {
 		return
 	}
-	if !cr.Baseline.Since.IsZero() {
-		baseline.Since = pod.Earliest(baseline.Since, check.Since)
+	if !cr.Baseline.Since.IsZero() && pod.Earliest(baseline.Since, check.Since) != baseline.Since {
+		baseline.Since, baseline.Listing = check.Since, check.Listing
 		cr.Baseline = baseline
 	}
 	mayRun := b.mayRun(c.Name)

@@ -125,6 +125,8 @@ type Action struct {
 	CountIn string
 	// CountsAgain marks a start whose counters are a baseline only if the start succeeds.
 	CountsAgain bool
+	// ListsVolumes marks a start that first reads the [pod.Listing] of its baseline.
+	ListsVolumes bool
 	// Final marks a check that begins after its container has stopped.
 	Final bool
 	// GraceSeconds is the time between the stop signal and the kill.
@@ -227,6 +229,8 @@ type Result struct {
 	// Connections has the counters of Action.CountIn, or is nil if they could not be read. Change is what a check has found in volumes.
 	Connections *pod.Connections
 	Change      pod.DataChange
+	// Hashes has the [pod.Listing.Hashes] for Action.ListsVolumes.
+	Hashes string
 }
 
 // String returns one line per action, waiting reason and event, for tests and the state dump.

@@ -154,6 +154,9 @@ func nextStopFailure(old *pod.Failure, r Result, now pod.Timestamp) *pod.Failure
 }
 
 func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
+	if r.Action.ListsVolumes && r.Err == nil { // a start may fail because an earlier start has taken effect before the listing
+		cr.Baseline.Listing.Hashes = r.Hashes
+	}
 	switch {
 	case r.NeedsEntrypointFallback():
 		cr.UseImageEntrypoint = true // the instance now counts as interrupted, and is created again

@@ -248,8 +248,11 @@ func (t workerDataChecker) CountConnections(ctx context.Context, sandboxID strin
 	return sb.connections, nil
 }
 
+// ListVolumes lists nothing, because the model has no directories.
+func (workerDataChecker) ListVolumes(context.Context, *corev1.Pod, string) string { return "" }
+
 // FindChange reads the times of the files when it begins, and so misses every change during the check.
-func (t workerDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time) (change pod.DataChange) {
+func (t workerDataChecker) FindChange(ctx context.Context, p *corev1.Pod, container string, since time.Time, _ pod.Listing) (change pod.DataChange) {
 	m, began, duration := t.m, t.m.w.now, t.m.upTo(50*time.Millisecond)
 	m.w.logf("%s: a check for changes of %s begins", p.UID, container)
 	if m.onCheck != nil {
