@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -106,9 +107,13 @@ func (r *reconciler) rank(rep *replica) int {
 
 // serves reports whether a pod is working, so that updating it would cause downtime. Readiness alone does not show that: without
 // a readiness probe, a program that is about to crash is ready. The pod's revision must therefore be verified too, or the pod must be
-// available with an earlier release. Such a release is not verified if it has once crashed, even if only during an outage.
+// available with an earlier release. Such a release is not verified if it has once crashed, even if only during an outage. A resize
+// makes a pod unavailable for a while, but the pod still serves if its containers have kept running.
 func (r *reconciler) serves(rep *replica) bool {
-	works := r.verified(rep.revision) || (rep.available && rep.revision != r.declared.id)
+	keptRunning := len(rep.Containers) > 0 && !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool {
+		return !c.Init && (c.RunningSince.IsZero() || r.in.Now.Wall.Sub(c.RunningSince) < r.firstReadyPeriod(rep))
+	})
+	works := r.verified(rep.revision) || ((rep.available || keptRunning) && rep.revision != r.declared.id)
 	return rep.ready() && works && !rep.SidecarsUpdating
 }
 

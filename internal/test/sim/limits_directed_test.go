@@ -212,20 +212,3 @@ func (u *updates) releaseWhileDown() {
 	u.app.declared.image = u.unique("good")
 	w.run(w.now + recoveryBound)
 }
-
-// app-0 crashes just after app-1 is resized, and a new image follows within minReadySeconds.
-func (u *updates) editAfterResize() {
-	w, app := u.w, u.app
-	app.replicas, app.probed, app.maxUnavailable, app.minReady = 2, true, 1, 12*time.Second
-	w.startAgent()
-	w.run(3 * time.Minute)
-	app.declared.milliCPU = maxMilliCPU
-	u.apply(app)
-	w.run(w.now + time.Second)
-	w.node.stallCalls("start container", 20*time.Second)
-	w.node.exit(w.runningLocal("app-0", "main"), 1, "")
-	w.run(w.now + 3*time.Second)
-	app.declared.image = u.unique("good")
-	u.apply(app)
-	w.run(w.now + recoveryBound)
-}

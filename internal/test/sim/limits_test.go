@@ -21,7 +21,6 @@ const (
 	limitRecoveryDuringPull     limit = "recovery during a pull"
 	limitEndlessReturn          limit = "endless return"
 	limitReleaseWhileDown       limit = "release while down"
-	limitEditAfterResize        limit = "edit after a resize"
 	limitWithdrawnStop          limit = "withdrawn stop"
 	limitInterruptedRetry       limit = "interrupted retry"
 	limitLongBackoff            limit = "long back-off"
@@ -51,7 +50,6 @@ func limitCases(t *testing.T) map[limit]limitCase {
 		limitRecoveryDuringPull:     scriptedCase((*scriptedScenario).recoveryDuringPull),
 		limitEndlessReturn:          scriptedCase((*scriptedScenario).endlessReturn),
 		limitReleaseWhileDown:       updateCase(t, (*updates).releaseWhileDown),
-		limitEditAfterResize:        updateCase(t, (*updates).editAfterResize),
 		limitWithdrawnStop:          scriptedCase((*scriptedScenario).removalAfterWithdrawnStop),
 		limitInterruptedRetry:       releaseCase(t, (*releases).interruptedRetry),
 		limitLongBackoff:            releaseCase(t, (*releases).longBackoff),

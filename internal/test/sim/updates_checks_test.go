@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +21,6 @@ type updateChecks struct {
 	stopping map[*container]bool
 	// replacements holds the replacement for each serving pod that was stopped, by name, until it is admitted.
 	replacements map[string]*corev1.Pod
-	// resizes holds the last resize of each running container.
-	resizes map[*container]resizeDecision
 	// crashes holds the runs whose exits must count against their version.
 	crashes []*run
 	// failed lists, for each image that the agent has seen crash exitsToFail times in one pod, the pods that had it by then.
@@ -41,16 +38,10 @@ type stopDecision struct {
 	ready []*container
 }
 
-// resizeDecision is the CPU request that the agent has decided to give a running container, and when it did.
-type resizeDecision struct {
-	at       simTime
-	milliCPU int64
-}
-
 func newUpdateChecks(u *updates) *updateChecks {
 	return &updateChecks{
 		updates: u, toStop: map[*container]stopDecision{}, stopping: map[*container]bool{},
-		replacements: map[string]*corev1.Pod{}, resizes: map[*container]resizeDecision{}, failed: map[string][]string{},
+		replacements: map[string]*corev1.Pod{}, failed: map[string][]string{},
 	}
 }
 
@@ -138,7 +129,6 @@ func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disr
 		s := k.workloadOf(c.key.Name)
 		if next != nil && imageOf(&next.Spec) == c.Image {
 			delete(k.toStop, c)
-			k.recordResize(c, milliCPU(&next.Spec))
 			continue
 		}
 		ready := k.reportedReady()
@@ -152,19 +142,6 @@ func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disr
 		}
 	}
 	return disrupts
-}
-
-func (k *updateChecks) recordResize(c *container, request int64) {
-	if request != cmp.Or(k.resizes[c].milliCPU, c.spec.Resources.Requests.Cpu().MilliValue()) {
-		k.resizes[c] = resizeDecision{at: k.w.now, milliCPU: request}
-	}
-}
-
-// wasJustResized is the limit "edit after a resize" in INVARIANTS.md.
-func (k *updateChecks) wasJustResized(c *container, stopDecidedAt simTime) bool {
-	const longestMinReady = 30 * time.Second
-	resize, found := k.resizes[c]
-	return found && stopDecidedAt-resize.at < longestMinReady
 }
 
 func (k *updateChecks) reportedReady() (ready []*container) {
@@ -212,8 +189,7 @@ func (k *updateChecks) onStop(c *container) {
 	if s.stateful && c.key.Name == "db-1" && s.minReplicas == 1 {
 		return // db-1 is scaled down, and cannot replace db-0
 	}
-	minServing := min(d.minServing, s.observedReplicas-s.effectiveMaxUnavailable())
-	if len(left) < minServing && !k.w.exempts(limitEditAfterResize, k.wasJustResized(c, d.at)) {
+	if minServing := min(d.minServing, s.observedReplicas-s.effectiveMaxUnavailable()); len(left) < minServing {
 		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, minServing)
 	}
 }

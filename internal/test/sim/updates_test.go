@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -391,4 +392,26 @@ func (u *updates) deliverManifests(set *objects.Set) []objects.Ref {
 		set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("neighbor"), Spec: plainTemplate("good-neighbor", u.competingPodMilliCPU).Spec})
 	}
 	return u.node.storeObjects(set)
+}
+
+func TestResizedPodStillCountsAsServing(t *testing.T) {
+	failure, w := updateCase(t, (*updates).editAfterResize)("")
+	require.Empty(t, failure, w.logTail())
+}
+
+// app-0 crashes just after app-1 is resized, and a new image follows within minReadySeconds.
+func (u *updates) editAfterResize() {
+	w, app := u.w, u.app
+	app.replicas, app.probed, app.maxUnavailable, app.minReady = 2, true, 1, 12*time.Second
+	w.startAgent()
+	w.run(3 * time.Minute)
+	app.declared.milliCPU = maxMilliCPU
+	u.apply(app)
+	w.run(w.now + time.Second)
+	w.node.stallCalls("start container", 20*time.Second)
+	w.node.exit(w.runningLocal("app-0", "main"), 1, "")
+	w.run(w.now + 3*time.Second)
+	app.declared.image = u.unique("good")
+	u.apply(app)
+	w.run(w.now + recoveryBound)
 }
