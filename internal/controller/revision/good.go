@@ -211,7 +211,7 @@ func (j *judge) startupOf(p *Pod) (total time.Duration) {
 	if !p.ready() {
 		return 0
 	}
-	var lastStart time.Time
+	lastStart := p.LastStart
 	for _, c := range p.allContainers() {
 		if c.Init {
 			total += c.LongestRun

@@ -89,6 +89,8 @@ type Pod struct {
 	// OthersMayBeAtFault is set for a SidecarSet if the pod may be down because of containers that are not the set's. The deadline
 	// then runs only while a container of the set is unready.
 	OthersMayBeAtFault bool
+	// LastStart is set for a SidecarSet. It is when the last container of the whole pod has started.
+	LastStart time.Time
 	// Unadmitted means that the pod waits for admission, such as for room on the node.
 	Unadmitted bool
 	// Stopping means that an old container has yet to exit.

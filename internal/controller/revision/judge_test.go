@@ -209,3 +209,13 @@ func TestPodThatAwaitsAdmissionIsStillGoingBack(t *testing.T) {
 	n.wait(20 * time.Second)
 	require.False(t, n.state.Outlook(revision.Manifest{}).GoingBack, "the node has no room")
 }
+
+// A SidecarSet's pod is ready only when its other containers have been pulled and started.
+func TestStartTimeLeavesOutThePullsOfOtherContainers(t *testing.T) {
+	n := firstInstall(t)
+	n.wait(10 * time.Minute)
+	n.a.LastStart = n.Now.Wall
+	n.wait(20 * time.Second)
+	n.serve(n.a)
+	require.Equal(t, 20*time.Second, n.state.LastGood().Startup)
+}

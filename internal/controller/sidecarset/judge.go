@@ -174,6 +174,7 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 		// If the pod was already unready before it got the revision, the revision is not the cause. The added second allows for the
 		// time of the Ready condition, which may be truncated to whole seconds.
 		OthersMayBeAtFault: p.OthersOnTrial || !p.Since.Add(time.Second).After(inj.AssignedAt.Wall),
+		LastStart:          p.LastStart,
 		Containers:         Describe(d.Revisions, inj, p.Describe),
 
 		HasDesiredValues: inj.Revision.Name == d.latest.Name && len(p.ConfigHashes) > 0,

@@ -59,8 +59,9 @@ type PodState struct {
 	// IsChanging means that the pod's own update is pending, or that its workload is rolling out or starting a pod. The pod may then be
 	// replaced, or the workload may soon spare it.
 	IsChanging bool
-	// SandboxCreated is when the pod last started.
+	// SandboxCreated is when the pod last started, and LastStart when its last container did.
 	SandboxCreated pod.Timestamp
+	LastStart      time.Time
 	// Phase is the phase in the pod's status.
 	// Ready is the value of the pod's Ready condition, but false while that rests on an early pass of a probe.
 	// Since is when that condition last changed.

@@ -33,6 +33,9 @@ func (p *PodState) Observe(view PodView) {
 	if sandbox, ok := view.Observed.Newest(); ok && !sandbox.CreatedAt.After(view.Now.Wall) {
 		p.SandboxCreated = pod.FromWallTime(sandbox.CreatedAt, view.Now)
 	}
+	for _, c := range view.Observed.Containers {
+		p.LastStart = pod.Latest(p.LastStart, c.StartedAt)
+	}
 	for _, cond := range view.Status.Conditions {
 		if cond.Type == corev1.PodReady {
 			p.Ready = cond.Status == corev1.ConditionTrue && !view.Record.PassedEarly(view.Pod)

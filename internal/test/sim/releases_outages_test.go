@@ -19,7 +19,7 @@ func TestBadReleasesStayRolledBackAfterOutages(t *testing.T) {
 	with := withOutages(t, (*releases).releaseBadBeforeOutage)
 	runSeeds(t, defaultSeeds/4, with)
 	runSeed(t, t.Name(), 978769209, with) // the last retry of a late crash comes after turnsBound
-	runSeed(t, t.Name(), 662101517, with) // a hanging pull in the first pod lengthens the deadline of the SidecarSet
+	runSeed(t, t.Name(), 662101517, with) // a hanging pull in the first pod must not lengthen the deadline of the SidecarSet
 }
 
 func withOutages(t *testing.T, round func(*releases)) func(*simulation, uint64) {
@@ -119,9 +119,6 @@ func (r *releases) releaseBadBeforeOutage() {
 	if quality == qualityLate {
 		w.run(w.now + lateTrialBound)
 	}
-	if r.mismatch() != "" {
-		w.run(w.now + 4*r.longestWaitOfSidecar()) // the deadlines of the first try and of the retry are each twice the start time
-	}
 	if r.mismatch() != "" && r.revertKeptRelease() {
 		r.expectServing("revert of a kept release")
 	}
@@ -129,24 +126,6 @@ func (r *releases) releaseBadBeforeOutage() {
 		r.releaseGood()
 	}
 	r.expectServingNow("bad release and outage")
-}
-
-// longestWaitOfSidecar returns the longest time for which the first instance of a released sidecar ran before the rest of its pod had
-// started. A SidecarSet's start time lasts until the whole pod is ready, and so includes that wait.
-func (r *releases) longestWaitOfSidecar() (longest time.Duration) {
-	if r.app.kind != coldSidecar {
-		return 0
-	}
-	for _, uid := range r.w.oracle.order {
-		p := r.w.oracle.pod(uid)
-		sidecar := p.runsOf(releasedContainer)
-		for _, other := range p.runs {
-			if len(sidecar) > 0 && other == p.runsOf(other.c.Name)[0] {
-				longest = max(longest, other.startedAt-sidecar[0].startedAt)
-			}
-		}
-	}
-	return longest
 }
 
 // countCrashWithoutBackend is called when a container starts. A rollback resets the count.
