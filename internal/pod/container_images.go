@@ -37,8 +37,11 @@ func ImagesOf(spec *corev1.PodSpec, c *corev1.Container) []string {
 	for i := range images {
 		images[i] = c.Name + "+" + images[i]
 	}
-	return append(images, c.Name+"="+c.Image)
+	return append(images, OwnImage(c.Name, c.Image))
 }
+
+// OwnImage returns the entry of [ImagesOf] for a container's own image.
+func OwnImage(container, image string) string { return container + "=" + image }
 
 // SplitImage splits an entry of [ImagesOf]. Nodelet 0.6.0 and earlier stored only the image.
 func SplitImage(entry string) (container, image string) {

@@ -223,7 +223,7 @@ func (rs *ReleaseState) whyCopyIsNotRestorable() string {
 func (rs *ReleaseState) reportNewBuild(p NextPod, now time.Time) {
 	isNewBuild := func(c Container) bool {
 		good := rs.LastGood().Containers[c.Name]
-		return slices.Contains(p.Writers.Images, c.Name+"="+c.Image) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
+		return slices.Contains(p.Writers.Images, pod.OwnImage(c.Name, c.Image)) && c.Image == good.Image && c.ImageDiffers(good.Inputs)
 	}
 	mayReport := rs.State == Trial && p.GoodUsesClaim && !rs.Release.HadCopy
 	if mayReport && slices.ContainsFunc(p.Containers, isNewBuild) {

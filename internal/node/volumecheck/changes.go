@@ -2,10 +2,7 @@ package volumecheck
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -25,8 +22,6 @@ import (
 const (
 	// maxCheckTime limits the check of all volumes of a container.
 	maxCheckTime = time.Minute
-	// maxListTime limits how long ListVolumes delays the start of a container, and maxListed the entries in the hash of one mount.
-	maxListTime, maxListed = 5 * time.Second, 1000
 	// maxChangePath limits the bytes of a path that a change names.
 	maxChangePath = 256
 	// zfsSuperMagic identifies OpenZFS, which is not part of the kernel.
@@ -56,20 +51,6 @@ func FindChange(ctx context.Context, m Volumes, p *corev1.Pod, container string,
 	return pod.DataChange{}
 }
 
-// ListVolumes returns the [pod.Listing.Hashes] of a container.
-func ListVolumes(ctx context.Context, m Volumes, p *corev1.Pod, container string) string {
-	c, _ := pod.Find(&p.Spec, container)
-	ctx, cancel := context.WithTimeout(ctx, maxListTime)
-	defer cancel()
-	var hashes []string
-	for _, mount := range c.VolumeMounts {
-		if dir := m.HostPath(p, mount.Name); dir != "" && !mount.ReadOnly {
-			hashes = append(hashes, await(ctx, func() string { hash, _ := hashTop(filepath.Join(dir, mount.SubPath)); return hash }))
-		}
-	}
-	return strings.Join(hashes, " ")
-}
-
 // await returns the result of read, or zero once ctx is done. A disk that hangs blocks read in the kernel, where no context reaches it.
 func await[T any](ctx context.Context, read func() T) (result T) {
 	done := make(chan T, 1)
@@ -79,28 +60,6 @@ func await[T any](ctx context.Context, read func() T) (result T) {
 	case <-ctx.Done():
 	}
 	return result
-}
-
-// hashTop hashes the names and inode numbers in a tree, level by level. It leaves out each directory that does not fit into maxListed
-// or cannot be read, and returns the device and inode numbers of the others.
-func hashTop(root string) (hash string, covered [][2]uint64) {
-	var text []byte
-	for i, paths := 0, []string{root + "/."}; i < len(paths); i++ {
-		var st unix.Stat_t
-		err := unix.Lstat(paths[i], &st)
-		text = fmt.Appendf(text, "%q %d %v\n", filepath.Base(paths[i]), st.Ino, err)
-		if dir, err := filetree.OpenDir(paths[i]); err == nil {
-			room := maxListed + 1 - len(paths)
-			names, err := dir.Readdirnames(room + 1)
-			if dir.Close() == nil && (err == nil || errors.Is(err, io.EOF)) && len(names) <= room {
-				covered, text = append(covered, [2]uint64{st.Dev, st.Ino}), fmt.Appendln(text, "entries", len(names))
-				for _, name := range slices.Sorted(slices.Values(names)) {
-					paths = append(paths, filepath.Join(paths[i], name))
-				}
-			}
-		}
-	}
-	return fmt.Sprintf("%.16x", sha256.Sum256(text)), covered
 }
 
 // checkMount checks one mount. It checks the whole volume for a subPathExpr, whose value may have changed.

@@ -114,7 +114,7 @@ func ownRisks(o objects.Object, p *corev1.Pod, claim string) (risks []string) {
 	writers := pod.ImagesWritingTo(&p.Spec, claim)
 	for c := range pod.Containers(&p.Spec) {
 		pullsNewBuilds := c.ImagePullPolicy == corev1.PullAlways && tags.CanMove(c.Image)
-		if pullsNewBuilds && slices.Contains(writers, c.Name+"="+c.Image) && !apps.FollowsTags(o) {
+		if pullsNewBuilds && slices.Contains(writers, pod.OwnImage(c.Name, c.Image)) && !apps.FollowsTags(o) {
 			risks = append(risks, fmt.Sprintf("container %s has imagePullPolicy Always, so a new build of %s starts without a copy of claim %s; "+
 				"give each version its own tag, or set %s", c.Name, c.Image, claim, pod.FollowTagsAnnotation))
 		}
