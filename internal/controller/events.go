@@ -27,7 +27,7 @@ type (
 		// Workloads holds the encoded workload states by Key.String.
 		Workloads map[string][]byte
 	}
-	// RestartWorkload restarts the pods of a workload in place, following its update strategy.
+	// RestartWorkload restarts the pods of a workload, following its update strategy.
 	RestartWorkload struct {
 		podmanager.ControllerEvent
 		Key apps.Key

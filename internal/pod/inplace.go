@@ -31,31 +31,27 @@ func AlwaysSwaps(p *corev1.Pod) bool {
 }
 
 // RestartNeedsNewSandbox reports whether a requested restart gives a pod a new sandbox, which keeps its emptyDirs. A container that
-// restarted in place would find its old routes, or would lose its native sidecar before its last writes. containers is
-// [RestartRequest.Containers].
+// restarted in place would find its old routes, would lose its native sidecar before its last writes, or could start a new build
+// without the migration of an init container. containers is [RestartRequest.Containers].
 func RestartNeedsNewSandbox(p *corev1.Pod, containers []string) bool {
 	changesNetwork := slices.ContainsFunc(LongRunningContainers(&p.Spec), func(name string) bool {
 		c, _ := Find(&p.Spec, name)
 		return CanChangePodNetwork(&p.Spec, c)
 	})
-	needsNewSandbox := changesNetwork || (hasNativeSidecar(&p.Spec) && !InitFillsEmptyDir(&p.Spec))
+	needsNewSandbox := changesNetwork || (len(p.Spec.InitContainers) > 0 && !InitFillsEmptyDir(&p.Spec))
 	return mayLeaveSandbox(p, containers) && needsNewSandbox
 }
 
-// RestartNeedsNewPod reports whether the restart of a workload replaces a pod, because its native sidecar must stop last, and an init
-// container could fail in a new sandbox. The restart of a single pod never replaces it, because a new pod could get another version.
+// RestartNeedsNewPod reports whether the restart of a workload replaces a pod, because an init container must run again, and could
+// fail on its old files. The restart of a single pod never replaces it, because a new pod could get another version.
 func RestartNeedsNewPod(p *corev1.Pod, containers []string) bool {
-	return mayLeaveSandbox(p, containers) && hasNativeSidecar(&p.Spec) && InitFillsEmptyDir(&p.Spec)
+	return mayLeaveSandbox(p, containers) && InitFillsEmptyDir(&p.Spec)
 }
 
 // mayLeaveSandbox reports whether a restart concerns all containers of a pod that does not ask for swaps.
 func mayLeaveSandbox(p *corev1.Pod, containers []string) bool {
 	restartsAll := len(containers) == 0 || len(containers) == len(LongRunningContainers(&p.Spec))
 	return restartsAll && !AlwaysSwaps(p)
-}
-
-func hasNativeSidecar(spec *corev1.PodSpec) bool {
-	return slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool { return IsSidecar(&c) })
 }
 
 // InitFillsEmptyDir reports whether a regular init container can write to an emptyDir. Its second run on that emptyDir could overwrite

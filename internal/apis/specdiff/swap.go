@@ -1,7 +1,6 @@
 package specdiff
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -37,21 +36,13 @@ func SwapDrift(declared *corev1.Pod, swapped []string) string {
 	return ""
 }
 
-// RestartDrift describes why a requested restart needs a new pod, or returns "". That includes a restart which would keep what an init
-// container has made from outdated ConfigMap or Secret values, because such a restart is how users release those values.
-func (r RunningPod) RestartDrift(declared *corev1.Pod) (drift string) {
-	if pod.AlwaysSwaps(declared) {
-		return ""
-	}
+// RestartDrift describes why a requested restart needs a new pod, or returns "".
+func (r RunningPod) RestartDrift(declared *corev1.Pod) string {
 	request, err := pod.ParseRestart(declared.Annotations[pod.RestartAnnotation])
-	if err == nil && pod.RestartNeedsNewPod(r.Pod, request.Containers) {
-		return "its sidecars must stop last, and an init container could fail on the emptyDir that it has filled"
+	if err == nil && !pod.AlwaysSwaps(declared) && pod.RestartNeedsNewPod(r.Pod, request.Containers) {
+		return "an init container must run again, and could fail on the emptyDir that it has filled"
 	}
-	for _, c := range regularInitContainers(&declared.Spec) {
-		status, _ := r.Observed.Latest(c.Name)
-		drift = cmp.Or(drift, r.configDrift(declared, status))
-	}
-	return drift
+	return ""
 }
 
 func firstWithReadinessProbe(spec *corev1.PodSpec) (name string) {

@@ -149,7 +149,7 @@ func (b *builder) restartOnRequest() {
 }
 
 // reasonRestart explains why a restart request replaces the sandbox.
-const reasonRestart = "a restart was requested, and a container is a native sidecar or may have changed the pod's network"
+const reasonRestart = "a restart was requested, and the pod has an init container or may have changed its network"
 
 // restartNeedsNewSandbox reports whether a restart is about to begin, and must stop all containers together.
 func (b *builder) restartNeedsNewSandbox() bool {

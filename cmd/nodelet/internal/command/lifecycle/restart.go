@@ -28,17 +28,17 @@ func restartCommand() *cobra.Command {
 	var containers []string
 	cmd := &cobra.Command{
 		Use:   "restart TARGET",
-		Short: "Restart containers of a pod, or the pods of a workload, in place",
+		Short: "Restart containers of a pod, or the pods of a workload",
 		Long: `Restart the containers of a pod in place and run their lifecycle hooks. Each container must be
 ready before the next restarts. The pod keeps its sandbox, addresses and volumes. Without
 --container, sidecars restart first, then regular containers. The pods of a workload, such
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
 restart one after another. A SidecarSet restarts only its sidecars, as it would update them.
-A workload's pod with a native sidecar, or with a privileged or NET_ADMIN container, gets a
-new sandbox and address if all its containers restart, and its sidecars then stop last. If it has
-a native sidecar and an init container that writes to an emptyDir, that sidecar causes no new
-sandbox: the restart of the pod stays in place, and the restart of its workload replaces the pod,
-which loses its emptyDirs. The pods of Jobs always restart in place.
+If all containers of a workload's pod restart, and it has an init container or a privileged or
+NET_ADMIN container, it gets a new sandbox and address: its init containers run again, and its
+native sidecars stop last. An init container that writes to an emptyDir runs again only in the
+restart of the workload, which replaces the pod and its emptyDirs. The pods of Jobs, and those
+with nodelet.dev/keep-empty-dirs, restart in place.
 The restart of a pod never applies a pending template, as of an OnDelete workload.
 For a Helm hook that has failed, or a Job that a restored backup records as done,
 job/NAME runs it again.`,
