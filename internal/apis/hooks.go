@@ -74,18 +74,17 @@ func YieldsToRegular(kind string, annotations map[string]string) bool {
 // argoHookAnnotation lists the phases in which Argo CD creates an object.
 const argoHookAnnotation = "argocd.argoproj.io/hook"
 
-// isArgoDeleteHook reports whether a value of argoHookAnnotation names the deletion of the application, and no phase of an
-// ordinary sync.
-func isArgoDeleteHook(phases string) (atDeletion bool) {
+// isSkippedArgoHook reports whether a value of argoHookAnnotation names only phases that are no part of a successful sync.
+func isSkippedArgoHook(phases string) (isSkipped bool) {
 	for phase := range strings.SplitSeq(strings.ToLower(phases), ",") {
 		switch strings.TrimSpace(phase) {
 		case "presync", "sync", "postsync":
 			return false
-		case "predelete", "postdelete":
-			atDeletion = true
+		case "predelete", "postdelete", "syncfail", "skip":
+			isSkipped = true
 		}
 	}
-	return atDeletion
+	return isSkipped
 }
 
 // helmCoversArgoHook reports whether a Helm hook is also marked for the phases of an ordinary sync only. Charts that support both

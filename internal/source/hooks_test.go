@@ -86,11 +86,11 @@ func argoHook(annotations string) Manifest {
 	return Parse("/m", []byte(strings.Replace(migration("x", "a"), "helm.sh/hook: 'x'", "argocd.argoproj.io/hook: "+annotations, 1)))
 }
 
-func TestArgoDeleteHookIsSkipped(t *testing.T) {
+func TestArgoHookOutsideASuccessfulSyncIsSkipped(t *testing.T) {
 	const argo = "argocd.argoproj.io/hook"
 	for annotations, named := range map[string]string{
 		"PreDelete": argo, "PostDelete": argo, "'PreDelete, PostDelete'": argo, "'SyncFail,PostDelete'": argo, "postdelete": argo,
-		"PostDelete, helm.sh/hook: ''": argo, "PostDelete, helm.sh/hook: post-delete": "Helm",
+		"SyncFail": argo, "Skip": argo, "PostDelete, helm.sh/hook: ''": argo, "PostDelete, helm.sh/hook: post-delete": "Helm",
 	} {
 		m := argoHook(annotations)
 		require.Empty(t, m.Objects, annotations)
@@ -104,7 +104,7 @@ func TestArgoDeleteHookIsSkipped(t *testing.T) {
 
 func TestOtherArgoHookOnlyWarns(t *testing.T) {
 	for annotations, warnings := range map[string]int{
-		"PreSync": 1, "SyncFail, helm.sh/hook: post-install": 1, "PreSync, helm.sh/hook: pre-install": 0,
+		"PreSync": 1, "'SyncFail,PostSync'": 1, "SyncFail, helm.sh/hook: post-install": 1, "PreSync, helm.sh/hook: pre-install": 0,
 		"'PostDelete,PreSync'": 1, "'Sync, PreDelete'": 1, "'PostSync,PostDelete'": 1, "PostDelete, helm.sh/hook: post-install": 1,
 	} {
 		m := argoHook(annotations)
