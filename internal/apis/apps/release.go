@@ -18,6 +18,8 @@ type Release struct {
 	Added   []string `json:"added,omitempty"`
 	Changed []string `json:"changed,omitempty"`
 	Removed []string `json:"removed,omitempty"`
+	// RanHooks means that the release was an upgrade with hooks.
+	RanHooks bool `json:"ranHooks,omitempty"`
 	// SkippedHooks names the upgrade hooks that did not run, because the release returned to earlier versions.
 	SkippedHooks []string `json:"skippedHooks,omitempty"`
 	// ManifestDigest identifies the manifest of the release. It is empty for a new build of a followed tag, and for a release that was

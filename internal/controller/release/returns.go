@@ -64,7 +64,7 @@ func (a *Application) chooseHooks(before, workloads []string, wasReleased bool) 
 			isUnchanged := func(v string) bool { return slices.Contains(before, v) && slices.Contains(after, v) }
 			a.forgetPassed(before, after, len(a.Passed), isUnchanged)
 		}
-		a.HookRelease = a.latest().Number
+		a.HookRelease, a.latest().RanHooks = a.latest().Number, len(a.hooks) > 0
 		a.recordUpgrade(before, after)
 	case isInstalled && !onlyShrinksInstall: // a return
 		a.Returned = true

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -113,4 +114,43 @@ func TestManifestIsKeptUnderItsEditAndNotUnderABuild(t *testing.T) {
 	r.history.Releases = append(r.history.Releases, apps.Release{Number: 2, Result: complete})
 	r.apply(complete)
 	r.requireKept(1)
+}
+
+func TestUndoRunsNoHookOfAReleaseOlderThanTheData(t *testing.T) {
+	// A history has the manifest of each release, or none for a build, with + if its hooks ran and - if they were skipped.
+	for _, test := range []struct {
+		history       string
+		target, later int
+	}{
+		{"a b+ c+", 2, 0},
+		{"a b+ c+ a-", 2, 3},
+		{"a b+ c+ a-", 3, 0},
+		{"a b+ c+ a- c+", 2, 5},
+		{"a b+ c+ a- c+", 1, 0},
+		{"a b+ c+ b- a-", 4, 3},
+		{"a b+ c+ b-", 3, 0},
+		{"a b+ c+ a- b+ c+", 5, 0},
+		{"a b+ c+ a- b+", 3, 0},
+		{"a b+ + a-", 2, 0},
+		{"a b+ c+ + a-", 2, 4},
+		{"a b c a-", 2, 0},
+		{"a b+ c+ a-", 0, 0},
+	} {
+		r := newReleaser(t)
+		for i, text := range strings.Fields(test.history) {
+			release := apps.Release{Number: i + 1, ManifestDigest: strings.TrimRight(text, "+-"), RanHooks: strings.HasSuffix(text, "+")}
+			if strings.HasSuffix(text, "-") {
+				release.SkippedHooks = []string{"job/migrate"}
+			}
+			r.history.Releases = append(r.history.Releases, release)
+		}
+		err := open(t, r.dir).CheckUndoHooks("shop", test.target, r.releases())
+		if test.later == 0 {
+			require.NoError(t, err, test)
+		} else {
+			require.ErrorContains(t, err, fmt.Sprintf("those of release %d have migrated", test.later), test)
+		}
+		r.agentErr = errors.New("the agent is not running")
+		require.NoError(t, open(t, r.dir).CheckUndoHooks("shop", test.target, r.releases()))
+	}
 }

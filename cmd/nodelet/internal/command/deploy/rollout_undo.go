@@ -62,17 +62,20 @@ nodelet rollout history lists them. See nodelet help rollbacks.`,
 func (f *applyFlags) earlierManifest(cmd *cobra.Command, dir *manifests.Dir, releases *manifests.Releases) (*manifests.Manifest, error) {
 	if f.toRevision == 0 {
 		m, notes, err := dir.UndoTarget(f.app, releases)
-		if err == nil {
-			f.announceUndo(cmd, dir.ReleaseOf(f.app, m, releases), dir.ChangedImages(f.app, m))
-			cli.PrintNotes(cmd, notes...)
+		if err != nil {
+			return nil, err
 		}
-		return m, err
+		number := dir.ReleaseOf(f.app, m, releases)
+		f.announceUndo(cmd, number, dir.ChangedImages(f.app, m))
+		cli.PrintNotes(cmd, notes...)
+		return m, dir.CheckUndoHooks(f.app, number, releases)
 	}
 	m, isCurrent, err := dir.Release(f.app, f.toRevision, releases)
 	if isCurrent {
 		cli.PrintNotes(cmd, fmt.Sprintf("%s: skipped the undo, because the current manifest is release %d", f.app, f.toRevision))
 	} else if err == nil {
 		f.announceUndo(cmd, f.toRevision, dir.ChangedImages(f.app, m))
+		err = dir.CheckUndoHooks(f.app, f.toRevision, releases)
 	}
 	return m, err
 }
